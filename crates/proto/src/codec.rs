@@ -5,7 +5,7 @@
 
 use prost::bytes::{Buf, BufMut, Bytes};
 use tonic::Status;
-use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
+use tonic::codec::{BufferSettings, Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 
 /// Passes encoded messages through as they are.
 #[derive(Clone, Copy, Debug, Default)]
@@ -34,6 +34,10 @@ impl Encoder for BytesCodec {
         buffer.put(message);
         Ok(())
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        small_buffers()
+    }
 }
 
 impl Decoder for BytesCodec {
@@ -43,4 +47,13 @@ impl Decoder for BytesCodec {
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<Bytes>, Status> {
         Ok(Some(buffer.copy_to_bytes(buffer.remaining())))
     }
+
+    fn buffer_settings(&self) -> BufferSettings {
+        small_buffers()
+    }
+}
+
+/// Buffers that grow with the message. By default, each call allocates 16 KiB, and the heap wipes all of them afterwards.
+fn small_buffers() -> BufferSettings {
+    BufferSettings::new(64, 32 << 10)
 }

@@ -17,13 +17,16 @@ use crate::core::Core;
 pub(crate) const CHECKPOINT_EVERY: Duration = Duration::from_secs(60);
 /// After a checkpoint that could not be proposed.
 const CHECKPOINT_AGAIN: Duration = Duration::from_millis(250);
+/// Between two rounds, unless the vote or the members change. No duty is worth a round for each log entry.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Bytes of commands after which a snapshot is taken: what a start has to apply again at most.
 const LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// Runs until Raft stops.
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut metrics = core.raft.metrics();
+    let metrics = core.raft.metrics();
+    let mut roles = core.raft.server_metrics();
     let mut term = 0;
     let mut led_term = None;
     let mut due = Instant::now();
@@ -60,10 +63,9 @@ pub(crate) async fn run(core: Arc<Core>) {
             let pause = if checkpoint.is_ok() { CHECKPOINT_EVERY } else { CHECKPOINT_AGAIN };
             due = Instant::now() + pause;
         }
-        let wake = if leads { due } else { Instant::now() + CHECKPOINT_EVERY };
         tokio::select! {
-            changed = metrics.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep_until(wake.into()) => {}
+            changed = roles.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(LOOK_EVERY) => {}
         }
     }
 }

@@ -20,6 +20,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use axum::body::Body;
 use conclave_pki::{ConnectionClock, Identity, Kind, SENT, domain, peer_identity};
+use futures::stream::{FuturesUnordered, StreamExt};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
@@ -362,7 +363,16 @@ impl Accepted {
         let mut checked = Instant::now();
         let mut leaving = None::<Instant>;
         let ended = loop {
-            tokio::select! {
+            let event = poll_when_woken(async {
+                tokio::select! {
+                    biased;
+                    () = &mut sealed => ConnectionEvent::Sealed,
+                    () = told_to(&mut self.stop), if leaving.is_none() => ConnectionEvent::Close,
+                    () = late.notified(), if leaving.is_none() => ConnectionEvent::Close,
+                    _ = look.tick() => ConnectionEvent::Tick,
+                }
+            });
+            let event = tokio::select! {
                 biased;
                 ended = poll_fn(|cx| match connection.as_mut().poll(cx) {
                     Poll::Pending => match sending.poll_send(cx) {
@@ -371,16 +381,12 @@ impl Accepted {
                     },
                     ended => ended,
                 }) => break ended,
-                () = &mut sealed => return,
-                () = told_to(&mut self.stop), if leaving.is_none() => {
-                    connection.as_mut().graceful_shutdown();
-                    leaving = Some(Instant::now());
-                }
-                () = late.notified(), if leaving.is_none() => {
-                    connection.as_mut().graceful_shutdown();
-                    leaving = Some(Instant::now());
-                }
-                _ = look.tick() => {
+                event = event => event,
+            };
+            let must_close = match event {
+                ConnectionEvent::Sealed => return,
+                ConnectionEvent::Close => true,
+                ConnectionEvent::Tick => {
                     if let Some(overdue) = watched.overdue() {
                         self.counters.cut.fetch_add(1, Ordering::Relaxed);
                         debug!(%remote, ?overdue, "connection cut");
@@ -388,14 +394,14 @@ impl Accepted {
                     }
                     match leaving {
                         Some(since) if since.elapsed() > DRAIN_TIMEOUT => return,
-                        Some(_) => {}
-                        None if is_outdated() || self.is_to_leave(&chain, &mut checked) => {
-                            connection.as_mut().graceful_shutdown();
-                            leaving = Some(Instant::now());
-                        }
-                        None => {}
+                        Some(_) => false,
+                        None => is_outdated() || self.is_to_leave(&chain, &mut checked),
                     }
                 }
+            };
+            if must_close {
+                connection.as_mut().graceful_shutdown();
+                leaving = Some(Instant::now());
             }
         };
         if let Err(error) = ended {
@@ -443,6 +449,18 @@ impl Accepted {
             .max_buf_size(HEADERS_MAX as usize);
         if is_http_2 { builder.http2_only() } else { builder.http1_only() }
     }
+}
+
+/// The rare events that may end a connection.
+enum ConnectionEvent {
+    Sealed,
+    Close,
+    Tick,
+}
+
+/// Gives `future` a waker of its own. Otherwise each request of a connection would poll the timers and locks in `future`.
+async fn poll_when_woken<T>(future: impl Future<Output = T>) -> T {
+    FuturesUnordered::from_iter([future]).next().await.expect("the set has one future")
 }
 
 async fn prove_domain(

@@ -2,6 +2,7 @@
 //!
 //! They are a trait so that tests can lose power, fill the disk or break it at every single step.
 
+use std::cell::RefCell;
 use std::fmt::Debug;
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
@@ -194,11 +195,19 @@ impl SegmentFile for OsFile {
 
 /// Calls `write` with a copy of `bytes` in whole pages, padded with zeros and aligned in memory.
 fn with_pages<T>(bytes: &[u8], write: impl FnOnce(&[u8]) -> T) -> T {
+    thread_local! {
+        /// Reused, because a new buffer is zeroed at both ends of its life. Grows to the largest batch.
+        static BUFFER: RefCell<Vec<u8>> = RefCell::default();
+    }
     let padded = bytes.len().next_multiple_of(PAGE_BYTES);
-    let mut buffer = vec![0; padded + PAGE_BYTES];
-    let start = buffer.as_ptr().align_offset(PAGE_BYTES);
-    buffer[start..start + bytes.len()].copy_from_slice(bytes);
-    write(&buffer[start..start + padded])
+    BUFFER.with_borrow_mut(|buffer| {
+        buffer.resize(buffer.len().max(padded + PAGE_BYTES), 0);
+        let start = buffer.as_ptr().align_offset(PAGE_BYTES);
+        let pages = &mut buffer[start..start + padded];
+        pages[..bytes.len()].copy_from_slice(bytes);
+        pages[bytes.len()..].fill(0);
+        write(pages)
+    })
 }
 
 #[cfg(test)]
