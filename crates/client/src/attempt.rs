@@ -1,6 +1,6 @@
 //! Reading one failed attempt: is it final, and can the request have been done all the same?
 
-use std::error::Error;
+use std::{error::Error, time::Duration};
 
 use tonic::{Code, Status, metadata::MetadataMap};
 
@@ -10,6 +10,7 @@ use crate::{
     error::{Failure, Refusal},
     request_id::RequestId,
     revision::Revision,
+    whole::SendGate,
 };
 
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";
@@ -37,6 +38,30 @@ pub(crate) struct Setback {
     pub(crate) maybe_done: bool,
     /// Whether trying again at this endpoint cannot help: the certificates do not fit.
     pub(crate) hopeless: bool,
+}
+
+/// Waits up to `limit` for the answer to one attempt. A request that never passed `gate` leaves no doubt.
+pub(crate) async fn attempt<T>(
+    answer: impl Future<Output = Result<T, Status>>,
+    gate: &SendGate,
+    limit: Duration,
+    endpoint: &Endpoint,
+    request_id: &RequestId,
+) -> Result<T, Verdict> {
+    let mut verdict = match tokio::time::timeout(limit, answer).await {
+        Ok(Ok(response)) => return Ok(response),
+        Ok(Err(status)) => judge(&status, endpoint, request_id),
+        Err(_) => {
+            let missing = if gate.withdraw() { "connection" } else { "answer" };
+            let message = format!("no {missing} within {:.1} s", limit.as_secs_f64());
+            let failure = Failure { endpoint: endpoint.clone(), name: None, message };
+            Verdict::Retry(Setback { failure, maybe_done: true, hopeless: false })
+        }
+    };
+    if let Verdict::Retry(setback) = &mut verdict {
+        setback.maybe_done &= !gate.withdraw();
+    }
+    Err(verdict)
 }
 
 pub(crate) fn judge(status: &Status, endpoint: &Endpoint, request_id: &RequestId) -> Verdict {

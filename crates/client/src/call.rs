@@ -4,6 +4,9 @@
 //! 50 ms, doubling to 250 ms. All attempts of a request carry its id, and those after the first say
 //! how long ago that was, so the cluster can tell a retry from a new request and a late one from
 //! one that it has forgotten.
+//!
+//! If a node stops responding, the next attempt begins while the earlier attempt stays open, and the first answer counts
+//! (hedged requests: Dean and Barroso, "The Tail at Scale", 2013).
 
 use std::{
     future::Future,
@@ -14,17 +17,19 @@ use std::{
     time::Duration,
 };
 
-use conclave_pki::{SENT, TlsMaterial, api_client_config, domain::DomainId};
-use tokio::time::{Instant, timeout};
-use tonic::{Request, Response, Status, metadata::AsciiMetadataValue, transport::Channel};
+use conclave_pki::{TlsMaterial, api_client_config, domain::DomainId};
+use futures::{StreamExt, stream::FuturesUnordered};
+use tokio::time::Instant;
+use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use crate::{
-    attempt::{ATTEMPT_AGE_MS, REQUEST_ID, Setback, Verdict, judge, revision},
+    attempt::{ATTEMPT_AGE_MS, REQUEST_ID, Setback, Verdict, attempt, revision},
     connect::{ConnectError, Link, Tls, Wanted, link, node_name},
     endpoint::Endpoint,
-    error::{ClientError, Failure},
+    error::{ClientError, Failure, Refusal},
     request_id::RequestId,
     revision::Revision,
+    whole::{SendGate, Whole},
 };
 
 /// How long a call may take, all attempts together, unless it is configured.
@@ -82,11 +87,13 @@ struct Nodes {
 
 /// Whether an attempt that was not answered leaves a doubt behind.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Effect {
+pub(crate) enum Effect {
     /// The request only looks: unanswered, it is as if never sent.
     Reads,
     /// The request changes or uses something.
     Acts,
+    /// The request starts a procedure of many steps. Two nodes would both run the procedure, so the request is never hedged.
+    Administers,
 }
 
 /// An answer, and where it came from.
@@ -218,7 +225,7 @@ impl Client {
     /// # Errors
     /// [`ClientError::Refused`] if the cluster said no, [`ClientError::OutcomeUnknown`] if it may
     /// have been done, [`ClientError::Unreachable`] if it was not.
-    pub async fn call<Req, Res, Send, Sent>(
+    pub(crate) async fn call<Req, Res, Send, Sent>(
         &self,
         effect: Effect,
         request: Req,
@@ -226,42 +233,63 @@ impl Client {
     ) -> Result<Reply<Res>, ClientError>
     where
         Req: Clone,
-        Send: Fn(Channel, Request<Req>) -> Sent,
+        Send: Fn(Whole, Request<Req>) -> Sent,
         Sent: Future<Output = Result<Response<Res>, Status>>,
     {
         let request_id = self.request_id.clone().unwrap_or_else(RequestId::random);
         let mut progress = Progress::new(self, effect, request_id);
+        let mut open = FuturesUnordered::new();
         loop {
             let node = progress.node();
-            let Node { endpoint, link, link_or_sealed } = &self.nodes.list[node];
-            let link = if self.or_sealed { link_or_sealed } else { link };
-            let attempt = progress.stamp(Request::new(request.clone()), link);
-            let limit = progress.attempt_limit();
-            let verdict = match timeout(limit, send(link.channel.clone(), attempt)).await {
-                Ok(Ok(response)) => {
-                    self.nodes.good.store(node, Ordering::Relaxed);
-                    return Ok(progress.reply(endpoint, response));
+            if !progress.open.contains(&node) {
+                let Node { endpoint, link, link_or_sealed } = &self.nodes.list[node];
+                let link = if self.or_sealed { link_or_sealed } else { link };
+                let gate = SendGate::default();
+                let request = progress.begin(link.request(request.clone()));
+                let answer = send(Whole(link.channel.clone(), gate.clone()), request);
+                let (limit, id) = (progress.attempt_limit(), progress.request_id.clone());
+                open.push(
+                    async move { (node, attempt(answer, &gate, limit, endpoint, &id).await) },
+                );
+                let may_hedge = effect != Effect::Administers && progress.order.len() > 1;
+                tokio::select! {
+                    biased;
+                    decided = self.collect(&mut progress, &mut open, Some(node)) => {
+                        if let Some(decided) = decided {
+                            return decided;
+                        }
+                    }
+                    () = link.until_unresponsive(), if may_hedge => {}
                 }
-                Ok(Err(status)) => judge(&status, endpoint, &progress.request_id),
-                Err(_) => Verdict::Retry(Setback {
-                    failure: Failure {
-                        endpoint: endpoint.clone(),
-                        name: None,
-                        message: format!("no answer within {:.1} s", limit.as_secs_f64()),
-                    },
-                    maybe_done: true,
-                    hopeless: false,
-                }),
-            };
-            match verdict {
-                Verdict::Final(refusal) => {
-                    self.nodes.good.store(node, Ordering::Relaxed);
-                    return Err(ClientError::Refused(Box::new(refusal)));
-                }
-                Verdict::Retry(setback) => progress.note(setback),
             }
-            let Some(pause) = progress.pause() else { return Err(progress.give_up()) };
-            tokio::time::sleep(pause).await;
+            progress.attempts += 1;
+            let Some(pause) = progress.pause() else { break };
+            tokio::select! {
+                Some(decided) = self.collect(&mut progress, &mut open, None) => return decided,
+                () = tokio::time::sleep(pause) => {}
+            }
+        }
+        let decided = self.collect(&mut progress, &mut open, None).await;
+        decided.unwrap_or_else(|| Err(progress.give_up()))
+    }
+
+    /// Waits until an open attempt decides the call. `None`: the attempt at node `until` has failed, or all attempts have.
+    async fn collect<Res>(
+        &self,
+        progress: &mut Progress,
+        open: &mut FuturesUnordered<impl Future<Output = (usize, Result<Response<Res>, Verdict>)>>,
+        until: Option<usize>,
+    ) -> Option<Result<Reply<Res>, ClientError>> {
+        loop {
+            let (node, result) = open.next().await?;
+            progress.open.retain(|other| *other != node);
+            if let Some(decided) = progress.decide(&self.nodes.list[node].endpoint, result) {
+                self.nodes.good.store(node, Ordering::Relaxed);
+                return Some(decided);
+            }
+            if until == Some(node) {
+                return None;
+            }
         }
     }
 }
@@ -275,6 +303,8 @@ struct Progress {
     /// The endpoints of a round, the last good one first.
     order: Vec<usize>,
     attempts: usize,
+    /// The endpoints whose attempts have not ended yet.
+    open: Vec<usize>,
     pause_next: Duration,
     /// When the first attempt began that may have reached a server.
     first_sent: Option<Instant>,
@@ -302,6 +332,7 @@ impl Progress {
             limit: client.timeout,
             order,
             attempts: 0,
+            open: Vec::new(),
             pause_next: PAUSE_MIN,
             first_sent: None,
             attempt_began: now,
@@ -316,7 +347,12 @@ impl Progress {
         self.order[self.attempts % self.order.len()]
     }
 
-    fn stamp<T>(&mut self, mut request: Request<T>, link: &Link) -> Request<T> {
+    /// Records the start of an attempt, and adds the headers of the call.
+    fn begin<T>(&mut self, mut request: Request<T>) -> Request<T> {
+        if !self.open.is_empty() {
+            self.first_sent.get_or_insert(self.attempt_began);
+        }
+        self.open.push(self.node());
         self.attempt_began = Instant::now();
         let metadata = request.metadata_mut();
         let mut id: AsciiMetadataValue =
@@ -324,10 +360,6 @@ impl Progress {
         // Seldom the same twice, so it would only fill the table of known headers at either end.
         id.set_sensitive(true);
         metadata.insert(REQUEST_ID, id);
-        if let Some(Ok(mut sent)) = link.stamp().map(AsciiMetadataValue::try_from) {
-            sent.set_sensitive(true);
-            metadata.insert(SENT, sent);
-        }
         if let Some(first) = self.first_sent {
             // 0 would say that this is the first attempt.
             let age_ms = u64::try_from(first.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
@@ -353,8 +385,29 @@ impl Progress {
         }
     }
 
+    /// The result of the call, if the result of this attempt is final.
+    fn decide<T>(
+        &mut self,
+        endpoint: &Endpoint,
+        result: Result<Response<T>, Verdict>,
+    ) -> Option<Result<Reply<T>, ClientError>> {
+        let is_in_doubt = self.maybe_done || !self.open.is_empty();
+        match result {
+            Ok(response) => return Some(Ok(self.reply(endpoint, response))),
+            // Throttling says nothing about an earlier attempt, which may have taken effect.
+            Err(Verdict::Final(Refusal { name, message, endpoint, .. }))
+                if is_in_doubt && name == "ThrottlingException" =>
+            {
+                let failure = Failure { endpoint, name: Some(name), message };
+                self.note(Setback { failure, maybe_done: false, hopeless: false });
+            }
+            Err(Verdict::Final(refusal)) => return Some(Err(ClientError::Refused(refusal.into()))),
+            Err(Verdict::Retry(setback)) => self.note(setback),
+        }
+        None
+    }
+
     fn note(&mut self, setback: Setback) {
-        self.attempts += 1;
         self.maybe_done |= setback.maybe_done;
         self.hopeless_in_round += usize::from(setback.hopeless);
         if setback.maybe_done || setback.failure.name.is_some() {
@@ -384,7 +437,7 @@ impl Progress {
     fn give_up(self) -> ClientError {
         let after = self.started.elapsed();
         let Self { request_id, failures, .. } = self;
-        if self.maybe_done && self.effect == Effect::Acts {
+        if self.maybe_done && self.effect != Effect::Reads {
             return ClientError::OutcomeUnknown { request_id, after, failures };
         }
         ClientError::Unreachable { request_id, after, failures }
@@ -406,6 +459,7 @@ mod tests {
                 limit: Duration::from_millis(limit_ms),
                 order: vec![0, 1],
                 attempts,
+                open: Vec::new(),
                 pause_next: PAUSE_MIN,
                 first_sent: None,
                 attempt_began: now,

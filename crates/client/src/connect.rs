@@ -9,12 +9,13 @@ use std::{
     time::Duration,
 };
 
+use bytes::Bytes;
 use conclave_pki::{
-    ConnectionClock,
+    ConnectionClock, SENT,
     domain::{self, DomainId, NotProven},
     peer_identity,
 };
-use http::Uri;
+use http::{Uri, uri::PathAndQuery};
 use hyper_util::rt::TokioIo;
 use thiserror::Error;
 use tokio::{io::AsyncReadExt, net::TcpStream};
@@ -23,10 +24,18 @@ use tokio_rustls::{
     client::TlsStream,
     rustls::{self, ClientConfig, pki_types::ServerName},
 };
-use tonic::transport::{Channel, Endpoint as Target};
+use tonic::{
+    Request,
+    metadata::AsciiMetadataValue,
+    transport::{Channel, Endpoint as Target},
+};
 use tower::service_fn;
 
-use crate::{endpoint::Endpoint, error::ClientError};
+use crate::{
+    endpoint::Endpoint,
+    error::ClientError,
+    whole::{SendGate, Whole},
+};
 
 /// TCP and TLS together.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,6 +47,11 @@ const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 /// ... and is given up after this long without an answer. A node that is merely slow answers this
 /// at once; one that hangs does not, and its requests go elsewhere.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// While an answer is due, the node gets a health check after each such wait.
+const HEALTH_CHECK_AFTER: Duration = Duration::from_millis(200);
+/// Longer than a round trip between continents.
+const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(450);
 
 /// What new connections are made with. It can be replaced; connections that are open go on.
 #[derive(Clone)]
@@ -81,10 +95,28 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// The header that says when a request was sent. None before the first connection.
-    pub(crate) fn stamp(&self) -> Option<String> {
+    /// A request with the header that says when the request was sent. Before the first connection, the header is absent.
+    pub(crate) fn request<T>(&self, message: T) -> Request<T> {
+        let mut request = Request::new(message);
         let clock = *self.clock.read().unwrap_or_else(PoisonError::into_inner);
-        clock.map(|clock| clock.stamp())
+        if let Some(Ok(mut sent)) = clock.map(|clock| AsciiMetadataValue::try_from(clock.stamp())) {
+            sent.set_sensitive(true);
+            request.metadata_mut().insert(SENT, sent);
+        }
+        request
+    }
+
+    /// Waits until the node leaves a health check unanswered. A node that is only busy with a slow request answers the checks.
+    pub(crate) async fn until_unresponsive(&self) {
+        loop {
+            tokio::time::sleep(HEALTH_CHECK_AFTER).await;
+            let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
+            let channel = Whole(self.channel.clone(), SendGate::default());
+            let check = Box::pin(channel.unary(path, self.request(Bytes::new())));
+            if tokio::time::timeout(HEALTH_CHECK_TIMEOUT, check).await.is_err() {
+                return;
+            }
+        }
     }
 }
 

@@ -1,15 +1,13 @@
 //! The calls of the gRPC API, one method each.
 
 use bytes::Bytes;
-use conclave_proto::{
-    codec::BytesCodec,
-    v1::{self, audit_client::AuditClient, audit_server, cluster_server, kms_server},
+use conclave_proto::v1::{
+    self, audit_client::AuditClient, audit_server, cluster_server, kms_server,
 };
 use futures::{FutureExt, future::BoxFuture};
 use http::uri::PathAndQuery;
 use prost::Message;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status, client::Grpc, transport::Channel};
 
 use crate::{
     call::{Client, Effect, Reply},
@@ -29,7 +27,7 @@ macro_rules! unary {
             $(#[$doc])*
             ///
             /// # Errors
-            /// As [`Client::call`].
+            /// See [`ClientError`].
             pub async fn $method(
                 &self,
                 request: v1::$request,
@@ -147,34 +145,33 @@ unary! { kms_server::SERVICE_NAME:
 
 unary! { cluster_server::SERVICE_NAME:
     /// Prepares the founding of a cluster: makes the operators' shares, commits nothing.
-    Acts PrepareInit prepare_init(PrepareInitRequest) -> PrepareInitResponse;
+    Administers PrepareInit prepare_init(PrepareInitRequest) -> PrepareInitResponse;
     /// Founds the prepared cluster.
-    Acts CommitInit commit_init(CommitInitRequest) -> CommitInitResponse;
+    Administers CommitInit commit_init(CommitInitRequest) -> CommitInitResponse;
     /// The public keys behind the start code of the node that is called.
     Reads GetStartKeys get_start_keys(GetStartKeysRequest) -> GetStartKeysResponse;
     /// Gives operator shares to the node that is called.
-    Acts Unseal unseal(UnsealRequest) -> UnsealResponse;
+    Administers Unseal unseal(UnsealRequest) -> UnsealResponse;
     /// Seals the node that is called.
-    Acts Seal seal(SealRequest) -> SealResponse;
+    Administers Seal seal(SealRequest) -> SealResponse;
     /// How the cluster, or one node, stands.
     Reads Status status(StatusRequest) -> StatusResponse;
     /// Admits nodes.
-    Acts AddNodes add_nodes(AddNodesRequest) -> AddNodesResponse;
+    Administers AddNodes add_nodes(AddNodesRequest) -> AddNodesResponse;
     /// Removes a node.
-    Acts RemoveNode remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
-    /// Removes a node that may be in the hands of an attacker.
+    Administers RemoveNode remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     /// Deals a new root key.
-    Acts RotateRoot rotate_root(RotateRootRequest) -> RotateRootResponse;
+    Administers RotateRoot rotate_root(RotateRootRequest) -> RotateRootResponse;
     /// Prepares new operator shares: they count once they are committed.
-    Acts PrepareOperatorShares prepare_operator_shares(PrepareOperatorSharesRequest) -> PrepareOperatorSharesResponse;
+    Administers PrepareOperatorShares prepare_operator_shares(PrepareOperatorSharesRequest) -> PrepareOperatorSharesResponse;
     /// Makes the prepared operator shares count.
-    Acts CommitOperatorShares commit_operator_shares(CommitOperatorSharesRequest) -> CommitOperatorSharesResponse;
+    Administers CommitOperatorShares commit_operator_shares(CommitOperatorSharesRequest) -> CommitOperatorSharesResponse;
     /// Opens the node that is called with operator shares alone.
-    Acts Recover recover(RecoverRequest) -> RecoverResponse;
+    Administers Recover recover(RecoverRequest) -> RecoverResponse;
     /// Leaves a node out of a pending dealing.
-    Acts ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
+    Administers ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
     /// Takes a node out of service, or puts it back.
-    Acts DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
+    Administers DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
     /// Puts a new domain key to use.
     Acts RotateDomainKey rotate_domain_key(RotateDomainKeyRequest) -> RotateDomainKeyResponse;
 }
@@ -189,7 +186,7 @@ impl Client {
     ///
     /// # Errors
     /// [`ClientError::PlaintextTooLarge`] beyond [`PLAINTEXT_BYTES_MAX`], before anything is sent;
-    /// else as [`Client::call`].
+    /// otherwise see [`ClientError`].
     pub async fn encrypt(
         &self,
         request: v1::EncryptRequest,
@@ -220,7 +217,9 @@ impl Client {
                     (started.elapsed(), vec![Failure { endpoint, name: None, message }]);
                 Err(match effect {
                     Effect::Reads => ClientError::Unreachable { request_id, after, failures },
-                    Effect::Acts => ClientError::OutcomeUnknown { request_id, after, failures },
+                    Effect::Acts | Effect::Administers => {
+                        ClientError::OutcomeUnknown { request_id, after, failures }
+                    }
                 })
             }
         }
@@ -238,7 +237,7 @@ impl Client {
         let path = PathAndQuery::try_from(format!("/{service}/{method}"));
         let path = path.expect("names of services and methods are plain words");
         async move {
-            let send = |channel, message| send_unary(channel, path.clone(), message);
+            let send = |channel: Whole, message| channel.unary(path.clone(), message);
             match FOR_SEALED_NODES.contains(&method) && !self.only_open {
                 true => self.or_sealed().call(effect, message, send).await,
                 false => self.call(effect, message, send).await,
@@ -250,7 +249,7 @@ impl Client {
     /// The audit entries that match. The start is retried, a stream that broke is not.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`ClientError`].
     pub async fn list_audit(
         &self,
         request: v1::ListAuditRequest,
@@ -264,7 +263,7 @@ impl Client {
     /// The whole audit log with what opens it. The start is retried, a stream that broke is not.
     ///
     /// # Errors
-    /// As [`Client::call`].
+    /// See [`ClientError`].
     pub async fn export_audit(
         &self,
         request: v1::ExportAuditRequest,
@@ -276,22 +275,8 @@ impl Client {
     }
 }
 
-async fn send_unary(
-    channel: Channel,
-    path: PathAndQuery,
-    message: Request<Bytes>,
-) -> Result<Response<Bytes>, Status> {
-    let mut grpc = Grpc::new(Whole(channel))
-        .max_decoding_message_size(MESSAGE_BYTES_MAX)
-        .max_encoding_message_size(MESSAGE_BYTES_MAX);
-    grpc.ready()
-        .await
-        .map_err(|error| Status::unknown(format!("the connection failed: {error}")))?;
-    grpc.unary(message, path, BytesCodec).await
-}
-
-fn audit(channel: Channel) -> AuditClient<Whole> {
-    AuditClient::new(Whole(channel))
+fn audit(channel: Whole) -> AuditClient<Whole> {
+    AuditClient::new(channel)
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }

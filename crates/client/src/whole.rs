@@ -4,15 +4,38 @@
 //! of its own: one more TLS record, system call and wake-up at either end for each request.
 
 use std::pin::Pin;
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll, ready};
 
+use bytes::Bytes;
+use conclave_proto::codec::BytesCodec;
+use http::uri::PathAndQuery;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use tonic::{body::Body, transport::Channel};
+use tonic::{Request, Response, Status, body::Body, client::Grpc, transport::Channel};
 use tower::Service;
 
-/// A channel whose requests do so.
+use crate::limits::MESSAGE_BYTES_MAX;
+
+/// The channel of one attempt.
 #[derive(Clone)]
-pub(crate) struct Whole(pub(crate) Channel);
+pub(crate) struct Whole(pub(crate) Channel, pub(crate) SendGate);
+
+/// Decides once whether a request is sent or withdrawn. A request that still waits for a connection can be withdrawn, and
+/// then certainly has no effect.
+#[derive(Clone, Default)]
+pub(crate) struct SendGate(Arc<OnceLock<bool>>);
+
+impl SendGate {
+    /// Withdraws the request. False: the request was already sent.
+    pub(crate) fn withdraw(&self) -> bool {
+        !*self.0.get_or_init(|| false)
+    }
+
+    /// Lets the request leave. False: the request was already withdrawn.
+    fn pass(&self) -> bool {
+        *self.0.get_or_init(|| true)
+    }
+}
 
 impl Service<http::Request<Body>> for Whole {
     type Response = <Channel as Service<http::Request<Body>>>::Response;
@@ -24,28 +47,49 @@ impl Service<http::Request<Body>> for Whole {
     }
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
-        self.0.call(request.map(|body| Body::new(Ahead { inner: body, next: None })))
+        let gate = self.1.clone();
+        self.0.call(request.map(|body| Body::new(Ahead { inner: body, gate, next: None })))
+    }
+}
+
+impl Whole {
+    /// Calls a unary method with an encoded message.
+    pub(crate) async fn unary(
+        self,
+        path: PathAndQuery,
+        message: Request<Bytes>,
+    ) -> Result<Response<Bytes>, Status> {
+        let mut grpc = Grpc::new(self)
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        grpc.ready()
+            .await
+            .map_err(|error| Status::unknown(format!("the connection failed: {error}")))?;
+        grpc.unary(message, path, BytesCodec).await
     }
 }
 
 /// A body that is asked for the next frame as soon as it has given one.
 struct Ahead<B: HttpBody> {
     inner: B,
+    gate: SendGate,
     /// What it answered, if it did at once.
     next: Option<Polled<B>>,
 }
 
 type Polled<B> = Option<Result<Frame<<B as HttpBody>::Data>, <B as HttpBody>::Error>>;
 
-impl<B: HttpBody + Unpin> HttpBody for Ahead<B>
+impl<B: HttpBody<Error = Status> + Unpin> HttpBody for Ahead<B>
 where
     B::Data: Unpin,
-    B::Error: Unpin,
 {
     type Data = B::Data;
     type Error = B::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Polled<B>> {
+        if !self.gate.pass() {
+            return Poll::Ready(Some(Err(Status::cancelled("the request was withdrawn"))));
+        }
         let frame = match self.next.take() {
             Some(next) => next,
             None => ready!(Pin::new(&mut self.inner).poll_frame(cx)),
@@ -74,10 +118,8 @@ where
 mod tests {
     use std::future::poll_fn;
 
-    use bytes::Bytes;
     use futures::{StreamExt, stream};
     use http_body_util::StreamBody;
-    use tonic::Status;
 
     use super::*;
 
@@ -85,7 +127,7 @@ mod tests {
         frames: impl futures::Stream<Item = &'static str> + Send + 'static,
     ) -> Ahead<impl HttpBody<Data = Bytes, Error = Status> + Unpin> {
         let frames = frames.map(|text| Ok(Frame::data(Bytes::from_static(text.as_bytes()))));
-        Ahead { inner: StreamBody::new(frames.boxed()), next: None }
+        Ahead { inner: StreamBody::new(frames.boxed()), gate: SendGate::default(), next: None }
     }
 
     async fn text<B>(body: &mut Ahead<B>) -> Option<Bytes>

@@ -1,9 +1,10 @@
 //! The retry loop against nodes that are real to TLS and scripted in what they answer.
 
+use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
 use crate::common::{Answer, Cluster};
-use conclave_client::{ClientError, PLAINTEXT_BYTES_MAX};
+use conclave_client::{ClientError, Endpoint, PLAINTEXT_BYTES_MAX};
 use conclave_proto::v1::{
     DescribeKeyRequest, DescribeKeyResponse, EnableKeyRequest, EnableKeyResponse, EncryptRequest,
 };
@@ -95,6 +96,42 @@ async fn a_node_that_hangs_leaves_time_for_the_others() {
     let client = cluster.client(&[&hanging, &good], 5_000);
     assert_eq!(client.enable_key(enable()).await.unwrap().endpoint, good);
     assert!(seen.lock().unwrap()[0].attempt_age_ms.unwrap() >= 1_000);
+}
+
+/// A machine whose kernel accepts connections, and whose node never answers.
+fn frozen_node() -> (TcpListener, Endpoint) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
+    (listener, endpoint)
+}
+
+#[tokio::test]
+async fn a_request_that_never_left_is_not_in_doubt() {
+    let (_listener, frozen) = frozen_node();
+    let error = Cluster::new("c1").client(&[&frozen], 300).enable_key(enable()).await.unwrap_err();
+    assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
+}
+
+/// One attempt after another would use up the whole time at the three frozen nodes.
+#[tokio::test]
+async fn the_next_node_is_asked_while_unresponsive_nodes_are_still_awaited() {
+    let cluster = Cluster::new("c1");
+    let frozen = [(); 3].map(|()| frozen_node());
+    let (good, _) = cluster.node(|_| enabled()).await;
+    let client = cluster.client(&[&frozen[0].1, &frozen[1].1, &frozen[2].1, &good], 6_000);
+    assert_eq!(client.enable_key(enable()).await.unwrap().endpoint, good);
+}
+
+#[tokio::test]
+async fn a_throttled_retry_does_not_hide_an_unknown_outcome() {
+    let cluster = Cluster::new("c1");
+    let answer = |number| match number {
+        0 => Answer::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
+        1 => Answer::Error(Code::ResourceExhausted, "ThrottlingException", ""),
+        _ => enabled(),
+    };
+    let (endpoint, _) = cluster.node(answer).await;
+    cluster.client(&[&endpoint], 5_000).enable_key(enable()).await.unwrap();
 }
 
 #[tokio::test]

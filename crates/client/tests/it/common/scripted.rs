@@ -80,6 +80,9 @@ async fn respond(
     request: Request<Incoming>,
     answer: AnswerFn,
 ) -> Result<Response<Body>, Infallible> {
+    if request.uri().path().starts_with("/grpc.health.") {
+        return Ok(Response::default());
+    }
     let header = |name: &str| Some(request.headers().get(name)?.to_str().unwrap().to_owned());
     let mut call = Call {
         path: request.uri().path().to_owned(),
