@@ -28,6 +28,7 @@ Exit codes:
   3  no node took the request: unreachable, sealed or without a quorum; nothing was done
   4  outcome unknown: the request was sent and may have been done
   5  verification failed
+  6  no quorum: `status` got an answer, but the domain cannot serve
 
 With --output json, results are one JSON object on stdout and errors one on stderr:
   {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";

@@ -59,6 +59,9 @@ pub(crate) enum CliError {
     /// Too few nodes say anything: nothing wrong was found, but not enough was seen.
     #[error("{0}")]
     NoMajority(String),
+    /// `status` found no node that can commit.
+    #[error("no quorum: {0}")]
+    NoQuorum(String),
     /// The service broke its own protocol.
     #[error("the service's answer makes no sense ({0}); check that its version is this command's")]
     Protocol(&'static str),
@@ -97,6 +100,7 @@ impl CliError {
             Self::Client(ClientError::Unreachable { .. }) | Self::NoMajority(_) => 3,
             Self::Client(ClientError::OutcomeUnknown { .. }) => 4,
             Self::Verification(_) | Self::Disagreement(_) => 5,
+            Self::NoQuorum(_) => 6,
             _ => 2,
         }
     }
@@ -108,6 +112,7 @@ impl CliError {
             Self::Server(_) | Self::Runtime(_) => "Server",
             Self::Verification(_) | Self::Disagreement(_) => "VerificationFailed",
             Self::NoMajority(_) => "NoMajority",
+            Self::NoQuorum(_) => "NoQuorum",
             Self::Protocol(_) => "Protocol",
             Self::NotDone(_) => "NotDone",
             _ => "Usage",

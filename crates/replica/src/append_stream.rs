@@ -30,6 +30,9 @@ use crate::types::{LogId, Types};
 
 /// Requests that may be unanswered at once. More would only cut what gathers into smaller pieces.
 const WINDOW: usize = 4;
+/// After this wait, a request leaves although the window is full. A distant follower would otherwise cost each commit another
+/// round trip. [`ANSWER_TIMEOUT`] bounds the number of such requests.
+const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
 /// How long the news of a commit waits for the next entries, which carry the same commit index. Sent at
 /// once, the news wakes both followers before the client gets an answer. Longer than 2 ms, followers lag
 /// so much that requests to them meet records that have changed since.
@@ -109,7 +112,7 @@ struct Sent {
     last: Option<LogId>,
     until: Instant,
     /// Makes room for another.
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Open {
@@ -195,8 +198,9 @@ impl Sending {
         window: &Arc<Semaphore>,
         rest: &mut Option<Request>,
         input: &mut BoxStream<'static, Request>,
-    ) -> Option<(OwnedSemaphorePermit, Request)> {
-        let permit = Arc::clone(window).acquire_owned().await.ok()?;
+    ) -> Option<(Option<OwnedSemaphorePermit>, Request)> {
+        let permit = tokio::time::timeout(WINDOW_WAIT_MAX, Arc::clone(window).acquire_owned());
+        let permit = permit.await.ok().and_then(Result::ok);
         let request = match rest.take() {
             Some(rest) => rest,
             None => input.next().await?,

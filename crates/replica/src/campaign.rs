@@ -17,7 +17,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
-use conclave_proto::peer::AttendRequest;
+use conclave_proto::peer::{AttendRequest, AttendResponse};
 use openraft::async_runtime::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tonic::Status;
@@ -96,10 +96,11 @@ impl Core {
     }
 }
 
-/// Sends heartbeats while this node leads. Runs until Raft stops.
+/// Sends heartbeats while this node leads, and keeps the quorum monitor up to date. Runs until Raft stops.
 pub(crate) async fn send_heartbeats(core: Arc<Core>) {
     let every = Duration::from_millis(core.config.heartbeat_ms);
     while !core.is_stopped() {
+        core.quorum.update(core.quorum_acked(), Instant::now());
         let leads = core.raft.server_metrics().borrow_watched().state.is_leader();
         if leads && core.raft.trigger().heartbeat().await.is_err() {
             return;
@@ -117,6 +118,7 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
     let mut patience = Duration::ZERO;
     let mut woke = Instant::now();
     let mut released = None;
+    let mut logged = None;
     while !core.is_stopped() {
         let now = Instant::now();
         let found = core.known();
@@ -141,7 +143,10 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
         // The only voter has nobody to wait for, unless it is standing already.
         let due = (found.alone && found.vote.committed) || silent >= patience + core.reluctance();
         if due && found.votes && !found.leads && core.standing.may_vote() {
-            tracing::info!(?silent, "no leader was heard; standing for election");
+            // One line for each silence: a partition may last for days.
+            if logged.replace(heard) != Some(heard) {
+                tracing::info!(?silent, "no heartbeat from a leader; starting an election");
+            }
             if core.raft.trigger().elect(true).await.is_err() {
                 return;
             }
@@ -199,8 +204,12 @@ async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
                 (pause * 2).clamp(LOOK_AGAIN_MIN, LOOK_AGAIN_MAX)
             }
             End::Gone => {
+                connected = false;
                 if !std::mem::replace(&mut was_gone, true) {
-                    tracing::info!(leader, "the leader's process is gone, or its node is sealed");
+                    tracing::info!(
+                        leader,
+                        "the leader refuses connections, is sealed or has stepped down"
+                    );
                 }
                 if stand_for(core, vote, leader).await.is_err() {
                     return;
@@ -245,17 +254,32 @@ async fn attend_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bo
         Err(_) => return End::Unclear(Status::deadline_exceeded("it does not answer")),
     };
     match first {
-        Some(answer) if answer.leads && answer.term == vote.leader_id.term => {}
+        Some(answer) if answer.leads && answer.term == vote.leader_id.term => {
+            record_report(core, &answer)
+        }
         Some(answer) if answer.term >= vote.leader_id.term => return End::Gone,
         _ => return End::Unclear(Status::unavailable("it is stopping")),
     }
     if connected {
         core.hearing.measure(asked.elapsed());
     }
-    match tokio::time::timeout(RENEW_EVERY, answers.message()).await {
+    let reports = async {
+        while let Ok(Some(report)) = answers.message().await {
+            record_report(core, &report);
+        }
+    };
+    match tokio::time::timeout(RENEW_EVERY, reports).await {
         Err(_) => End::Renewed,
-        Ok(_) => End::Broke,
+        Ok(()) => End::Broke,
     }
+}
+
+/// A follower needs both connections: its own for proposals, which carried the report, and the leader's for the log.
+fn record_report(core: &Core, report: &AttendResponse) {
+    let now = Instant::now();
+    let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));
+    let acked = age.and_then(|age| now.checked_sub(age));
+    core.quorum.update(acked.map(|at| at.min(core.hearing.last())), now);
 }
 
 /// Whether somebody was there to say that nobody listens.
@@ -280,6 +304,7 @@ async fn release_vote(core: &Core, vote: Vote) -> Result<(), ()> {
 
 /// The leader of `vote` is gone: this node stands for election.
 async fn stand_for(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<(), ()> {
+    core.hearing.record_leader_gone();
     release_vote(core, vote).await?;
     tokio::time::sleep(core.turn(leader) + GRACE.mul_f64(luck()) + core.reluctance()).await;
     // Whoever has a new vote by now leaves the election to that one.

@@ -7,12 +7,13 @@
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use conclave_proto::peer::{
     AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse,
     ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
 };
+use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::metrics::RaftServerMetrics;
 use tokio::sync::{Mutex, RwLock, watch};
@@ -27,6 +28,7 @@ use crate::hearing::Hearing;
 use crate::log::{Coder, Ending, Room};
 use crate::machine::Machine;
 use crate::peers::{Identity, PeerClient, Peers};
+use crate::quorum::QuorumMonitor;
 use crate::snapshot::SnapshotStore;
 use crate::standing::Standings;
 use crate::types::{PeerNode, RaftId, Types};
@@ -50,6 +52,7 @@ pub(crate) struct Core {
     pub(crate) ending: Ending,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) hearing: Hearing,
+    pub(crate) quorum: QuorumMonitor,
     /// Whether others had better lead: this node is sealed, or drained.
     pub(crate) reluctant: AtomicBool,
     pub(crate) peers: Arc<Peers>,
@@ -80,12 +83,12 @@ pub(crate) trait AskLeader: Send + 'static {
 }
 
 macro_rules! ask_leader {
-    ($($request:ty => $answer:ty, $here:ident($($asker:expr)?), $there:ident;)*) => {$(
+    ($($request:ty => $answer:ty, $here:ident, $there:ident;)*) => {$(
         impl AskLeader for $request {
             type Answer = $answer;
 
             async fn here(self, core: &Arc<Core>) -> $answer {
-                core.$here(self $(, $asker)?).await
+                core.$here(self, None).await
             }
 
             async fn there(self, mut client: PeerClient) -> Result<Response<$answer>, Status> {
@@ -96,10 +99,10 @@ macro_rules! ask_leader {
 }
 
 ask_leader! {
-    ProposeRequest => ProposeResponse, answer_propose(None), propose;
-    ReadIndexRequest => ReadIndexResponse, answer_read_index(), read_index;
-    AddLearnerRequest => AddLearnerResponse, answer_add_learner(None), add_learner;
-    ChangeMembersRequest => ChangeMembersResponse, answer_change_members(None), change_members;
+    ProposeRequest => ProposeResponse, answer_propose, propose;
+    ReadIndexRequest => ReadIndexResponse, answer_read_index, read_index;
+    AddLearnerRequest => AddLearnerResponse, answer_add_learner, add_learner;
+    ChangeMembersRequest => ChangeMembersResponse, answer_change_members, change_members;
 }
 
 /// Why nobody answered. For a proposal that means its fate is unknown, but for `NoLeader`.
@@ -132,18 +135,28 @@ impl Core {
         self.raft.server_metrics().borrow_watched().current_leader.unwrap_or(0)
     }
 
+    /// When a majority of the voters last acknowledged this node as the leader. `None` on a follower.
+    pub(crate) fn quorum_acked(&self) -> Option<Instant> {
+        let metrics = self.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        if !metrics.state.is_leader() {
+            return None;
+        }
+        match metrics.membership_config.voter_ids().eq([self.own_id()]) {
+            true => Some(Instant::now()),
+            false => metrics.last_quorum_acked.map(|at| Instant::now() - at.elapsed()),
+        }
+    }
+
     pub(crate) fn is_stopped(&self) -> bool {
         self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
     /// Ends when Raft has stopped.
     pub(crate) async fn until_stopped(&self) {
-        let mut metrics = self.raft.metrics();
-        while metrics.borrow_watched().running_state.is_ok() {
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        }
+        // Raft closes this channel when it stops. The full metrics would wake this task several times for each log entry.
+        let mut metrics = self.raft.server_metrics();
+        while metrics.changed().await.is_ok() {}
     }
 
     /// Where a member's peer listener is.

@@ -22,6 +22,8 @@ pub(crate) struct Hearing {
 struct Heard {
     leader: (u64, RaftId),
     last: Instant,
+    /// Whether the leader has sent a message since it last refused a connection.
+    is_live: bool,
     /// Smoothed; zero before the first was measured.
     round_trip: Duration,
 }
@@ -29,7 +31,7 @@ struct Heard {
 impl Hearing {
     /// `shortest` and `longest`: the configured election times.
     pub(crate) fn new(shortest: Duration, longest: Duration, now: Instant) -> Self {
-        let heard = Heard { leader: (0, 0), last: now, round_trip: Duration::ZERO };
+        let heard = Heard { leader: (0, 0), last: now, is_live: false, round_trip: Duration::ZERO };
         Self { shortest, longest, heard: Mutex::new(heard) }
     }
 
@@ -41,6 +43,20 @@ impl Hearing {
         }
         heard.leader = (term, leader);
         heard.last = now;
+        heard.is_live = true;
+    }
+
+    /// Records that the leader refuses connections or has stepped down.
+    pub(crate) fn record_leader_gone(&self) {
+        self.lock().is_live = false;
+    }
+
+    /// Whether the leader sent a message within the shortest election timeout. A node with a live leader refuses pre-votes
+    /// (Raft dissertation, 4.2.3).
+    pub(crate) fn has_live_leader(&self, now: Instant) -> bool {
+        let timeout = self.patience(0.0);
+        let heard = self.lock();
+        heard.is_live && now < heard.last + timeout
     }
 
     /// A call to the leader and back took that long.
@@ -99,6 +115,19 @@ mod tests {
         hearing.measure(MS * 300);
         assert_eq!(hearing.patience(0.0), MS * 900);
         assert_eq!(hearing.patience(1.0), MS * 1400);
+    }
+
+    #[test]
+    fn a_leader_is_live_again_with_its_next_message() {
+        let start = Instant::now();
+        let hearing = hearing(start);
+        assert!(!hearing.has_live_leader(start));
+        hearing.hear(1, 7, start);
+        assert!(!hearing.has_live_leader(start + MS * 500));
+        hearing.record_leader_gone();
+        assert!(!hearing.has_live_leader(start));
+        hearing.hear(1, 7, start + MS * 900);
+        assert!(hearing.has_live_leader(start + MS * 1_000));
     }
 
     #[test]

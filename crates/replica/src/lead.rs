@@ -1,6 +1,5 @@
 //! What the leader does for everyone: stamps and appends commands, and confirms that it leads.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use conclave_proto::peer::{
@@ -8,8 +7,9 @@ use conclave_proto::peer::{
     propose_request, propose_response, read_index_response,
 };
 use conclave_proto::store::{self as proto, command};
-use openraft::ReadPolicy;
-use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
+use conclave_store::BatchBuilder;
+use openraft::async_runtime::WatchReceiver;
+use openraft::errors::{ClientWriteError, RaftError};
 use prost::Message;
 
 use crate::caller::{PeerCaller, check};
@@ -52,7 +52,7 @@ impl Core {
 
     /// A command as it enters the log: with cluster time, checked to be one that replicas apply.
     pub(crate) fn stamped(&self, op: command::Op) -> Result<Command, Refusal> {
-        let metrics = self.metrics();
+        let metrics = self.raft.server_metrics().borrow_watched().clone();
         if !self.standing.takes_part() {
             return Err(Refusal::NotLeader(0));
         }
@@ -99,17 +99,22 @@ impl Core {
         ProposeResponse { result: Some(result) }
     }
 
+    /// Commits an empty batch, and answers with its index.
+    ///
+    /// openraft's own ReadIndex is not safe over a stream: openraft takes one answer for all requests that end at the same
+    /// log entry, so an answer from before the read can confirm a deposed leader.
     pub(crate) async fn answer_read_index(
-        self: &Arc<Self>,
+        &self,
         _: ReadIndexRequest,
+        caller: Option<PeerCaller>,
     ) -> ReadIndexResponse {
         use read_index_response::Result;
-        let result = match self.raft.get_read_log_id(ReadPolicy::ReadIndex).await {
-            Ok((read, _)) => Result::LogIndex(read.log_id().index),
-            Err(RaftError::APIError(LinearizableReadError::ForwardToLeader(forward))) => {
-                Result::NotLeader(NotLeader { leader: forward.leader_id.unwrap_or(0) })
-            }
-            Err(error) => Result::Unavailable(error.to_string()),
+        let (index, head) = self.applied.read(|it| (it.state.applied().0, it.state.head().hash));
+        let empty = command::Op::Batch(BatchBuilder::new().finish(index, head));
+        let result = match self.lead(empty, caller).await {
+            Ok(led) => Result::LogIndex(led.log_index),
+            Err(Refusal::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(Refusal::Unavailable(why)) => Result::Unavailable(why),
         };
         ReadIndexResponse { result: Some(result) }
     }

@@ -39,6 +39,7 @@ mod members;
 mod network;
 mod peers;
 mod proposer;
+mod quorum;
 mod receive;
 pub mod recovery;
 mod replica;

@@ -25,8 +25,9 @@ use crate::decided::{Decided, ProposeError};
 
 /// Txns that may wait or be in flight; beyond it a node says that it is overloaded.
 pub const QUEUE_MAX: usize = 16_384;
-/// Batches on their way at once.
-const BATCHES_IN_FLIGHT_MAX: usize = 4;
+/// Batches on their way at once. With one batch in each [`GATHER_MAX`], no txn waits for an answer while a commit takes up to
+/// two round trips of 400 ms.
+const BATCHES_IN_FLIGHT_MAX: usize = 80;
 /// While a batch is on its way, the next one goes once it has this many txns ...
 const WORTH_A_BATCH: usize = 64;
 /// ... or this long after the last one went. Many small batches cost all nodes more than they save;

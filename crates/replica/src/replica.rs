@@ -42,6 +42,7 @@ use crate::machine::Machine;
 use crate::network::Network;
 use crate::peers::{Identity, PeerDialer, Peers};
 use crate::proposer::Proposer;
+use crate::quorum::QuorumMonitor;
 use crate::returning;
 use crate::segments::SegmentsError;
 use crate::service::ReplicationService;
@@ -143,6 +144,7 @@ impl Replica {
                 ending,
                 clock,
                 hearing,
+                quorum: QuorumMonitor::new(2 * longest),
                 reluctant: AtomicBool::new(false),
                 peers,
                 counters,
@@ -243,6 +245,16 @@ impl Replica {
     /// proposed waits.
     pub fn standing(&self) -> Standing {
         self.core.standing.get()
+    }
+
+    /// Whether this node reached a leader with a majority within twice the longest election timeout.
+    pub fn has_quorum(&self) -> bool {
+        self.core.quorum.has_quorum() && self.core.standing.takes_part()
+    }
+
+    /// Waits until the last contact with a majority is too old for [`Replica::has_quorum`].
+    pub async fn quorum_lost(&self) {
+        self.core.quorum.lost().await;
     }
 
     /// A log index such that whoever has applied it sees everything that was acknowledged before

@@ -163,7 +163,12 @@ async fn compare_states(core: &Arc<Core>, floor: u64) {
         };
         compared = note.index.0;
         match compare(core, &note).await {
-            Verdict::Alike => core.standing.set(Standing::Proven),
+            Verdict::Alike if core.standing.is_proven() => {}
+            Verdict::Alike => {
+                // A majority has just answered, so the first request need not wait for the leader's next report.
+                core.quorum.update(Some(Instant::now()), Instant::now());
+                core.standing.set(Standing::Proven);
+            }
             Verdict::Parted => {
                 give_up(
                     core,

@@ -5,7 +5,7 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use conclave_proto::audit::Step;
 use conclave_proto::peer::replication_server::{Replication, ReplicationServer};
@@ -24,7 +24,8 @@ use openraft::raft::{
 };
 use prost::Message;
 use tokio::sync::mpsc;
-use tokio_stream::wrappers::ReceiverStream;
+use tokio::time::MissedTickBehavior;
+use tokio_stream::wrappers::{IntervalStream, ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::append_stream;
@@ -127,9 +128,11 @@ impl Replication for ReplicationService {
             false => raft.vote(rpc).await,
         };
         let answer = answer.map_err(stopped)?;
+        // openraft never renews a lease that `campaign` has released, although the leader may be back.
+        let keeps_leader = request.pre_vote && self.core.hearing.has_live_leader(Instant::now());
         Ok(Response::new(proto::VoteResponse {
             vote: Some(codec::vote_to_proto(&answer.vote)),
-            vote_granted: answer.vote_granted,
+            vote_granted: answer.vote_granted && !keeps_leader,
             last_log_id: answer.last_log_id.as_ref().map(codec::log_id_to_proto),
             clock_ms: self.core.clock.own_ms(),
             held: Some(self.core.witness.own()),
@@ -179,14 +182,12 @@ impl Replication for ReplicationService {
         if core.is_stopped() {
             return Err(Status::unavailable("this node is stopping"));
         }
-        let metrics = core.metrics();
-        let answer =
-            AttendResponse { leads: metrics.state.is_leader(), term: metrics.current_term };
-        let first = futures::stream::once(async move { Ok(answer) });
-        // It yields nothing: it only ends when this node does.
-        let rest = futures::stream::once(async move { core.until_stopped().await });
-        let rest = rest.filter_map(|()| std::future::ready(None));
-        Ok(Response::new(Box::pin(first.chain(rest))))
+        let stopped = async move { core.until_stopped().await };
+        let core = self.core.clone();
+        let mut ticks = tokio::time::interval(Duration::from_millis(core.config.heartbeat_ms));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let reports = IntervalStream::new(ticks).map(move |_| Ok(leader_report(&core)));
+        Ok(Response::new(Box::pin(reports.take_until(stopped))))
     }
 
     async fn propose(
@@ -202,8 +203,9 @@ impl Replication for ReplicationService {
         &self,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
+        let caller = PeerCaller::of(&request);
         let request = self.open(request)?;
-        Ok(Response::new(self.core.answer_read_index(request).await))
+        Ok(Response::new(self.core.answer_read_index(request, caller).await))
     }
 
     async fn add_learner(
@@ -259,6 +261,16 @@ impl Replication for ReplicationService {
         let core = self.core.clone();
         tokio::task::spawn_blocking(move || read_steps(&core, first, end, &answers));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+}
+
+fn leader_report(core: &Core) -> AttendResponse {
+    let metrics = core.metrics();
+    let age_ms = |at: Instant| u32::try_from(at.elapsed().as_millis()).ok();
+    AttendResponse {
+        leads: metrics.state.is_leader(),
+        term: metrics.current_term,
+        quorum_age_ms: core.quorum_acked().and_then(age_ms),
     }
 }
 

@@ -25,8 +25,6 @@ use crate::peer;
 
 /// How many log entries the next leader may lack when it is chosen. It gets them before its election.
 const HEIR_LAG_MAX: u64 = 64;
-/// How long a member may take to say whether it can take over.
-const HEIR_ANSWER_MAX: Duration = Duration::from_millis(500);
 /// How long open requests may take to end. Requests have a deadline of their own (8 s).
 pub(crate) const FINISH_MAX: Duration = Duration::from_secs(10);
 /// The same for a node that stops.
@@ -187,7 +185,7 @@ pub(crate) async fn heirs(node: &Arc<Node>, hosted: &Arc<Hosted>) -> Vec<u64> {
                 let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
                 let mut client = peer::client(node, &member.name, &member.peer, to).ok()?;
                 let answer = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
-                let answer = peer::timed(HEIR_ANSWER_MAX, answer).await.ok()?;
+                let answer = peer::timed(peer::STATUS_TIMEOUT, answer).await.ok()?;
                 let fit = lag <= HEIR_LAG_MAX && !answer.drained && answer.state == "open";
                 fit.then_some((lag, member.raft_id))
             }

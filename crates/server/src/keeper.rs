@@ -36,8 +36,6 @@ const TICK: Duration = Duration::from_millis(250);
 const PACE: Duration = Duration::from_millis(20);
 /// Between rounds of asking the others whether this node still belongs to them.
 const BELONGS_EVERY: Duration = Duration::from_secs(5);
-/// How long a member may take to answer.
-const BELONGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Starts the loop; it ends with the node, with the domain, or when told to stop.
 pub(crate) fn start(node: &Arc<Node>, hosted: &Arc<Hosted>, stop: watch::Receiver<bool>) {
@@ -121,13 +119,13 @@ async fn why_outside(node: &Arc<Node>, hosted: &Arc<Hosted>) -> Option<&'static 
             continue;
         };
         let asked = peer::timed(
-            BELONGS_TIMEOUT,
+            peer::STATUS_TIMEOUT,
             client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 }),
         )
         .await;
         let Err(status) = asked else { continue };
         refusing += usize::from(status.code() == Code::PermissionDenied);
-        if let Ok(hello) = peer::timed(BELONGS_TIMEOUT, client.hello(HelloRequest {})).await
+        if let Ok(hello) = peer::timed(peer::STATUS_TIMEOUT, client.hello(HelloRequest {})).await
             && approval::recovered(&hello.recovery, hosted.domain_id(), &operators)
                 > hosted.raft_id()
         {

@@ -33,6 +33,10 @@ use crate::status::Gathered;
 use crate::throttle::Throttle;
 use crate::token::Token;
 
+/// Why an open node cannot commit, for `/readyz`, `status` and refused requests.
+pub(crate) const NO_QUORUM: &str =
+    "no quorum: this node reaches no leader with a majority of the voters";
+
 /// What a node sets going when it takes up a domain; given by whoever stands above both.
 #[derive(Clone, Copy)]
 pub(crate) struct Attachments {
@@ -184,6 +188,17 @@ impl Node {
         })
     }
 
+    /// The hosted domain, for a request that must be committed. A node without a quorum refuses at once, so that the client
+    /// tries another node. A sealed node gives its own reason later.
+    pub(crate) fn require_quorum(&self) -> Result<Arc<Hosted>, Status> {
+        let hosted = self.require_hosted()?;
+        if !hosted.replica.has_quorum() && hosted.is_open() {
+            self.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
+            return Err(unavailable(format!("{NO_QUORUM}; retry on another node")));
+        }
+        Ok(hosted)
+    }
+
     /// Makes the folder of a domain this node was founded into or admitted to, and starts it. The caller must have proved to
     /// belong to the domain in the configuration.
     pub(crate) async fn enter(
@@ -302,14 +317,10 @@ impl Node {
         if standing != Standing::Proven {
             return Some(standing.to_string());
         }
-        let replica = hosted.replica.status();
-        if replica.log_room == Room::Exhausted {
+        if hosted.replica.status().log_room == Room::Exhausted {
             return Some("the disk is full".to_owned());
         }
-        if replica.leader.is_none() {
-            return Some("no leader".to_owned());
-        }
-        None
+        (!hosted.replica.has_quorum()).then(|| NO_QUORUM.to_owned())
     }
 
     /// The keys of this process, until the node is sealed by order.

@@ -1,7 +1,7 @@
 //! Status: of this node, and of all nodes as far as they answer.
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use conclave_proto::peer::{NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::{Member, PublicKeys};
@@ -17,16 +17,15 @@ use tokio::sync::Mutex;
 use crate::ceremony::recovering::ALONE;
 use crate::dialer::Wanted;
 use crate::hosted::Hosted;
-use crate::node::Node;
+use crate::node::{NO_QUORUM, Node};
 use crate::peer;
 use crate::token::Token;
-
-/// A node that takes longer counts as unreachable. A new connection takes four round trips.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The answer of this node to another node.
 pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
     let replica = hosted.replica.status();
+    let has_quorum = hosted.replica.has_quorum();
+    let checkpoint = hosted.replica.checkpoints().pop();
     let in_force = node.certificates.in_force();
     let state = hosted.state();
     let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
@@ -42,7 +41,10 @@ pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
         applied_index: replica.applied_index,
         audit_size: replica.audit_size,
         audit_head: replica.audit_head.to_vec(),
-        leader: replica.leader.unwrap_or_default(),
+        leader: replica.leader.filter(|_| has_quorum).unwrap_or_default(),
+        has_quorum,
+        checkpoint_index: checkpoint.map_or(0, |note| note.index.0),
+        state_digest: checkpoint.map(|note| note.state_digest.to_vec()).unwrap_or_default(),
         term: replica.term,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         detail: match &replica.standing {
@@ -53,6 +55,7 @@ pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
                 "its disk is almost full: make room now".to_owned()
             }
             Standing::Silent | Standing::Proven if hosted.awaits_members() => ALONE.to_owned(),
+            Standing::Proven if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
             Standing::Proven if hosted.is_open() => String::new(),
             Standing::Silent | Standing::Proven => detail,
             standing if detail.is_empty() || hosted.is_open() => standing.to_string(),
@@ -112,7 +115,7 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         });
         return response;
     };
-    let own = of_this_node(node, &hosted);
+    let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
     response.initialized = hosted.is_founded();
@@ -149,31 +152,34 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         members.into_iter().map(|member| (member, "voter")).collect();
     known.extend(admitted.map(|member| (member, "admitted")));
     if !known.iter().any(|(member, _)| member.name == node.name) {
-        known.push((node.member(own.raft_id), "learner"));
+        known.push((node.member(own_id), "learner"));
     }
     if hosted.awaits_members() {
         // The members on record are those of the group that was lost.
         known.retain(|(member, _)| member.name == node.name);
         for (member, role) in &mut known {
-            (member.raft_id, *role) = (own.raft_id, "recovered");
+            (member.raft_id, *role) = (own_id, "recovered");
         }
     }
     known.retain(|(member, _)| !local_only || member.name == node.name);
     let asking = known.into_iter().map(|(member, role)| {
-        let (own, hosted) = (&own, &hosted);
+        let hosted = &hosted;
         async move {
             let answer = match member.name == node.name {
-                true => Some(own.clone()),
+                true => None,
                 false => ask(node, hosted, &member).await.map(|(answer, _)| answer),
             };
             (member, role, answer)
         }
     });
-    let asked = join_all(asking).await;
-    // A sealed node hears no leader. The other nodes say who leads.
+    let mut asked = join_all(asking).await;
+    // The own status comes last, because this node may have lost its quorum while it waited for the others.
+    if let Some((.., own)) = asked.iter_mut().find(|(member, ..)| member.name == node.name) {
+        *own = Some(of_this_node(node, &hosted));
+    }
     let told = asked.iter().filter_map(|(_, _, answer)| answer.as_ref());
     let told = told.filter(|answer| answer.leader != 0).max_by_key(|answer| answer.term);
-    let leader = hosted.replica.status().leader.or(told.map(|answer| answer.leader));
+    let leader = told.map(|answer| answer.leader);
     for (member, role, answer) in asked {
         if leader == Some(member.raft_id) {
             response.leader = member.name.clone();
@@ -202,7 +208,7 @@ pub(crate) async fn ask(
     let ask = async |wanted| {
         let mut client = peer::client_of(node, &member.name, &member.peer, to, wanted).ok()?;
         let asked = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
-        peer::timed(ANSWER_TIMEOUT, asked).await.ok()
+        peer::timed(peer::STATUS_TIMEOUT, asked).await.ok()
     };
     let (proven, any) = tokio::join!(ask(Wanted::Open), ask(Wanted::Any));
     if let Some(answer) = proven {
@@ -213,6 +219,8 @@ pub(crate) async fn ask(
     if hosted.is_open() {
         // Operators compare the audit heads after a theft.
         (answer.audit_size, answer.audit_head) = (0, Vec::new());
+        (answer.checkpoint_index, answer.state_digest) = (0, Vec::new());
+        (answer.leader, answer.has_quorum, answer.spare_voters) = (0, false, None);
         if answer.state == "open" {
             answer.detail = "says that it is open, without proof".to_owned();
         }
@@ -248,5 +256,8 @@ fn node_status(member: Member, role: &str, answer: Option<NodeStatusResponse>) -
         certificate_not_after: answer.certificate_not_after,
         authority_not_after: answer.authority_not_after,
         token: answer.token,
+        has_quorum: answer.has_quorum,
+        checkpoint_index: answer.checkpoint_index,
+        state_digest: hex::encode(answer.state_digest),
     }
 }

@@ -1,7 +1,7 @@
 //! `/healthz`, `/readyz` and `/metrics`: on the api port, behind the same mutual TLS as everything
 //! there, and on the probe listener if there is one.
 //!
-//! `/healthz`: the process answers. `/readyz`: 200 if this node is open and knows a leader, else
+//! `/healthz`: the process answers. `/readyz`: 200 if this node is open and has a quorum, else
 //! 503, with the reason for those who hold a certificate. `/metrics`: Prometheus text.
 
 use std::sync::Arc;
@@ -107,6 +107,13 @@ fn registry(node: &Node) -> Registry {
     }
     certificates(&mut registry, &node.certificates);
     memory(&mut registry);
+    let has_quorum = node.hosted().is_some_and(|hosted| hosted.replica.has_quorum());
+    for (name, help, value) in [
+        ("ready", "1 if this node serves clients, as /readyz says", node.not_ready().is_none()),
+        ("quorum", "1 if this node reaches a leader with a majority of the voters", has_quorum),
+    ] {
+        gauge(&mut registry, name, help, value.into(), Unit::Other("bool".to_owned()));
+    }
     if let Some(hosted) = node.hosted() {
         for (name, value) in hosted.replica.counters().each() {
             counter(&mut registry, &format!("replica_{name}"), "Counted by the replica", value);
@@ -164,7 +171,7 @@ fn registry(node: &Node) -> Registry {
             &mut registry,
             "leader",
             "1 if this node leads",
-            i64::from(status.leader == Some(status.raft_id)),
+            i64::from(has_quorum && status.leader == Some(status.raft_id)),
             flag,
         );
         domain_keys(&mut registry, &hosted);

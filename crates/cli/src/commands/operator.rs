@@ -185,7 +185,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             })
         }
         OperatorCommand::RotateDomainKey => rotate_domain_key(app).await,
-        OperatorCommand::Status => status::ask(app, &client, true).await,
+        OperatorCommand::Status => status::ask(app, &client, true).await.map(drop),
     }
 }
 

@@ -6,6 +6,7 @@ use conclave_client::{Client, Endpoint};
 use conclave_pki::NodeName;
 use conclave_proto::v1::{NodeStatus, StatusRequest, StatusResponse};
 use serde_json::{Value, json};
+use tokio::task::JoinSet;
 
 use crate::{
     app::App,
@@ -14,24 +15,91 @@ use crate::{
     time::{utc, utc_secs},
 };
 
+/// How long an open node may take to answer. The node itself waits up to 2 s for the other nodes, and as long for an earlier
+/// caller.
+const OPEN_ANSWER_MAX: Duration = Duration::from_secs(5);
+/// The next endpoint is asked after this wait. A healthy cluster usually answers sooner.
+const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
+
+/// Prints the status of all nodes.
+///
+/// # Errors
+/// [`CliError::NoQuorum`], after the status, if no node can commit.
 pub(crate) async fn run(app: &App) -> Result<(), CliError> {
-    ask(app, &app.client()?, false).await
+    let status = ask(app, &app.client()?, false).await?;
+    if status.initialized && !has_quorum(&status) {
+        return Err(CliError::NoQuorum(explain_no_quorum(&status)));
+    }
+    Ok(())
 }
 
-/// How long open nodes may take to answer before sealed nodes are asked too.
-const OPEN_ANSWER_MAX: Duration = Duration::from_secs(3);
-
-/// Prints the status of all nodes, or of one. With a domain id, an open node answers if there is one.
-pub(crate) async fn ask(app: &App, client: &Client, local_only: bool) -> Result<(), CliError> {
+/// Prints the status of all nodes, or of the first endpoint. With a domain id, sealed nodes are the last resort.
+pub(crate) async fn ask(
+    app: &App,
+    client: &Client,
+    local_only: bool,
+) -> Result<StatusResponse, CliError> {
     let request = StatusRequest { local_only };
-    if app.domain().is_some() {
-        let open = client.only_open().with_timeout(client.timeout().min(OPEN_ANSWER_MAX));
-        if let Ok(reply) = app.wait("asking", open.status(request)).await {
-            return show(app, &reply.value, true);
+    let (status, is_proven) = match app.wait("asking", ask_open_nodes(client, request)).await {
+        Some(status) => (status, app.domain().is_some()),
+        None => (app.wait("asking", client.status(request)).await?.value, false),
+    };
+    show(app, &status, is_proven)?;
+    Ok(status)
+}
+
+/// The first answer that shows a quorum, or else the best other answer. A node that is cut off knows nothing about the
+/// majority, so its answer counts only after all endpoints were asked.
+async fn ask_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
+    let open = client.only_open().with_timeout(client.timeout().min(OPEN_ANSWER_MAX));
+    let endpoints = client.endpoints().take(if request.local_only { 1 } else { usize::MAX });
+    let mut asked = JoinSet::new();
+    for (turn, endpoint) in (0..).zip(endpoints) {
+        let node = open.at(endpoint).ok()?;
+        asked.spawn(async move {
+            tokio::time::sleep(NEXT_ENDPOINT_AFTER * turn).await;
+            node.status(request).await
+        });
+    }
+    let mut answers = Vec::new();
+    while let Some(reply) = asked.join_next().await {
+        match reply {
+            Ok(Ok(reply)) if has_quorum(&reply.value) => return Some(reply.value),
+            Ok(Ok(reply)) => answers.push(reply.value),
+            _ => {}
         }
     }
-    let status = app.wait("asking", client.status(request)).await?.value;
-    show(app, &status, false)
+    answers.into_iter().min_by_key(|status| !status.initialized)
+}
+
+fn has_quorum(status: &StatusResponse) -> bool {
+    status.nodes.iter().any(|node| node.has_quorum)
+}
+
+/// Names the missing voters and the remedy.
+fn explain_no_quorum(status: &StatusResponse) -> String {
+    let voters = || status.nodes.iter().filter(|node| node.role == "voter");
+    let total = voters().count();
+    let mut text = match total {
+        0 => "the domain serves only while a majority of the voters is open and connected."
+            .to_owned(),
+        _ => format!(
+            "the domain serves only while {} of {total} voters are open and connected.",
+            total / 2 + 1
+        ),
+    };
+    for (state, remedy) in [
+        ("unreachable", "Start these nodes, or repair the network"),
+        ("sealed", "Unseal these nodes"),
+    ] {
+        // A false node must not put its own advice into the message.
+        let names = voters().filter(|node| node.state == state).map(|node| node.id.as_str());
+        let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
+        if !names.is_empty() {
+            text += &format!(" {remedy}: {}.", names.join(", "));
+        }
+    }
+    text + " Nodes that are not among the endpoints may still serve."
 }
 
 fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliError> {
@@ -65,12 +133,6 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             writeln!(out, "{text}")?;
         }
         writeln!(out, "{}", nodes_table(&status.nodes))?;
-        if status.initialized && status.leader.is_empty() {
-            writeln!(
-                out,
-                "\nNo leader: nothing can be done until a majority of the voters is open."
-            )?;
-        }
         let sealed = status.nodes.iter().filter(|_| status.initialized).filter_map(hint);
         sealed.into_iter().try_for_each(|hint| writeln!(out, "{hint}"))
     })
@@ -180,6 +242,9 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "unseal_progress": node.unseal_progress,
         "term": node.term,
         "drained": node.drained,
+        "has_quorum": node.has_quorum,
+        "checkpoint_index": node.checkpoint_index,
+        "state_digest": node.state_digest,
         "certificate_not_after": until(node.certificate_not_after),
         "authority_not_after": until(node.authority_not_after),
     })
@@ -192,6 +257,7 @@ fn to_json(status: &StatusResponse) -> Value {
         "domain": status.domain,
         "domain_id": hex::encode(&status.domain_id),
         "leader": leader,
+        "has_quorum": has_quorum(status),
         "answered_by": status.answered_by,
         "initialized": status.initialized,
         "spare_voters": status.spare_voters,

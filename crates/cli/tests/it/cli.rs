@@ -359,19 +359,26 @@ fn an_impostor_gets_no_operator_share_and_founds_nothing() {
 }
 
 #[test]
-fn status_names_no_leader_as_null() {
+fn status_without_a_quorum_names_the_missing_voters_and_has_its_own_exit_code() {
     let world = World::with_node(|_| {
-        let node =
-            v1::NodeStatus { id: "n1".to_owned(), state: "open".to_owned(), ..Default::default() };
-        Answer::of(&v1::StatusResponse {
-            nodes: vec![node],
-            initialized: true,
+        let voter = |(id, state): (&str, &str)| v1::NodeStatus {
+            id: id.to_owned(),
+            state: state.to_owned(),
+            role: "voter".to_owned(),
             ..Default::default()
-        })
+        };
+        let nodes = [("n1", "open"), ("n2", "sealed"), ("n3", "unreachable")].map(voter).into();
+        Answer::of(&v1::StatusResponse { nodes, initialized: true, ..Default::default() })
     });
-    let json = world.json(&["status"]);
-    assert_eq!((&json["leader"], &json["nodes"][0]["id"]), (&Value::Null, &"n1".into()));
-    assert!(world.ok(&["status"]).contains("No leader"));
+    let done = world.run(&["status", "--output", "json"]);
+    assert_eq!(done.status.code(), Some(6));
+    let json: Value = serde_json::from_slice(&done.stdout).unwrap();
+    assert_eq!((&json["leader"], &json["has_quorum"]), (&Value::Null, &false.into()));
+    let error = String::from_utf8(done.stderr).unwrap();
+    for part in ["no quorum", "2 of 3 voters", "repair the network: n3.", "Unseal these nodes: n2."]
+    {
+        assert!(error.contains(part), "{error}");
+    }
 }
 
 #[test]

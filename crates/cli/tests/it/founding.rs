@@ -103,7 +103,7 @@ impl Nodes {
     }
 
     fn status(&self, id: &str) -> Option<Value> {
-        json(self.cli_at(id).args(["--timeout", "3", "--output", "json", "status"])).ok()
+        crate::harness::status_by(&mut self.cli_at(id))
     }
 
     fn state(&self, id: &str) -> Option<String> {

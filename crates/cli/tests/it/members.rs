@@ -270,7 +270,7 @@ fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
     wait_for("the old machine to wipe its keys", LONG, || {
         let mut status = cluster.cli();
         status.env("CONCLAVE_ENDPOINTS", format!("https://{}", old.api));
-        let status = json(status.args(["--timeout", "3", "--output", "json", "status"])).ok()?;
+        let status = crate::harness::status_by(&mut status)?;
         let nodes = status["nodes"].as_array()?;
         nodes.iter().any(|node| node["id"] == "n3" && node["state"] == "sealed").then_some(())
     });

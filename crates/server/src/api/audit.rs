@@ -48,7 +48,7 @@ impl AuditApi {
     ) -> Result<(Arc<Hosted>, conclave_store::Revision), Status> {
         let meta = CallMeta::parse(request.metadata())?;
         let who = Connection::of_client(request)?;
-        let hosted = self.0.require_hosted()?;
+        let hosted = self.0.require_quorum()?;
         let _inside = self.0.admission.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });
         let caller = caller(&who, &meta);

@@ -139,7 +139,7 @@ impl Cluster for ClusterApi {
         request: Request<AddNodesRequest>,
     ) -> Result<Response<AddNodesResponse>, Status> {
         let caller = client(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _inside = node.admission.enter()?;
         let request = request.into_inner();
         let added = async move {
@@ -156,7 +156,7 @@ impl Cluster for ClusterApi {
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
         let caller = client(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _inside = node.admission.enter()?;
         let name = request.into_inner().name;
         let removed = async move { members::remove(&node, &hosted, &caller, &name).await };
@@ -169,7 +169,7 @@ impl Cluster for ClusterApi {
         request: Request<RotateRootRequest>,
     ) -> Result<Response<RotateRootResponse>, Status> {
         let caller = client(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _inside = node.admission.enter()?;
         let rotated = async move { rooting::rotate(&node, &hosted, &caller).await };
         to_the_end(rotated).await.map(Response::new)
@@ -225,7 +225,7 @@ impl Cluster for ClusterApi {
         request: Request<ExcludeNodeRequest>,
     ) -> Result<Response<ExcludeNodeResponse>, Status> {
         let caller = client(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _inside = node.admission.enter()?;
         let name = request.into_inner().name;
         rooting::exclude(&node, &hosted, &caller, &name).await?;
@@ -238,7 +238,7 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<DrainNodeResponse>, Status> {
         let caller = client(&request)?;
         // No request to be let in: a drained node takes the order to serve again.
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let DrainNodeRequest { name, drained } = request.into_inner();
         let done = async move { draining::order(&node, &hosted, &caller, &name, drained).await };
         to_the_end(done).await?;

@@ -3,6 +3,7 @@
 
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use tower::{Service, service_fn};
 
 use crate::api::REQUEST_BYTES_MAX;
 use crate::listener::Connection;
-use crate::meta::{CallMeta, put_revision};
+use crate::meta::{CallMeta, outcome_unknown, put_revision};
 use crate::node::Node;
 use crate::offload;
 use crate::refusals::to_status;
@@ -151,7 +152,7 @@ pub(crate) async fn execute(
     meta: &CallMeta,
     request: Request,
 ) -> Result<Executed, Status> {
-    let hosted = node.require_hosted()?;
+    let hosted = node.require_quorum()?;
     let _inside = node.admission.enter()?;
     let caller = caller(who, meta);
     // Only a caller who may have a key pair gets one generated.
@@ -160,7 +161,15 @@ pub(crate) async fn execute(
     } else {
         request
     };
-    let performed = perform(&hosted, &node.request_counters, &caller, meta.age, &request).await?;
+    let counters = &node.request_counters;
+    let performed = tokio::select! {
+        biased;
+        performed = perform(&hosted, counters, &caller, meta.age, &request) => performed?,
+        () = hosted.replica.quorum_lost(), if hosted.is_open() => {
+            counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
+            return Err(outcome_unknown("this node lost its quorum during the request"));
+        }
+    };
     let domain = hosted.domain_name();
     let (response, revision) = performed.into_response(&domain)?;
     Ok(Executed { response, domain, revision })

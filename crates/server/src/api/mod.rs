@@ -24,10 +24,10 @@ use crate::{throttle, web};
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Between looks at whether the node serves.
-const HEALTH_EVERY: Duration = Duration::from_millis(500);
+const HEALTH_EVERY: Duration = Duration::from_millis(200);
 
 /// gRPC health: the whole ("") serves while the process answers, `conclave.v1.Kms` while it is open
-/// and knows a leader, as `/readyz` says.
+/// and has a quorum, as `/readyz` says.
 async fn report_health(node: Weak<Node>, reporter: HealthReporter) {
     while let Some(node) = node.upgrade() {
         match node.not_ready() {

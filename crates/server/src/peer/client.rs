@@ -16,6 +16,10 @@ use crate::dialer::Wanted;
 use crate::meta::unavailable;
 use crate::node::Node;
 
+/// How long another node may take to tell its status. Each question opens a connection, so the answer takes four round trips,
+/// of up to 400 ms.
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
 pub(crate) type Client = MembersClient<InterceptedService<Channel, Target>>;
 
 /// Whom a call is meant for, if its target has a domain yet.

@@ -144,11 +144,11 @@ impl Cluster {
     }
 
     pub fn status(&self) -> Option<Value> {
-        json(self.cli().args(["--timeout", "3", "--output", "json", "status"])).ok()
+        status_by(&mut self.cli())
     }
 
     pub fn status_at(&self, id: &str) -> Option<Value> {
-        json(self.cli_at(id).args(["--timeout", "3", "--output", "json", "status"])).ok()
+        status_by(&mut self.cli_at(id))
     }
 
     /// What that node says of itself.
@@ -376,6 +376,12 @@ pub fn json(command: &mut Command) -> Result<Value, String> {
         return Err(String::from_utf8_lossy(&output.stderr).into_owned());
     }
     serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())
+}
+
+/// What `conclave status` prints, with or without a quorum. `None`: no node answers.
+pub fn status_by(command: &mut Command) -> Option<Value> {
+    let output = command.args(["--timeout", "3", "--output", "json", "status"]).output().unwrap();
+    serde_json::from_slice(&output.stdout).ok()
 }
 
 /// Waits for a condition; panics if it does not come.
