@@ -1,0 +1,221 @@
+//! A cluster of real processes, operated through the command line like a production cluster.
+
+mod disk;
+pub(crate) mod network;
+mod node;
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context, Result, bail, ensure};
+use conclave_client::{Client, ClientConfig};
+use conclave_pki::{Authority, Issued, Kind, TlsFiles, TlsMaterial, domain::DomainId};
+use conclave_proto::v1::{StatusRequest, StatusResponse};
+use serde_json::Value;
+
+use self::network::Network;
+pub(crate) use self::node::{Node, Seal, Setup};
+use crate::system::{block_on, output, retry};
+
+/// The principal with all roles.
+pub(crate) const ADMIN: &str = "admin";
+/// The principal that initializes the cluster and runs the operator commands.
+const OPERATOR: &str = "operator";
+
+pub(crate) struct Cluster {
+    pub(crate) nodes: Vec<Node>,
+    /// The first `members` nodes belong to the domain. Only the last node ever leaves.
+    pub(crate) members: usize,
+    pub(crate) network: Network,
+    conclave: PathBuf,
+    seal: Seal,
+    authority: Authority,
+    /// The domain id and the audit verifier key, after the initialization.
+    identity: Option<(DomainId, String)>,
+    /// The last field, so that the disks are unmounted before the folder is removed.
+    root: tempfile::TempDir,
+}
+
+impl Cluster {
+    /// Starts and initializes a cluster, and waits until all nodes are ready.
+    pub(crate) fn start(setup: Setup) -> Result<Self> {
+        std::fs::create_dir_all(setup.logs)?;
+        let root = tempfile::Builder::new().prefix("jepsen-").tempdir()?;
+        let ca = conclave_pki::new_authority(&"jepsen".parse()?, 30, yesterday())?;
+        save(root.path(), "ca", &ca)?;
+        let authority = Authority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let network = Network::create(setup.nodes, setup.ipv6)?;
+        let mut nodes = Vec::new();
+        for index in 0..setup.nodes {
+            let address = network.address(index);
+            let mut node = Node::create(setup, root.path(), index, address)?;
+            let issued = authority.issue_node(
+                &node.name.parse()?,
+                &[address.to_string()],
+                29,
+                yesterday(),
+            )?;
+            save(root.path(), &node.name, &issued)?;
+            node.start()?;
+            retry(|| node.get("/healthz"))?;
+            nodes.push(node);
+        }
+        let (conclave, members, seal) = (setup.conclave.to_owned(), setup.nodes, setup.seal);
+        let mut cluster =
+            Self { nodes, members, network, conclave, seal, authority, identity: None, root };
+        cluster.initialize()?;
+        Ok(cluster)
+    }
+
+    /// The certificate of a principal, issued at the first use.
+    pub(crate) fn tls(&self, principal: &str) -> Result<TlsMaterial> {
+        let root = self.root.path();
+        let [cert, key] = ["pem", "key"].map(|kind| root.join(format!("{principal}.{kind}")));
+        if !cert.exists() {
+            save(
+                root,
+                principal,
+                &self.authority.issue_client(&principal.parse()?, 29, yesterday())?,
+            )?;
+        }
+        let files = TlsFiles { ca: root.join("ca.pem"), cert, key };
+        Ok(TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?)
+    }
+
+    /// A client with new connections that retries at all nodes.
+    pub(crate) fn client(&self, principal: &str) -> Result<Client> {
+        let endpoints = self.nodes.iter().map(|node| node.api.to_string().parse());
+        Ok(Client::new(ClientConfig {
+            endpoints: endpoints.collect::<Result<_, _>>()?,
+            domain: self.identity.as_ref().map(|(domain, _)| *domain),
+            tls: self.tls(principal)?,
+            timeout: conclave_client::TIMEOUT_DEFAULT,
+        })?)
+    }
+
+    /// The command `conclave WORDS` of the operator.
+    pub(crate) fn command(&self, words: &str) -> Command {
+        let endpoints: Vec<_> = self.nodes.iter().map(|node| node.api.to_string()).collect();
+        let code = |node: &Node| node.data.join("start-code").display().to_string();
+        let mut command = Command::new(&self.conclave);
+        command
+            .args(words.split_whitespace())
+            .current_dir(&self.root)
+            .env_clear()
+            .env("CONCLAVE_ENDPOINTS", endpoints.join(","))
+            .env("CONCLAVE_START_CODES", self.nodes.iter().map(code).collect::<Vec<_>>().join(":"))
+            .env("CONCLAVE_CA_CERT", "ca.pem")
+            .env("CONCLAVE_CLIENT_CERT", format!("{OPERATOR}.pem"))
+            .env("CONCLAVE_CLIENT_KEY", format!("{OPERATOR}.key"));
+        if let Some((domain, audit_key)) = &self.identity {
+            command.env("CONCLAVE_DOMAIN", domain.to_string()).env("CONCLAVE_AUDIT_KEY", audit_key);
+        }
+        command
+    }
+
+    /// [`Cluster::command`] with enough operator shares.
+    pub(crate) fn approved_command(&self, words: &str) -> Result<Command> {
+        let mut command = self.command(words);
+        for share in std::fs::read_dir(self.root.path().join("shares"))?.take(2) {
+            command.arg("--share-file").arg(share?.path());
+        }
+        Ok(command)
+    }
+
+    /// The status as `node` reports it: of the node alone, or of all members.
+    pub(crate) fn status(&self, node: usize, local_only: bool) -> Result<StatusResponse> {
+        let client = pinned(&self.client(OPERATOR)?, node);
+        Ok(block_on(client.status(StatusRequest { local_only }))?.value)
+    }
+
+    /// The index of the leader. The first node must run.
+    pub(crate) fn leader(&self) -> Result<usize> {
+        retry(|| {
+            let leader = self.status(0, false)?.leader;
+            self.nodes.iter().position(|node| node.name == leader).context("no node leads")
+        })
+    }
+
+    /// Ends all faults, replaces damaged nodes, and waits until all members are ready.
+    pub(crate) fn heal(&mut self) -> Result<()> {
+        self.network.heal()?;
+        self.nodes.iter_mut().try_for_each(Node::heal)?;
+        for index in 0..self.nodes.len() {
+            if std::mem::take(&mut self.nodes[index].is_damaged) {
+                let Node { name, peer, .. } = &self.nodes[index];
+                let mut replace = self.approved_command(&format!("node replace {name}={peer}"))?;
+                retry(|| output(&mut replace))?;
+            }
+        }
+        self.wait_until_ready()
+    }
+
+    /// Waits until all members are ready, and enters operator shares at sealed nodes without an HSM.
+    pub(crate) fn wait_until_ready(&mut self) -> Result<()> {
+        retry(|| {
+            let members = &mut self.nodes[..self.members];
+            match members.iter_mut().try_for_each(Node::check_running) {
+                Ok(()) => self.check_ready().map(Ok),
+                ended => Ok(ended),
+            }
+        })?
+    }
+
+    fn check_ready(&self) -> Result<()> {
+        let mut waiting = Vec::new();
+        for (index, node) in self.nodes[..self.members].iter().enumerate() {
+            if node.is_ready() {
+                continue;
+            }
+            let Some(status) = self.status(index, true)?.nodes.pop() else {
+                bail!("{} has no status", node.name)
+            };
+            if self.seal == Seal::Operator && status.state == "sealed" {
+                let unseal = format!("operator unseal --endpoints {}", node.api);
+                output(&mut self.approved_command(&unseal)?)?;
+            }
+            waiting.push(format!("{} is {} ({})", node.name, status.state, status.detail));
+        }
+        ensure!(waiting.is_empty(), "not ready: {}", waiting.join("; "));
+        Ok(())
+    }
+
+    fn initialize(&mut self) -> Result<()> {
+        self.tls(OPERATOR)?;
+        let mut init = self.command(
+            "operator init --output json --domain test --account 000000000000 --shares 2-of-3 --shares-out shares",
+        );
+        init.args(self.nodes.iter().map(|node| format!("--member={}={}", node.name, node.peer)));
+        let result: Value = serde_json::from_str(&output(&mut init)?)?;
+        let text = |field: &'static str| result[field].as_str().context(field);
+        self.identity = Some((text("domain_id")?.parse()?, text("audit_verifier_key")?.to_owned()));
+        let mut create = self.command(&format!("principal create {ADMIN}"));
+        let roles = ["operator", "key-administrator", "key-user", "auditor"];
+        output(create.args(roles.map(|role| format!("--role={role}"))))?;
+        self.wait_until_ready()
+    }
+}
+
+/// The same client, with one attempt at `node` for each call.
+pub(crate) fn pinned(client: &Client, node: usize) -> Client {
+    let endpoint = client.endpoints().nth(node).expect("a client has the endpoints of all nodes");
+    client.at(endpoint).expect("the endpoint comes from the client")
+}
+
+/// Certificates begin a day early, for nodes whose clocks are set back.
+fn yesterday() -> SystemTime {
+    SystemTime::now() - Duration::from_secs(86_400)
+}
+
+fn save(root: &Path, name: &str, issued: &Issued) -> Result<()> {
+    conclave_pki::write_public(
+        &root.join(format!("{name}.pem")),
+        issued.certificate_pem.as_bytes(),
+    )?;
+    conclave_pki::write_private(
+        &root.join(format!("{name}.key")),
+        issued.key_pem.expose().as_bytes(),
+    )?;
+    Ok(())
+}

@@ -1,0 +1,247 @@
+//! One node: its files, its process and its clock.
+
+use std::fs::{self, File};
+use std::io::{Read, Write};
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitStatus};
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
+use conclave_hsm_faults::softhsm::{self, SoftHsm};
+use rustix::process::{Pid, Signal, kill_process};
+use serde::{Deserialize, Serialize};
+use time::{OffsetDateTime, format_description::well_known::Rfc3339};
+
+use super::disk::Disk;
+use crate::system::{retry, shell};
+
+const PIN: &str = "throw-away";
+
+/// How a node opens after a start.
+#[derive(Clone, Copy, PartialEq, ValueEnum, Serialize, Deserialize)]
+pub(crate) enum Seal {
+    /// With a SoftHSM token.
+    Hsm,
+    /// With operator shares, which the harness enters.
+    Operator,
+}
+
+/// The kind of cluster to start.
+#[derive(Clone, Copy)]
+pub(crate) struct Setup<'a> {
+    pub(crate) conclave: &'a Path,
+    /// The folder for the logs of the nodes.
+    pub(crate) logs: &'a Path,
+    pub(crate) nodes: usize,
+    pub(crate) ipv6: bool,
+    pub(crate) seal: Seal,
+    /// Whether [`Node::shift_clock`] works. libfaketime slows the nodes down.
+    pub(crate) fake_clocks: bool,
+    /// Log entries between two snapshots.
+    pub(crate) snapshot_entries: u64,
+}
+
+pub(crate) struct Node {
+    pub(crate) name: String,
+    pub(crate) api: SocketAddr,
+    pub(crate) peer: SocketAddr,
+    pub(crate) disk: Disk,
+    pub(crate) data: PathBuf,
+    pub(crate) log: PathBuf,
+    /// Whether the current fault allows the process to end by itself.
+    pub(crate) may_exit: bool,
+    /// Whether the current fault has changed the data folder, so that healing must replace the node.
+    pub(crate) is_damaged: bool,
+    probe: SocketAddr,
+    clock: PathBuf,
+    command: Command,
+    process: Option<Child>,
+}
+
+impl Node {
+    /// Writes the files of a node under `root`, where the certificates are expected too.
+    pub(super) fn create(setup: Setup, root: &Path, index: usize, address: IpAddr) -> Result<Self> {
+        let name = format!("n{}", index + 1);
+        let folder = root.join(&name);
+        let disk = Disk::create(&folder.join("disk"))?;
+        let [api, peer, probe] = [7400, 7401, 7402].map(|port| SocketAddr::new(address, port));
+        let mut config = format!(
+            "data_dir = 'disk/data'
+             worker_threads = 1
+             api.listen = '{api}'
+             peer.listen = '{peer}'
+             probe = {{ listen = '{probe}', metrics = true, allow_remote = true }}
+             tls = {{ ca = '../ca.pem', cert = '../{name}.pem', key = '../{name}.key' }}
+             log.level = 'info,openraft=error,conclave_server::probe=debug'
+             raft.snapshot_entries = {}\n",
+            setup.snapshot_entries
+        );
+        // `ip netns exec` would also copy the mounts, and so keep the disks of the other nodes in use.
+        let mut command = Command::new("nsenter");
+        command.arg(format!("--net=/run/netns/host{index}")).arg(setup.conclave);
+        command.args(["server", "--config"]).arg(folder.join("conclave.toml"));
+        if setup.seal == Seal::Hsm {
+            let hsm = SoftHsm::create(&folder);
+            hsm.add_token(&name, PIN);
+            command.env("SOFTHSM2_CONF", hsm.configuration()).env("PIN", PIN);
+            config += &format!(
+                "seal.type = 'pkcs11'
+                 seal.pkcs11 = {{ module = {:?}, token_label = '{name}', pin_env = 'PIN' }}\n",
+                softhsm::module()
+            );
+        }
+        fs::write(folder.join("conclave.toml"), config)?;
+        let clock = folder.join("clock");
+        if setup.fake_clocks {
+            command
+                .env("LD_PRELOAD", shell("ls /usr/lib/*/faketime/libfaketimeMT.so.1")?.trim())
+                .env("FAKETIME_TIMESTAMP_FILE", &clock)
+                .envs([("FAKETIME_CACHE_DURATION", "1"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
+        }
+        let log = setup.logs.join(format!("{name}.log"));
+        command.stderr(File::create(&log)?);
+        let data = folder.join("disk/data");
+        let (may_exit, is_damaged, process) = (false, false, None);
+        let node = Self {
+            name,
+            api,
+            peer,
+            disk,
+            data,
+            log,
+            may_exit,
+            is_damaged,
+            probe,
+            clock,
+            command,
+            process,
+        };
+        node.write_clock(0)?;
+        Ok(node)
+    }
+
+    /// Starts the process, unless the process runs.
+    pub(crate) fn start(&mut self) -> Result<()> {
+        if self.process.is_none() {
+            self.process = Some(self.command.spawn()?);
+        }
+        Ok(())
+    }
+
+    /// Sends `signal`, and waits for the end of the process.
+    pub(crate) fn stop(&mut self, signal: Signal) -> Result<ExitStatus> {
+        self.check_running()?;
+        self.signal(signal)?;
+        self.wait_for_exit()
+    }
+
+    pub(crate) fn wait_for_exit(&mut self) -> Result<ExitStatus> {
+        let process = self.process.as_mut().context("the node does not run")?;
+        let status = retry(|| process.try_wait()?.context(format!("{} still runs", self.name)))?;
+        self.process = None;
+        Ok(status)
+    }
+
+    /// Suspends the process with SIGSTOP.
+    pub(crate) fn pause(&mut self) -> Result<()> {
+        self.signal(Signal::STOP)?;
+        let pid = self.process.as_ref().context("the node does not run")?.id();
+        retry(|| {
+            let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
+            ensure!(stat.contains(") T "), "{} is not paused", self.name);
+            Ok(())
+        })
+    }
+
+    /// Shifts the wall clock, and waits until the node's log shows the shifted time.
+    pub(crate) fn shift_clock(&self, seconds: i64) -> Result<()> {
+        self.write_clock(seconds)?;
+        retry(|| {
+            // The node logs a malformed request.
+            self.get("not a path")?;
+            let log = fs::read_to_string(&self.log)?;
+            let stamp = log.lines().last().and_then(|line| line.split(' ').next());
+            let logged = OffsetDateTime::parse(stamp.context("the log is empty")?, &Rfc3339)?;
+            let now = OffsetDateTime::UNIX_EPOCH + std::time::UNIX_EPOCH.elapsed()?;
+            let shift = (logged - now).whole_seconds();
+            ensure!(
+                shift.abs_diff(seconds) <= 1,
+                "the clock of {} is shifted by {shift} s",
+                self.name
+            );
+            Ok(())
+        })
+    }
+
+    /// The whole HTTP response of the probe listener.
+    pub(crate) fn get(&self, path: &str) -> Result<String> {
+        let mut stream = TcpStream::connect(self.probe)?;
+        stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+        stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        Ok(response)
+    }
+
+    pub(crate) fn is_ready(&self) -> bool {
+        self.get("/readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
+    }
+
+    /// Starts the node again with an empty data folder.
+    pub(crate) fn wipe(&mut self) -> Result<()> {
+        self.stop(Signal::KILL)?;
+        fs::remove_dir_all(&self.data)?;
+        self.start()?;
+        retry(|| self.get("/healthz")).map(drop)
+    }
+
+    /// Ends all faults of process, disk and clock.
+    pub(super) fn heal(&mut self) -> Result<()> {
+        self.check_running()?;
+        self.write_clock(0)?;
+        self.signal(Signal::CONT)?;
+        if self.is_damaged {
+            self.wipe()?;
+        }
+        if self.process.is_some() && (self.disk.has_failed() || self.exit_status()?.is_some()) {
+            self.stop(Signal::KILL)?;
+        }
+        self.disk.heal()?;
+        self.may_exit = false;
+        self.start()
+    }
+
+    /// Fails if the process has ended without a cause in the current fault.
+    pub(super) fn check_running(&mut self) -> Result<()> {
+        let is_expected = self.exit_status()?.is_none() || self.may_exit;
+        ensure!(is_expected, "{} ended by itself; see {}", self.name, self.log.display());
+        Ok(())
+    }
+
+    fn exit_status(&mut self) -> Result<Option<ExitStatus>> {
+        Ok(self.process.as_mut().map(Child::try_wait).transpose()?.flatten())
+    }
+
+    fn signal(&mut self, signal: Signal) -> Result<()> {
+        if let (None, Some(process)) = (self.exit_status()?, &self.process) {
+            kill_process(Pid::from_child(process), signal)?;
+        }
+        Ok(())
+    }
+
+    fn write_clock(&self, seconds: i64) -> Result<()> {
+        let next = self.clock.with_extension("next");
+        fs::write(&next, format!("{seconds:+}\n"))?;
+        Ok(fs::rename(next, &self.clock)?)
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        // A process that writes to a frozen disk cannot end. After an error, the end of the PID namespace kills the process.
+        let _ = self.disk.heal();
+        let _ = self.stop(Signal::KILL);
+    }
+}

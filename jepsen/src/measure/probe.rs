@@ -1,0 +1,120 @@
+//! The clients of the measurements, which encrypt and record their times.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use conclave_client::Client;
+use conclave_proto::v1::{CreateKeyRequest, EncryptRequest};
+use tokio::task::JoinSet;
+
+use crate::cluster::{ADMIN, Cluster, Seal, Setup};
+use crate::system::block_on;
+
+const KEY: &str = "alias/probe";
+
+/// Starts a cluster with default settings and the key of the probes.
+pub(super) fn start_cluster(conclave: &Path, logs: &Path, nodes: usize) -> Result<Cluster> {
+    let logs = &logs.join(format!("{nodes}-nodes"));
+    let setup = Setup {
+        conclave,
+        logs,
+        nodes,
+        ipv6: false,
+        seal: Seal::Hsm,
+        fake_clocks: false,
+        snapshot_entries: 20_000,
+    };
+    let cluster = Cluster::start(setup)?;
+    let request = CreateKeyRequest { alias: KEY.to_owned(), ..Default::default() };
+    block_on(cluster.client(ADMIN)?.create_key(request))?;
+    Ok(cluster)
+}
+
+/// One call.
+pub(super) struct Sample {
+    pub(super) began: Instant,
+    pub(super) ended: Instant,
+    pub(super) is_ok: bool,
+}
+
+impl Sample {
+    pub(super) async fn take(client: Client) -> Self {
+        let request = EncryptRequest {
+            key_id: KEY.to_owned(),
+            plaintext: vec![0; 1024],
+            ..Default::default()
+        };
+        let began = Instant::now();
+        let is_ok = client.encrypt(request).await.is_ok();
+        Self { began, ended: Instant::now(), is_ok }
+    }
+
+    pub(super) fn ms(&self) -> u128 {
+        (self.ended - self.began).as_millis()
+    }
+}
+
+/// Clients that call again and again in the background.
+pub(super) struct Probes {
+    is_stopping: Arc<AtomicBool>,
+    tasks: JoinSet<Vec<Sample>>,
+}
+
+impl Probes {
+    /// Each client pauses for 1 to 20 ms between its calls, so that the clients do not move in step.
+    pub(super) fn start(clients: impl IntoIterator<Item = Client>) -> Self {
+        let is_stopping = Arc::new(AtomicBool::new(false));
+        let mut tasks = JoinSet::new();
+        for (seed, client) in (0..).zip(clients) {
+            let (is_stopping, mut rng) = (is_stopping.clone(), fastrand::Rng::with_seed(seed));
+            tasks.spawn(async move {
+                let mut samples = Vec::new();
+                while !is_stopping.load(Relaxed) {
+                    samples.push(Sample::take(client.clone()).await);
+                    tokio::time::sleep(Duration::from_millis(rng.u64(1..=20))).await;
+                }
+                samples
+            });
+        }
+        Self { is_stopping, tasks }
+    }
+
+    pub(super) fn stop(self) -> Vec<Sample> {
+        self.is_stopping.store(true, Relaxed);
+        block_on(self.tasks.join_all()).into_iter().flatten().collect()
+    }
+}
+
+/// The percentile by the nearest-rank method. Without values, the result exceeds every limit.
+pub(super) fn percentile(values: impl IntoIterator<Item = u128>, percent: usize) -> u128 {
+    let mut values: Vec<_> = values.into_iter().collect();
+    values.sort_unstable();
+    let rank = (values.len() * percent).div_ceil(100);
+    rank.checked_sub(1).map_or(u128::MAX, |index| values[index])
+}
+
+/// A Markdown table whose rows are checked against limits.
+pub(super) struct Table {
+    missed: usize,
+}
+
+impl Table {
+    /// `columns` are separated by ` | `.
+    pub(super) fn new(columns: &str) -> Self {
+        println!("| {columns} | limits |\n{}|", "|---".repeat(columns.split('|').count() + 1));
+        Self { missed: 0 }
+    }
+
+    pub(super) fn row(&mut self, cells: &str, is_within_limits: bool) {
+        println!("| {cells} | {} |", if is_within_limits { "met" } else { "**missed**" });
+        self.missed += usize::from(!is_within_limits);
+    }
+
+    pub(super) fn finish(self) -> Result<()> {
+        anyhow::ensure!(self.missed == 0, "{} rows missed their limits", self.missed);
+        Ok(())
+    }
+}

@@ -1,0 +1,127 @@
+//! The sequential specification that both judges apply.
+//!
+//! An *object* is two keys, an alias for one of the keys, and a principal. Objects are independent of each other. An
+//! operation such as `Encrypt` reads three records, so the model also covers transactions over several records.
+
+use serde::Serialize;
+
+/// The limit of AWS KMS for on-demand rotations of a key.
+const ROTATIONS_MAX: u32 = 25;
+
+/// An operation on one object. `key` is 0 or 1.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+pub(crate) enum Op {
+    /// `DescribeKey`.
+    Read {
+        key: usize,
+    },
+    /// `UpdateKeyDescription`.
+    Write {
+        key: usize,
+        value: u64,
+    },
+    SetEnabled {
+        key: usize,
+        enabled: bool,
+    },
+    Rotate {
+        key: usize,
+    },
+    MoveAlias {
+        key: usize,
+    },
+    /// `ListAliases`, to find the target of the alias.
+    List,
+    /// `Encrypt` with the alias, called by the object's principal.
+    Encrypt,
+    /// `Decrypt` of a ciphertext that the call with the number `plaintext` has returned.
+    Decrypt {
+        key: usize,
+        plaintext: u64,
+    },
+    /// Creates or deletes the object's principal.
+    SetAccess {
+        allowed: bool,
+    },
+}
+
+impl Op {
+    pub(crate) fn is_write(self) -> bool {
+        !matches!(self, Self::Read { .. } | Self::List | Self::Encrypt | Self::Decrypt { .. })
+    }
+}
+
+/// The answer to an operation.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(crate) enum Output {
+    Done,
+    Key {
+        value: u64,
+        enabled: bool,
+    },
+    Versions(u32),
+    /// The key behind the alias.
+    Target(usize),
+    Plaintext(u64),
+    /// The name of the error.
+    Refused(String),
+    /// An answer that fits no state of the object.
+    Malformed,
+}
+
+/// The state of one object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct State {
+    keys: [KeyState; 2],
+    target: usize,
+    revoked: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct KeyState {
+    value: u64,
+    disabled: bool,
+    rotations: u32,
+}
+
+impl State {
+    /// Applies an operation, and returns the only correct answer.
+    pub(crate) fn apply(&mut self, op: Op) -> Output {
+        if let Some(error) = self.refusal(op) {
+            return Output::Refused(error.to_owned());
+        }
+        match op {
+            Op::Read { key } => {
+                let KeyState { value, disabled, .. } = self.keys[key];
+                return Output::Key { value, enabled: !disabled };
+            }
+            Op::List | Op::Encrypt => return Output::Target(self.target),
+            Op::Decrypt { plaintext, .. } => return Output::Plaintext(plaintext),
+            Op::Rotate { key } => {
+                self.keys[key].rotations += 1;
+                return Output::Versions(self.keys[key].rotations + 1);
+            }
+            Op::Write { key, value } => self.keys[key].value = value,
+            Op::SetEnabled { key, enabled } => self.keys[key].disabled = !enabled,
+            Op::MoveAlias { key } => self.target = key,
+            Op::SetAccess { allowed } => self.revoked = !allowed,
+        }
+        Output::Done
+    }
+
+    fn refusal(&self, op: Op) -> Option<&'static str> {
+        Some(match op {
+            Op::Encrypt if self.revoked => "AccessDeniedException",
+            Op::Encrypt if self.keys[self.target].disabled => "DisabledException",
+            Op::Decrypt { key, .. } | Op::Rotate { key } if self.keys[key].disabled => {
+                "DisabledException"
+            }
+            Op::Rotate { key } if self.keys[key].rotations == ROTATIONS_MAX => {
+                "LimitExceededException"
+            }
+            Op::SetAccess { allowed: false } if self.revoked => "NotFoundException",
+            Op::SetAccess { allowed: true } if !self.revoked => "AlreadyExistsException",
+            _ => return None,
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! The parameters of one run, and the tiers of runs.
+
+use std::fmt;
+
+use clap::{Args, ValueEnum, builder::RangedU64ValueParser};
+use fastrand::Rng;
+use serde::{Deserialize, Serialize};
+
+use crate::cluster::Seal;
+use crate::fault::Fault;
+use crate::workload::Workload;
+
+#[derive(Clone, Copy, Args, Serialize, Deserialize)]
+pub(crate) struct Plan {
+    #[arg(long, default_value = "register")]
+    pub(crate) workload: Workload,
+    #[arg(long, default_value = "partition")]
+    pub(crate) fault: Fault,
+    /// 3 to 7.
+    #[arg(long, default_value_t = 5, value_parser = RangedU64ValueParser::<usize>::from(3..=7))]
+    pub(crate) nodes: usize,
+    /// Connect nodes and clients over IPv6.
+    #[arg(long)]
+    pub(crate) ipv6: bool,
+    #[arg(long, default_value = "hsm")]
+    pub(crate) seal: Seal,
+    /// How many faults to inject, one after another.
+    #[arg(long, default_value_t = 4)]
+    pub(crate) rounds: u32,
+    /// The source of all choices of the harness.
+    #[arg(long, default_value_t = 1)]
+    pub(crate) seed: u64,
+}
+
+/// The name of the run's folder.
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { workload, fault, nodes, rounds, seed, .. } = self;
+        write!(f, "{workload:?}-{fault:?}-{nodes}-nodes-{rounds}-rounds-seed-{seed}")?;
+        f.write_str(if self.ipv6 { "-ipv6" } else { "" })?;
+        f.write_str(if self.seal == Seal::Operator { "-operator-seal" } else { "" })
+    }
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Tier {
+    /// Each workload under one fault.
+    Short,
+    /// Each workload under each fault.
+    Soak,
+}
+
+impl Tier {
+    /// The plans of the tier, with the rounds of `base` and seeds that derive from the seed of `base`.
+    pub(crate) fn plans(self, base: Plan) -> Vec<Plan> {
+        let (workloads, faults) = (Workload::value_variants(), Fault::value_variants());
+        let cells: Vec<(Workload, Fault)> = match self {
+            Self::Short => vec![
+                (Workload::Register, Fault::PowerLoss),
+                (Workload::Rotation, Fault::Combined),
+                (Workload::Revocation, Fault::Pause),
+                (Workload::Aliases, Fault::Partition),
+                (Workload::Membership, Fault::Delay),
+                (Workload::Rekeying, Fault::Kill),
+            ],
+            // In diagonals, so that an unfinished soak has seen all workloads and all faults.
+            Self::Soak => (0..workloads.len())
+                .flat_map(|shift| workloads.iter().cycle().skip(shift).zip(faults))
+                .map(|(workload, fault)| (*workload, *fault))
+                .collect(),
+        };
+        let mut rng = Rng::with_seed(base.seed);
+        let plan = |(number, (workload, fault))| Plan {
+            workload,
+            fault,
+            nodes: rng.usize(if workload == Workload::Membership { 4..=5 } else { 3..=5 }),
+            ipv6: number % 4 == 3,
+            seal: if number % 5 == 0 { Seal::Operator } else { Seal::Hsm },
+            seed: rng.u64(..1_000_000),
+            ..base
+        };
+        cells.into_iter().enumerate().map(plan).collect()
+    }
+}

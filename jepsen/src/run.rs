@@ -1,0 +1,124 @@
+//! One run: start, inject and heal faults under load, check the final state, judge.
+
+use std::path::Path;
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use conclave_proto::{audit, v1};
+use fastrand::Rng;
+use rustix::process::Signal;
+
+use crate::cluster::{ADMIN, Cluster, Setup};
+use crate::fault::Fault;
+use crate::history::{self, AuditEntry, now_ns};
+use crate::judge::{Verdict, judge};
+use crate::plan::Plan;
+use crate::report::{Counts, Injection, Summary};
+use crate::system::{block_on, output, retry};
+use crate::workload::{Clients, Procedure, Workload};
+
+/// So small that a node often needs a snapshot after a fault.
+const SNAPSHOT_ENTRIES: u64 = 300;
+
+/// Runs a plan, and writes history, node logs and verdict into `folder`.
+///
+/// # Errors
+/// If the cluster does not start or the files cannot be written. Later failures are verdicts.
+pub(crate) fn run(conclave: &Path, plan: Plan, folder: &Path) -> Result<Summary> {
+    let Plan { workload, fault, nodes, ipv6, seal, seed, .. } = plan;
+    ensure!(workload != Workload::Membership || nodes > 3, "this workload needs --nodes 4 or more");
+    let began = Instant::now();
+    let fake_clocks = matches!(fault, Fault::Clock | Fault::Combined);
+    let setup = Setup {
+        conclave,
+        logs: folder,
+        nodes,
+        ipv6,
+        seal,
+        fake_clocks,
+        snapshot_entries: SNAPSHOT_ENTRIES,
+    };
+    let mut cluster = Cluster::start(setup)?;
+    let mut rng = Rng::with_seed(seed);
+    let mut clients = Clients::start(&cluster, workload, &mut rng)?;
+    let mut faults = Vec::new();
+    let survived = (0..plan.rounds)
+        .try_for_each(|_| round(&mut cluster, &clients, plan, &mut rng, &mut faults));
+    clients.stop();
+    let audit = survived.and_then(|()| {
+        clients.read_back(&cluster)?;
+        check_convergence(&mut cluster)?;
+        block_on(read_audit_log(&cluster))
+    });
+    drop(cluster);
+    let history = clients.into_history();
+    history::save(&folder.join("history.jsonl"), &history)?;
+    let verdict = match audit {
+        Ok(audit) => {
+            history::save(&folder.join("audit.jsonl"), &audit)?;
+            judge(&history, &audit)
+        }
+        Err(error) => Verdict::Invalid(format!("{error:#}")),
+    };
+    let seconds = began.elapsed().as_secs();
+    let summary = Summary { plan, verdict, seconds, calls: Counts::of(&history), faults };
+    summary.save(folder)?;
+    Ok(summary)
+}
+
+/// Injects one fault, heals the cluster, and waits for progress.
+fn round(
+    cluster: &mut Cluster,
+    clients: &Clients,
+    plan: Plan,
+    rng: &mut Rng,
+    faults: &mut Vec<Injection>,
+) -> Result<()> {
+    let procedure = Procedure::begin(plan.workload, cluster, rng)?;
+    // The fault meets a random step of the procedure, and lasts from less than an election to more than most timeouts.
+    sleep(Duration::from_millis(rng.u64(..400)));
+    let began_ns = now_ns();
+    let proof = plan.fault.inject(cluster, rng).context("during the injection")?;
+    sleep(Duration::from_millis(rng.u64(300..4_000)));
+    faults.push(Injection { began_ns, healed_ns: now_ns(), proof: proof.clone() });
+    let mut recovered = cluster.heal();
+    if let Some(procedure) = procedure {
+        recovered = recovered.and_then(|()| procedure.finish(cluster));
+    }
+    recovered.and_then(|()| clients.wait_for_progress()).context(format!("after \"{proof}\""))
+}
+
+/// Checks that all members have the same records and the same audit log, and that the log verifies.
+fn check_convergence(cluster: &mut Cluster) -> Result<()> {
+    // A node that starts asks for a checkpoint, at which all members compute their state digests.
+    cluster.nodes[0].stop(Signal::TERM)?;
+    cluster.heal()?;
+    retry(|| {
+        let nodes = cluster.status(0, false)?.nodes;
+        let mut states: Vec<_> = nodes
+            .iter()
+            .map(|it| (it.checkpoint_index, &it.state_digest, &it.audit_head))
+            .collect();
+        states.dedup();
+        ensure!(nodes.len() == cluster.members, "the domain has {} members", nodes.len());
+        ensure!(matches!(states[..], [(1.., ..)]), "the members differ: {states:?}");
+        Ok(())
+    })?;
+    let verify = format!("audit verify --client-cert {ADMIN}.pem --client-key {ADMIN}.key");
+    output(&mut cluster.command(&verify)).map(drop)
+}
+
+async fn read_audit_log(cluster: &Cluster) -> Result<Vec<AuditEntry>> {
+    let mut stream =
+        cluster.client(ADMIN)?.list_audit(v1::ListAuditRequest::default()).await?.value;
+    let mut entries = Vec::new();
+    while let Some(item) = stream.next().await? {
+        let entry = item.entry.context("an audit entry is empty")?;
+        if let Some(call) = history::call_number(&entry.request_id) {
+            let succeeded = entry.outcome() == audit::Outcome::Success;
+            entries.push(AuditEntry { revision: (item.log_index, item.position), call, succeeded });
+        }
+    }
+    Ok(entries)
+}

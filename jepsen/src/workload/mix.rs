@@ -1,0 +1,44 @@
+//! The workloads: which operations the clients call, and how often.
+
+use clap::ValueEnum;
+use fastrand::Rng;
+use serde::{Deserialize, Serialize};
+
+use crate::model::Op;
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum, Serialize, Deserialize)]
+pub(crate) enum Workload {
+    /// Reads and writes of key descriptions.
+    Register,
+    /// Key rotation against encryption and decryption.
+    Rotation,
+    /// Disabled keys and deleted principals against use.
+    Revocation,
+    /// Moving aliases and disabled keys against use and listings.
+    Aliases,
+    /// All operations, while the operator removes and adds the last node. Needs four nodes or more.
+    Membership,
+    /// All operations, while the operator replaces the root key and the domain key.
+    Rekeying,
+}
+
+impl Workload {
+    /// A random operation. The client turns half of the encryptions into decryptions.
+    pub(super) fn draw(self, rng: &mut Rng) -> Op {
+        let (key, permits) = (rng.usize(..2), rng.u8(..3) > 0);
+        match (self, rng.u8(..100)) {
+            (Self::Register, ..40) => Op::Write { key, value: rng.u32(..).into() },
+            (Self::Register, _) => Op::Read { key },
+            (Self::Rotation, ..2) => Op::Rotate { key },
+            (Self::Revocation | Self::Aliases, ..15) => Op::SetEnabled { key, enabled: permits },
+            (Self::Revocation, 15..30) => Op::SetAccess { allowed: permits },
+            (Self::Rotation, 2..4) | (Self::Aliases, 15..40) => Op::MoveAlias { key },
+            (Self::Aliases, 40..60) => Op::List,
+            (Self::Rotation | Self::Revocation | Self::Aliases, _) => Op::Encrypt,
+            (Self::Membership | Self::Rekeying, _) => {
+                [Self::Register, Self::Rotation, Self::Revocation, Self::Aliases][rng.usize(..4)]
+                    .draw(rng)
+            }
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! The clients, which call random operations and record the history.
+
+mod aws;
+mod mix;
+mod object;
+mod operator;
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use conclave_client::Client;
+use fastrand::Rng;
+use tokio::task::JoinSet;
+
+use self::aws::AwsClient;
+pub(crate) use self::aws::dial;
+pub(crate) use self::mix::Workload;
+use self::object::Object;
+pub(crate) use self::operator::Procedure;
+use crate::cluster::{ADMIN, Cluster, pinned};
+use crate::history::{Call, Outcome, now_ns, request_id};
+use crate::model::Op;
+use crate::system::{block_on, retry};
+
+/// The search for a linearization is exponential in the number of clients.
+const CLIENTS: usize = 10;
+/// The first clients retry at all nodes. Each other client stays at one node, even if the node is cut off.
+const ROAMING_CLIENTS: usize = 3;
+const OBJECTS: usize = 24;
+/// All clients compete for this many objects, and move on by one object after [`CALLS_PER_STEP`] calls.
+const HOT_OBJECTS: usize = 3;
+const CALLS_PER_STEP: u64 = 200;
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(50);
+
+/// The running clients.
+pub(crate) struct Clients {
+    shared: Arc<Shared>,
+    tasks: JoinSet<()>,
+}
+
+#[derive(Default)]
+struct Shared {
+    objects: Vec<Object>,
+    next_number: AtomicU64,
+    answered: AtomicU64,
+    is_stopping: AtomicBool,
+    history: Mutex<Vec<Call>>,
+}
+
+impl Clients {
+    pub(crate) fn start(cluster: &Cluster, workload: Workload, rng: &mut Rng) -> Result<Self> {
+        let admin = cluster.client(ADMIN)?;
+        let objects = (0..OBJECTS).map(|number| block_on(Object::create(cluster, &admin, number)));
+        let shared =
+            Arc::new(Shared { objects: objects.collect::<Result<_>>()?, ..Shared::default() });
+        let mut tasks = JoinSet::new();
+        for id in 0..CLIENTS {
+            let node = (id >= ROAMING_CLIENTS).then_some(id % cluster.nodes.len());
+            let tls = cluster.tls(ADMIN)?;
+            let aws = node.filter(|_| id % 2 == 0);
+            let aws = aws.map(|node| AwsClient::new(tls, cluster.nodes[node].api, CALL_TIMEOUT));
+            let worker =
+                Worker { id, node, admin: cluster.client(ADMIN)?, aws, shared: shared.clone() };
+            tasks.spawn(worker.run(workload, rng.fork()));
+        }
+        Ok(Self { shared, tasks })
+    }
+
+    /// Waits until the cluster has answered another [`CALLS_PER_STEP`] calls.
+    pub(crate) fn wait_for_progress(&self) -> Result<()> {
+        let goal = self.shared.answered.load(Relaxed) + CALLS_PER_STEP;
+        retry(|| {
+            ensure!(self.shared.answered.load(Relaxed) >= goal, "the clients get no answers");
+            Ok(())
+        })
+    }
+
+    /// Waits for the open calls, and starts no new calls.
+    pub(crate) fn stop(&mut self) {
+        self.shared.is_stopping.store(true, Relaxed);
+        block_on(std::mem::take(&mut self.tasks).join_all());
+    }
+
+    /// Reads all objects at every member, so that the judges see each lost write.
+    pub(crate) fn read_back(&self, cluster: &Cluster) -> Result<()> {
+        for node in (0..cluster.members).map(Some) {
+            let (admin, shared) = (cluster.client(ADMIN)?, self.shared.clone());
+            let mut worker = Worker { id: CLIENTS, node, admin, aws: None, shared };
+            for object in 0..OBJECTS {
+                for op in [Op::Read { key: 0 }, Op::Read { key: 1 }, Op::List, Op::Encrypt] {
+                    retry(|| block_on(worker.call(object, op, None)))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn into_history(self) -> Vec<Call> {
+        std::mem::take(&mut self.shared.history.lock().unwrap_or_else(PoisonError::into_inner))
+    }
+}
+
+struct Worker {
+    id: usize,
+    /// The only node that the client calls. `None`: the client retries at all nodes.
+    node: Option<usize>,
+    admin: Client,
+    aws: Option<AwsClient>,
+    shared: Arc<Shared>,
+}
+
+impl Worker {
+    async fn run(mut self, workload: Workload, mut rng: Rng) {
+        while !self.shared.is_stopping.load(Relaxed) {
+            let step = (self.shared.answered.load(Relaxed) / CALLS_PER_STEP) as usize;
+            let object = (step + rng.usize(..HOT_OBJECTS)) % OBJECTS;
+            let op = workload.draw(&mut rng);
+            let decryption = match op == Op::Encrypt && rng.bool() {
+                true => {
+                    rng.fork().choice(self.shared.objects[object].ciphertexts().iter()).cloned()
+                }
+                false => None,
+            };
+            let (decrypt, ciphertext) = decryption.unzip();
+            if self.call(object, decrypt.unwrap_or(op), ciphertext).await.is_err() {
+                tokio::time::sleep(PAUSE_AFTER_FAILURE).await;
+            }
+        }
+    }
+
+    /// Calls an operation and records the call. Fails if the cluster gave no decision.
+    async fn call(&mut self, object: usize, op: Op, ciphertext: Option<Vec<u8>>) -> Result<()> {
+        let number = self.shared.next_number.fetch_add(1, Relaxed);
+        let payload = ciphertext.unwrap_or_else(|| number.to_be_bytes().to_vec());
+        let began_ns = now_ns();
+        let outcome = self.send(object, op, payload, &request_id(number)).await;
+        let result = match &outcome {
+            Outcome::Ok(..) => Ok(()),
+            Outcome::Fail(error) | Outcome::Unknown(error) => {
+                Err(anyhow::anyhow!("{op:?}: {error}"))
+            }
+        };
+        self.shared.answered.fetch_add(result.is_ok().into(), Relaxed);
+        let call =
+            Call { number, client: self.id, object, op, began_ns, ended_ns: now_ns(), outcome };
+        self.shared.history.lock().unwrap_or_else(PoisonError::into_inner).push(call);
+        result
+    }
+
+    async fn send(&mut self, object: usize, op: Op, payload: Vec<u8>, request_id: &str) -> Outcome {
+        let object = &self.shared.objects[object];
+        if let Some(aws) = &mut self.aws
+            && let Some(outcome) = aws.call(object, op, &payload, request_id).await
+        {
+            return outcome;
+        }
+        let client = if op == Op::Encrypt { &object.user } else { &self.admin };
+        let request_id = request_id.parse().expect("a UUID is a valid request id");
+        let client = client.with_request_id(request_id).with_timeout(CALL_TIMEOUT);
+        object
+            .call(&self.node.map(|node| pinned(&client, node)).unwrap_or(client), op, payload)
+            .await
+    }
+}

@@ -1,0 +1,151 @@
+//! An object of the model in a real cluster, and its operations over gRPC.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use anyhow::{Context, Result};
+use conclave_client::{Client, ClientError, Reply};
+use conclave_proto::v1;
+
+use crate::cluster::Cluster;
+use crate::history::Outcome;
+use crate::model::{Op, Output};
+
+pub(super) struct Object {
+    pub(super) keys: Vec<String>,
+    pub(super) alias: String,
+    principal: String,
+    /// A client with the certificate of `principal`.
+    pub(super) user: Client,
+    /// All acknowledged ciphertexts, each with the operation that decrypts the ciphertext.
+    ciphertexts: Mutex<Vec<(Op, Vec<u8>)>>,
+}
+
+impl Object {
+    /// Creates the records in the initial state of the model.
+    pub(super) async fn create(cluster: &Cluster, admin: &Client, number: usize) -> Result<Self> {
+        let (alias, principal) = (format!("alias/object-{number}"), format!("user-{number}"));
+        let mut keys = Vec::new();
+        for alias in [alias.clone(), String::new()] {
+            let request =
+                v1::CreateKeyRequest { alias, description: "0".to_owned(), ..Default::default() };
+            keys.push(
+                admin.create_key(request).await?.value.key_metadata.context("no key")?.key_id,
+            );
+        }
+        let user = cluster.client(&principal)?;
+        let object = Self { keys, alias, principal, user, ciphertexts: Mutex::default() };
+        object.send(admin, Op::SetAccess { allowed: true }, Vec::new()).await?;
+        Ok(object)
+    }
+
+    pub(super) fn ciphertexts(&self) -> MutexGuard<'_, Vec<(Op, Vec<u8>)>> {
+        self.ciphertexts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The output for a key id or ARN that an answer names as the target of the alias.
+    pub(super) fn target(&self, key_id: &str) -> Option<Output> {
+        self.keys.iter().position(|key| key_id.ends_with(key)).map(Output::Target)
+    }
+
+    /// Calls an operation. `payload` is the plaintext of `Encrypt` or the ciphertext of `Decrypt`.
+    pub(super) async fn call(&self, client: &Client, op: Op, payload: Vec<u8>) -> Outcome {
+        let (revision, output) = match self.send(client, op, payload).await {
+            Ok(reply) => (reply.revision, reply.value.unwrap_or(Output::Malformed)),
+            Err(ClientError::Refused(refusal)) if refusal.revision.is_some() => {
+                (refusal.revision, Output::Refused(refusal.name))
+            }
+            Err(error @ ClientError::OutcomeUnknown { .. }) => {
+                return Outcome::Unknown(error.to_string());
+            }
+            Err(error) => return Outcome::Fail(error.to_string()),
+        };
+        decided(revision, output)
+    }
+
+    async fn send(
+        &self,
+        client: &Client,
+        op: Op,
+        payload: Vec<u8>,
+    ) -> Result<Reply<Option<Output>>, ClientError> {
+        fn done<T>(reply: Reply<T>) -> Reply<Option<Output>> {
+            reply.map(|_| Some(Output::Done))
+        }
+        let id = |key: usize| self.keys[key].clone();
+        Ok(match op {
+            Op::Read { key } => {
+                let request = v1::DescribeKeyRequest { key_id: id(key), ..Default::default() };
+                client.describe_key(request).await?.map(|answer| {
+                    let key = answer.key_metadata?;
+                    Some(Output::Key { value: key.description.parse().ok()?, enabled: key.enabled })
+                })
+            }
+            Op::Write { key, value } => {
+                let request = v1::UpdateKeyDescriptionRequest {
+                    key_id: id(key),
+                    description: value.to_string(),
+                };
+                done(client.update_key_description(request).await?)
+            }
+            Op::SetEnabled { key, enabled: true } => {
+                done(client.enable_key(v1::EnableKeyRequest { key_id: id(key) }).await?)
+            }
+            Op::SetEnabled { key, enabled: false } => {
+                done(client.disable_key(v1::DisableKeyRequest { key_id: id(key) }).await?)
+            }
+            Op::Rotate { key } => {
+                let request = v1::RotateKeyOnDemandRequest { key_id: id(key) };
+                let reply = client.rotate_key_on_demand(request).await?;
+                reply.map(|answer| Some(Output::Versions(answer.key?.versions)))
+            }
+            Op::MoveAlias { key } => {
+                let request = v1::UpdateAliasRequest {
+                    alias_name: self.alias.clone(),
+                    target_key_id: id(key),
+                };
+                done(client.update_alias(request).await?)
+            }
+            Op::List => client.list_aliases(Default::default()).await?.map(|answer| {
+                let alias = answer.aliases.iter().find(|alias| alias.alias_name == self.alias)?;
+                self.target(&alias.target_key_id)
+            }),
+            Op::Encrypt => {
+                let plaintext = plaintext_number(&payload);
+                let request = v1::EncryptRequest {
+                    key_id: self.alias.clone(),
+                    plaintext: payload,
+                    ..Default::default()
+                };
+                client.encrypt(request).await?.map(|answer| {
+                    let Output::Target(key) = self.target(&answer.key_id)? else { return None };
+                    let decrypt = Op::Decrypt { key, plaintext: plaintext? };
+                    self.ciphertexts().push((decrypt, answer.ciphertext_blob));
+                    Some(Output::Target(key))
+                })
+            }
+            Op::Decrypt { .. } => {
+                let request = v1::DecryptRequest { ciphertext_blob: payload, ..Default::default() };
+                let reply = client.decrypt(request).await?;
+                reply.map(|answer| plaintext_number(&answer.plaintext).map(Output::Plaintext))
+            }
+            Op::SetAccess { allowed: true } => {
+                let (name, roles) = (self.principal.clone(), vec!["key-user".to_owned()]);
+                done(client.create_principal(v1::CreatePrincipalRequest { name, roles }).await?)
+            }
+            Op::SetAccess { allowed: false } => {
+                let name = self.principal.clone();
+                done(client.delete_principal(v1::DeletePrincipalRequest { name }).await?)
+            }
+        })
+    }
+}
+
+/// Each plaintext is the number of its `Encrypt` call.
+pub(super) fn plaintext_number(plaintext: &[u8]) -> Option<u64> {
+    plaintext.try_into().ok().map(u64::from_be_bytes)
+}
+
+/// An answer without a revision gets revision 0, which the first judge finds in no audit log.
+pub(super) fn decided(revision: Option<conclave_client::Revision>, output: Output) -> Outcome {
+    Outcome::Ok(revision.map_or((0, 0), |at| (at.log_index, at.position)), output)
+}
