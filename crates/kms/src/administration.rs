@@ -89,6 +89,17 @@ impl Use for Admin {
     }
 }
 
+impl Change for Admin {
+    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
+        Use::perform(self, work)?;
+        Ok(Kept::nothing(work.now_ms))
+    }
+
+    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+        Response::Done
+    }
+}
+
 impl Operation for ReadAudit {
     fn action(&self) -> Action {
         if self.export { Action::ExportAudit } else { Action::ListAudit }

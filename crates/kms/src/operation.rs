@@ -86,6 +86,12 @@ impl Request {
         Self(Asked::Approved(Box::new(ceremony)))
     }
 
+    /// A step that is committed once for each request id. Every later attempt gets the revision of the first attempt.
+    pub fn once(step: Admin) -> Self {
+        let fingerprint = fingerprint(step.action(), step.resources.join("\0").as_bytes());
+        Self(Asked::Change(Box::new(step), fingerprint))
+    }
+
     pub(crate) fn operation(&self) -> &dyn Operation {
         match &self.0 {
             Asked::Use(operation)
@@ -116,7 +122,7 @@ impl Request {
     }
 
     /// Whether it changes records, so that a retry must not do it again. Such a request has a token
-    /// and a kept answer. Ceremonies see to that themselves.
+    /// and a kept answer.
     pub fn is_mutation(&self) -> bool {
         matches!(self.0, Asked::Change(..))
     }
@@ -144,9 +150,7 @@ macro_rules! asked {
     (Change, $sent:ident, $operation:ty) => {{
         let canonical = $sent.encode_to_vec();
         let operation = <$operation>::try_from($sent)?;
-        let hash = sha256(&[FINGERPRINT, operation.action().name().as_bytes(), b"\0", &canonical]);
-        let mut fingerprint = [0; 16];
-        fingerprint.copy_from_slice(&hash[..16]);
+        let fingerprint = fingerprint(operation.action(), &canonical);
         Asked::Change(Box::new(operation), fingerprint)
     }};
     ($kind:ident, $sent:ident, $operation:ty) => {
@@ -157,6 +161,11 @@ macro_rules! asked {
 /// The messages' own encoding is canonical enough: two requests under one id are told apart by it, and
 /// a client's retry sends the same.
 const FINGERPRINT: &[u8] = b"conclave/kms/request/v2";
+
+fn fingerprint(action: Action, canonical: &[u8]) -> [u8; 16] {
+    let hash = sha256(&[FINGERPRINT, action.name().as_bytes(), b"\0", canonical]);
+    *hash.first_chunk().expect("SHA-256 has 32 bytes")
+}
 
 macro_rules! requests {
     ($($kind:ident: $($message:ident => $operation:ty,)*;)*) => {$($(

@@ -247,9 +247,10 @@ impl Replica {
         self.core.standing.get()
     }
 
-    /// Whether this node reached a leader with a majority within twice the longest election timeout.
+    /// Whether this node reached a leader with a majority within twice the longest election timeout, and has the state of a
+    /// majority.
     pub fn has_quorum(&self) -> bool {
-        self.core.quorum.has_quorum() && self.core.standing.takes_part()
+        self.core.quorum.has_quorum() && self.core.standing.is_proven()
     }
 
     /// Waits until the last contact with a majority is too old for [`Replica::has_quorum`].

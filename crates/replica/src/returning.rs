@@ -2,8 +2,8 @@
 //! it, then its state against theirs; the latter goes on at every checkpoint.
 //!
 //! No single node asserts the truth here, the leader included: a majority of voters does. One that a
-//! majority contradicts stops. Without a majority, a node that serves goes on, and one that has yet
-//! to serve waits and names whom it misses, so in a tie nobody starts serving.
+//! majority contradicts stops. If states differ and no majority decides, no node serves. If voters
+//! are only missing, a node that serves goes on, and a node that has yet to serve waits.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -186,16 +186,17 @@ async fn compare_states(core: &Arc<Core>, floor: u64) {
                     ids.iter().filter_map(|id| core.node(*id)).map(|node| node.name).collect()
                 };
                 let (missing, unlike) = (names(missing), names(unlike));
-                if !unlike.is_empty() {
+                let has_diverged = !unlike.is_empty();
+                let standing = Standing::Unproven { missing, unlike };
+                if has_diverged && standing != core.standing.get() {
                     tracing::error!(
-                        ?missing,
-                        ?unlike,
+                        %standing,
                         log_index = note.index.0,
-                        "replicas differ, and no majority decides"
+                        "replicas differ, and no majority decides: this node stops serving; keep all disks, and start the missing voters"
                     );
                 }
-                if !core.standing.is_proven() {
-                    core.standing.set(Standing::Unproven { missing, unlike });
+                if has_diverged || !core.standing.is_proven() {
+                    core.standing.set(standing);
                 }
             }
         }

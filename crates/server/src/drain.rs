@@ -6,7 +6,7 @@
 //! A node also drains itself before it stops.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU8, Ordering};
+use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use conclave_proto::peer::NodeStatusRequest;
@@ -18,6 +18,7 @@ use tokio_util::task::task_tracker::TaskTrackerToken;
 use tonic::Status;
 use tracing::{info, warn};
 
+use crate::dialer::Wanted;
 use crate::hosted::Hosted;
 use crate::meta::unavailable;
 use crate::node::Node;
@@ -42,6 +43,8 @@ const STOPPING: u8 = 2;
 #[derive(Default)]
 pub(crate) struct Admission {
     state: AtomicU8,
+    /// The log index of the newest drain or undrain.
+    last_order: AtomicU64,
     requests: TaskTracker,
 }
 
@@ -60,6 +63,11 @@ impl Admission {
             DRAINED => Some("this node is drained"),
             _ => Some("this node is stopping"),
         }
+    }
+
+    /// Whether no drain or undrain with a higher log index has arrived before.
+    pub(crate) fn accept_order(&self, log_index: u64) -> bool {
+        self.last_order.fetch_max(log_index, Ordering::SeqCst) <= log_index
     }
 
     /// Accepts requests again, unless the node is stopping.
@@ -183,7 +191,8 @@ pub(crate) async fn heirs(node: &Arc<Node>, hosted: &Arc<Hosted>) -> Vec<u64> {
             };
             async move {
                 let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
-                let mut client = peer::client(node, &member.name, &member.peer, to).ok()?;
+                let mut client =
+                    peer::client_of(node, &member.name, &member.peer, to, Wanted::Open).ok()?;
                 let answer = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
                 let answer = peer::timed(peer::STATUS_TIMEOUT, answer).await.ok()?;
                 let fit = lag <= HEIR_LAG_MAX && !answer.drained && answer.state == "open";

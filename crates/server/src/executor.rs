@@ -79,6 +79,15 @@ pub(crate) async fn commit<T>(
     ))
 }
 
+/// Waits until this node has applied every change that was acknowledged before the call. An answer without guards needs this
+/// barrier, because a node that is cut off keeps old records.
+pub(crate) async fn read_barrier(hosted: &Hosted, deadline: Instant) -> Result<(), Status> {
+    let index = hosted.replica.read_index(deadline).await;
+    let index =
+        index.map_err(|error| unavailable(format!("no fresh reading of the domain: {error}")))?;
+    wait_applied(hosted, index, deadline).await
+}
+
 /// Waits until a log entry is applied here.
 pub(crate) async fn wait_applied(
     hosted: &Hosted,

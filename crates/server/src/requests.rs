@@ -16,7 +16,7 @@ use tonic::{Code, Status};
 use tracing::error;
 
 use crate::counters::RequestCounters;
-use crate::executor::{self, Committed, Decided, TIMEOUT, wait_applied};
+use crate::executor::{self, Committed, Decided, TIMEOUT, read_barrier};
 use crate::hosted::Hosted;
 use crate::listener::Connection;
 use crate::meta::{CallMeta, outcome_unknown, put_revision, unavailable};
@@ -91,12 +91,7 @@ async fn perform_until(
         return Err(unavailable(format!("this node is {standing}; retry on another node")));
     }
     if request.needs_read_index() {
-        let index = hosted
-            .replica
-            .read_index(deadline)
-            .await
-            .map_err(|error| unavailable(format!("no fresh reading of the domain: {error}")))?;
-        wait_applied(hosted, index, deadline).await?;
+        read_barrier(hosted, deadline).await?;
     }
     if hosted.replica.now_ms().is_none() {
         return Err(unavailable("cluster time is not known yet; retry"));

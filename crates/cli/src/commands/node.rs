@@ -17,7 +17,7 @@ use crate::{
     app::App,
     commands::approvals::{self, Approvals, Hours},
     commands::operator::{self, DealArgs},
-    commands::status::{node_json, nodes_table, state},
+    commands::status::{members, node_json, nodes_table, state},
     error::CliError,
     output::{or_dash, table, with_meta},
     start_codes::StartCodes,
@@ -155,8 +155,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             token(app, &client, &name, &out, &share_files, valid_hours).await
         }
         NodeCommand::List => {
-            let request = StatusRequest { local_only: false };
-            let nodes = app.wait("asking", client.only_open().status(request)).await?.value.nodes;
+            let nodes = members(app, &client).await?;
             let listed: Vec<Value> = nodes.iter().map(node_json).collect();
             app.show(&json!({ "nodes": listed }), |out| {
                 let rows = nodes.iter().map(|node| {

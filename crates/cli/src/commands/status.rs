@@ -48,7 +48,20 @@ pub(crate) async fn ask(
     Ok(status)
 }
 
-/// The first answer that shows a quorum, or else the best other answer. A node that is cut off knows nothing about the
+/// The members as an open node knows them, with a warning if the list may be old.
+pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
+    let request = StatusRequest { local_only: false };
+    let status = match app.wait("asking", ask_open_nodes(client, request)).await {
+        Some(status) => status,
+        None => app.wait("asking", client.only_open().status(request)).await?.value,
+    };
+    if !is_current(&status) {
+        app.say("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
+    }
+    Ok(status.nodes)
+}
+
+/// The first answer of a node with a quorum, or else the best other answer. A node that is cut off knows nothing about the
 /// majority, so its answer counts only after all endpoints were asked.
 async fn ask_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
     let open = client.only_open().with_timeout(client.timeout().min(OPEN_ANSWER_MAX));
@@ -64,12 +77,17 @@ async fn ask_open_nodes(client: &Client, request: StatusRequest) -> Option<Statu
     let mut answers = Vec::new();
     while let Some(reply) = asked.join_next().await {
         match reply {
-            Ok(Ok(reply)) if has_quorum(&reply.value) => return Some(reply.value),
+            Ok(Ok(reply)) if is_current(&reply.value) => return Some(reply.value),
             Ok(Ok(reply)) => answers.push(reply.value),
             _ => {}
         }
     }
-    answers.into_iter().min_by_key(|status| !status.initialized)
+    answers.into_iter().min_by_key(|status| (!has_quorum(status), !status.initialized))
+}
+
+/// Whether the answering node has a quorum. Otherwise its list of members may be old.
+fn is_current(status: &StatusResponse) -> bool {
+    status.nodes.iter().any(|node| node.id == status.answered_by && node.has_quorum)
 }
 
 fn has_quorum(status: &StatusResponse) -> bool {

@@ -287,7 +287,7 @@ fn a_root_key_from_before_the_founding_proves_nothing() {
         let channel = proving_channel(&target.peer, &stolen, &authority, ("n3", roots));
         let addressed = Identity::new("test", founded).addressed_to(1).unwrap();
         let mut members = MembersClient::with_interceptor(channel, addressed);
-        members.drain(peer::DrainRequest { drained: true }).await.unwrap_err()
+        members.drain(peer::DrainRequest { drained: true, log_index: 1 }).await.unwrap_err()
     });
     assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused}");
 }

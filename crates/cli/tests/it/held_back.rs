@@ -94,3 +94,56 @@ fn a_request_that_was_held_back_undoes_nothing() {
     let shown = json(cluster.cli_at("n1").args(["--output", "json", "key", "describe", key]));
     assert_eq!(shown.unwrap()["state"], "Disabled");
 }
+
+/// The attacker holds the first attempt until the client has succeeded elsewhere and the operator has given the next
+/// command. For the node, the late attempt is a second request with the same id.
+#[test]
+fn a_late_attempt_of_an_operators_command_undoes_no_later_command() {
+    let mut cluster = Cluster::start(3);
+    let attempt = |cluster: &Cluster, at: &str, verb: &str| {
+        json(cluster.cli_at(at).args([
+            "--output",
+            "json",
+            "--request-id",
+            verb,
+            "node",
+            verb,
+            "n3",
+        ]))
+    };
+    attempt(&cluster, "n1", "drain").unwrap();
+    attempt(&cluster, "n1", "undrain").unwrap();
+    let refused = attempt(&cluster, "n2", "drain").unwrap_err();
+    assert!(refused.contains("a newer drain or undrain"), "{refused}");
+    assert_eq!(cluster.own_status("n3").unwrap()["drained"], false);
+
+    attempt(&cluster, "n1", "remove").unwrap();
+    add_again(&mut cluster, "n3");
+    let refused = attempt(&cluster, "n2", "remove").unwrap_err();
+    assert!(refused.contains("was added after this request began"), "{refused}");
+    assert_eq!(cluster.nodes_at("n1").unwrap().len(), 3);
+}
+
+/// A node that is cut off cannot know whether the name came back, so its records must not confirm a retried removal.
+#[test]
+fn a_node_that_is_cut_off_confirms_no_retried_removal() {
+    let cluster = Cluster::start(3);
+    run(cluster.cli().args(["node", "remove", "n3"]));
+    cluster.wait_same_head(&["n1", "n2"]);
+    // The removed node refuses the first attempt, so n1 gets a retry.
+    cluster.wait_state("n3", "sealed");
+    let endpoints = ["n3", "n1"].map(|id| cluster.node(id).api.clone()).join(",");
+    let mut remove = cluster.cli();
+    remove.env_remove("CONCLAVE_DOMAIN").args(["--endpoints", &endpoints, "--timeout", "4"]);
+    cluster.stop_process("n2");
+    let confirmed = remove.args(["node", "remove", "n3"]).output().unwrap().status.success();
+    cluster.continue_process("n2");
+    assert!(!confirmed);
+}
+
+fn add_again(cluster: &mut Cluster, id: &str) {
+    cluster.kill(id);
+    std::fs::remove_dir_all(&cluster.node(id).data_dir).unwrap();
+    cluster.restart(id);
+    run(&mut cluster.add_command(&[id]));
+}

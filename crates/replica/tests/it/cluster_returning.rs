@@ -149,6 +149,40 @@ async fn a_silent_witness_is_heard_when_it_returns() {
     stops(&cluster, back, "went back").await;
 }
 
+/// An attacker rolls one disk back while the only other holder of a write is cut off. Two histories must not both serve.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn two_replicas_with_different_histories_stop_serving() {
+    let mut cluster = Cluster::founded(3, HASTY).await;
+    proven(&cluster).await;
+    let holder = cluster.leader().await;
+    let (back, away) = (holder % 3 + 1, (holder + 1) % 3 + 1);
+    cluster.converge().await;
+    let image = tempfile::tempdir().unwrap();
+    cluster.stop(away).await;
+    cluster.stop(back).await;
+    copy(&cluster.data_dir(back), image.path());
+    cluster.start(back).await;
+    cluster.commit(holder, 1).await;
+    cluster.stop(back).await;
+    cluster.links.isolate(holder, true);
+    put_back(&cluster, back, image.path());
+    cluster.start(back).await;
+    cluster.start(away).await;
+    commit_from(&cluster, away, 2..20).await;
+    cluster.stop(back).await;
+    cluster.links.isolate(holder, false);
+    eventually("neither history is served", async || {
+        let soon = std::time::Instant::now() + Duration::from_millis(500);
+        // Asks for checkpoints, which otherwise come once a minute.
+        let _ = cluster.node(away).settle(soon).await;
+        tokio::time::sleep_until(soon.into()).await;
+        let nodes = [holder, away].map(|id| cluster.node(id).status());
+        let has_no_quorum = nodes.iter().any(|node| node.stopped.is_some());
+        (has_no_quorum || nodes.iter().all(|node| node.standing != Standing::Proven)).then_some(())
+    })
+    .await;
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_serves_only_with_a_majority_of_its_state() {
     let mut cluster = Cluster::founded(3, HASTY).await;

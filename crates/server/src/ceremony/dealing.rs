@@ -32,6 +32,7 @@ use tracing::{info, warn};
 
 use crate::ceremony::theft::Theft;
 use crate::dialer::Wanted;
+use crate::executor::{self, read_barrier};
 use crate::hosted::Hosted;
 use crate::meta::{invalid, precondition, unavailable};
 use crate::node::Node;
@@ -111,18 +112,18 @@ impl<'a> Order<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> Result<Revision, NotDone> {
-        self.perform(&self.request(guards, writes, parameters, resources)).await
+        self.perform(&self.request(self.step(guards, writes, parameters, resources))).await
     }
 
-    fn request(
+    fn step(
         &self,
         guards: Guards,
         writes: Vec<Write>,
         parameters: &[(&'static str, String)],
         resources: &[&str],
-    ) -> Request {
+    ) -> Admin {
         let parameters = parameters.iter();
-        let step = Admin {
+        Admin {
             action: self.action,
             resources: resources.iter().map(|&name| name.to_owned()).collect(),
             parameters: parameters
@@ -130,7 +131,10 @@ impl<'a> Order<'a> {
                 .collect(),
             guards,
             writes,
-        };
+        }
+    }
+
+    fn request(&self, step: Admin) -> Request {
         match self.is_approved {
             true => Request::approved(step),
             false => Request::from(step),
@@ -148,30 +152,36 @@ impl<'a> Order<'a> {
         Ok(revision)
     }
 
-    /// Authorises the order and writes an audit entry for its begin. A retry is authorised again, without another audit
-    /// entry: a client may retry for minutes while a node does not answer.
-    pub(crate) async fn begin(
-        &self,
-        parameters: &[(&'static str, String)],
-        resources: &[&str],
-    ) -> Result<(), Status> {
-        let parameters = [parameters, &[("step", "begin".to_owned())]].concat();
-        let request = self.request(Guards::new(), Vec::new(), &parameters, resources);
-        if self.caller.retry_of.is_some() && authorized_here(self.hosted, self.caller, &request)? {
-            return Ok(());
-        }
-        self.perform(&request).await?;
-        Ok(())
+    /// Authorises the order and writes one audit entry, however often the client retries. Returns the log index at which
+    /// the first attempt began, so that a late attempt can leave newer changes alone.
+    pub(crate) async fn begin(&self, resources: &[&str]) -> Result<u64, Status> {
+        let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
+        let request = if self.is_approved { Request::approved(step) } else { Request::once(step) };
+        Ok(self.perform(&request).await?.log_index.0)
     }
 
-    /// Waits until no other change of the members or of the root key is under way. A caller without the right to such a
-    /// change does not wait.
+    /// Waits until no other change of the members or of the root key is under way, and the records here are up to date. A
+    /// caller without the right to such a change does not wait.
     pub(crate) async fn alone(&self) -> Result<MutexGuard<'_, ()>, Status> {
-        let request = self.request(Guards::new(), Vec::new(), &[], &[]);
+        self.authorize().await?;
+        let alone = self.node.changing.lock().await;
+        self.refresh().await?;
+        Ok(alone)
+    }
+
+    /// Brings the records here up to date, and checks the caller's role against these records.
+    pub(crate) async fn refresh(&self) -> Result<(), Status> {
+        read_barrier(self.hosted, Instant::now() + executor::TIMEOUT).await?;
+        self.authorize().await
+    }
+
+    /// Checks the caller's role against the records here. Only a denial is audited.
+    async fn authorize(&self) -> Result<(), Status> {
+        let request = self.request(self.step(Guards::new(), Vec::new(), &[], &[]));
         if !authorized_here(self.hosted, self.caller, &request)? {
             self.perform(&request).await?;
         }
-        Ok(self.node.changing.lock().await)
+        Ok(())
     }
 
     /// The numbers of the operators who approved this at `since_ms` or later, for the audit log.
@@ -415,7 +425,7 @@ impl<'a> Order<'a> {
         }
     }
 
-    fn client(&self, member: &Member, wanted: Wanted) -> Result<peer::Client, Status> {
+    pub(super) fn client(&self, member: &Member, wanted: Wanted) -> Result<peer::Client, Status> {
         let to = Some((self.hosted.domain_id(), RaftId(member.raft_id)));
         peer::client_of(self.node, &member.name, &member.peer, to, wanted)
     }

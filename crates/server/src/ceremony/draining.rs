@@ -1,22 +1,21 @@
 //! `node drain` and `node undrain`: an operator's order, authorised and audited by the node that is
 //! asked, carried out by the node it is about.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_kms::{Admin, AdminAction, Caller, Request};
+use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::DrainRequest;
 use conclave_proto::record::Member;
-use conclave_seal::RaftId;
-use tonic::Status;
+use tonic::{Code, Status};
 
+use crate::ceremony::dealing::Order;
+use crate::dialer::Wanted;
 use crate::drain::{self, FINISH_MAX};
 use crate::hosted::Hosted;
 use crate::meta::{precondition, unavailable};
 use crate::node::Node;
 use crate::peer;
-use crate::requests::perform;
 
 /// Leadership moves, then open requests end.
 const DRAIN_TIMEOUT: Duration = FINISH_MAX.saturating_add(Duration::from_secs(10));
@@ -30,18 +29,10 @@ pub(crate) async fn order(
     drained: bool,
 ) -> Result<(), Status> {
     let action = if drained { AdminAction::DrainNode } else { AdminAction::UndrainNode };
-    let request = Request::from(Admin {
-        action,
-        resources: vec![name.to_owned()],
-        parameters: Vec::new(),
-        guards: BTreeMap::new(),
-        writes: Vec::new(),
-    });
-    // Authorised and audited before anything is told.
-    perform(hosted, &node.request_counters, caller, Duration::ZERO, &request)
-        .await?
-        .into_response(&hosted.domain_name())?;
-    let members = hosted.members().unwrap_or_default().members;
+    let order = Order::by(node, hosted, caller, action);
+    let request = DrainRequest { drained, log_index: order.begin(&[name]).await? };
+    order.refresh().await?;
+    let members = order.members()?.members;
     let Some(member) = members.into_iter().find(|member| member.name == name) else {
         return Err(precondition(format!("{name} is not a member; see `conclave node list`")));
     };
@@ -51,20 +42,32 @@ pub(crate) async fn order(
         )));
     }
     if member.raft_id == hosted.raft_id().0 {
-        return carry_out(node, hosted, drained).await;
+        return carry_out(node, hosted, request).await;
     }
-    let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
-    let mut client = peer::client(node, &member.name, &member.peer, to)?;
-    let told = peer::timed(DRAIN_TIMEOUT, client.drain(DrainRequest { drained })).await;
-    told.map(drop).map_err(|status| unavailable(format!("{name}: {}", status.message())))
+    let mut client = order.client(&member, Wanted::Open)?;
+    let told = peer::timed(DRAIN_TIMEOUT, client.drain(request)).await;
+    told.map(drop).map_err(|status| {
+        let message = format!("{name}: {}", status.message());
+        if status.code() == Code::FailedPrecondition {
+            precondition(message)
+        } else {
+            unavailable(message)
+        }
+    })
 }
 
 /// Drains this node, or ends that.
 pub(crate) async fn carry_out(
     node: &Arc<Node>,
     hosted: &Arc<Hosted>,
-    drained: bool,
+    DrainRequest { drained, log_index }: DrainRequest,
 ) -> Result<(), Status> {
+    // The network may deliver an order after a newer order.
+    if !node.admission.accept_order(log_index) {
+        return Err(precondition(
+            "a newer drain or undrain has replaced this request; see `conclave status`",
+        ));
+    }
     if drained {
         return drain::drain(node, hosted).await;
     }

@@ -58,9 +58,11 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
     let AddNodesRequest { nodes: wanted, approvals, replace } = request;
     check_nodes(wanted, ADDED_MAX)?;
     let _changing = order.alone().await?;
-    // The caller is authorised, and an audit entry is written, before any node is called.
+    // An audit entry is written before any node is called. A node with a join token retries under new request ids.
     let names: Vec<&str> = wanted.iter().map(|new| new.name.as_str()).collect();
-    order.begin(&[], &names).await?;
+    if !order.is_approved || caller.retry_of.is_none() {
+        order.begin(&names).await?;
+    }
     let current = order.members()?;
     let is_member =
         |new: &InitMember| current.members.iter().any(|m| m.name == new.name && m.peer == new.peer);
@@ -291,7 +293,13 @@ pub(crate) async fn remove(
     let order = Order::by(node, hosted, caller, AdminAction::RemoveNode);
     let _changing = order.alone().await?;
     // The caller is authorised, and an audit entry is written, before anything changes.
-    order.begin(&[], &[name]).await?;
+    let began = order.begin(&[name]).await?;
+    // A Raft id is the log index of the node's admission.
+    if order.members()?.members.iter().any(|member| member.name == name && member.raft_id > began) {
+        return Err(precondition(format!(
+            "{name} was added after this request began, and stays; to remove the new {name}, use a new request id"
+        )));
+    }
     let was_removed = || hosted.has_removed(name) && !hosted.knows(name);
     if caller.retry_of.is_some() && was_removed() {
         return Ok(());

@@ -21,7 +21,7 @@ pub(crate) async fn rotate(
 ) -> Result<RotateRootResponse, Status> {
     let order = Order::by(node, hosted, caller, AdminAction::RotateRoot);
     let _changing = order.alone().await?;
-    order.begin(&[], &[]).await?;
+    order.begin(&[]).await?;
     let (members, members_read) = order.members_as_read()?;
     let epoch = order.deal(Change::deal_to(members, members_read)).await?;
     Ok(RotateRootResponse { share_epoch: epoch.0, missing: missing(hosted) })

@@ -222,7 +222,7 @@ impl Members for MembersApi {
         request: Request<DrainRequest>,
     ) -> Result<Response<DrainResponse>, Status> {
         let (node, hosted, _) = self.meant_for_me(&request)?;
-        draining::carry_out(&node, &hosted, request.get_ref().drained).await?;
+        draining::carry_out(&node, &hosted, request.into_inner()).await?;
         Ok(Response::new(DrainResponse {}))
     }
 }
