@@ -370,10 +370,11 @@ impl Progress {
 
     fn attempt_limit(&self) -> Duration {
         let left = self.limit.saturating_sub(self.started.elapsed());
-        match self.order.len() {
-            1 => left,
-            _ => left.min((self.limit / ATTEMPTS_PER_CALL).max(ATTEMPT_MIN)),
+        // A slow procedure must not start again at the next node. Pings end an attempt at a dead node.
+        if self.order.len() == 1 || self.effect == Effect::Administers {
+            return left;
         }
+        left.min((self.limit / ATTEMPTS_PER_CALL).max(ATTEMPT_MIN))
     }
 
     fn reply<T>(&self, endpoint: &Endpoint, response: Response<T>) -> Reply<T> {

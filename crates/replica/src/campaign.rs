@@ -66,10 +66,11 @@ impl Core {
     }
 
     /// A node that had better not lead, or has yet to prove its state, lets the others go first. Not
-    /// before a leader was heard: when all start at once, they are all alike.
+    /// before a leader was heard: when all start at once, they are all alike. And not after the quorum is lost: this node may be the
+    /// only node that reaches a majority.
     fn reluctance(&self) -> Duration {
         let unfit = self.reluctant.load(Ordering::Relaxed) || !self.standing.is_proven();
-        match unfit && self.hearing.has_heard() {
+        match unfit && self.hearing.has_heard() && self.quorum.has_quorum() {
             true => Duration::from_millis(2 * self.config.election_max_ms),
             false => Duration::ZERO,
         }

@@ -109,6 +109,7 @@ fn explain_no_quorum(status: &StatusResponse) -> String {
     for (state, remedy) in [
         ("unreachable", "Start these nodes, or repair the network"),
         ("sealed", "Unseal these nodes"),
+        ("open", "Check the peer connections of these nodes in both directions"),
     ] {
         // A false node must not put its own advice into the message.
         let names = voters().filter(|node| node.state == state).map(|node| node.id.as_str());

@@ -98,6 +98,15 @@ async fn a_node_that_hangs_leaves_time_for_the_others() {
     assert!(seen.lock().unwrap()[0].attempt_age_ms.unwrap() >= 1_000);
 }
 
+#[tokio::test]
+async fn a_slow_procedure_does_not_start_again_at_another_node() {
+    let cluster = Cluster::new("c1");
+    let (slow, _) = cluster.node(|_| Answer::Silence).await;
+    let (other, seen) = cluster.node(|_| sealed()).await;
+    cluster.client(&[&slow, &other], 2_000).rotate_root(Default::default()).await.unwrap_err();
+    assert!(seen.lock().unwrap().is_empty());
+}
+
 /// A machine whose kernel accepts connections, and whose node never answers.
 fn frozen_node() -> (TcpListener, Endpoint) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

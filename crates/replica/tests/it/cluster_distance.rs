@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::common::Cluster;
+use crate::common::{Cluster, eventually};
 
 /// Longer than any lease. Without writes, only heartbeats keep the leader in office.
 const IDLE: Duration = Duration::from_millis(2_500);
@@ -45,4 +45,38 @@ async fn a_majority_elects_although_one_of_it_hears_the_old_leader() {
         cluster.commit(*via, number).await;
     }
     assert_ne!(cluster.node(others[0]).status().leader, Some(old));
+}
+
+/// All links but those of one drained node are cut, and the old leader still reaches this node.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_drained_node_leads_if_no_other_node_reaches_a_majority() {
+    let cluster = Cluster::founded(5, |_| {}).await;
+    cluster.commit(1, 1).await;
+    cluster.converge().await;
+    let hub = cluster.leader().await % 5 + 1;
+    cluster.node(hub).set_reluctant(true);
+    for from in (1..=5).filter(|id| *id != hub) {
+        for to in (1..=5).filter(|id| *id != hub && *id != from) {
+            cluster.links.cut(from, to, true);
+        }
+    }
+    cluster.commit(hub, 2).await;
+    cluster.commit(hub, 3).await;
+    assert_eq!(cluster.node(hub).status().leader, Some(hub));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_cut_off_has_no_quorum_until_the_links_heal() {
+    let cluster = Cluster::founded(3, |_| {}).await;
+    let leader = cluster.leader().await;
+    for victim in [leader % 3 + 1, leader] {
+        for is_cut_off in [false, true, false] {
+            cluster.links.isolate(victim, is_cut_off);
+            let is_true = |id| cluster.node(id).has_quorum() != (is_cut_off && id == victim);
+            eventually("each node knows whether it has a quorum", async || {
+                (1..=3).all(is_true).then_some(())
+            })
+            .await;
+        }
+    }
 }

@@ -11,8 +11,11 @@ use conclave_crypto::sharing::Share;
 use conclave_proto::peer::{
     ReleaseShareRequest, ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse,
 };
+use conclave_replica::PeerNode;
 use conclave_seal::exchange::{Parties, Refusal, ask};
 use conclave_seal::{RaftId, SealState, ShareEpoch};
+use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
@@ -26,6 +29,8 @@ use crate::throttle;
 
 /// How long one member may take to release its share.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this wait, the next holder is asked too, so that an unreachable holder does not delay the opening.
+const NEXT_HOLDER_AFTER: Duration = Duration::from_millis(250);
 
 /// Asks the other holders of each dealing whose root key is wanted, once. What comes back goes to the
 /// state machine, which opens the node when it has enough.
@@ -40,24 +45,27 @@ pub(crate) async fn ask_all(node: &Arc<Node>, hosted: &Arc<Hosted>) {
     let wanted: Vec<ShareEpoch> = hosted.seal().wanted().into_iter().cloned().collect();
     let mut missing = Vec::new();
     for epoch in wanted {
-        for holder in epoch.holders.iter().filter(|holder| holder.raft_id != hosted.raft_id()) {
-            if hosted.seal().wanted().iter().all(|wanted| wanted.number != epoch.number) {
-                break;
+        let others = epoch.holders.iter().filter(|holder| holder.raft_id != hosted.raft_id());
+        let mut others = others.filter_map(|it| Some((it.raft_id, nodes.get(&it.raft_id.0)?)));
+        let (epoch, mut asked) = (&epoch, FuturesUnordered::new());
+        while hosted.seal().wanted().iter().any(|wanted| wanted.number == epoch.number) {
+            if let Some((giver, PeerNode { name, peer })) = others.next() {
+                asked.push(async move {
+                    (giver, name, ask_one(node, hosted, epoch, giver, name, peer).await)
+                });
             }
-            let Some(member) = nodes.get(&holder.raft_id.0) else { continue };
-            match ask_one(node, hosted, &epoch, holder.raft_id, &member.name, &member.peer).await {
-                Ok(share) => {
-                    let effects = hosted.seal().share_received(holder.raft_id, epoch.number, share);
-                    match effects {
-                        Ok(effects) => {
-                            if let Err(error) = carry_out(hosted, effects) {
-                                tracing::error!(%error, "the disk refused");
-                            }
-                        }
-                        Err(reason) => missing.push(format!("{}: {reason}", member.name)),
+            let Ok(answer) = timeout(NEXT_HOLDER_AFTER, asked.next()).await else { continue };
+            let Some((giver, name, share)) = answer else { break };
+            let effects =
+                share.map(|share| hosted.seal().share_received(giver, epoch.number, share));
+            match effects {
+                Ok(Ok(effects)) => {
+                    if let Err(error) = carry_out(hosted, effects) {
+                        tracing::error!(%error, "the disk refused");
                     }
                 }
-                Err(status) => missing.push(format!("{}: {}", member.name, status.message())),
+                Ok(Err(reason)) => missing.push(format!("{name}: {reason}")),
+                Err(status) => missing.push(format!("{name}: {}", status.message())),
             }
         }
     }
