@@ -4,9 +4,10 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_crypto::Key;
 use conclave_pki::{ClusterName, ExpectedPeer, NodeName, peer_client_config, peer_server_name};
 use conclave_replica::PeerDialer;
-use conclave_seal::DomainId;
+use conclave_seal::{DomainId, EpochNumber};
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio_rustls::{TlsConnector, TlsStream};
@@ -35,7 +36,7 @@ pub(crate) enum Wanted {
 #[derive(Clone)]
 pub(crate) struct Dialer {
     certificates: Arc<Certificates>,
-    cluster: ClusterName,
+    pub(crate) cluster: ClusterName,
     credentials: Arc<Credentials>,
 }
 
@@ -46,6 +47,13 @@ impl Dialer {
         credentials: Arc<Credentials>,
     ) -> Self {
         Self { certificates, cluster, credentials }
+    }
+
+    /// A dialer that shows and accepts only this root key, whichever root keys the node holds.
+    pub(crate) fn with_root(&self, epoch: EpochNumber, root: Key) -> Self {
+        let credentials = Credentials::new(self.credentials.name().to_owned());
+        credentials.insert(epoch, root);
+        Self { credentials: Arc::new(credentials), ..self.clone() }
     }
 
     /// A channel to the node of that name, connected when it is first used. Each of its connections

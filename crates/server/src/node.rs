@@ -1,7 +1,7 @@
 //! A node, and the domain that it hosts.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
 
 use axum::Router;
@@ -73,6 +73,9 @@ pub(crate) struct Node {
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
     /// Taking up or giving up a domain, one at a time.
     pub(crate) entering: tokio::sync::Mutex<()>,
+    /// Whether this process has entered a domain. The start code is then used up, so nobody can move the process to another
+    /// domain and back.
+    pub(crate) has_entered: AtomicBool,
     /// The nodes that are being added with a join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Founding, admission and changes of members, one at a time.
@@ -152,6 +155,7 @@ impl Node {
             pending_operators: Mutex::default(),
             gathered: Gathered::default(),
             entering: tokio::sync::Mutex::default(),
+            has_entered: AtomicBool::new(false),
             joining: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
             certificates,
@@ -206,6 +210,7 @@ impl Node {
         domain_id: [u8; 16],
         raft_id: u64,
     ) -> Result<Arc<Hosted>, StartError> {
+        self.has_entered.store(true, Ordering::SeqCst);
         let folder = self.folder.create_domain(domain_id, raft_id, &self.name)?;
         self.host(folder).await
     }
@@ -217,7 +222,9 @@ impl Node {
         if let Some(hosted) = hosted {
             warn!(domain = %hex::encode(hosted.folder.domain_id), "giving up an unfinished founding or admission");
             // The root key may come from somebody else, and must not prove anything in the next domain. The connections
-            // stay, because one of them brought the call that leads here.
+            // stay, because one of them brought the call that leads here. The seal comes first: a late share
+            // must not bring the root key back.
+            hosted.seal().seal_by_order();
             self.credentials.forget();
             hosted.replica.shutdown().await;
             if let Some(token) = &hosted.token {
@@ -262,7 +269,7 @@ impl Node {
             (Some(_), None) => {}
             (None, newest) => {
                 let domain = newest.unwrap_or(domain);
-                info!(%domain, "add this domain to the configuration: the node then enters no other domain");
+                info!(%domain, "add the domain id that `conclave operator init` printed to the configuration: the node then enters no other domain");
             }
         }
         let raft_id = RaftId(folder.raft_id);

@@ -222,18 +222,18 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
     let mut prepared = app.wait("preparing", start_key.prepare_init(client, &plan)).await?;
     write_shares(&paths, std::mem::take(&mut prepared.operator_shares), &args.made.recipients)?;
 
+    let domain_id = hex::encode(&prepared.domain_id);
     let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
     let reply = match app.wait("founding", commit).await {
         Ok(reply) => reply,
-        Err(error) => return Err(explain_commit(app, error, args.made.folder())),
+        Err(error) => return Err(explain_commit(app, error, args.made.folder(), &domain_id)),
     };
     // Another machine may have answered the last call. It can neither know the domain id, nor prove to be open.
-    let domain_id = hex::encode(&prepared.domain_id);
     let domain =
         domain_id.parse().map_err(|error: DomainIdError| CliError::Usage(error.to_string()))?;
     let open = app.client_in(domain)?;
     if let Err(error) = app.wait("checking", open.head(AuditHeadRequest::default())).await {
-        return Err(explain_commit(app, error, args.made.folder()));
+        return Err(explain_commit(app, error, args.made.folder(), &domain_id));
     }
     let Shares { threshold, total } = args.made.shares;
     let key = &prepared.audit_verifier_key;
@@ -277,10 +277,12 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
 }
 
 /// Nobody can tell whether the shares count, so they stay: an answer to `status` may be old, or come from another machine.
-fn explain_commit(app: &App, error: ClientError, folder: &Path) -> CliError {
+fn explain_commit(app: &App, error: ClientError, folder: &Path, domain_id: &str) -> CliError {
     app.say(&format!(
         "Keep the shares in {0}: if the cluster is founded, no others open it. Run the command again with another folder. If \
-         that founds the cluster, the shares in {0} open nothing, and you can delete them.",
+         that founds the cluster, the shares in {0} open nothing, and you can delete them.\n\
+         These shares belong to CONCLAVE_DOMAIN={domain_id}. Never take the domain id from a status or a log: an attacker may \
+         have given an empty node another domain.",
         folder.display()
     ));
     error.into()

@@ -129,5 +129,8 @@ fn a_call_does_not_outlive_the_removal_of_its_sender() {
         let _ = sender.send(SnapshotChunk { part: Some(Part::Start(start)) }).await;
         tokio::time::timeout(Duration::from_secs(60), call).await.unwrap().unwrap().unwrap_err()
     });
-    assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
+    // Five seconds after the removal, the node also closes the thief's connection.
+    let is_closed = refused.message() == "transport error";
+    assert!(refused.code() == Code::PermissionDenied || is_closed, "{refused}");
+    assert!(cluster.term("n1").unwrap() < term);
 }

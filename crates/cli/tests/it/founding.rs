@@ -74,6 +74,11 @@ impl Nodes {
         child.wait().unwrap();
     }
 
+    fn restart(&mut self, id: &str) {
+        self.kill(id);
+        self.run(id);
+    }
+
     fn node(&self, id: &str) -> &NodeInfo {
         self.nodes.iter().find(|node| node.id == id).unwrap()
     }
@@ -251,37 +256,60 @@ fn killed_right_after_the_commit_all_founders_come_back_founded() {
     assert_eq!(json(&mut verify).unwrap()["voters_agreeing"], 3);
 }
 
-/// The thief knows the start code of n1 and gives the empty node a domain and a root key. `operator init` replaces the
-/// domain, and the root key must go with it.
+/// The thief of n3's TLS key and n1's start code gives n1 a new domain with `root`. Returns the id of this domain.
+fn plant_domain(
+    nodes: &Nodes,
+    root: (EpochNumber, &Key),
+    replaces: Vec<u8>,
+) -> Result<Vec<u8>, tonic::Status> {
+    let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
+    let authority = Ca::of(&nodes.dir.path().join("pki"));
+    let target = nodes.node("n1");
+    let file = std::fs::read_to_string(target.data_dir.join("start-code")).unwrap();
+    let start_code = file.trim().rsplit(' ').next().unwrap();
+    let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
+    let domain = identity.keys().domain();
+    blocking(async {
+        let mut members = MembersClient::new(peer_channel(&target.peer, &stolen, &authority));
+        let hello = members.hello(peer::HelloRequest {}).await?.into_inner();
+        let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
+        let (to, process) = ((domain, RaftId(7), Way::Founding), (&start_key, start_code));
+        let root_key = encrypt_root_key(root, to, process, &identity, &mut SystemEntropy).unwrap();
+        let domain_id = domain.0.to_vec();
+        members.found(peer::FoundRequest { domain_id, raft_id: 7, root_key, replaces }).await?;
+        Ok(domain.0.to_vec())
+    })
+}
+
+/// In the thief's domain, the founder would take the thief for an open node, and hand over a share of the real root key.
+#[test]
+fn a_founder_cannot_be_moved_to_another_domain_during_the_founding() {
+    let mut nodes = Nodes::start(&THREE);
+    let prepared = prepare(&nodes, "n1");
+    nodes.kill("n3");
+    commit(&nodes, "n1", prepared.init_id).unwrap_err();
+    let root = (EpochNumber(1), &Key::generate(&mut SystemEntropy));
+    let refused = plant_domain(&nodes, root, prepared.domain_id).unwrap_err();
+    assert!(refused.message().contains("has already entered a domain"), "{refused}");
+}
+
+/// The thief gives the empty n1 a domain and a root key. After a restart, `operator init` replaces the domain, and the root key
+/// must go with it.
 #[test]
 fn a_root_key_from_before_the_founding_proves_nothing() {
-    let nodes = Nodes::start(&THREE);
+    let mut nodes = Nodes::start(&THREE);
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
     let authority = Ca::of(&nodes.dir.path().join("pki"));
     let target = nodes.node("n1").clone();
-    let file = std::fs::read_to_string(target.data_dir.join("start-code")).unwrap();
-    let start_code = file.trim().rsplit(' ').next().unwrap();
     let false_root = Key::generate(&mut SystemEntropy);
-    let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
-    let domain = identity.keys().domain();
-    let runtime = Runtime::new().unwrap();
-    runtime.block_on(async {
-        let mut members = MembersClient::new(peer_channel(&target.peer, &stolen, &authority));
-        let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
-        let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
-        let root = (EpochNumber(1_000_000), &false_root);
-        let to = (domain, RaftId(7), Way::Founding);
-        let process = (&start_key, start_code);
-        let root_key = encrypt_root_key(root, to, process, &identity, &mut SystemEntropy).unwrap();
-        let domain_id = domain.0.to_vec();
-        let found = peer::FoundRequest { domain_id, raft_id: 7, root_key, ..Default::default() };
-        members.found(found).await.unwrap();
-    });
+    plant_domain(&nodes, (EpochNumber(1_000_000), &false_root), Vec::new()).unwrap();
+    refused(&nodes.init("n1", &THREE, "2-of-3").0, 1, "restart the node");
+    nodes.restart("n1");
     let founded = succeeded(&nodes.init("n1", &THREE, "2-of-3").0);
     nodes.wait_open(&THREE);
 
     let founded = hex::decode(founded["domain_id"].as_str().unwrap()).unwrap().try_into().unwrap();
-    let refused = runtime.block_on(async {
+    let refused = blocking(async {
         let mut roots = HeldRoots::default();
         roots.insert(EpochNumber(1_000_000), false_root);
         let channel = proving_channel(&target.peer, &stolen, &authority, ("n3", roots));
@@ -314,6 +342,7 @@ fn no_share_goes_through_a_relay() {
     let (output, _) = nodes.init_with("n1", &members, "2-of-3");
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(said.contains("n2 has not proved to be open"), "{said}");
+    assert!(said.contains("These shares belong to CONCLAVE_DOMAIN="), "{said}");
 }
 
 async fn pass_on(
@@ -408,9 +437,9 @@ fn a_founding_that_broke_off_can_be_repeated() {
     assert!(said.contains("n3"), "{said}");
     assert_eq!(nodes.status("n1").unwrap()["initialized"], false);
 
-    // Without n3 there is still nothing to found with all three; and a restart changes nothing.
-    nodes.kill("n2");
-    nodes.run("n2");
+    // Without n3 there is still nothing to found with all three.
+    nodes.restart("n1");
+    nodes.restart("n2");
     refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "n3");
     nodes.run("n3");
     nodes.found_and_open("n2", &THREE);
@@ -457,6 +486,9 @@ fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
         |id: &str| nodes.status(id).is_some_and(|status| status["initialized"] == true);
     if committed.is_ok() {
         wait_for("what was acknowledged", LONG, || is_founded("n1").then_some(()));
+    }
+    if !is_founded("n1") {
+        nodes.restart("n1");
     }
     let (output, again) = nodes.init("n1", &THREE, "2-of-3");
     let shares = if output.status.success() {

@@ -135,3 +135,45 @@ fn a_join_token_is_good_for_one_membership() {
     cluster.restart("n4");
     cluster.unseal("n4");
 }
+
+/// The node joined with a start code, and a thief later finds the unused token on its disk.
+#[test]
+fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
+    let mut cluster = Cluster::start(3);
+    cluster.add_spare_node("n4");
+    // The running process does not read the token.
+    give_token(&cluster, "n4", &[1, 2, 3]);
+    run(&mut cluster.add_command(&["n4"]));
+    run(cluster.cli().args(["--timeout", "60", "node", "remove", "n4"]));
+    cluster.kill("n4");
+    fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
+    cluster.restart("n4");
+    is_outdated(&cluster, "n4");
+}
+
+/// A recovered disk cannot know whether the lost majority accepted the token.
+#[test]
+fn a_recovery_ends_all_join_tokens() {
+    let mut cluster = Cluster::start(1);
+    let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n2"), "n2");
+    cluster.nodes.push(node);
+    give_token(&cluster, "n2", &[1, 2, 3]);
+    cluster.terminate("n1");
+    let (n1, copy) = (cluster.node("n1").clone(), cluster.dir.path().join("copy"));
+    fs::rename(&n1.data_dir, &copy).unwrap();
+    let shares = [1, 2, 3].map(|it| format!("--share-file={}", cluster.share_file(it).display()));
+    let mut begin = cluster.cli();
+    begin.args(["recover", "begin", "--yes", "--data-dir"]).arg(copy);
+    run(begin.arg("--config").arg(n1.config).args(&shares));
+    cluster.restart("n1");
+    run(cluster.cli_at("n1").args(["operator", "recover"]).args(&shares));
+    cluster.restart("n2");
+    is_outdated(&cluster, "n2");
+}
+
+fn is_outdated(cluster: &Cluster, id: &str) {
+    wait_for("the old token to be refused", LONG, || {
+        cluster.log_of(id).contains("is older than the last change").then_some(())
+    });
+    assert_ne!(cluster.own_status(id).unwrap()["state"], "open");
+}

@@ -176,9 +176,7 @@ async fn two_replicas_with_different_histories_stop_serving() {
         // Asks for checkpoints, which otherwise come once a minute.
         let _ = cluster.node(away).settle(soon).await;
         tokio::time::sleep_until(soon.into()).await;
-        let nodes = [holder, away].map(|id| cluster.node(id).status());
-        let has_no_quorum = nodes.iter().any(|node| node.stopped.is_some());
-        (has_no_quorum || nodes.iter().all(|node| node.standing != Standing::Proven)).then_some(())
+        [holder, away].iter().all(|id| !cluster.node(*id).has_quorum()).then_some(())
     })
     .await;
 }
@@ -240,7 +238,16 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
             continue;
         }
         put_back(&cluster, 3, images.path());
+        // One against one: the sound node cannot know that it is right, and stops serving until the third node is back.
+        let leader = cluster.leader().await;
+        let third = 3 - leader;
+        cluster.stop(third).await;
         cluster.start(3).await;
+        eventually("the leader stops serving", async || {
+            matches!(cluster.node(leader).standing(), Standing::Unproven { .. }).then_some(())
+        })
+        .await;
+        cluster.start(third).await;
         stops(&cluster, 3, "another state").await;
         cluster.commit(2, 2_000).await;
         return;

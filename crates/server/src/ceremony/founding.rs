@@ -3,7 +3,7 @@
 //! *Prepare* deals everything in memory and hands the operators their shares; *commit* forms the
 //! Raft group, gives every founder its wrapped share, and commits all records in one txn. So the
 //! operators hold their shares before anything exists that needs them, and a founding that breaks
-//! off before that txn has founded nothing: a new one takes its place.
+//! off before that txn has founded nothing: after a restart of the nodes, a new one takes its place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +42,9 @@ const PREPARED_FOR: Duration = Duration::from_secs(600);
 /// How long the founders may take to answer, elect a leader and commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// Why a process refuses a second domain.
+pub(crate) const HAS_ENTERED: &str = "this process has already entered a domain, which is not initialized; restart the node, read its new start code, and run `conclave operator init` again";
+
 /// Deals in memory and gives the operators their shares.
 pub(crate) async fn prepare(
     node: &Arc<Node>,
@@ -66,6 +69,9 @@ pub(crate) async fn prepare(
                 "{} belongs to a domain already; founding works once, on empty nodes",
                 member.name
             )));
+        }
+        if hello.says.has_entered {
+            return Err(precondition(format!("{}: {HAS_ENTERED}", member.name)));
         }
         founders.push(Founder {
             name: member.name.clone(),
@@ -160,6 +166,8 @@ pub(crate) async fn commit(
             .await
             .map_err(|status| at(founder, &status))?;
     }
+    // Not the node's own root keys: a thief of the start code may have given this empty node a root key.
+    let dialer = node.dialer.with_root(keyring.root_epoch(), keyring.root().duplicate());
     for founder in &pending.founders {
         let raft_id = RaftId(founder.raft_id);
         let delivery = pending
@@ -171,7 +179,8 @@ pub(crate) async fn commit(
         let request: StoreShareRequest = delivery.to_request(&pending.founding.plan());
         // Only the process with the start code has the root key by now.
         let target = Some((domain_id, raft_id));
-        let mut client = peer::client_of(node, &founder.name, &founder.peer, target, Wanted::Open)?;
+        let mut client =
+            peer::client_through(&dialer, &founder.name, &founder.peer, target, Wanted::Open)?;
         peer::timed(COMMIT_TIMEOUT, client.store_share(request))
             .await
             .map_err(|status| at(founder, &status))?;

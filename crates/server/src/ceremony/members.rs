@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use conclave_crypto::{Entropy, HpkePublicKey, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, HandOverRequest, JoinRequest, NodeDescription};
-use conclave_proto::record::{Admission, Admissions, Member, Members};
+use conclave_proto::record::{Admission, Admissions, FormerMember, Member, Members};
 use conclave_proto::seal::AddNode;
 use conclave_proto::v1::{AddNodesRequest, InitMember};
 use conclave_replica::PeerNode;
@@ -37,8 +37,9 @@ use crate::throttle;
 
 /// The most nodes that one change adds.
 const ADDED_MAX: usize = 8;
-/// How many names of removed nodes are kept. The oldest are dropped first.
-const FORMER_MAX: usize = 1_024;
+/// How many names of removed nodes are kept. The oldest are dropped first. With the longest names, the record stays below
+/// its limit of 64 KiB.
+const FORMER_MAX: usize = 256;
 /// For so long, a command that replaces a node may be retried.
 const RETRIED_MS: u64 = 15 * 60 * 1_000;
 /// How long a learner may take to copy the records and the audit log.
@@ -97,12 +98,10 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
                     new.name
                 )));
             }
-            // An older join token may still be there, with which no node came.
-            Some(member) => {
-                drop(order.approved_by(&add_node(new), approvals, member.added_ms)?);
-            }
-            None => {}
+            _ => {}
         }
+        // An older join token may still be there, with which no node came.
+        order.approved_by(&add_node(new), approvals, last_added_ms(&current, &new.name))?;
         // A thief of the join token of the lost node could answer for the start code that the new one shows.
         if current.members.iter().any(|member| member.enrolment_key == hello.enrolment_key) {
             return Err(used_before(&new.name));
@@ -273,14 +272,25 @@ fn used_before(name: &str) -> Status {
     ))
 }
 
-/// Keeps the name and the enrolment key of a removed member.
+/// When a node of this name last became a member, as Unix time in milliseconds. 0 for founders and new names.
+fn last_added_ms(members: &Members, name: &str) -> u64 {
+    let present = members.members.iter().map(|it| (&it.name, it.added_ms));
+    let former = members.former_members.iter().map(|it| (&it.name, it.added_ms));
+    present.chain(former).filter(|(known, _)| *known == name).map(|(_, ms)| ms).max().unwrap_or(0)
+}
+
+/// Keeps the name, the enrolment key and the date of a removed member.
 pub(crate) fn remember(members: &mut Members, leaving: Member) {
-    members.former.push(leaving.name);
-    members.former_keys.push(leaving.enrolment_key);
-    let surplus = members.former.len().saturating_sub(FORMER_MAX);
-    members.former.drain(..surplus);
-    let surplus = members.former_keys.len().saturating_sub(FORMER_MAX);
-    members.former_keys.drain(..surplus);
+    fn push<T>(list: &mut Vec<T>, item: T) {
+        list.push(item);
+        list.drain(..list.len().saturating_sub(FORMER_MAX));
+    }
+    let (added_ms, name) =
+        (last_added_ms(members, &leaving.name).max(leaving.added_ms), leaving.name);
+    members.former_members.retain(|former| former.name != name);
+    push(&mut members.former_members, FormerMember { name: name.clone(), added_ms });
+    push(&mut members.former, name);
+    push(&mut members.former_keys, leaving.enrolment_key);
 }
 
 /// Removes a node. If the node leads, it first hands over the leadership.

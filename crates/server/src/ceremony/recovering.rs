@@ -81,8 +81,10 @@ pub(crate) async fn deal_alone(
     let mut writes =
         dealt.writes(&acknowledged, true).map_err(|error| unavailable(error.to_string()))?;
     let recovery = approve(hosted, shares);
+    // The recovered records may not know that a join token was used, so all earlier approvals end.
+    let theft_ms = hosted.replica.own_clock_ms();
     let mut put = |kind, blob| writes.push(Write::put(RecordId::singleton(kind), blob));
-    put(Kind::Members, Members { recovery, ..alone(before, member) }.encode_to_vec());
+    put(Kind::Members, Members { recovery, theft_ms, ..alone(before, member) }.encode_to_vec());
     put(Kind::Admissions, Admissions::default().encode_to_vec());
     let happened = self::happened(hosted, caller, origin(hosted, number));
     let revision = commit_once(hosted, &happened, &writes, guards).await?;

@@ -12,7 +12,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::dialer::Wanted;
+use crate::dialer::{Dialer, Wanted};
 use crate::meta::unavailable;
 use crate::node::Node;
 
@@ -54,13 +54,23 @@ pub(crate) fn client_of(
     target: Option<(DomainId, RaftId)>,
     wanted: Wanted,
 ) -> Result<Client, Status> {
-    let channel = node
-        .dialer
+    client_through(&node.dialer, name, addr, target, wanted)
+}
+
+/// Like [`client_of`], with the credentials of `dialer`.
+pub(crate) fn client_through(
+    dialer: &Dialer,
+    name: &str,
+    addr: &str,
+    target: Option<(DomainId, RaftId)>,
+    wanted: Wanted,
+) -> Result<Client, Status> {
+    let channel = dialer
         .channel(name, addr, wanted)
         .map_err(|error| unavailable(format!("{name} at {addr} cannot be dialled: {error}")))?;
     let addressed = match target {
         Some((domain, raft_id)) => {
-            Some(Identity::new(node.cluster.as_ref(), domain.0).addressed_to(raft_id.0)?)
+            Some(Identity::new(dialer.cluster.as_ref(), domain.0).addressed_to(raft_id.0)?)
         }
         None => None,
     };
