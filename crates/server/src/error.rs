@@ -6,6 +6,11 @@ use crate::folder::FolderError;
 /// Why a node did not start, or ended.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// A process hosts one domain in its life.
+    #[error(
+        "this process has already entered a domain; restart the node, and read its new start code"
+    )]
+    SecondDomain,
     /// The configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),

@@ -1,8 +1,8 @@
 //! A node, and the domain that it hosts.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock, Weak};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
 
 use axum::Router;
 use conclave_crypto::self_test::SelfTestFailed;
@@ -73,9 +73,9 @@ pub(crate) struct Node {
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
     /// Taking up or giving up a domain, one at a time.
     pub(crate) entering: tokio::sync::Mutex<()>,
-    /// Whether this process has entered a domain. The start code is then used up, so nobody can move the process to another
-    /// domain and back.
-    pub(crate) has_entered: AtomicBool,
+    /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a thief's domain would otherwise
+    /// survive into the real domain.
+    bound_domain: OnceLock<[u8; 16]>,
     /// The nodes that are being added with a join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Founding, admission and changes of members, one at a time.
@@ -155,7 +155,7 @@ impl Node {
             pending_operators: Mutex::default(),
             gathered: Gathered::default(),
             entering: tokio::sync::Mutex::default(),
-            has_entered: AtomicBool::new(false),
+            bound_domain: OnceLock::new(),
             joining: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
             certificates,
@@ -170,6 +170,7 @@ impl Node {
         node.show_start_code()?;
         node.set_peer_router(None);
         if let Some(domain) = domain {
+            node.bind_to(domain.domain_id)?;
             node.host(domain).await?;
         }
         if let Some(joining) = joining {
@@ -210,9 +211,16 @@ impl Node {
         domain_id: [u8; 16],
         raft_id: u64,
     ) -> Result<Arc<Hosted>, StartError> {
-        self.has_entered.store(true, Ordering::SeqCst);
+        self.bind_to(domain_id)?;
         let folder = self.folder.create_domain(domain_id, raft_id, &self.name)?;
         self.host(folder).await
+    }
+
+    fn bind_to(&self, domain_id: [u8; 16]) -> Result<(), StartError> {
+        match *self.bound_domain.get_or_init(|| domain_id) == domain_id {
+            true => Ok(()),
+            false => Err(StartError::SecondDomain),
+        }
     }
 
     /// Stops and removes a domain that this node never became a member of.
@@ -220,10 +228,9 @@ impl Node {
         let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
         self.set_peer_router(None);
         if let Some(hosted) = hosted {
-            warn!(domain = %hex::encode(hosted.folder.domain_id), "giving up an unfinished founding or admission");
-            // The root key may come from somebody else, and must not prove anything in the next domain. The connections
-            // stay, because one of them brought the call that leads here. The seal comes first: a late share
-            // must not bring the root key back.
+            warn!(domain = %hex::encode(hosted.folder.domain_id), "giving up an unfinished admission");
+            // The seal comes first, so that a late share does not bring the root key back. The connections stay, because one
+            // of them brought the call that leads here.
             hosted.seal().seal_by_order();
             self.credentials.forget();
             hosted.replica.shutdown().await;

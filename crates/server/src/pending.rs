@@ -23,8 +23,6 @@ pub(crate) struct Founder {
     pub(crate) raft_id: u64,
     pub(crate) start_code: String,
     pub(crate) start_key: HpkePublicKey,
-    /// The domain of an unfinished founding that this founding replaces.
-    pub(crate) replaces: Vec<u8>,
 }
 
 /// New operator shares that were handed out and do not count yet.

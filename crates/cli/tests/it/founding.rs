@@ -256,12 +256,8 @@ fn killed_right_after_the_commit_all_founders_come_back_founded() {
     assert_eq!(json(&mut verify).unwrap()["voters_agreeing"], 3);
 }
 
-/// The thief of n3's TLS key and n1's start code gives n1 a new domain with `root`. Returns the id of this domain.
-fn plant_domain(
-    nodes: &Nodes,
-    root: (EpochNumber, &Key),
-    replaces: Vec<u8>,
-) -> Result<Vec<u8>, tonic::Status> {
+/// The thief of n3's TLS key and n1's start code gives n1 a new domain with `root`.
+fn plant_domain(nodes: &Nodes, root: (EpochNumber, &Key)) -> Result<(), tonic::Status> {
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
     let authority = Ca::of(&nodes.dir.path().join("pki"));
     let target = nodes.node("n1");
@@ -276,8 +272,8 @@ fn plant_domain(
         let (to, process) = ((domain, RaftId(7), Way::Founding), (&start_key, start_code));
         let root_key = encrypt_root_key(root, to, process, &identity, &mut SystemEntropy).unwrap();
         let domain_id = domain.0.to_vec();
-        members.found(peer::FoundRequest { domain_id, raft_id: 7, root_key, replaces }).await?;
-        Ok(domain.0.to_vec())
+        members.found(peer::FoundRequest { domain_id, raft_id: 7, root_key }).await?;
+        Ok(())
     })
 }
 
@@ -289,8 +285,40 @@ fn a_founder_cannot_be_moved_to_another_domain_during_the_founding() {
     nodes.kill("n3");
     commit(&nodes, "n1", prepared.init_id).unwrap_err();
     let root = (EpochNumber(1), &Key::generate(&mut SystemEntropy));
-    let refused = plant_domain(&nodes, root, prepared.domain_id).unwrap_err();
-    assert!(refused.message().contains("has already entered a domain"), "{refused}");
+    let refused = plant_domain(&nodes, root).unwrap_err();
+    assert!(refused.message().contains("belongs to another domain"), "{refused}");
+}
+
+/// Two admissions with different root keys make the node leave the thief's domain, so that the node looks empty again.
+#[test]
+fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
+    let nodes = Nodes::start(&THREE);
+    let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
+    let authority = Ca::of(&nodes.dir.path().join("pki"));
+    let file = std::fs::read_to_string(nodes.node("n1").data_dir.join("start-code")).unwrap();
+    let start_code = file.trim().rsplit(' ').next().unwrap();
+    let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
+    let (domain, entropy) = (identity.keys().domain(), &mut SystemEntropy);
+    blocking(async {
+        let mut members =
+            MembersClient::new(peer_channel(&nodes.node("n1").peer, &stolen, &authority));
+        let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
+        let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
+        let (encrypted, reply_key) = encrypt_request(&[], &start_key, entropy).unwrap();
+        let reply = members.describe(peer::DescribeRequest { encrypted }).await.unwrap();
+        let reply = reply_key.decrypt(&reply.get_ref().encrypted).unwrap();
+        let key = peer::NodeDescription::decode(reply.expose()).unwrap().admission_key;
+        let key = HpkePublicKey::from_bytes(&key).unwrap();
+        for is_first in [true, false] {
+            let (root, to) =
+                ((EpochNumber(1), &Key::generate(entropy)), (domain, RaftId(7), Way::Admission));
+            let root_key =
+                encrypt_root_key(root, to, (&key, start_code), &identity, entropy).unwrap();
+            let admit = peer::AdmitRequest { domain_id: domain.0.to_vec(), raft_id: 7, root_key };
+            assert_eq!(members.admit(admit).await.is_ok(), is_first);
+        }
+    });
+    refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "has already entered a domain");
 }
 
 /// The thief gives the empty n1 a domain and a root key. After a restart, `operator init` replaces the domain, and the root key
@@ -302,7 +330,7 @@ fn a_root_key_from_before_the_founding_proves_nothing() {
     let authority = Ca::of(&nodes.dir.path().join("pki"));
     let target = nodes.node("n1").clone();
     let false_root = Key::generate(&mut SystemEntropy);
-    plant_domain(&nodes, (EpochNumber(1_000_000), &false_root), Vec::new()).unwrap();
+    plant_domain(&nodes, (EpochNumber(1_000_000), &false_root)).unwrap();
     refused(&nodes.init("n1", &THREE, "2-of-3").0, 1, "restart the node");
     nodes.restart("n1");
     let founded = succeeded(&nodes.init("n1", &THREE, "2-of-3").0);
@@ -487,10 +515,15 @@ fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
     if committed.is_ok() {
         wait_for("what was acknowledged", LONG, || is_founded("n1").then_some(()));
     }
-    if !is_founded("n1") {
-        nodes.restart("n1");
+    let (mut output, mut again) = nodes.init("n1", &THREE, "2-of-3");
+    if String::from_utf8_lossy(&output.stderr).contains("Move their data folders aside") {
+        for id in THREE {
+            nodes.kill(id);
+            std::fs::remove_dir_all(&nodes.node(id).data_dir).unwrap();
+            nodes.run(id);
+        }
+        (output, again) = nodes.init("n1", &THREE, "2-of-3");
     }
-    let (output, again) = nodes.init("n1", &THREE, "2-of-3");
     let shares = if output.status.success() {
         assert!(committed.is_err(), "founded twice");
         again

@@ -95,8 +95,7 @@ fn a_root_key_from_an_impostor_is_refused() {
         };
         let (admission, founding) = (root_key(Way::Admission), root_key(Way::Founding));
 
-        let replaces = domain_id.clone();
-        let found = peer::FoundRequest { domain_id, raft_id, replaces, root_key: founding };
+        let found = peer::FoundRequest { domain_id, raft_id, root_key: founding };
         let domain_id = found.domain_id.clone();
         let admit = peer::AdmitRequest { domain_id, raft_id, root_key: admission };
         let admitted = members.admit(admit).await.map(drop);

@@ -3,7 +3,7 @@
 //! *Prepare* deals everything in memory and hands the operators their shares; *commit* forms the
 //! Raft group, gives every founder its wrapped share, and commits all records in one txn. So the
 //! operators hold their shares before anything exists that needs them, and a founding that breaks
-//! off before that txn has founded nothing: after a restart of the nodes, a new one takes its place.
+//! off before that txn has founded nothing: the next one begins with empty nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,9 +42,6 @@ const PREPARED_FOR: Duration = Duration::from_secs(600);
 /// How long the founders may take to answer, elect a leader and commit.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why a process refuses a second domain.
-pub(crate) const HAS_ENTERED: &str = "this process has already entered a domain, which is not initialized; restart the node, read its new start code, and run `conclave operator init` again";
-
 /// Deals in memory and gives the operators their shares.
 pub(crate) async fn prepare(
     node: &Arc<Node>,
@@ -62,6 +59,7 @@ pub(crate) async fn prepare(
 
     let mut founders = Vec::new();
     let mut members = Vec::new();
+    let mut unfinished = Vec::new();
     for (raft_id, member) in (1..).zip(named) {
         let hello = greet(node, member).await?;
         if hello.says.founded {
@@ -70,8 +68,8 @@ pub(crate) async fn prepare(
                 member.name
             )));
         }
-        if hello.says.has_entered {
-            return Err(precondition(format!("{}: {HAS_ENTERED}", member.name)));
+        if !hello.says.domain_id.is_empty() {
+            unfinished.push(member.name.as_str());
         }
         founders.push(Founder {
             name: member.name.clone(),
@@ -79,11 +77,16 @@ pub(crate) async fn prepare(
             raft_id,
             start_code: member.start_code.clone(),
             start_key: hello.start_key,
-            replaces: hello.says.domain_id.clone(),
         });
         let seal = SealKind::parse(&hello.says.seal)
             .ok_or_else(|| precondition(format!("{} has an unknown seal", member.name)))?;
         members.push((member_record(&member.peer, raft_id, hello.says), seal));
+    }
+    if !unfinished.is_empty() {
+        return Err(precondition(format!(
+            "these nodes hold a domain whose initialization broke off: {}. Move their data folders aside, restart the nodes, and read the new start codes",
+            unfinished.join(", ")
+        )));
     }
 
     let mut entropy = SystemEntropy;
@@ -160,7 +163,6 @@ pub(crate) async fn commit(
             root_key: root_key.map_err(|error| unavailable(error.to_string()))?,
             domain_id: domain_id.0.to_vec(),
             raft_id: founder.raft_id,
-            replaces: founder.replaces.clone(),
         };
         peer::timed(COMMIT_TIMEOUT, client.found(request))
             .await

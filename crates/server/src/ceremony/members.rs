@@ -232,7 +232,8 @@ struct Only<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
 impl<'a> Only<'a> {
     fn one(names: &'a Mutex<BTreeSet<String>>, name: &'a str) -> Option<Self> {
         let is_new = names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
-        is_new.then_some(Self(names, name))
+        // A guard that is dropped releases the name, so no guard is made for a refusal.
+        is_new.then(|| Self(names, name))
     }
 }
 

@@ -1,6 +1,5 @@
 //! The `Members` service: a codec over the ceremonies.
 
-use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use conclave_crypto::{Key, SystemEntropy};
@@ -21,7 +20,6 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use crate::ceremony::draining;
-use crate::ceremony::founding::HAS_ENTERED;
 use crate::ceremony::members::join;
 use crate::ceremony::{exchange, storing};
 use crate::error::StartError;
@@ -97,7 +95,6 @@ impl Members for MembersApi {
             domain_id: hosted.as_ref().map(|h| h.domain_id().0.to_vec()).unwrap_or_default(),
             raft_id: hosted.as_ref().map(|h| h.raft_id().0).unwrap_or_default(),
             founded: hosted.is_some_and(|h| h.is_founded()),
-            has_entered: node.has_entered.load(Ordering::SeqCst),
             feature_level: conclave_store::FEATURE_LEVEL,
             seal: node.seal_kind().as_str().to_owned(),
             admission_key: node.admission_key.public().as_bytes().to_vec(),
@@ -240,14 +237,7 @@ async fn found(node: &Arc<Node>, request: &FoundRequest) -> Result<(), Status> {
         if same && !hosted.is_founded() && open_with(&hosted, &root) {
             return Ok(());
         }
-        let replaced = same || hosted.domain_id().0.as_slice() == request.replaces;
-        if hosted.is_founded() || !replaced {
-            return Err(precondition("this node belongs to another domain"));
-        }
-        if node.has_entered.load(Ordering::SeqCst) {
-            return Err(precondition(HAS_ENTERED));
-        }
-        node.leave_unfounded().await.map_err(start_failed)?;
+        return Err(precondition("this node belongs to another domain"));
     }
     let hosted = node.enter(domain_id, request.raft_id).await.map_err(start_failed)?;
     match open_with(&hosted, &root) {
