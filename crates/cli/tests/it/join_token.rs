@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use conclave_hsm_faults::control::Faults;
 use conclave_proto::peer::JoinRequest;
 use conclave_proto::peer::members_client::MembersClient;
 use tokio::runtime::Runtime;
@@ -149,6 +150,31 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
     fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
     cluster.restart("n4");
     is_outdated(&cluster, "n4");
+}
+
+/// An addition breaks off, the operator removes the node, and a thief has the token of an earlier try.
+#[test]
+fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
+    let mut cluster = Cluster::start_with_tokens(1);
+    cluster.add_spare_node_with_token("n2");
+    cluster.kill("n2");
+    let hsm = cluster.make_hsm_faulty("n2");
+    cluster.restart("n2");
+    give_token(&cluster, "n2", &[1, 2, 3]);
+    // The slow HSM keeps the node from becoming a member.
+    hsm.set(&Faults { delay_ms: 10_000, ..Faults::default() });
+    let mut add = cluster.add_command(&["n2"]).spawn().unwrap();
+    wait_for("the node to catch up", LONG, || {
+        cluster.log_of("n1").contains("caught up").then_some(())
+    });
+    add.kill().unwrap();
+    add.wait().unwrap();
+    cluster.kill("n2");
+    hsm.set(&Faults::default());
+    run(cluster.cli().args(["--timeout", "60", "node", "remove", "n2"]));
+    fs::remove_dir_all(&cluster.node("n2").data_dir).unwrap();
+    cluster.restart("n2");
+    is_outdated(&cluster, "n2");
 }
 
 /// A recovered disk cannot know whether the lost majority accepted the token.

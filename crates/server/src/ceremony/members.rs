@@ -365,7 +365,11 @@ impl Order<'_> {
             return Ok(false);
         }
         let (mut members, members_read) = self.members_as_read()?;
-        removed.into_iter().filter_map(|it| it.member).for_each(|it| remember(&mut members, it));
+        // This admission may have displaced an admission with another join token, so all approvals for the name end now.
+        let added_ms = replica.own_clock_ms();
+        for member in removed.into_iter().filter_map(|it| it.member) {
+            remember(&mut members, Member { added_ms, ..member });
+        }
         let (epochs, epochs_read) = read(&replica.view(), Kind::ShareEpoch)?;
         let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
         // The node may know the domain key too.
