@@ -87,12 +87,14 @@ pub fn parse_header(file: &[u8]) -> Result<Header, HeaderFault> {
 
 /// The bytes to append for `step`.
 pub fn encode_frame(step: &Step) -> Vec<u8> {
-    let payload = step.encode_to_vec();
-    debug_assert!(payload.len() <= MAX_PAYLOAD, "a step that was checked fits a frame");
-    let mut frame = Vec::with_capacity(FRAME_OVERHEAD + payload.len());
-    frame.extend_from_slice(&(payload.len() as u32).to_be_bytes());
-    frame.extend_from_slice(&crc32c::crc32c(&payload).to_be_bytes());
-    frame.extend_from_slice(&payload);
+    let len = step.encoded_len();
+    debug_assert!(len <= MAX_PAYLOAD, "a step that was checked fits a frame");
+    let mut frame = Vec::with_capacity(FRAME_OVERHEAD + len);
+    frame.resize(FRAME_OVERHEAD, 0);
+    step.encode_raw(&mut frame);
+    let checksum = crc32c::crc32c(&frame[FRAME_OVERHEAD..]);
+    frame[..4].copy_from_slice(&(len as u32).to_be_bytes());
+    frame[4..FRAME_OVERHEAD].copy_from_slice(&checksum.to_be_bytes());
     frame
 }
 

@@ -28,7 +28,10 @@ pub struct DomainInfo {
 impl DomainInfo {
     /// `arn:aws:kms:<domain>:<account>:key/<uuid>`.
     pub fn key_arn(&self, id: KeyId) -> String {
-        format!("arn:aws:kms:{}:{}:key/{id}", self.name, self.account)
+        // Each request needs this text, and `format!` would grow the string twice.
+        let mut buffer = Uuid::encode_buffer();
+        let id = Uuid::from_bytes(id.0).hyphenated().encode_lower(&mut buffer);
+        ["arn:aws:kms:", &self.name, ":", &self.account, ":key/", id].concat()
     }
 
     /// `arn:aws:iam::<account>:user/<name>`: a principal.

@@ -24,7 +24,7 @@ fn main() {
         let next = log.log_state().unwrap().last_log_id.map_or(1, |last| last.index + 1);
         for index in (next..).take(commits) {
             let log_id = LogId::new(Leader { term: 1, node_id: 1 }, index);
-            let command = Some(Command(vec![index as u8; bytes].into()));
+            let command = Some(Command::from_bytes(vec![index as u8; bytes].into()));
             let entry = Entry { log_id, payload: Payload { command, membership: None } };
             let (done, answer) = Types::oneshot();
             let begun = Instant::now();

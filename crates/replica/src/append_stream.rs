@@ -323,7 +323,10 @@ mod tests {
     fn request(from: u64, end: u64, commit: u64) -> Request {
         let entry = |index| Entry {
             log_id: LogId::new(LEADER, index),
-            payload: Payload { command: Some(Command(vec![0; 1000].into())), membership: None },
+            payload: Payload {
+                command: Some(Command::from_bytes(vec![0; 1000].into())),
+                membership: None,
+            },
         };
         AppendEntriesRequest {
             vote: Vote { leader_id: LEADER, committed: true },

@@ -212,7 +212,7 @@ fn entry_to_proto(entry: &Entry) -> proto::Entry {
     let command = entry.payload.command.as_ref();
     proto::Entry {
         log_id: Some(log_id_to_proto(&entry.log_id)),
-        command: command.map(|command| command.0.clone()).unwrap_or_default(),
+        command: command.map(|command| command.bytes().clone()).unwrap_or_default(),
         membership: entry.payload.membership.as_ref().map(membership_to_proto),
         has_command: command.is_some(),
     }
@@ -232,7 +232,7 @@ pub fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
     Ok(Entry {
         log_id: log_id_from_proto(log_id),
         payload: Payload {
-            command: entry.has_command.then(|| Command(entry.command)),
+            command: entry.has_command.then(|| Command::from_bytes(entry.command)),
             membership: entry.membership.as_ref().map(membership_from_proto).transpose()?,
         },
     })

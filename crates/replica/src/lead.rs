@@ -10,7 +10,6 @@ use conclave_proto::store::{self as proto, command};
 use conclave_store::BatchBuilder;
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, RaftError};
-use prost::Message;
 
 use crate::caller::{PeerCaller, check};
 use crate::core::Core;
@@ -68,7 +67,7 @@ impl Core {
         let command = proto::Command { feature_level, time_ms, op: Some(op) };
         conclave_store::check_command(&command)
             .map_err(|fatal| Refusal::Unavailable(fatal.to_string()))?;
-        Ok(Command(command.encode_to_vec().into()))
+        Ok(Command::encode(command))
     }
 
     pub(crate) async fn answer_propose(

@@ -61,7 +61,7 @@ impl RaftStateMachine<Types> for Machine {
         let (mut round, mut bytes) = (Vec::new(), 0);
         while let Some(entry) = entries.next().await {
             let entry = entry?;
-            bytes += entry.0.payload.command.as_ref().map_or(0, |command| command.0.len());
+            bytes += entry.0.payload.command.as_ref().map_or(0, |command| command.bytes().len());
             round.push(entry);
             if round.len() >= ROUND_ENTRIES_MAX || bytes >= ROUND_BYTES_MAX {
                 self.apply_round(&mut round)?;

@@ -393,7 +393,10 @@ mod tests {
     fn a_long_append_is_cut_and_says_where() {
         let entry = |index| Entry {
             log_id: LogId::new(Leader { term: 1, node_id: 1 }, index),
-            payload: Payload { command: Some(Command(vec![0; 1000].into())), membership: None },
+            payload: Payload {
+                command: Some(Command::from_bytes(vec![0; 1000].into())),
+                membership: None,
+            },
         };
         let request = AppendEntriesRequest {
             vote: Vote { leader_id: Leader { term: 1, node_id: 1 }, committed: true },

@@ -15,7 +15,7 @@ use conclave_proto::peer::{
     ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, TransferLeaderResponse,
     WitnessRequest, WitnessResponse,
 };
-use conclave_proto::{raft as proto, store};
+use conclave_proto::raft as proto;
 use futures::StreamExt;
 use openraft::errors::RaftError;
 use openraft::raft::{
@@ -341,10 +341,11 @@ pub(crate) fn append_from_proto(
 /// Refuses entries that no replica can apply. In the log, such an entry would stop this node at each start.
 fn check_commands(entries: &[Entry]) -> Result<(), Status> {
     for command in entries.iter().filter_map(|entry| entry.payload.command.as_ref()) {
-        let command = store::Command::decode(command.0.clone());
-        let command = command.map_err(|error| Status::invalid_argument(error.to_string()))?;
-        conclave_store::check_command(&command)
+        let message = command.take_decoded();
+        let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        conclave_store::check_command(&message)
             .map_err(|fatal| Status::failed_precondition(fatal.to_string()))?;
+        command.keep_decoded(message);
     }
     Ok(())
 }

@@ -5,11 +5,13 @@
 //! configuration. Bytes are made in `codec`; what a command means is the store's business.
 
 use std::fmt;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use conclave_proto::store::Outcome;
+use conclave_proto::store::{self, Outcome};
 use openraft::entry::RaftPayload;
 use openraft::impls::leader_id_adv::LeaderId;
+use prost::{DecodeError, Message};
 
 /// A node's Raft id: made anew for every empty data folder, never reused; 0 means none.
 pub type RaftId = u64;
@@ -43,8 +45,49 @@ openraft::declare_raft_types!(
 );
 
 /// An encoded `conclave.store.v1.Command`. Its content never shows in logs.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Command(pub Bytes);
+#[derive(Clone)]
+pub struct Command {
+    bytes: Bytes,
+    /// Each node checks a command before the append. The decoded message waits here until the node applies the command.
+    decoded: Arc<Mutex<Option<store::Command>>>,
+}
+
+impl Command {
+    /// Wraps bytes from the disk or the wire, without a check.
+    pub fn from_bytes(bytes: Bytes) -> Self {
+        Self { bytes, decoded: Arc::default() }
+    }
+
+    /// The encoded message.
+    pub fn bytes(&self) -> &Bytes {
+        &self.bytes
+    }
+
+    pub(crate) fn encode(message: store::Command) -> Self {
+        let command = Self::from_bytes(message.encode_to_vec().into());
+        command.keep_decoded(message);
+        command
+    }
+
+    /// Takes the kept message, or decodes the bytes.
+    pub(crate) fn take_decoded(&self) -> Result<store::Command, DecodeError> {
+        let kept = self.decoded.lock().unwrap_or_else(PoisonError::into_inner).take();
+        kept.map_or_else(|| store::Command::decode(self.bytes.clone()), Ok)
+    }
+
+    /// `message` must be the decoded form of these bytes.
+    pub(crate) fn keep_decoded(&self, message: store::Command) {
+        *self.decoded.lock().unwrap_or_else(PoisonError::into_inner) = Some(message);
+    }
+}
+
+impl PartialEq for Command {
+    fn eq(&self, other: &Self) -> bool {
+        self.bytes == other.bytes
+    }
+}
+
+impl Eq for Command {}
 
 impl fmt::Debug for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -54,7 +97,7 @@ impl fmt::Debug for Command {
 
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "command of {} bytes", self.0.len())
+        write!(f, "command of {} bytes", self.bytes.len())
     }
 }
 

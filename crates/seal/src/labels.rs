@@ -285,7 +285,7 @@ pub(crate) fn start_code_key(code: &str) -> Key {
 }
 
 pub(crate) fn name_message(domain: DomainId, account: &str, kind: u8, name: &str) -> Vec<u8> {
-    let mut message = Vec::new();
+    let mut message = Vec::with_capacity(128);
     push_field(&mut message, &domain.0);
     push_field(&mut message, account.as_bytes());
     push_field(&mut message, &[kind]);

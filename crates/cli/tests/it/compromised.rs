@@ -113,7 +113,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
     let entries = runtime.block_on(log.try_get_log_entries(at_return + 1..)).unwrap();
     let commands = entries.into_iter().filter_map(|entry| entry.payload.command);
     let mut created = 0;
-    for command in commands.map(|command| store::Command::decode(command.0).unwrap()) {
+    for command in commands.map(|command| store::Command::decode(command.bytes().clone()).unwrap()) {
         let Some(store::command::Op::Batch(batch)) = command.op else { continue };
         for txn in batch.txns {
             assert!(memory.open_entry(&txn.audit.unwrap()).is_err(), "an audit entry is readable");

@@ -16,7 +16,6 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use conclave_proto::audit::Step;
 use conclave_proto::store::{self as proto, outcome};
 use conclave_store::{CheckpointNote, Fatal, Registered, State};
-use prost::Message;
 use tokio::sync::{mpsc, watch};
 
 use self::index::{Index, IndexBatch};
@@ -318,8 +317,9 @@ impl Round {
         match &entry.payload.command {
             None => content.state.apply_blank(index)?,
             Some(command) => {
-                self.bytes += command.0.len() as u64;
-                let command = proto::Command::decode(command.0.clone())
+                self.bytes += command.bytes().len() as u64;
+                let command = command
+                    .take_decoded()
                     .map_err(|source| ApplyError::Command { index, source })?;
                 let applied = content.state.apply(index, &command)?;
                 for (record, blob) in &applied.writes {

@@ -3,6 +3,7 @@
 use conclave_proto::audit::SealedEntry;
 use conclave_proto::store::command::Op;
 use conclave_store::{BatchBuilder, Kind, ReadError, RecordId, TxnBody, TxnId, View, Write};
+use prost::Message;
 
 use super::*;
 use crate::clock::SystemClock;
@@ -33,7 +34,7 @@ impl Bench {
 
     fn apply(&mut self, op: Op) -> ApplyReply {
         let command = proto::Command { feature_level: 1, time_ms: 10, op: Some(op) };
-        let command = Some(Command(command.encode_to_vec().into()));
+        let command = Some(Command::from_bytes(command.encode_to_vec().into()));
         let log_id = LogId::new(Leader { term: 1, node_id: 1 }, self.next);
         self.next += 1;
         let entry = Entry { log_id, payload: Payload { command, membership: None } };
@@ -108,7 +109,7 @@ fn an_entry_that_is_no_command_or_out_of_order_is_fatal() {
     let bench = Bench::new();
     let entry = |index, bytes: &'static [u8]| Entry {
         log_id: LogId::new(Leader { term: 1, node_id: 1 }, index),
-        payload: Payload { command: Some(Command(bytes.into())), membership: None },
+        payload: Payload { command: Some(Command::from_bytes(bytes.into())), membership: None },
     };
     assert!(matches!(bench.applied.apply(&[entry(2, b"\xff")]), Err(ApplyError::Command { .. })));
     assert!(matches!(bench.applied.apply(&[entry(2, b"")]), Err(ApplyError::Fatal(_))));

@@ -58,7 +58,7 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
                 match &entry.payload.command {
                     None => state.apply_blank(index)?,
                     Some(command) => {
-                        let applied = state.apply(index, &decode(index, &command.0)?)?;
+                        let applied = state.apply(index, &decode(index, command.bytes())?)?;
                         for (id, blob) in applied.writes {
                             match blob {
                                 Some(blob) if id.kind().is_public() => public.insert(id, blob),

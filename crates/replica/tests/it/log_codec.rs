@@ -16,7 +16,8 @@ use prost::Message;
 
 #[test]
 fn everything_round_trips() {
-    let empty_command = Payload { command: Some(Command(Bytes::new())), membership: None };
+    let empty_command =
+        Payload { command: Some(Command::from_bytes(Bytes::new())), membership: None };
     let entries = [
         entry(7),
         member_entry(8),
@@ -47,7 +48,7 @@ fn everything_round_trips() {
 #[test]
 fn golden_entry() {
     let mut golden = member_entry(3);
-    golden.payload.command = Some(Command(Bytes::from_static(b"txn")));
+    golden.payload.command = Some(Command::from_bytes(Bytes::from_static(b"txn")));
     let bytes = encode_entry(&golden);
     assert_eq!(hex::encode(&bytes), GOLDEN);
 }
@@ -95,7 +96,7 @@ fn what_is_wrong_is_refused() {
 #[test]
 fn debug_shows_only_lengths() {
     let mut entry = entry(1);
-    entry.payload.command = Some(Command(Bytes::from_static(b"sealed")));
+    entry.payload.command = Some(Command::from_bytes(Bytes::from_static(b"sealed")));
     for text in [format!("{entry:?}"), format!("{entry}")] {
         assert!(text.contains("command of 6 bytes") && !text.contains("sealed"), "{text}");
     }

@@ -19,7 +19,10 @@ async fn everything_comes_back_after_reopening() {
     let blank = Entry { log_id: id(4), payload: Payload::default() };
     let empty = Entry {
         log_id: id(5),
-        payload: Payload { command: Some(Command(Default::default())), membership: None },
+        payload: Payload {
+            command: Some(Command::from_bytes(Default::default())),
+            membership: None,
+        },
     };
     let written = vec![entry(1), entry(2), member_entry(3), blank, empty];
 
@@ -97,7 +100,7 @@ async fn what_leaves_a_hole_or_exceeds_a_bound_is_refused() {
         assert!(append(&mut log, bad).await.is_err());
     }
     let mut large = entry(3);
-    large.payload.command = Some(Command(vec![0; 5 << 20].into()));
+    large.payload.command = Some(Command::from_bytes(vec![0; 5 << 20].into()));
     assert!(append(&mut log, vec![large]).await.is_err());
     assert!(matches!(
         LogStore::open(&folder.path().join("raft"), OWNER),
@@ -113,7 +116,7 @@ async fn reads_join_disk_and_memory_within_bounds() {
     let mut log = open(folder.path());
     let wide = |index: u64| {
         let mut entry = entry(index);
-        entry.payload.command = Some(Command(vec![index as u8; 300_000].into()));
+        entry.payload.command = Some(Command::from_bytes(vec![index as u8; 300_000].into()));
         entry
     };
     for index in 1..=80 {

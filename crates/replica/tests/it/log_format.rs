@@ -14,7 +14,7 @@ fn golden_segments() {
     let mut log = open_small(&disk).unwrap();
     let first = runtime().block_on(async {
         let mut golden = member_entry(3);
-        golden.payload.command = Some(Command(Bytes::from_static(b"txn")));
+        golden.payload.command = Some(Command::from_bytes(Bytes::from_static(b"txn")));
         append(&mut log, vec![golden]).await.unwrap();
         log.save_committed(Some(id(2))).await.unwrap();
         log.save_vote(&vote(4)).await.unwrap();

@@ -43,7 +43,7 @@ pub(crate) fn entry(index: u64) -> Entry {
     let command: Bytes = (0..bytes).map(|i| (seed.rotate_left(i as u32 % 64) ^ i) as u8).collect();
     Entry {
         log_id: id(index),
-        payload: Payload { command: Some(Command(command)), membership: None },
+        payload: Payload { command: Some(Command::from_bytes(command)), membership: None },
     }
 }
 
