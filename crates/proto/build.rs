@@ -166,7 +166,7 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
 }
 
 /// Messages that can hold a secret get a hand-written `Debug` that shows none of it.
-const SECRET_BEARING: [&str; 43] = [
+const SECRET_BEARING: [&str; 42] = [
     ".conclave.record.v1.SecretKey",
     ".conclave.record.v1.Key",
     ".conclave.record.v1.BackingKey",
@@ -177,7 +177,6 @@ const SECRET_BEARING: [&str; 43] = [
     ".conclave.seal.v1.OperatorShare",
     ".conclave.seal.v1.Enrolment",
     ".conclave.seal.v1.RootKey",
-    ".conclave.seal.v1.DeliveredShare",
     ".conclave.v1.InitShares",
     ".conclave.v1.UnsealRequest",
     ".conclave.v1.Tag",

@@ -84,7 +84,6 @@ redacted!(
     seal::OperatorShare,
     seal::Enrolment,
     seal::RootKey,
-    seal::DeliveredShare,
     v1::InitShares,
     v1::UnsealRequest,
     v1::Tag,

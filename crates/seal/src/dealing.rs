@@ -277,12 +277,7 @@ pub(crate) fn deliver(
     members: &[Recipient],
     entropy: &mut dyn Entropy,
 ) -> Result<Vec<Delivery>, HpkeError> {
-    let deliver = |member: &Recipient| {
-        let own = plan.dealing.dealt_to(domain, root, member.raft_id);
-        let own = own.expect("shares were dealt to these members");
-        Delivery::new(member, domain, plan, &own, entropy)
-    };
-    members.iter().map(deliver).collect()
+    members.iter().map(|member| Delivery::new(member, domain, plan, root, entropy)).collect()
 }
 
 /// Why a dealing was not planned or not committed.

@@ -1,15 +1,12 @@
-//! A share on its way to its holder, encrypted to the key pair that the holder made for its data folder.
+//! A new root key on its way to an open member, encrypted to the member's enrolment key.
 //!
-//! Only a node that has proved to be open gets a share. The node encrypts the share with its own seal before it stores it.
+//! The member derives its share from the root key, and stores only the share, encrypted with the member's seal. The member
+//! needs the root key before the dealing is committed, because the old root key then proves nothing any more.
 
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey};
 use conclave_crypto::secret::Key;
-use conclave_crypto::sharing::Share;
 use conclave_proto::peer;
-use conclave_proto::seal::DeliveredShare;
-use prost::Message;
-use zeroize::{Zeroize, Zeroizing};
 
 use crate::epoch::{DealtShare, ShareError};
 use crate::ids::{DomainId, RaftId};
@@ -17,10 +14,7 @@ use crate::labels;
 use crate::members::Recipient;
 use crate::stored::{Plan, PlanError};
 
-/// The longest encoded [`DeliveredShare`], in bytes; a real one has about 70.
-const DELIVERED_SHARE_LEN_MAX: usize = 128;
-
-/// A member's share, encrypted to it.
+/// The root key of a dealing, encrypted to one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivery {
     /// To whom.
@@ -30,7 +24,7 @@ pub struct Delivery {
 }
 
 impl Delivery {
-    /// Encrypts what a holder is dealt in `plan` to the holder. Nobody can send the share on with another plan.
+    /// Encrypts the root key of `plan` to a member. Nobody can send the key on with another plan.
     ///
     /// # Errors
     /// [`HpkeError::WeakPublicKey`] if the enrolment key is none that an honest node makes.
@@ -38,23 +32,17 @@ impl Delivery {
         to: &Recipient,
         domain: DomainId,
         plan: &Plan,
-        own: &DealtShare,
+        root: &Key,
         entropy: &mut dyn Entropy,
     ) -> Result<Self, HpkeError> {
-        let epoch = plan.dealing.number;
-        let mut message = DeliveredShare {
-            domain_id: domain.0.to_vec(),
-            epoch: epoch.0,
-            x: own.share.x.into(),
-            share: own.share.y.expose().to_vec(),
-            disk_secret: own.disk_secret.expose().to_vec(),
-        };
-        let encoded = Zeroizing::new(message.encode_to_vec());
-        message.share.zeroize();
-        message.disk_secret.zeroize();
-        let info = labels::delivery_info(domain, epoch, to.raft_id);
-        let encrypted =
-            hpke::hpke_seal(&to.enrolment_key, &info, &plan.digest(domain), &encoded, entropy)?;
+        let info = labels::delivery_info(domain, plan.dealing.number, to.raft_id);
+        let encrypted = hpke::hpke_seal(
+            &to.enrolment_key,
+            &info,
+            &plan.digest(domain),
+            root.expose(),
+            entropy,
+        )?;
         Ok(Self { to: to.raft_id, encrypted })
     }
 
@@ -92,26 +80,15 @@ pub fn open_delivery(
     me: RaftId,
     encrypted: &[u8],
 ) -> Result<DealtShare, DeliveryError> {
-    if encrypted.len() > DELIVERED_SHARE_LEN_MAX + hpke::OVERHEAD {
-        return Err(DeliveryError::NotForMe);
-    }
     let info = labels::delivery_info(domain, plan.dealing.number, me);
     let opened = hpke::hpke_open(enrolment, &info, &plan.digest(domain), encrypted)
         .map_err(|_| DeliveryError::NotForMe)?;
-    let mut message =
-        DeliveredShare::decode(opened.expose()).map_err(|_| DeliveryError::Mismatch)?;
-    let [y, disk_secret] = [&message.share, &message.disk_secret].map(|key| Key::from_slice(key));
-    message.share.zeroize();
-    message.disk_secret.zeroize();
-    let (Ok(y), Ok(disk_secret), Ok(x)) = (y, disk_secret, u8::try_from(message.x)) else {
-        return Err(DeliveryError::Mismatch);
-    };
-    if message.domain_id != domain.0 || message.epoch != plan.dealing.number.0 {
-        return Err(DeliveryError::Mismatch);
+    match Key::from_slice(opened.expose()) {
+        Ok(root) if plan.dealing.is_root(domain, &root) => {
+            Ok(plan.dealing.dealt_to(domain, &root, me)?)
+        }
+        _ => Err(DeliveryError::Mismatch),
     }
-    let share = Share { x, y };
-    plan.dealing.check_share(domain, me, &share)?;
-    Ok(DealtShare { share, disk_secret })
 }
 
 /// Why a delivered share was not taken.
@@ -128,7 +105,7 @@ pub enum DeliveryError {
     /// The plan is not readable.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// Share and plan speak of different things.
-    #[error("the share does not belong to the share epoch it came with")]
+    /// The root key belongs to another dealing.
+    #[error("the root key does not belong to the share epoch it came with")]
     Mismatch,
 }

@@ -23,6 +23,8 @@ pub struct DealtShare {
     /// What its disk keys are encrypted with. It derives from the root key, and no disk has it: a thief who has the share of
     /// one node must not be able to write its disk.
     pub disk_secret: Key,
+    /// The root key, which stays in memory.
+    pub root: Key,
 }
 
 /// A dealing, checked: numbers are not zero, no place or member is named twice, the threshold can be
@@ -134,7 +136,11 @@ impl ShareEpoch {
         member: RaftId,
     ) -> Result<DealtShare, ShareError> {
         let disk_secret = labels::disk_secret(root, domain, self.number, member);
-        Ok(DealtShare { share: self.share_of(domain, root, member)?, disk_secret })
+        Ok(DealtShare {
+            share: self.share_of(domain, root, member)?,
+            disk_secret,
+            root: root.duplicate(),
+        })
     }
 
     /// Whether `share` is `member`'s.

@@ -137,7 +137,7 @@ impl Keyring {
         SigningKey::from_seed(&self.secrets.audit_signing)
     }
 
-    /// The share of `member` in `plan`, encrypted to this member. None if the root key here belongs to another share epoch, or
+    /// The root key of `plan`, encrypted to `member`. None if the root key here belongs to another share epoch, or
     /// `member` is no holder.
     pub fn deliver(
         &self,
@@ -145,8 +145,8 @@ impl Keyring {
         member: &Recipient,
         entropy: &mut dyn Entropy,
     ) -> Option<Delivery> {
-        let own = plan.dealing.dealt_to(self.domain, &self.root, member.raft_id).ok()?;
-        Delivery::new(member, self.domain, plan, &own, entropy).ok()
+        plan.dealing.share_of(self.domain, &self.root, member.raft_id).ok()?;
+        Delivery::new(member, self.domain, plan, &self.root, entropy).ok()
     }
 
     /// Seals a record's plaintext under the current domain key; the blob belongs under `id` alone.

@@ -326,7 +326,7 @@ impl NodeSeal {
         if bytes.len() > STORED_SHARE_LEN_MAX {
             return Err(StoreShareError::TooLong { found: bytes.len() });
         }
-        let DealtShare { share: own, disk_secret } = own;
+        let DealtShare { share: own, disk_secret, .. } = own;
         dealing.check_share(self.domain, self.me, &own).map_err(UnwrapError::from)?;
         self.memory.own.insert(number, own);
         self.memory.disk_secrets.insert(number, disk_secret);

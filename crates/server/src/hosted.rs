@@ -198,6 +198,15 @@ impl Hosted {
         self.replica.set_disk_key(key).map_err(|error| error.to_string())
     }
 
+    /// Takes the root key of a new dealing, unless this node was sealed meanwhile.
+    pub(crate) fn adopt_root(&self, epoch: EpochNumber, root: Key) {
+        let mut seal = self.seal();
+        if seal.state() == SealState::Open && seal.adopt(epoch, &root) {
+            drop(seal);
+            self.hold_root(epoch, root);
+        }
+    }
+
     /// Takes a root key that the seal knows of: this node can prove to be open, and takes part in Raft.
     pub(crate) fn hold_root(&self, epoch: EpochNumber, root: Key) {
         let seal = self.seal();

@@ -1,5 +1,7 @@
 //! A new node with a join token asks the members to add the node, until one member has done so.
 
+use std::fs::File;
+use std::io::{self, Read};
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -9,7 +11,7 @@ use conclave_proto::seal::{JoinPeer, SignedApproval};
 use conclave_seal::JoinToken;
 use conclave_seal::join_token::FILE_LEN_MAX;
 use tokio::sync::watch;
-use tonic::Status;
+use tonic::{Code, Status};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
@@ -21,10 +23,15 @@ use crate::peer;
 
 /// Between attempts, each at the next member.
 const EVERY: Duration = Duration::from_secs(2);
+/// After a refusal, because each refusal is an audit entry.
+const AFTER_REFUSAL: Duration = Duration::from_secs(10);
 /// Until the log says that this node is a member.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How long a member may take to add this node: the node first copies all records.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(700);
+
+/// The types of tmpfs, ramfs and pipes, from statfs(2).
+const MEMORY_FILE_SYSTEMS: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x5049_5045];
 
 /// A join token with the approvals of its operators.
 pub(crate) struct Joining {
@@ -36,13 +43,9 @@ impl Joining {
     /// Reads the file of a join token for the node `name`.
     pub(crate) fn read(path: &Path, name: &str) -> Result<Self, StartError> {
         let unusable = |reason: String| StartError::JoinToken { path: path.to_owned(), reason };
-        let length = std::fs::metadata(path).map_err(|error| unusable(error.to_string()))?.len();
-        if length > FILE_LEN_MAX as u64 {
-            return Err(unusable("the file is too large".to_owned()));
-        }
-        let text = std::fs::read_to_string(path).map_err(|error| unusable(error.to_string()))?;
+        let text = read_from_memory(path).map_err(|error| unusable(error.to_string()))?;
         let (token, approvals) =
-            JoinToken::parse(&Zeroizing::new(text)).map_err(|error| unusable(error.to_string()))?;
+            JoinToken::parse(&text).map_err(|error| unusable(error.to_string()))?;
         match token.name == name {
             true => Ok(Self { token, approvals }),
             false => Err(unusable(format!("it is for {}, and this node is {name}", token.name))),
@@ -68,7 +71,7 @@ impl Joining {
                         warn!(by = member.name, why = status.message(), "not added yet");
                         status.message().clone_into(&mut told);
                     }
-                    EVERY
+                    if status.code() == Code::FailedPrecondition { AFTER_REFUSAL } else { EVERY }
                 }
             };
             again = true;
@@ -89,6 +92,22 @@ impl Joining {
             again,
         };
         peer::timed(JOIN_TIMEOUT, client.join(request)).await.map(drop)
+    }
+}
+
+/// Reads a file that is on no disk. With the node's TLS key, a join token is worth the root key, and a stolen disk or backup
+/// must be worth nothing.
+fn read_from_memory(path: &Path) -> io::Result<Zeroizing<String>> {
+    let file = File::open(path)?;
+    if !MEMORY_FILE_SYSTEMS.contains(&(rustix::fs::fstatfs(&file)?.f_type as u32)) {
+        return Err(io::Error::other(
+            "the file is on a disk, where a thief could find it; make a new token, and provide the token on a tmpfs such as /run, as a Kubernetes secret or through a pipe. The old token ends when the node joins",
+        ));
+    }
+    let mut text = Zeroizing::new(String::new());
+    match file.take(FILE_LEN_MAX as u64 + 1).read_to_string(&mut text)? {
+        0..=FILE_LEN_MAX => Ok(text),
+        _ => Err(io::Error::other("the file is too large")),
     }
 }
 

@@ -243,7 +243,8 @@ async fn token(
             writeln!(out, "  conclave operator approve --add-node {name} --start-code {name}={start_code} --valid-hours … --share-file …")?;
             writeln!(out, "and the line that this prints goes to the end of {file}.")?;
         }
-        writeln!(out, "Configure the new node with `join_token = \"FILE\"`, and start it.")
+        writeln!(out, "Put the file on a tmpfs of the new node, such as /run, never on its disk.")?;
+        writeln!(out, "Configure the node with `join_token = \"FILE\"`, and start it.")
     })
 }
 

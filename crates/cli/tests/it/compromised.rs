@@ -113,7 +113,8 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
     let entries = runtime.block_on(log.try_get_log_entries(at_return + 1..)).unwrap();
     let commands = entries.into_iter().filter_map(|entry| entry.payload.command);
     let mut created = 0;
-    for command in commands.map(|command| store::Command::decode(command.bytes().clone()).unwrap()) {
+    for command in commands.map(|command| store::Command::decode(command.bytes().clone()).unwrap())
+    {
         let Some(store::command::Op::Batch(batch)) = command.op else { continue };
         for txn in batch.txns {
             assert!(memory.open_entry(&txn.audit.unwrap()).is_err(), "an audit entry is readable");
@@ -172,9 +173,8 @@ async fn deal_to_n1(
     let (number, entropy) = (EpochNumber(number), &mut SystemEntropy);
     let root = Key::generate(entropy);
     let dealing = ShareEpoch::deal(domain, number, &root, &[to.raft_id]).unwrap();
-    let own = dealing.dealt_to(domain, &root, to.raft_id).unwrap();
     let plan = memory.plan(dealing, operators).unwrap();
-    let delivery = Delivery::new(&to, domain, &plan, &own, entropy).unwrap();
+    let delivery = Delivery::new(&to, domain, &plan, &root, entropy).unwrap();
     members.store_share(delivery.to_request(&plan)).await.map(drop)
 }
 
@@ -231,7 +231,7 @@ fn writers(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
     let mut log = LogStore::open(&copy.join("raft"), owner).unwrap();
     let entries = Runtime::new().unwrap().block_on(log.try_get_log_entries(1..)).unwrap();
     let writer = |entry: conclave_replica::types::Entry| {
-        let command = store::Command::decode(entry.payload.command?.0).unwrap();
+        let command = store::Command::decode(entry.payload.command?.bytes().clone()).unwrap();
         match command.op? {
             store::command::Op::RegisterWriter(it) => Some((it.raft_id, entry.log_id.index)),
             _ => None,

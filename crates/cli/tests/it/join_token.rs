@@ -1,7 +1,7 @@
 //! A new machine with a join token gets into the domain by itself, once.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,14 +12,15 @@ use tokio::runtime::Runtime;
 use tokio::sync::Semaphore;
 
 use crate::harness::tls::{Ca, Certificate, peer_channel};
-use crate::harness::{Cluster, LONG, json, run, spare_node, wait_for};
+use crate::harness::{Cluster, LONG, conclave, json, run, spare_node, wait_for};
 
 /// More than a node may have to another node.
 const CONNECTIONS: u32 = 70;
+const OUTDATED: &str = "is older than the last change";
 
 /// Writes a token for the node, and names the token in the node's configuration. Gives the file and the start code.
 fn give_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf, String) {
-    let file = cluster.dir.path().join(format!("{id}-{}", uuid::Uuid::new_v4()));
+    let file = cluster.memory_dir.path().join(format!("{id}-{}", uuid::Uuid::new_v4()));
     let mut token = cluster.cli();
     token.args(["--output", "json", "node", "token", id, "--out"]).arg(&file);
     for operator in operators {
@@ -36,18 +37,20 @@ fn give_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf, Str
         let approvals = [fs::read(&file).unwrap(), approval].concat();
         fs::write(&file, approvals).unwrap();
     }
+    configure_token(cluster, id, &file);
+    (file, code)
+}
+
+fn configure_token(cluster: &Cluster, id: &str, file: &Path) {
     let config = &cluster.node(id).config;
     let text = fs::read_to_string(config).unwrap();
     let others = text.lines().filter(|line| !line.starts_with("join_token"));
     let others: Vec<&str> = others.collect();
     fs::write(config, format!("join_token = {file:?}\n{}\n", others.join("\n"))).unwrap();
-    (file, code)
 }
 
-fn is_refused(cluster: &Cluster, id: &str) {
-    wait_for("the used token to be refused", LONG, || {
-        cluster.log_of(id).contains("was a member before").then_some(())
-    });
+fn is_refused(cluster: &Cluster, id: &str, reason: &str) {
+    wait_for(reason, LONG, || cluster.log_of(id).contains(reason).then_some(()));
     assert_ne!(cluster.own_status(id).unwrap()["state"], "open");
 }
 
@@ -114,14 +117,14 @@ fn a_join_token_is_good_for_one_membership() {
     cluster.kill("n4");
     fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
     cluster.restart("n4");
-    is_refused(&cluster, "n4");
+    is_refused(&cluster, "n4", "was a member before");
     // The thief could answer for this start code. So nobody must see it and approve it.
     assert!(!cluster.node("n4").data_dir.join("start-code").exists());
     cluster.kill("n4");
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n4"]));
     fs::remove_file(cluster.dir.path().join("n4/log")).unwrap();
     cluster.restart("n4");
-    is_refused(&cluster, "n4");
+    is_refused(&cluster, "n4", "was a member before");
     cluster.kill("n4");
 
     fs::remove_file(used).unwrap();
@@ -149,7 +152,7 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
     cluster.kill("n4");
     fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
     cluster.restart("n4");
-    is_outdated(&cluster, "n4");
+    is_refused(&cluster, "n4", OUTDATED);
 }
 
 /// An addition breaks off, the operator removes the node, and a thief has the token of an earlier try.
@@ -174,7 +177,7 @@ fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n2"]));
     fs::remove_dir_all(&cluster.node("n2").data_dir).unwrap();
     cluster.restart("n2");
-    is_outdated(&cluster, "n2");
+    is_refused(&cluster, "n2", OUTDATED);
 }
 
 /// A recovered disk cannot know whether the lost majority accepted the token.
@@ -194,12 +197,67 @@ fn a_recovery_ends_all_join_tokens() {
     cluster.restart("n1");
     run(cluster.cli_at("n1").args(["operator", "recover"]).args(&shares));
     cluster.restart("n2");
-    is_outdated(&cluster, "n2");
+    is_refused(&cluster, "n2", OUTDATED);
 }
 
-fn is_outdated(cluster: &Cluster, id: &str) {
-    wait_for("the old token to be refused", LONG, || {
-        cluster.log_of(id).contains("is older than the last change").then_some(())
+/// A stolen disk or backup must have no join token.
+#[test]
+fn a_node_refuses_a_join_token_on_a_disk() {
+    let mut cluster = Cluster::start(1);
+    let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n2"), "n2");
+    cluster.nodes.push(node);
+    let (token, _) = give_token(&cluster, "n2", &[1, 2, 3]);
+    let on_disk = tempfile::NamedTempFile::new_in("/var/tmp").unwrap();
+    fs::copy(&token, &on_disk).unwrap();
+    // The configured path stays on the tmpfs.
+    fs::remove_file(&token).unwrap();
+    std::os::unix::fs::symlink(&on_disk, &token).unwrap();
+    let ended = conclave().args(["server", "--config"]).arg(&cluster.node("n2").config).output();
+    let said = String::from_utf8(ended.unwrap().stderr).unwrap();
+    assert!(said.contains("the file is on a disk"), "{said}");
+}
+
+/// A thief stalls the join of the real node, and comes with the same token, then with an older token.
+#[test]
+fn a_join_token_gives_the_root_key_to_one_process() {
+    let mut cluster = Cluster::start_with_tokens(1);
+    cluster.add_spare_node_with_token("n2");
+    cluster.kill("n2");
+    let hsm = cluster.make_hsm_faulty("n2");
+    let (older, _) = give_token(&cluster, "n2", &[1, 2, 3]);
+    let (used, _) = give_token(&cluster, "n2", &[1, 2, 3]);
+    hsm.set(&Faults { delay_ms: 10_000, ..Faults::default() });
+    cluster.restart("n2");
+    wait_for("the node to catch up", LONG, || {
+        cluster.log_of("n1").contains("caught up").then_some(())
     });
-    assert_ne!(cluster.own_status(id).unwrap()["state"], "open");
+    cluster.kill("n2");
+    hsm.set(&Faults::default());
+    for (token, reason) in [(used, "another process has used this join token"), (older, OUTDATED)] {
+        fs::remove_dir_all(&cluster.node("n2").data_dir).unwrap();
+        configure_token(&cluster, "n2", &token);
+        cluster.restart("n2");
+        is_refused(&cluster, "n2", reason);
+        cluster.kill("n2");
+    }
+    let list = ["--output", "json", "audit", "list", "--action", "AddNodes"];
+    let listed = String::from_utf8(run(cluster.cli().args(list))).unwrap();
+    assert!(listed.contains("another process has used"), "{listed}");
+
+    give_token(&cluster, "n2", &[1, 2, 3]);
+    cluster.restart("n2");
+    wait_for("the node to be a member", LONG, || {
+        cluster.log_of("n2").contains("this node is a member").then_some(())
+    });
+}
+
+#[test]
+fn a_join_token_does_not_replace_an_open_member() {
+    let mut cluster = Cluster::start(3);
+    let twin = spare_node(&cluster.pki(), &cluster.dir.path().join("twin"), "n3");
+    // From here on, the name leads to the second machine.
+    cluster.nodes.insert(0, twin);
+    give_token(&cluster, "n3", &[1, 2, 3]);
+    cluster.restart("n3");
+    is_refused(&cluster, "n3", "replaces only a lost member");
 }

@@ -44,6 +44,9 @@ fn a_new_root_key_under_load_leaves_no_older_share_and_opens_after_a_cold_start(
         load.wait_for_more(20);
     }
     load.stop();
+    // The domain would pause while members collect shares.
+    let released = run(cluster.cli().args(["audit", "list", "--action", "ReleaseShare"]));
+    assert!(!String::from_utf8(released).unwrap().contains("ReleaseShare"));
     for id in all {
         cluster.kill(id);
     }

@@ -414,8 +414,8 @@ impl<'a> Order<'a> {
         let is_member = hosted.share_epochs().is_some_and(|epochs| {
             epochs.get(dealt.epoch.number).is_some_and(|e| e.holder(hosted.raft_id()).is_some())
         });
-        if is_member && hosted.is_open() && hosted.seal().adopt(dealt.epoch.number, &dealt.root) {
-            hosted.hold_root(dealt.epoch.number, dealt.root.duplicate());
+        if is_member {
+            hosted.adopt_root(dealt.epoch.number, dealt.root.duplicate());
         }
         // After a loss of power, sealed nodes have only the records that their disks know to be committed.
         if hosted.replica.settle(deadline).await.is_err() {

@@ -12,27 +12,31 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, HpkePublicKey, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
-use conclave_proto::peer::{AdmitRequest, HandOverRequest, JoinRequest, NodeDescription};
+use conclave_proto::peer::{
+    AdmitRequest, HandOverRequest, HelloRequest, JoinRequest, NodeDescription,
+};
 use conclave_proto::record::{Admission, Admissions, FormerMember, Member, Members};
-use conclave_proto::seal::AddNode;
+use conclave_proto::seal::{AddNode, SignedApproval};
 use conclave_proto::v1::{AddNodesRequest, InitMember};
 use conclave_replica::PeerNode;
 use conclave_seal::approval::{Action, start_code_of};
 use conclave_seal::start_code::{Way, encrypt_root_key};
 use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
 use conclave_store::{GuardDigest, Kind, RecordId, Revision, View, Write};
+use futures::future::try_join_all;
 use prost::Message;
 use tonic::{Code, Status};
 use tracing::info;
 
 use crate::ceremony::dealing::{Change, Order, STEP_TIMEOUT, ground, read};
-use crate::ceremony::founding::{check_nodes, greet, member_record};
+use crate::ceremony::founding::{Greeted, check_nodes, greet, member_record};
 use crate::ceremony::theft::Theft;
+use crate::dialer::Wanted;
 use crate::hosted::Hosted;
 use crate::meta::{precondition, unavailable};
 use crate::node::Node;
 use crate::peer;
-use crate::system_events::{SystemEvent, record_or_later};
+use crate::system_events::{Guards, SystemEvent, record_or_later};
 use crate::throttle;
 
 /// The most nodes that one change adds.
@@ -83,10 +87,10 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
         }
         let greeted = greet(node, new).await?;
         let hello = &greeted.says;
-        check_token(&current, new, hello, order.is_approved)?;
         match former {
             Some(member)
                 if member.raft_id == hello.raft_id
+                    && member.enrolment_key == hello.enrolment_key
                     && caller.retry_of.is_some()
                     && member.added_ms + RETRIED_MS > hosted.replica.own_clock_ms() =>
             {
@@ -98,13 +102,15 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
                     new.name
                 )));
             }
+            Some(member) if order.is_approved && order.is_open(member).await => {
+                let told =
+                    format!("{} is open, and a join token replaces only a lost member", new.name);
+                return Err(refused(hosted, caller, &new.name, precondition(told)).await);
+            }
             _ => {}
         }
-        // An older join token may still be there, with which no node came.
-        order.approved_by(&add_node(new), approvals, last_added_ms(&current, &new.name))?;
-        // A thief of the join token of the lost node could answer for the start code that the new one shows.
-        if current.members.iter().any(|member| member.enrolment_key == hello.enrolment_key) {
-            return Err(used_before(&new.name));
+        if let Err(status) = order.check_unused(new, &greeted, approvals) {
+            return Err(refused(hosted, caller, &new.name, status).await);
         }
         if !hello.domain_id.is_empty() && hello.domain_id != hosted.domain_id().0 {
             return Err(precondition(format!(
@@ -122,20 +128,19 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
     }
     let mut joiners = Vec::new();
     for ((new, greeted), approved_by) in wanted.iter().zip(hellos).zip(approved_by) {
-        let hello = greeted.says;
+        // Again, with guards: a second process may be using the same approvals at another member.
+        let guards = order.check_unused(new, &greeted, approvals)?;
+        let hello = greeted.says.clone();
         // Not the start key: the start key of a node with a join token comes from the token, which somebody may find later.
         let admission_key = HpkePublicKey::from_bytes(&hello.admission_key)
             .map_err(|_| precondition(format!("{} has no key for the root key", new.name)))?;
         let raft_id = match order.admitted_before(new, &hello) {
             Some(raft_id) => {
                 let parameters = [("step", "resume".to_owned())];
-                order.record(BTreeMap::new(), Vec::new(), &parameters, &[&new.name]).await?;
+                order.record(guards, Vec::new(), &parameters, &[&new.name]).await?;
                 raft_id
             }
-            None => {
-                let member = member_record(&new.peer, 0, hello.clone());
-                order.admit(member, hello.raft_id, approved_by).await?.log_index.0
-            }
+            None => order.admit(new, greeted, guards, approved_by).await?.log_index.0,
         };
         let mut client = peer::client(node, &new.name, &new.peer, None)?;
         let domain_id = hosted.domain_id().0.to_vec();
@@ -169,15 +174,15 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
         joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, hello) });
     }
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
-    for joiner in &joiners {
+    let catch_up = async |joiner: &Member| {
         let node = PeerNode { name: joiner.name.clone(), peer: joiner.peer.clone() };
-        hosted
-            .replica
-            .add_learner(joiner.raft_id, node, deadline)
-            .await
+        let added = hosted.replica.add_learner(joiner.raft_id, node, deadline).await;
+        added
             .map_err(|error| unavailable(format!("{} does not catch up: {error}", joiner.name)))?;
         info!(name = joiner.name, "caught up");
-    }
+        Ok::<_, Status>(())
+    };
+    try_join_all(joiners.iter().map(catch_up)).await?;
     let (mut next, read) = order.members_as_read()?;
     let is_member = |new: &Member| next.members.iter().any(|it| it.raft_id == new.raft_id);
     if joiners.iter().all(is_member) {
@@ -257,7 +262,7 @@ fn check_token(
     by_token: bool,
 ) -> Result<(), Status> {
     // The Raft id in the answer proves nothing: a thief with the token may claim to be the member.
-    let has_key = |member: &Member| by_token && member.enrolment_key == hello.enrolment_key;
+    let has_key = |member: &Member| member.enrolment_key == hello.enrolment_key;
     if members.former_keys.contains(&hello.enrolment_key) || members.members.iter().any(has_key) {
         return Err(used_before(&new.name));
     }
@@ -393,18 +398,51 @@ impl Order<'_> {
         Ok(true)
     }
 
+    /// Whether `member` answers and proves to be open.
+    async fn is_open(&self, member: &Member) -> bool {
+        let Ok(mut client) = self.client(member, Wanted::Open) else { return false };
+        peer::timed(peer::STATUS_TIMEOUT, client.hello(HelloRequest {})).await.is_ok()
+    }
+
+    /// Checks that no other process got the root key with these approvals, or with newer approvals for the same name.
+    /// Returns guards for the records that show this.
+    fn check_unused(
+        &self,
+        new: &InitMember,
+        greeted: &Greeted,
+        approvals: &[SignedApproval],
+    ) -> Result<Guards, Status> {
+        let ids = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
+        let guards = ids.map(|id| (id, self.hosted.replica.view().guard(&id)));
+        let members = self.members()?;
+        check_token(&members, new, &greeted.says, self.is_approved)?;
+        let mut since_ms = last_added_ms(&members, &new.name);
+        for admission in self.hosted.admissions().admissions {
+            let Some(member) = admission.member.filter(|it| it.name == new.name) else { continue };
+            if admission.start_key != greeted.start_key.as_bytes() {
+                since_ms = since_ms.max(member.added_ms);
+            } else if admission.admission_key != greeted.says.admission_key {
+                return Err(precondition(format!(
+                    "another process has used this join token of {0}: if {0} restarted, make a new token; if not, run `conclave node remove --compromised {0}`",
+                    new.name
+                )));
+            }
+        }
+        self.approved_by(&add_node(new), approvals, since_ms)?;
+        Ok(guards.into())
+    }
+
     /// Each admission has a transaction of its own, so no two nodes have the same log index and Raft id.
     async fn admit(
         &self,
-        member: Member,
-        held_raft_id: u64,
+        new: &InitMember,
+        Greeted { says, start_key }: Greeted,
+        guards: Guards,
         approved_by: String,
     ) -> Result<Revision, Status> {
-        let guard = |kind| {
-            let id = RecordId::singleton(kind);
-            (id, self.hosted.replica.view().guard(&id))
-        };
-        let guards = BTreeMap::from([guard(Kind::Members), guard(Kind::Admissions)]);
+        let (held_raft_id, admission_key) = (says.raft_id, says.admission_key.clone());
+        let added_ms = self.hosted.replica.own_clock_ms();
+        let member = Member { added_ms, ..member_record(&new.peer, 0, says) };
         let mut admissions: Admissions = self.hosted.admissions();
         admissions.admissions.retain(|admission| {
             admission.member.as_ref().is_some_and(|admitted| admitted.name != member.name)
@@ -413,7 +451,13 @@ impl Order<'_> {
         SystemEntropy.fill(&mut nonce);
         let name = member.name.clone();
         let fingerprint = hex::encode(&member.enrolment_key);
-        admissions.admissions.push(Admission { member: Some(member), nonce, held_raft_id });
+        admissions.admissions.push(Admission {
+            member: Some(member),
+            nonce,
+            held_raft_id,
+            start_key: start_key.as_bytes().to_vec(),
+            admission_key,
+        });
         let write = Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec());
         let parameters = [
             ("step", "admit".to_owned()),

@@ -59,12 +59,15 @@ pub(crate) async fn store(
     let dealings = check_dealer(hosted, number, dealer)?;
     stored.after_theft = after_theft;
     stored.log_index = dealings.as_ref().map_or(0, |dealings| dealings.log_index);
+    let root = own.root.duplicate();
     keep(hosted, number, |seal| {
         let effects = seal.store_share(stored, own);
         let mut effects = effects.map_err(|error| precondition(error.to_string()))?;
         effects.extend(dealings.iter().flat_map(|dealings| seal.drop_given_up(dealings)));
         Ok(effects)
     })?;
+    // Before the acknowledgement: after the commit, only the new root key proves that this node is open.
+    hosted.adopt_root(number, root);
     hosted.news.notify_one();
     let kept = hosted.seal().sealed_with(number);
     kept.ok_or_else(|| unavailable("the share epoch has just changed"))

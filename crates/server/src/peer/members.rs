@@ -81,8 +81,12 @@ impl Members for MembersApi {
         request: Request<DescribeRequest>,
     ) -> Result<Response<DescribeResponse>, Status> {
         let node = self.node()?;
-        let (_, reply_key) = decrypt_request(&request.get_ref().encrypted, &node.start_keys().key)
-            .map_err(|_| invalid("the request was encrypted to another process, or changed"))?;
+        let decrypted = decrypt_request(&request.get_ref().encrypted, &node.start_keys().key);
+        // A request with content was meant for another method, whose caller must not get this answer.
+        let (_, reply_key) = decrypted
+            .ok()
+            .filter(|(content, _)| content.expose().is_empty())
+            .ok_or_else(|| invalid("the request was encrypted to another process, or changed"))?;
         let hosted = node.hosted();
         let description = NodeDescription {
             name: node.name.clone(),

@@ -44,6 +44,8 @@ pub struct NodeInfo {
 
 pub struct Cluster {
     pub dir: tempfile::TempDir,
+    /// A folder on a tmpfs.
+    pub memory_dir: tempfile::TempDir,
     dev: Child,
     pub nodes: Vec<NodeInfo>,
     restarted: BTreeMap<String, Child>,
@@ -103,7 +105,8 @@ impl Cluster {
             .map(|(k, v)| (k.to_owned(), v.to_owned()))
             .collect();
         let operator_shares = dir.path().join("operator-shares");
-        Self { dir, dev, nodes, restarted: BTreeMap::new(), env, operator_shares }
+        let memory_dir = tempfile::tempdir_in("/dev/shm").unwrap();
+        Self { dir, memory_dir, dev, nodes, restarted: BTreeMap::new(), env, operator_shares }
     }
 
     pub fn node(&self, id: &str) -> &NodeInfo {
