@@ -10,7 +10,7 @@
 //! <data_dir>/domains/<hex id>/…          log, index, snapshots and audit segments: the replica's
 //! ```
 //! Each file is written under another name, synced and renamed. The only plaintext secret in this folder is the enrolment
-//! key, which opens only encrypted shares.
+//! key, which opens only messages inside connections between open nodes.
 
 mod unfinished;
 

@@ -210,8 +210,7 @@ impl Hosted {
     /// Takes a root key that the seal knows of: this node can prove to be open, and takes part in Raft.
     pub(crate) fn hold_root(&self, epoch: EpochNumber, root: Key) {
         let seal = self.seal();
-        let since_theft = seal.since_theft();
-        if seal.state() != SealState::Open || self.barred.is_some() || epoch < since_theft {
+        if seal.state() != SealState::Open || self.barred.is_some() || epoch < seal.since_theft() {
             return;
         }
         if let Err(reason) = self.check_disk(&seal, epoch, &root) {
@@ -232,7 +231,7 @@ impl Hosted {
         let is_new = self.credentials.insert(epoch, root);
         // The last root key never goes, so an older one that was alone until now may still be here.
         if let Some(epochs) = self.share_epochs() {
-            self.drop_old_roots(&epochs, since_theft);
+            self.drop_old_roots(&epochs, &seal);
         }
         if is_new {
             // Open connections were made without this proof.
@@ -322,11 +321,12 @@ impl Hosted {
         self.credentials.set_removed(removed.collect(), epochs.newest().number);
     }
 
-    /// Wipes the root keys of dealings that do not count any more. A dealing that is newer than the records may count; if not,
-    /// its root key goes with its share. `since_theft`: see [`NodeSeal::since_theft`].
-    pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, since_theft: EpochNumber) {
-        let newest = epochs.newest().number;
-        let counts = |epoch| epoch > newest || epochs.get(epoch).is_some();
+    /// Wipes the root keys of dealings that do not count any more. A root key that is newer than the records may come from a
+    /// stolen member, so the key stays only with its share. A new node has no share yet.
+    pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, seal: &NodeSeal) {
+        let (newest, since_theft) = (epochs.newest().number, seal.since_theft());
+        let has_share = |epoch| seal.kept_share(epoch).is_some() || seal.kept().is_empty();
+        let counts = |epoch| epoch > newest && has_share(epoch) || epochs.get(epoch).is_some();
         self.credentials.retain(|epoch| epoch >= since_theft && counts(epoch));
     }
 

@@ -179,11 +179,8 @@ fn follow(hosted: &Arc<Hosted>, seen: &mut Seen) -> Result<(), crate::folder::Fo
     if epoch != seen.epoch
         && let Some(record) = hosted.share_epochs()
     {
-        let (effects, since_theft) = {
-            let mut seal = hosted.seal();
-            (seal.epochs_changed(record.clone()), seal.since_theft())
-        };
-        hosted.drop_old_roots(&record, since_theft);
+        let effects = hosted.seal().epochs_changed(record.clone());
+        hosted.drop_old_roots(&record, &hosted.seal());
         let theft_ms = hosted.members().map(|members| members.theft_ms);
         if seen.theft_ms.is_some_and(|known| Some(known) != theft_ms) {
             hosted.replica.forget_disks();

@@ -1,7 +1,7 @@
 //! A node, and the domain that it hosts.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
 
 use axum::Router;
@@ -76,6 +76,8 @@ pub(crate) struct Node {
     /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a thief's domain would otherwise
     /// survive into the real domain.
     bound_domain: OnceLock<[u8; 16]>,
+    /// The highest Raft id that this process has had. A replayed admission must not bring an id back with an empty log.
+    pub(crate) last_raft_id: AtomicU64,
     /// The nodes that are being added with a join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Founding, admission and changes of members, one at a time.
@@ -156,6 +158,7 @@ impl Node {
             gathered: Gathered::default(),
             entering: tokio::sync::Mutex::default(),
             bound_domain: OnceLock::new(),
+            last_raft_id: AtomicU64::new(0),
             joining: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
             certificates,
@@ -244,6 +247,7 @@ impl Node {
 
     async fn host(self: &Arc<Self>, folder: DomainFolder) -> Result<Arc<Hosted>, StartError> {
         folder.check_made_for(&self.name)?;
+        self.last_raft_id.fetch_max(folder.raft_id, Ordering::Relaxed);
         let raft = self.config.raft;
         let mut config = ReplicaConfig::new(
             &folder.path,
@@ -369,10 +373,11 @@ impl Node {
     /// Wipes all keys of this node, until an operator ends it. Operator shares that somebody recorded on their way to this
     /// process are worth nothing afterwards.
     pub(crate) fn seal_by_order(&self, hosted: &Hosted) {
+        // First, so that a recovery that is under way sees the order.
+        self.renew_start_keys();
         hosted.wipe_by_order();
         *self.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
         *self.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        self.renew_start_keys();
     }
 
     /// What was encrypted to this process before is worth nothing afterwards.

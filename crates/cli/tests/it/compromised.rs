@@ -12,7 +12,9 @@ use conclave_crypto::{HpkePublicKey, Key, SystemEntropy};
 use conclave_proto::audit::Entry;
 use conclave_proto::peer::members_client::MembersClient;
 use conclave_proto::peer::replication_client::ReplicationClient;
-use conclave_proto::peer::{HelloRequest, ProposeRequest, propose_request, propose_response};
+use conclave_proto::peer::{
+    HelloRequest, NotedRequest, ProposeRequest, propose_request, propose_response,
+};
 use conclave_proto::record::ShareCounter;
 use conclave_proto::store::{self, RegisterWriter, outcome};
 use conclave_replica::log::{LogStore, Owner};
@@ -23,7 +25,7 @@ use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::proof::HeldRoots;
 use conclave_seal::{
     Delivery, EpochNumber, IdentityKey, Keyring, OperatorKey, OperatorKeyRecord, OperatorShareText,
-    OperatorSplit, Plan, RaftId, ShareEpoch, ShareEpochs, StoredShare, WrappedShare,
+    OperatorSplit, Plan, RaftId, SealKind, ShareEpoch, ShareEpochs, StoredShare, WrappedShare,
 };
 use conclave_store::{BatchBuilder, Kind, RecordId, TxnBody, TxnId, View, Write};
 use openraft::storage::RaftLogReader;
@@ -160,7 +162,7 @@ async fn deal_to_n1(
     memory: &Keyring,
     operators: OperatorKeyRecord,
     number: u64,
-) -> Result<(), Status> {
+) -> Result<Key, Status> {
     let domain = memory.domain();
     let addressed = Identity::new("dev", domain.0).addressed_to(1).unwrap();
     let mut members = MembersClient::with_interceptor(channel, addressed);
@@ -175,7 +177,7 @@ async fn deal_to_n1(
     let dealing = ShareEpoch::deal(domain, number, &root, &[to.raft_id]).unwrap();
     let plan = memory.plan(dealing, operators).unwrap();
     let delivery = Delivery::new(&to, domain, &plan, &root, entropy).unwrap();
-    members.store_share(delivery.to_request(&plan)).await.map(drop)
+    members.store_share(delivery.to_request(&plan)).await.map(|_| root)
 }
 
 /// The attacker deals with a number that no later dealing reaches. With such a root key in common, the node would take the
@@ -220,6 +222,48 @@ fn a_share_that_a_stolen_member_dealt_does_not_stay() {
     deal(1_000_000);
     remove(&mut cluster, "n4");
     has_only(&cluster, 1_000_001);
+}
+
+/// The attacker makes n1 delete the share of the attacker's root key, while the records say that this root key counts.
+#[test]
+fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
+    let mut cluster = Cluster::start(4);
+    let (memory, planted) = (memory_of(&cluster, "n4"), EpochNumber(1_000_000));
+    let (domain, address) = (memory.domain(), cluster.node("n1").peer.clone());
+    let members = [1, 2, 3, 4].map(RaftId);
+    let mut complete = ShareEpoch::deal(domain, EpochNumber(1), memory.root(), &members).unwrap();
+    complete.holders.iter_mut().for_each(|it| it.acknowledged = Some(SealKind::Operator));
+    let write = |last_dealt: u64, pending: Option<ShareEpoch>| {
+        let epochs = ShareEpochs { complete: complete.clone(), pending, owes_rotation: false };
+        let writes = vec![
+            Write::put(
+                RecordId::singleton(Kind::ShareCounter),
+                ShareCounter { last_dealt }.encode_to_vec(),
+            ),
+            Write::put(RecordId::singleton(Kind::ShareEpoch), epochs.encode()),
+        ];
+        try_to_write_records(&cluster, "n4", &memory, writes).unwrap();
+    };
+    write(planted.0, None);
+    let runtime = Runtime::new().unwrap();
+    let root = runtime.block_on(async {
+        let channel = thief(&cluster, "n4", &memory, &address);
+        deal_to_n1(channel, &memory, operators_of(&cluster, "n1"), planted.0).await.unwrap()
+    });
+    write(planted.0, Some(ShareEpoch::deal(domain, planted, &root, &members[1..]).unwrap()));
+    wait_for("the share to go", LONG, || (cluster.shares_of("n1").len() == 1).then_some(()));
+    write(1, None);
+    remove(&mut cluster, "n4");
+
+    let mut roots = HeldRoots::default();
+    roots.insert(planted, root);
+    let own = Certificate::load(&cluster.dir.path().join("n4"), "node");
+    let answer = runtime.block_on(async {
+        let channel = proving_channel(&address, &own, &Ca::of(&cluster.pki()), ("n4", roots));
+        let to_n1 = Identity::new("dev", domain.0).addressed_to(1).unwrap();
+        ReplicationClient::with_interceptor(channel, to_n1).noted(NotedRequest::default()).await
+    });
+    assert!(answer.unwrap_err().message().contains("proved to be open"));
 }
 
 /// The writers in the log on the disk of `id`, by Raft id.

@@ -293,6 +293,19 @@ fn a_founder_cannot_be_moved_to_another_domain_during_the_founding() {
 #[test]
 fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
     let nodes = Nodes::start(&THREE);
+    assert_eq!(admit_n1(&nodes, &[7, 7]), [true, false]);
+    refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "has already entered a domain");
+}
+
+/// An attacker on the network delivers earlier admissions. The node would return to a Raft id with an empty log.
+#[test]
+fn a_process_never_returns_to_an_earlier_raft_id() {
+    let accepted = admit_n1(&Nodes::start(&THREE), &[8, 7, 8, 8, 9]);
+    assert_eq!(accepted, [true, false, false, false, true]);
+}
+
+/// Admits n1 to one domain under each Raft id, each time with another root key. Returns which admissions n1 accepts.
+fn admit_n1(nodes: &Nodes, raft_ids: &[u64]) -> Vec<bool> {
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
     let authority = Ca::of(&nodes.dir.path().join("pki"));
     let file = std::fs::read_to_string(nodes.node("n1").data_dir.join("start-code")).unwrap();
@@ -309,16 +322,19 @@ fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
         let reply = reply_key.decrypt(&reply.get_ref().encrypted).unwrap();
         let key = peer::NodeDescription::decode(reply.expose()).unwrap().admission_key;
         let key = HpkePublicKey::from_bytes(&key).unwrap();
-        for is_first in [true, false] {
-            let (root, to) =
-                ((EpochNumber(1), &Key::generate(entropy)), (domain, RaftId(7), Way::Admission));
+        let mut accepted = Vec::new();
+        for &raft_id in raft_ids {
+            let (root, to) = (
+                (EpochNumber(1), &Key::generate(entropy)),
+                (domain, RaftId(raft_id), Way::Admission),
+            );
             let root_key =
                 encrypt_root_key(root, to, (&key, start_code), &identity, entropy).unwrap();
-            let admit = peer::AdmitRequest { domain_id: domain.0.to_vec(), raft_id: 7, root_key };
-            assert_eq!(members.admit(admit).await.is_ok(), is_first);
+            let admit = peer::AdmitRequest { domain_id: domain.0.to_vec(), raft_id, root_key };
+            accepted.push(members.admit(admit).await.is_ok());
         }
-    });
-    refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "has already entered a domain");
+        accepted
+    })
 }
 
 /// The thief gives the empty n1 a domain and a root key. After a restart, `operator init` replaces the domain, and the root key

@@ -67,6 +67,8 @@ pub(crate) struct Change {
     pub(crate) members_read: Option<GuardDigest>,
     /// Whether the voters change too.
     pub(crate) changes_voters: bool,
+    /// Whether a new domain key must follow. A removed node or the process of an abandoned admission knows the present key.
+    pub(crate) owes_rotation: bool,
     /// New members. Nothing is committed until they have stored their shares.
     pub(crate) must_store: Vec<RaftId>,
     /// A new operator key.
@@ -83,6 +85,7 @@ impl Change {
             members,
             members_read,
             changes_voters: false,
+            owes_rotation: false,
             must_store: Vec::new(),
             operators: None,
             theft: None,
@@ -248,6 +251,7 @@ impl<'a> Order<'a> {
         let names: Vec<&str> =
             change.members.members.iter().map(|member| member.name.as_str()).collect();
         let (mut ground, mut guards) = ground(hosted)?;
+        ground.epochs.owes_rotation |= change.owes_rotation;
         guards.insert(RecordId::singleton(Kind::Members), change.members_read);
         let (number, reserved) = self.reserve(&ground, &guards, &names).await?;
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);

@@ -32,6 +32,7 @@ use crate::ceremony::dealing::{Change, Order, STEP_TIMEOUT, ground, read};
 use crate::ceremony::founding::{Greeted, check_nodes, greet, member_record};
 use crate::ceremony::theft::Theft;
 use crate::dialer::Wanted;
+use crate::executor::wait_applied;
 use crate::hosted::Hosted;
 use crate::meta::{precondition, unavailable};
 use crate::node::Node;
@@ -287,16 +288,17 @@ fn last_added_ms(members: &Members, name: &str) -> u64 {
 
 /// Keeps the name, the enrolment key and the date of a removed member.
 pub(crate) fn remember(members: &mut Members, leaving: Member) {
-    fn push<T>(list: &mut Vec<T>, item: T) {
-        list.push(item);
-        list.drain(..list.len().saturating_sub(FORMER_MAX));
-    }
     let (added_ms, name) =
         (last_added_ms(members, &leaving.name).max(leaving.added_ms), leaving.name);
     members.former_members.retain(|former| former.name != name);
-    push(&mut members.former_members, FormerMember { name: name.clone(), added_ms });
-    push(&mut members.former, name);
-    push(&mut members.former_keys, leaving.enrolment_key);
+    push_former(&mut members.former_members, FormerMember { name: name.clone(), added_ms });
+    push_former(&mut members.former, name);
+    push_former(&mut members.former_keys, leaving.enrolment_key);
+}
+
+fn push_former<T>(list: &mut Vec<T>, item: T) {
+    list.push(item);
+    list.drain(..list.len().saturating_sub(FORMER_MAX));
 }
 
 /// Removes a node. If the node leads, it first hands over the leadership.
@@ -340,7 +342,8 @@ impl Order<'_> {
                 return Err(precondition(told));
             }
             let (members, members_read) = self.members_as_read()?;
-            return self.deal(Change { theft, ..Change::deal_to(members, members_read) }).await;
+            let change = Change::deal_to(members, members_read);
+            return self.deal(Change { theft, owes_rotation: true, ..change }).await;
         };
         if next.members.len() == 1 {
             return Err(precondition("the last member cannot be removed"));
@@ -444,9 +447,17 @@ impl Order<'_> {
         let added_ms = self.hosted.replica.own_clock_ms();
         let member = Member { added_ms, ..member_record(&new.peer, 0, says) };
         let mut admissions: Admissions = self.hosted.admissions();
-        admissions.admissions.retain(|admission| {
-            admission.member.as_ref().is_some_and(|admitted| admitted.name != member.name)
-        });
+        let is_displaced =
+            |it: &mut Admission| it.member.as_ref().is_none_or(|it| it.name == new.name);
+        let mut writes = Vec::new();
+        let displaced =
+            admissions.admissions.extract_if(.., is_displaced).filter_map(|it| it.member).last();
+        if let Some(displaced) = displaced.filter(|it| it.enrolment_key != member.enrolment_key) {
+            // The join token of that admission stays used, whatever the dates of its approvals are.
+            let mut members = self.members()?;
+            push_former(&mut members.former_keys, displaced.enrolment_key);
+            writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
+        }
         let mut nonce = vec![0; 16];
         SystemEntropy.fill(&mut nonce);
         let name = member.name.clone();
@@ -458,13 +469,16 @@ impl Order<'_> {
             start_key: start_key.as_bytes().to_vec(),
             admission_key,
         });
-        let write = Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec());
+        writes.push(Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec()));
         let parameters = [
             ("step", "admit".to_owned()),
             ("enrolmentKey", fingerprint),
             ("approvedBy", approved_by),
         ];
-        Ok(self.record(guards, vec![write], &parameters, &[&name]).await?)
+        let revision = self.record(guards, writes, &parameters, &[&name]).await?;
+        // The next admission reads these records.
+        wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await?;
+        Ok(revision)
     }
 
     /// The Raft id of an earlier admission of this node that broke off. The node continues as the same learner. Raft ids
@@ -512,7 +526,12 @@ impl Order<'_> {
 
     /// A change of members. A majority of the next ones must store a share, so they must be open.
     fn members_change(next: Members, read: Option<GuardDigest>, must_store: Vec<RaftId>) -> Change {
-        Change { changes_voters: true, must_store, ..Change::deal_to(next, read) }
+        Change {
+            changes_voters: true,
+            owes_rotation: true,
+            must_store,
+            ..Change::deal_to(next, read)
+        }
     }
 }
 

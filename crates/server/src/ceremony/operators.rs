@@ -135,6 +135,7 @@ pub(crate) async fn recover(
     caller: &Caller,
     encrypted_shares: &[Vec<u8>],
 ) -> Result<RecoverResponse, Status> {
+    let start_keys = node.start_keys();
     let given = operator_key(node, hosted, encrypted_shares);
     let happened = SystemEvent {
         refused: given.as_ref().err().map(|s| s.message().to_owned()).unwrap_or_default(),
@@ -158,7 +159,12 @@ pub(crate) async fn recover(
             || hosted
                 .keyring_under(&root)
                 .is_ok_and(|it| it.identity_key().keys().domain() == known);
-        if is_true && hosted.seal().adopt(epoch, &root) {
+        let mut seal = hosted.seal();
+        if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
+            return Err(precondition("an operator has sealed this node meanwhile"));
+        }
+        if is_true && seal.adopt(epoch, &root) {
+            drop(seal);
             hosted.hold_root(epoch, root);
         }
     }

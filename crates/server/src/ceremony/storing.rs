@@ -8,7 +8,7 @@ use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
 use conclave_seal::{
     Dealings, DealtShare, Effect, EpochNumber, Keyring, NodeSeal, OperatorKeyRecord, Plan,
-    SealKind, StoredShare, WrappedShare,
+    SealKind, SealState, StoredShare, WrappedShare,
 };
 use tonic::Status;
 use tracing::{debug, error, info, warn};
@@ -61,6 +61,9 @@ pub(crate) async fn store(
     stored.log_index = dealings.as_ref().map_or(0, |dealings| dealings.log_index);
     let root = own.root.duplicate();
     keep(hosted, number, |seal| {
+        if seal.state() != SealState::Open {
+            return Err(unavailable("this node was sealed meanwhile"));
+        }
         let effects = seal.store_share(stored, own);
         let mut effects = effects.map_err(|error| precondition(error.to_string()))?;
         effects.extend(dealings.iter().flat_map(|dealings| seal.drop_given_up(dealings)));

@@ -100,6 +100,11 @@ pub(crate) async fn unseal(
 /// again.
 pub(crate) async fn seal(node: &Node, hosted: &Arc<Hosted>, caller: &Caller) -> Result<(), Status> {
     match hosted.state() {
+        SealState::Sealed if hosted.seal().to_unwrap().is_some() => {
+            return Err(precondition(
+                "this node opens when its HSM answers, and cannot tell who is an operator; stop its process to keep it sealed",
+            ));
+        }
         SealState::Sealed => return Ok(()),
         // A sealed node cannot read the roles. Operator shares are in memory only: a stop of the process wipes them.
         SealState::ShareReady => {

@@ -1,5 +1,6 @@
 //! The `Members` service: a codec over the ceremonies.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use conclave_crypto::{Key, SystemEntropy};
@@ -299,6 +300,12 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
     let _entering = node.entering.lock().await;
     let domain_id = domain_id(&request.domain_id)?;
     let root = root_key(node, &request.root_key, domain_id, request.raft_id, Way::Admission)?;
+    let is_resumed = node.hosted().is_some_and(|hosted| hosted.raft_id().0 == request.raft_id);
+    if !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed) {
+        return Err(unavailable(
+            "this node has had a later admission; retry, or restart the node with an empty data folder",
+        ));
+    }
     if let Some(hosted) = node.hosted() {
         if !hosted.knows(caller) {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
@@ -309,7 +316,7 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
         let is_member = hosted.is_member() && !hosted.has_removed(&node.name);
         // A member opens with its share only. For a node that is no member yet, only the root key of this call counts: an
         // earlier one may come from somebody else.
-        if same && hosted.raft_id().0 == request.raft_id {
+        if same && is_resumed {
             if is_member {
                 return Ok(());
             }
@@ -321,15 +328,16 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
                 return Ok(());
             }
         }
-        if !same || is_member {
+        // A node with a share may be a voter already, and not have applied the change yet.
+        let may_vote = !is_resumed && !hosted.seal().kept().is_empty();
+        if !same || is_member || may_vote {
             return Err(precondition(
                 "this node still holds a membership; stop it, empty its data folder, and add it again",
             ));
         }
-        let former_id = hosted.raft_id().0;
         drop(hosted);
         node.leave_unfounded().await.map_err(start_failed)?;
-        if former_id == request.raft_id {
+        if is_resumed {
             // The others remember how far the disk had come under this Raft id.
             return Err(unavailable("this node begins anew: add it again"));
         }
