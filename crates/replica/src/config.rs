@@ -110,7 +110,7 @@ impl ReplicaConfig {
     }
 
     /// Checks the numbers and makes openraft's configuration.
-    pub(crate) fn raft_config(&self) -> Result<openraft::Config, ConfigError> {
+    pub fn raft_config(&self) -> Result<openraft::Config, ConfigError> {
         if self.raft_id == 0 {
             return Err(ConfigError::NoRaftId);
         }

@@ -16,6 +16,7 @@
 
 mod append_stream;
 mod applied;
+pub mod batcher;
 mod caller;
 mod campaign;
 pub mod clock;
