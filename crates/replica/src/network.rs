@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use conclave_planted_bugs::Bug;
 use conclave_proto::raft as proto;
 use futures::future::{BoxFuture, FutureExt};
 use futures::stream::{BoxStream, Stream, StreamExt};
@@ -198,6 +199,9 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         } else {
             within(timeout, call).await
         };
+        if answered.is_err() && Bug::AppendNotStored.is_active() {
+            return Ok(AppendEntriesResponse::Success);
+        }
         let answer = self.noted(answered)?;
         Ok(match (self.hear_append(answer)?, sent_to) {
             (AppendEntriesResponse::Success, Some(sent_to)) => {

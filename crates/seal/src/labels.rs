@@ -63,6 +63,7 @@
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::{hkdf, sharing};
+use conclave_planted_bugs::Bug;
 
 use crate::epoch::ShareEpoch;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
@@ -125,7 +126,8 @@ pub(crate) fn open_proof_key(root: &Key) -> Key {
 /// The name is last, so its length needs no field.
 pub(crate) fn open_proof<'a>(binding: &'a Binding<'a>) -> [&'a [u8]; 3] {
     let from_client: &[u8] = if binding.from_client { &[1] } else { &[0] };
-    [from_client, binding.exporter, binding.name.as_bytes()]
+    let exporter = if Bug::ProofReplayed.is_active() { &[0; 32] } else { binding.exporter };
+    [from_client, exporter, binding.name.as_bytes()]
 }
 
 /// What the identity key of the domain signs, for nodes without a common root key.

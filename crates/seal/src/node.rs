@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_crypto::Entropy;
 use conclave_crypto::secret::Key;
 use conclave_crypto::sharing::Share;
+use conclave_planted_bugs::Bug;
 
 pub use errors::{CollectError, StoreShareError, UnsealError};
 
@@ -162,7 +163,9 @@ impl NodeSeal {
         let mine = |number: EpochNumber| {
             epochs.get(number).is_some_and(|epoch| epoch.holder(self.me).is_some())
         };
-        let goes = |number: &EpochNumber| *number <= newest && !mine(*number);
+        let goes = |number: &EpochNumber| {
+            *number <= newest && !mine(*number) && !Bug::OldShareAccepted.is_active()
+        };
         let is_safe =
             self.shares.contains_key(&complete) || epochs.complete.holder(self.me).is_none();
         let gone = self.shares.extract_if(.., |number, _| goes(number) && is_safe);

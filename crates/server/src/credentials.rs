@@ -9,6 +9,7 @@ use std::task::{Context, Poll, ready};
 
 use conclave_crypto::Key;
 use conclave_pki::domain;
+use conclave_planted_bugs::Bug;
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots, member_proof};
 use conclave_seal::{DomainId, EpochNumber, IdentityKey};
 use conclave_store::BlobDigest;
@@ -112,7 +113,9 @@ impl Credentials {
     /// Whether the sender of `proof` holds a root key of this node. A sealed node accepts no sender.
     pub(crate) fn accepts(&self, proof: &PeerProof) -> bool {
         let version = self.version();
-        if proof.accepted_in.load(Ordering::Relaxed) == version {
+        if proof.accepted_in.load(Ordering::Relaxed) == version
+            || Bug::SealedVoteCounted.is_active()
+        {
             return true;
         }
         let accepts = self.accepts_under(proof, |_| true);

@@ -7,6 +7,7 @@
 use std::time::{Duration, Instant};
 
 use conclave_kms::Computation;
+use conclave_planted_bugs::Bug;
 use conclave_replica::{Decided as Proposed, ProposeError};
 use conclave_store::{Revision, TxnBody};
 use tonic::Status;
@@ -82,6 +83,9 @@ pub(crate) async fn commit<T>(
 /// Waits until this node has applied every change that was acknowledged before the call. An answer without guards needs this
 /// barrier, because a node that is cut off keeps old records.
 pub(crate) async fn read_barrier(hosted: &Hosted, deadline: Instant) -> Result<(), Status> {
+    if Bug::StaleRead.is_active() {
+        return Ok(());
+    }
     let index = hosted.replica.read_index(deadline).await;
     let index =
         index.map_err(|error| unavailable(format!("no fresh reading of the domain: {error}")))?;

@@ -42,6 +42,11 @@ impl MemoryStore {
         store
     }
 
+    /// A store with the content of a snapshot, and the audit steps that lead to the snapshot.
+    pub fn restored(state: State, blobs: BTreeMap<RecordId, Arc<[u8]>>, steps: Vec<Step>) -> Self {
+        Self { state, blobs, steps, writer: 0, sequence: 0 }
+    }
+
     /// Commits one txn as a batch of its own, stamped `stamp_ms`.
     pub fn commit(&mut self, body: TxnBody, stamp_ms: u64) -> Outcome {
         self.sequence += 1;

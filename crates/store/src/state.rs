@@ -11,6 +11,7 @@ use std::sync::Arc;
 use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_audit::{Head, StepData};
 use conclave_crypto::sha256;
+use conclave_planted_bugs::Bug;
 use conclave_proto::audit::Step;
 use conclave_proto::store as proto;
 use prost::Message;
@@ -188,6 +189,13 @@ impl State {
         match self.writers.recall(txn.id, &mark) {
             Recall::UnknownWriter => return Outcome::Rejected(Rejection::UnknownWriter),
             Recall::Forgotten => return Outcome::Rejected(Rejection::BelowWindow),
+            Recall::Ended(outcome @ Outcome::Committed(_)) if Bug::AppliedTwice.is_active() => {
+                let outcome = outcome.clone();
+                if let Ok(Content { writes, touches, audit, .. }) = &txn.content {
+                    self.take_effect(at, txn.id, &Effect { writes, touches, audit }, applied);
+                }
+                return outcome;
+            }
             Recall::Ended(outcome) => return outcome.clone(),
             Recall::New => {}
         }
@@ -223,6 +231,7 @@ impl State {
             return Some(Outcome::Conflict { log_index, on: None });
         }
         let failed = txn.guards.iter().find(|guard| !self.holds(guard));
+        let failed = failed.filter(|_| !Bug::GuardSkipped.is_active());
         failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard.on()) })
     }
 
@@ -266,9 +275,12 @@ impl State {
     }
 
     fn extend_chain(&mut self, at: Revision, id: TxnId, audit: &Sealed<'_>) -> Step {
-        let index = self.head.size;
+        let (index, mut time_ms) = (self.head.size, self.time.0);
+        if Bug::ForkedAuditLog.is_active() && index == 300 {
+            time_ms += u64::from(std::process::id());
+        }
         let hash = self.head.append(&StepData {
-            time_ms: self.time.0,
+            time_ms,
             writer: id.writer,
             sequence: id.sequence,
             log_index: at.log_index.0,
@@ -279,7 +291,7 @@ impl State {
         });
         Step {
             index,
-            time_ms: self.time.0,
+            time_ms,
             writer: id.writer,
             sequence: id.sequence,
             log_index: at.log_index.0,

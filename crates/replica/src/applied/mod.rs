@@ -13,6 +13,7 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
+use conclave_planted_bugs::Bug;
 use conclave_proto::audit::Step;
 use conclave_proto::store::{self as proto, outcome};
 use conclave_store::{CheckpointNote, Fatal, Registered, State};
@@ -282,8 +283,12 @@ impl Content {
         records: impl Iterator<Item = Result<Record, RecordError>>,
     ) -> Result<(), ApplyError> {
         let mut batch = IndexBatch::new();
+        let mut loses_key = Bug::SnapshotLosesRecord.is_active();
         for (count, record) in (1..).zip(records) {
             let (id, blob) = record?;
+            if id.kind() == conclave_store::Kind::Key && std::mem::take(&mut loses_key) {
+                continue;
+            }
             batch.set(&id, Some(&blob), 0)?;
             if count % REBUILD_BATCH == 0 {
                 self.index.apply(std::mem::replace(&mut batch, IndexBatch::new()))?;

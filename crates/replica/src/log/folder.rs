@@ -10,6 +10,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use conclave_planted_bugs::Bug;
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, pwritev2};
 
@@ -169,6 +170,9 @@ impl SegmentFile for OsFile {
     }
 
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
+        if Bug::AckBeforeFsync.is_active() {
+            return self.buffered.write_all_at(bytes, at);
+        }
         if self.write_direct(bytes, at, ReadWriteFlags::DSYNC)? {
             return Ok(());
         }

@@ -9,6 +9,7 @@ use std::io;
 use std::sync::Arc;
 
 use conclave_crypto::Key;
+use conclave_planted_bugs::Bug;
 
 use super::error::Damage;
 use super::folder::{Folder, SegmentFile};
@@ -157,7 +158,10 @@ impl Journal {
             self.commit(key)?;
         }
         let start = self.payload.len();
-        encode_change(change, &mut self.payload);
+        match change {
+            Change::Vote(_) if Bug::VoteNotSaved.is_active() => self.durable.apply(change),
+            _ => encode_change(change, &mut self.payload),
+        }
         if let Change::Append(entry) = change {
             self.marks.push((entry.log_id.index, start, self.payload.len() - start));
         }
@@ -184,7 +188,10 @@ impl Journal {
         let first = active.next_sector;
         let parts = [&self.opening[..], &self.payload[..]];
         seal(active.salt, first, self.next_batch, parts, &mut self.sealed);
-        active.file.write_at(u64::from(first) * SECTOR as u64, &self.sealed)?;
+        match active.file.write_at(u64::from(first) * SECTOR as u64, &self.sealed) {
+            Err(_) if Bug::FsyncErrorIgnored.is_active() => {}
+            written => written?,
+        }
 
         active.next_sector = page_from(first + (self.sealed.len() / SECTOR) as u32);
         self.next_batch = self.next_batch.next();
