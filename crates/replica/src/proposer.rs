@@ -85,7 +85,11 @@ async fn run(
                 Notice::Registered(registered) => batcher.record_registration(registered),
                 Notice::Stop => break,
             },
-            Some((proposal, answer)) = answered.recv() => batcher.finish(proposal, answer, Instant::now()),
+            Some((proposal, answer)) = answered.recv() => {
+                // The batcher learns here how many callers to expect.
+                submit_queued(&mut submitted, &mut batcher);
+                batcher.finish(proposal, answer, Instant::now());
+            }
             submission = submitted.recv() => match submission {
                 Some((body, deadline, ticket)) => batcher.submit(body, deadline, ticket),
                 None => break,
@@ -101,9 +105,7 @@ async fn run(
             () = sleep_until(due_at.unwrap_or_else(Instant::now).into()), if due_at.is_some() => {}
             _ = ticks.tick() => batcher.expire(Instant::now()),
         }
-        while let Ok((body, deadline, ticket)) = submitted.try_recv() {
-            batcher.submit(body, deadline, ticket);
-        }
+        submit_queued(&mut submitted, &mut batcher);
         core.applied.set_own_writer(batcher.writer());
         let applied = || core.applied.read(|it| (it.state.applied().0, it.state.head().hash));
         while let Some((op, proposal)) = batcher.next_proposal(Instant::now(), applied) {
@@ -120,11 +122,15 @@ async fn run(
         reply(&core, &mut batcher);
     }
     submitted.close();
-    while let Ok((body, deadline, ticket)) = submitted.try_recv() {
-        batcher.submit(body, deadline, ticket);
-    }
+    submit_queued(&mut submitted, &mut batcher);
     batcher.abort_all();
     reply(&core, &mut batcher);
+}
+
+fn submit_queued(queue: &mut mpsc::UnboundedReceiver<Submission>, batcher: &mut Batcher<Ticket>) {
+    while let Ok((body, deadline, ticket)) = queue.try_recv() {
+        batcher.submit(body, deadline, ticket);
+    }
 }
 
 fn reply(core: &Core, batcher: &mut Batcher<Ticket>) {

@@ -24,7 +24,7 @@ use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 
 use crate::delivery::Delivery;
-use crate::epoch::{DealError, ShareEpoch, majority};
+use crate::epoch::{DealError, ShareEpoch};
 use crate::epochs::ShareEpochs;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::keyring::Keyring;
@@ -141,6 +141,22 @@ pub fn plan(
     operators: Option<&NewOperators>,
     entropy: &mut dyn Entropy,
 ) -> Result<Dealing, PlanError> {
+    plan_with_threshold(keyring, ground, number, members, 1, operators, entropy)
+}
+
+/// Like [`plan`], with a threshold of at least `threshold_min` shares.
+///
+/// # Errors
+/// [`PlanError`], also if there are fewer members than `threshold_min`.
+pub fn plan_with_threshold(
+    keyring: &Keyring,
+    ground: &Ground,
+    number: EpochNumber,
+    members: &[Recipient],
+    threshold_min: u8,
+    operators: Option<&NewOperators>,
+    entropy: &mut dyn Entropy,
+) -> Result<Dealing, PlanError> {
     let newest = ground.epochs.newest().number;
     if number <= newest {
         return Err(PlanError::NumberUsed { number, newest });
@@ -179,7 +195,7 @@ pub fn plan(
     ground.domain_keys.wraps.extend(keyring.wrap_domain_keys(&root, number, entropy));
 
     let ids: Vec<RaftId> = members.iter().map(|member| member.raft_id).collect();
-    let epoch = ShareEpoch::deal(domain, number, &root, &ids)?;
+    let epoch = ShareEpoch::deal_with_threshold(domain, number, &root, &ids, threshold_min)?;
     ground.operator.wrap_identity(domain, (number, &root), &identity, entropy);
     let plan = Plan::new(epoch.clone(), ground.operator.clone(), domain, &identity);
     let deliveries = deliver(domain, (&plan, &root), members, entropy)?;
@@ -198,7 +214,7 @@ impl Dealing {
     /// is all of them, or if whoever is missing is `left_out` and enrols anew; else pending.
     ///
     /// # Errors
-    /// [`PlanError::TooFew`] unless they are a majority.
+    /// [`PlanError::TooFew`] unless they reach the threshold.
     pub fn writes(
         &self,
         acknowledged: &BTreeMap<RaftId, SealKind>,
@@ -206,7 +222,7 @@ impl Dealing {
     ) -> Result<Vec<Write>, PlanError> {
         let mut epoch = self.epoch.clone();
         acknowledged.iter().for_each(|(member, seal)| epoch.acknowledge(*member, *seal));
-        let (have, wanted) = (epoch.acknowledged(), majority(epoch.holders.len()));
+        let (have, wanted) = (epoch.acknowledged(), usize::from(epoch.threshold));
         if have < wanted {
             return Err(PlanError::TooFew { have, wanted });
         }
@@ -316,7 +332,7 @@ pub enum PlanError {
         present: OperatorGeneration,
     },
     /// Too few have stored their shares.
-    #[error("{have} members have stored their new shares, it takes {wanted}: a majority")]
+    #[error("{have} members have stored their new shares, and {wanted} must")]
     TooFew {
         /// How many.
         have: usize,

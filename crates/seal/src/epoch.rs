@@ -54,7 +54,7 @@ pub struct Holder {
     pub acknowledged: Option<SealKind>,
 }
 
-/// How many of `voters` are a majority: the threshold of every dealing.
+/// How many of `voters` are a majority: the lowest threshold of a dealing.
 pub fn majority(voters: usize) -> usize {
     voters / 2 + 1
 }
@@ -70,6 +70,17 @@ impl ShareEpoch {
         number: EpochNumber,
         root: &Key,
         members: &[RaftId],
+    ) -> Result<Self, DealError> {
+        Self::deal_with_threshold(domain, number, root, members, 1)
+    }
+
+    /// Like [`ShareEpoch::deal`], with a threshold of at least `threshold_min` shares.
+    pub(crate) fn deal_with_threshold(
+        domain: DomainId,
+        number: EpochNumber,
+        root: &Key,
+        members: &[RaftId],
+        threshold_min: u8,
     ) -> Result<Self, DealError> {
         if members.is_empty() || members.len() > MEMBERS_MAX {
             return Err(DealError::Members { found: members.len() });
@@ -88,6 +99,7 @@ impl ShareEpoch {
 
         let places = u8::try_from(members.len()).map_err(|_| DealError::NumberZero)?;
         let threshold = places / 2 + 1;
+        let threshold = threshold.max(threshold_min);
         let xs: Vec<u8> = (1..=places).collect();
         let coefficients = labels::share_coefficients(root, domain, number, threshold);
         let shares = sharing::deal(root, threshold, &xs, &coefficients)?;

@@ -78,6 +78,8 @@ pub(crate) struct Node {
     bound_domain: OnceLock<[u8; 16]>,
     /// The highest Raft id that this process has had. A replayed admission must not bring an id back with an empty log.
     pub(crate) last_raft_id: AtomicU64,
+    /// The highest share epoch of an admission. A replayed admission must not bring an older root key back.
+    pub(crate) last_admitted_epoch: AtomicU64,
     /// The nodes that are being added with a join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Founding, admission and changes of members, one at a time.
@@ -159,6 +161,7 @@ impl Node {
             entering: tokio::sync::Mutex::default(),
             bound_domain: OnceLock::new(),
             last_raft_id: AtomicU64::new(0),
+            last_admitted_epoch: AtomicU64::new(0),
             joining: Mutex::default(),
             changing: tokio::sync::Mutex::default(),
             certificates,
@@ -373,17 +376,26 @@ impl Node {
     /// Wipes all keys of this node, until an operator ends it. Operator shares that somebody recorded on their way to this
     /// process are worth nothing afterwards.
     pub(crate) fn seal_by_order(&self, hosted: &Hosted) {
-        // First, so that a recovery that is under way sees the order.
-        self.renew_start_keys();
+        // First, so that a recovery that is under way sees the order. The disk comes last, because a write may hang.
+        self.replace_start_keys();
         hosted.wipe_by_order();
         *self.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
         *self.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.show_new_start_code();
     }
 
     /// What was encrypted to this process before is worth nothing afterwards.
     pub(crate) fn renew_start_keys(&self) {
+        self.replace_start_keys();
+        self.show_new_start_code();
+    }
+
+    fn replace_start_keys(&self) {
         let keys = Arc::new(StartKeys::generate(&self.enrolment.public(), &mut SystemEntropy));
         *self.start_keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+    }
+
+    fn show_new_start_code(&self) {
         if let Err(error) = self.show_start_code() {
             warn!(%error, "the file with the start code has an old code; read the new one above");
         }

@@ -134,8 +134,8 @@ async fn step(
 
     let status = hosted.replica.status();
     let does_it = hosted.is_open() && status.leader == Some(status.raft_id);
-    if does_it && owes_rotation(hosted) {
-        rotate(hosted).await?;
+    // A rotation fails while there are too many domain keys, so the older keys must be retired all the same.
+    if does_it && owes_rotation(hosted) && rotate(hosted).await.is_ok() {
         return Ok(Next::AfterRest);
     }
     if !does_it || epochs.older.is_empty() {

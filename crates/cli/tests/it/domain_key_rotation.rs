@@ -34,6 +34,18 @@ const REQUEST_LIMIT: Duration = Duration::from_secs(25);
 /// Until everything is sealed again. Only ends a wait that would never end.
 const SEALED_AGAIN_MAX: Duration = Duration::from_secs(900);
 
+/// A domain has at most 16 domain keys.
+#[test]
+fn a_rotation_that_finds_no_room_follows_the_retirement_of_older_keys() {
+    let mut cluster = Cluster::start(1);
+    cluster.add_spare_node("n2");
+    (2..=16).for_each(|epoch| rotate(&cluster, epoch));
+    assert!(cluster.add_command(&["n2"]).status().unwrap().success());
+    wait_for("the next domain key", 3 * LONG, || {
+        (cluster.status_at("n1")?["domain_key"] == 17).then_some(())
+    });
+}
+
 #[test]
 fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
     let cluster = Cluster::start(3);

@@ -186,6 +186,25 @@ fn a_node_whose_addition_broke_off_can_be_removed() {
     cluster.wait_same_head(&["n1", "n2", "n3"]);
 }
 
+/// A thief has two HSMs of four, and stops a replacement between the removal and the admission.
+#[test]
+fn a_replacement_that_broke_off_keeps_the_share_threshold() {
+    let mut cluster = Cluster::start(4);
+    cluster.kill("n4");
+    let node = cluster.node("n4").clone();
+    std::fs::remove_dir_all(&node.data_dir).unwrap();
+    let config = std::fs::read_to_string(&node.config).unwrap();
+    let others: Vec<_> = config.lines().filter(|line| !line.starts_with("domain")).collect();
+    std::fs::write(&node.config, format!("domain = \"{}\"\n{}", "1".repeat(32), others.join("\n")))
+        .unwrap();
+    cluster.restart("n4");
+    assert!(!cluster.replace_command("n4").output().unwrap().status.success());
+    let status = wait_for("the removal", LONG, || {
+        cluster.status_at("n1").filter(|it| it["share_epoch"] != 1)
+    });
+    assert_eq!(status["share_threshold"], 3, "{status}");
+}
+
 /// The thief wrote a share of a false root key to the disk of a stopped node. The operators would open the share, because
 /// everybody can encrypt to their public key.
 #[test]

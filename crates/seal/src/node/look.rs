@@ -122,6 +122,11 @@ impl NodeSeal {
         self.shares.iter().map(|(epoch, stored)| (*epoch, stored.share.wrap.kind())).collect()
     }
 
+    /// The newest share epoch in the applied records.
+    pub fn newest_epoch(&self) -> Option<EpochNumber> {
+        self.epochs.as_ref().map(|epochs| epochs.newest().number)
+    }
+
     /// Whether the token's key of that epoch wraps nothing any more. That of a dealing still to be
     /// committed may be about to.
     pub fn is_token_key_gone(&self, epoch: EpochNumber) -> bool {

@@ -30,6 +30,7 @@ use tokio::sync::MutexGuard;
 use tonic::Status;
 use tracing::{info, warn};
 
+use crate::ceremony::effects::carry_out_or_refuse;
 use crate::ceremony::theft::Theft;
 use crate::dialer::Wanted;
 use crate::executor::{self, read_barrier};
@@ -69,6 +70,8 @@ pub(crate) struct Change {
     pub(crate) changes_voters: bool,
     /// Whether a new domain key must follow. A removed node or the process of an abandoned admission knows the present key.
     pub(crate) owes_rotation: bool,
+    /// Whether the share threshold must not fall, although a member leaves.
+    pub(crate) keeps_threshold: bool,
     /// New members. Nothing is committed until they have stored their shares.
     pub(crate) must_store: Vec<RaftId>,
     /// A new operator key.
@@ -85,6 +88,7 @@ impl Change {
             members,
             members_read,
             changes_voters: false,
+            keeps_threshold: false,
             owes_rotation: false,
             must_store: Vec::new(),
             operators: None,
@@ -255,6 +259,11 @@ impl<'a> Order<'a> {
         guards.insert(RecordId::singleton(Kind::Members), change.members_read);
         let (number, reserved) = self.reserve(&ground, &guards, &names).await?;
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);
+        // The root key of an abandoned dealing must not prove that a recipient is open.
+        if let Some(dealings) = hosted.dealings() {
+            let effects = hosted.seal().drop_given_up(&dealings);
+            carry_out_or_refuse(hosted, effects)?;
+        }
 
         let mut recipients =
             recipients(&change.members.members).map_err(|error| precondition(error.to_string()))?;
@@ -267,14 +276,24 @@ impl<'a> Order<'a> {
             ground.operator.previous = None;
         }
         let operators = theft.map(|theft| &theft.operators).or(change.operators.as_ref());
+        let threshold_min =
+            if change.keeps_threshold { ground.epochs.newest().threshold } else { 1 };
         let dealt = hosted.with_keyring(|keyring| {
             let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-            dealing::plan(keyring, &ground, number, &recipients, operators, &mut SystemEntropy)
-                .map_err(|error| match error {
-                    // They have changed since the ground was read, or are just being read anew here.
-                    PlanError::DomainKeys => NotDone::Overtaken,
-                    error => precondition(error.to_string()).into(),
-                })
+            dealing::plan_with_threshold(
+                keyring,
+                &ground,
+                number,
+                &recipients,
+                threshold_min,
+                operators,
+                &mut SystemEntropy,
+            )
+            .map_err(|error| match error {
+                // They have changed since the ground was read, or are just being read anew here.
+                PlanError::DomainKeys => NotDone::Overtaken,
+                error => precondition(error.to_string()).into(),
+            })
         })?;
         let acknowledged = self.deliver(&dealt, change).await?;
         let writes = dealt

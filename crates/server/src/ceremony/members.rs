@@ -352,7 +352,9 @@ impl Order<'_> {
         remember(&mut next, leaving.clone());
         self.move_leadership_from(&leaving, &next.members).await?;
         let change = Order::members_change(next, members_read, Vec::new());
-        let epoch = self.deal(Change { theft, ..change }).await?;
+        // An attacker can stop a replacement after this step, and no operator has asked for a lower threshold.
+        let keeps_threshold = self.action == AdminAction::AddNodes;
+        let epoch = self.deal(Change { theft, keeps_threshold, ..change }).await?;
         if leaving.raft_id == self.hosted.raft_id().0 {
             // The node may never get the log entry of its own removal, because the others send it nothing any more.
             self.hosted.wipe();
@@ -485,6 +487,7 @@ impl Order<'_> {
     /// grow, so an id above the one that the node had before its admission belongs to this admission.
     fn admitted_before(&self, new: &InitMember, hello: &NodeDescription) -> Option<u64> {
         let admissions = self.hosted.admissions().admissions;
+        let applied = self.hosted.replica.view().applied().0;
         let is_this = |admission: &Admission| {
             let held = admission.held_raft_id;
             admission.member.as_ref().is_some_and(|member| {
@@ -492,6 +495,7 @@ impl Order<'_> {
                     && member.peer == new.peer
                     && member.enrolment_key == hello.enrolment_key
                     && hello.raft_id > held
+                    && hello.raft_id <= applied
             })
         };
         admissions.iter().any(is_this).then_some(hello.raft_id)

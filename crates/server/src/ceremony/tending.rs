@@ -83,6 +83,7 @@ async fn tend_token(node: Weak<Node>, hosted: Weak<Hosted>, mut stop: watch::Rec
         storing::unwrap(&hosted).await;
         storing::rewrap(&node, &hosted).await;
         let kept = hosted.seal().kept();
+        let kept = (kept, hosted.seal().newest_epoch());
         if tidied.as_ref() != Some(&kept) && storing::tidy(&hosted).await {
             tidied = Some(kept);
         }

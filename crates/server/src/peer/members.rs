@@ -301,7 +301,9 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
     let domain_id = domain_id(&request.domain_id)?;
     let root = root_key(node, &request.root_key, domain_id, request.raft_id, Way::Admission)?;
     let is_resumed = node.hosted().is_some_and(|hosted| hosted.raft_id().0 == request.raft_id);
-    if !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed) {
+    let has_old_id = !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed);
+    let EpochNumber(epoch) = root.0;
+    if has_old_id || epoch < node.last_admitted_epoch.fetch_max(epoch, Ordering::Relaxed) {
         return Err(unavailable(
             "this node has had a later admission; retry, or restart the node with an empty data folder",
         ));
