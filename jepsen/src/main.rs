@@ -14,6 +14,7 @@ mod model;
 mod plan;
 mod report;
 mod run;
+mod simulation;
 mod system;
 mod workload;
 
@@ -53,6 +54,15 @@ enum Command {
     Replay { folder: PathBuf },
     /// Print all verdicts in --out as Markdown.
     Report,
+    /// Run deterministic simulations in this process. Needs neither root nor a server binary.
+    Simulate {
+        /// The first seed.
+        #[arg(long, default_value_t = 1)]
+        seed: u64,
+        /// How many seeds to run.
+        #[arg(long, default_value_t = 1)]
+        count: u64,
+    },
     /// Measure availability against the promised limits. Use a release build on an idle machine.
     #[command(subcommand)]
     Measure(Measurement),
@@ -75,6 +85,7 @@ fn main() -> Result<()> {
         Command::Replay { folder } => {
             run_all(&prepare()?, &[Summary::load(&folder)?.plan], &folder.join("replay"), false)
         }
+        Command::Simulate { seed, count } => simulation::run(seed..seed.saturating_add(count)),
         Command::Report => report::print(&out),
         Command::Measure(measurement) => measurement.run(&prepare()?, &out.join("measure")),
     }

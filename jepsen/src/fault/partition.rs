@@ -65,7 +65,8 @@ impl Shape {
         (0..nodes).any(|a| (0..nodes).filter(|b| connected(a, *b)).count() > nodes / 2)
     }
 
-    fn cut(self, nodes: usize) -> Vec<Link> {
+    /// The links to cut, by position in the order of the nodes.
+    pub(crate) fn cut(self, nodes: usize) -> Vec<Link> {
         links(nodes, |from, to| {
             let crosses = |border| (from < border) != (to < border);
             let distance = from.abs_diff(to);

@@ -24,7 +24,7 @@ pub(crate) enum Workload {
 
 impl Workload {
     /// A random operation. The client turns half of the encryptions into decryptions.
-    pub(super) fn draw(self, rng: &mut Rng) -> Op {
+    pub(crate) fn draw(self, rng: &mut Rng) -> Op {
         let (key, permits) = (rng.usize(..2), rng.u8(..3) > 0);
         match (self, rng.u8(..100)) {
             (Self::Register, ..40) => Op::Write { key, value: rng.u32(..).into() },
