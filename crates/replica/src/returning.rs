@@ -244,7 +244,10 @@ async fn compare(core: &Arc<Core>, own: &CheckpointNote) -> Verdict {
         }
         let verdict = tally(membership.get_joint_config(), &alike, &unlike);
         let is_open = matches!(&verdict, Verdict::Open { missing, .. } if !missing.is_empty());
-        if !is_open || Instant::now() >= deadline || core.is_stopped() {
+        // A node that catches up passes checkpoints that the others have forgotten.
+        let is_outdated = alike.len() + unlike.len() == 1
+            && core.applied.checkpoints().last().is_some_and(|newest| newest.index > own.index);
+        if !is_open || is_outdated || Instant::now() >= deadline || core.is_stopped() {
             return verdict;
         }
         tokio::time::sleep(ASK_AGAIN).await;

@@ -222,6 +222,7 @@ pub(crate) async fn ask(
         (answer.checkpoint_index, answer.state_digest) = (0, Vec::new());
         (answer.leader, answer.has_quorum, answer.spare_voters) = (0, false, None);
         if answer.state == "open" {
+            answer.state = "unproven".to_owned();
             answer.detail = "says that it is open, without proof".to_owned();
         }
     }

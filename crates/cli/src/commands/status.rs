@@ -107,6 +107,7 @@ fn explain_no_quorum(status: &StatusResponse) -> String {
         ),
     };
     for (state, remedy) in [
+        ("unproven", "Check which machines answer at the addresses of these nodes"),
         ("unreachable", "Start these nodes, or repair the network"),
         ("sealed", "Unseal these nodes"),
         ("open", "Check the peer connections of these nodes in both directions"),

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::{Buf, Bytes};
-use conclave_proto::raft;
+use conclave_proto::{peer, raft};
 use prost::Message;
 use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
@@ -37,6 +37,9 @@ fn a_false_voter_cannot_undo_a_write() {
     cluster.kill(stolen);
     let false_node = FalseNode::start(&cluster.node(stolen).peer, &certificate, OK);
     wait_for("the leader to call the false node", LONG, || (false_node.calls() > 0).then_some(()));
+    wait_for("the status to show the false node", LONG, || {
+        cluster.nodes_at(&leader)?.iter().any(|node| node["state"] == "unproven").then_some(())
+    });
 
     // Only one honest node has the write, so nobody may acknowledge it.
     cluster.stop_process(away);
@@ -174,6 +177,8 @@ fn yes(path: &str, mut message: Bytes) -> Bytes {
         let vote = raft::VoteRequest::decode(message).unwrap().vote;
         raft::VoteResponse { vote, vote_granted: true, clock_ms, ..Default::default() }
             .encode_to_vec()
+    } else if path.ends_with("/NodeStatus") {
+        peer::NodeStatusResponse { state: "open".to_owned(), ..Default::default() }.encode_to_vec()
     } else {
         let result = Some(raft::append_entries_response::Result::Success(true));
         raft::AppendEntriesResponse { result, clock_ms, held: None }.encode_to_vec()
