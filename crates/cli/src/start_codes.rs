@@ -26,7 +26,8 @@ use crate::error::CliError;
 /// Where the codes are.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StartCodes {
-    /// A node's start code, as its log and its file start-code show it; repeat for each node.
+    /// A node's start code, from the file start-code on its machine; repeat for each node. Never use a code from a log or a
+    /// message: an attacker may have written the text.
     #[arg(long = "start-code", value_name = "NAME=CODE")]
     given: Vec<NamedCode>,
     /// Files with a line NAME CODE for each node, separated by colons.
@@ -89,7 +90,7 @@ impl StartCodes {
         let found = self.all().into_iter().find(|(known, _)| known.as_ref() == name);
         found.map(|(_, code)| code).ok_or_else(|| {
             CliError::Usage(format!(
-                "the start code of {name} is not known here; read it on that machine, in the node's log or in /run/conclave/start-code, and give --start-code {name}=CODE"
+                "the start code of {name} is not known here; read it on that machine, in the file start-code in /run/conclave or in the data folder, and give --start-code {name}=CODE"
             ))
         })
     }
@@ -113,7 +114,7 @@ impl StartCodes {
                 Ok(StartKey(start_key))
             }
             _ => Err(CliError::NotDone(format!(
-                "this is not the start code of {name}. The code changes at each start: read it again on that machine, in the node's log or in /run/conclave/start-code. If it is the same, another machine answers in place of {name}. Nothing secret was sent"
+                "this is not the start code of {name}. The code changes at each start: read it again on that machine, in the file start-code in /run/conclave or in the data folder. If it is the same, another machine answers in place of {name}. Nothing secret was sent"
             ))),
         }
     }

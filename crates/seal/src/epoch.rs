@@ -54,11 +54,6 @@ pub struct Holder {
     pub acknowledged: Option<SealKind>,
 }
 
-/// How many of `voters` are a majority: the lowest threshold of a dealing.
-pub fn majority(voters: usize) -> usize {
-    voters / 2 + 1
-}
-
 impl ShareEpoch {
     /// Deals `root` to `members` in the order of their Raft ids, at x = 1, 2, 3 …; the threshold is
     /// their majority. None of them has acknowledged yet.

@@ -159,7 +159,8 @@ impl Folder {
         }
     }
 
-    fn start_code(&self) -> PathBuf {
+    /// The file with the start code.
+    pub(crate) fn start_code(&self) -> PathBuf {
         let runtime = std::env::var("RUNTIME_DIRECTORY").unwrap_or_default();
         let folder = runtime.split(':').next().filter(|path| !path.is_empty()).map(Path::new);
         folder.unwrap_or(&self.path).join("start-code")

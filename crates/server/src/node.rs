@@ -222,7 +222,8 @@ impl Node {
         self.host(folder).await
     }
 
-    fn bind_to(&self, domain_id: [u8; 16]) -> Result<(), StartError> {
+    /// Fails if this process has had another domain.
+    pub(crate) fn bind_to(&self, domain_id: [u8; 16]) -> Result<(), StartError> {
         match *self.bound_domain.get_or_init(|| domain_id) == domain_id {
             true => Ok(()),
             false => Err(StartError::SecondDomain),
@@ -354,9 +355,13 @@ impl Node {
         if start_keys.is_of_token {
             return self.folder.remove_start_code();
         }
-        let start_code = &start_keys.code;
-        info!(name = self.name, %start_code, "operators need this start code to add or unseal this node");
-        self.folder.put_start_code(&self.name, start_code)
+        // The log must not be a source of start codes, because the log also quotes other machines.
+        let file = self.folder.start_code();
+        info!(
+            ?file,
+            "to add or unseal this node, take the start code from this file, never from a log"
+        );
+        self.folder.put_start_code(&self.name, &start_keys.code)
     }
 
     /// This node as the records have it.
@@ -397,7 +402,7 @@ impl Node {
 
     fn show_new_start_code(&self) {
         if let Err(error) = self.show_start_code() {
-            warn!(%error, "the file with the start code has an old code; read the new one above");
+            warn!(%error, "the file with the start code has an old code; restart this node");
         }
     }
 

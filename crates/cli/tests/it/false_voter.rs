@@ -66,6 +66,26 @@ fn a_false_voter_cannot_undo_a_write() {
     run(cluster.cli().args(["key", "enable", &key]));
 }
 
+const FALSE_CODE: &str = "start_code=AAAAA-BBBBB-CCCCC-DDDDD-EEEEE";
+
+/// An operator who looks for the start code in a log or an error would approve the attacker's process.
+#[test]
+fn no_start_code_comes_from_a_log_or_a_false_node() {
+    let mut cluster = Cluster::start(1);
+    cluster.add_spare_node("n2");
+    let file = std::fs::read_to_string(cluster.node("n2").data_dir.join("start-code")).unwrap();
+    assert!(!cluster.log_of("n2").contains(file.trim().rsplit(' ').next().unwrap()));
+
+    cluster.kill("n2");
+    let certificate = Certificate::load(&cluster.dir.path().join("n2"), "n2");
+    let _false_node = FalseNode::start(&cluster.node("n2").peer, &certificate, "14");
+    let mut add = cluster.cli_at("n1");
+    add.args(["--timeout", "10", "node", "add", &format!("n2={}", cluster.node("n2").peer)]);
+    add.args([1, 2, 3].map(|it| format!("--share-file={}", cluster.share_file(it).display())));
+    let said = String::from_utf8(add.output().unwrap().stderr).unwrap();
+    assert!(said.contains("refused with Unavailable") && !said.contains(FALSE_CODE), "{said}");
+}
+
 /// A node that was removed wipes its keys once most members refuse it. False members must not achieve the same.
 #[test]
 fn refusals_of_false_members_do_not_seal_a_node() {
@@ -149,7 +169,11 @@ async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) ->
             let path = request.uri().path().to_owned();
             let head = http::Response::builder().header("content-type", "application/grpc");
             if code != OK {
-                let refusal = head.header("grpc-status", code).body(()).unwrap();
+                let refusal = head
+                    .header("grpc-status", code)
+                    .header("grpc-message", FALSE_CODE)
+                    .body(())
+                    .unwrap();
                 return respond.send_response(refusal, true).ok().map(drop);
             }
             let mut answers = respond.send_response(head.body(()).unwrap(), false).ok()?;

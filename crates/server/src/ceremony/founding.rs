@@ -6,6 +6,7 @@
 //! off before that txn has founded nothing: the next one begins with empty nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::error::Error;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,7 @@ use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{StartCodeError, Way, encrypt_request, encrypt_root_key};
 use conclave_seal::{FoundingInput, RaftId, SealKind, StartCode, found};
 use conclave_store::{Revision, TxnBody};
+use futures::TryFutureExt;
 use prost::Message;
 use tonic::{Code, Status};
 use tracing::{info, warn};
@@ -241,17 +243,14 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
         invalid(format!("{name}: {error}"))
     })?;
     let mut client = peer::client(node, name, addr, None)?;
-    let hello = peer::timed(Duration::from_secs(5), client.hello(HelloRequest {})).await;
-    let hello = hello.map_err(|status| {
-        unavailable(format!("{name} at {addr} does not answer: {}", status.message()))
-    })?;
+    let hello = ask_stranger(new, client.hello(HelloRequest {})).await?;
     let keys = [&hello.start_key, &hello.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
     let [Ok(start_key), Ok(enrolment_key)] = keys else {
         return Err(precondition(format!("{name} at {addr} answers without proper keys")));
     };
     if !expected.is_of((&start_key, &enrolment_key), &hello.encrypted_salt) {
         return Err(precondition(format!(
-            "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in the node's log or in /run/conclave/start-code. If it is the same, another machine answers in place of {name}"
+            "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in the file start-code in /run/conclave or in the data folder. If it is the same, another machine answers in place of {name}"
         )));
     }
     // The code vouches for the keys only, so the process itself must say the rest.
@@ -259,7 +258,7 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
     let (encrypted, reply_key) =
         encrypt_request(&[], &start_key, &mut SystemEntropy).map_err(refused)?;
     let described = client.describe(DescribeRequest { encrypted });
-    let described = peer::timed(Duration::from_secs(5), described).await?;
+    let described = ask_stranger(new, described).await?;
     let says = reply_key.decrypt(&described.encrypted).map_err(refused)?;
     let says = NodeDescription::decode(says.expose())
         .map_err(|error| precondition(format!("{name} cannot be understood: {error}")))?;
@@ -273,6 +272,20 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
         return Err(precondition(format!("{name} runs an older version; upgrade it first")));
     }
     Ok(Greeted { says, start_key })
+}
+
+/// Calls a machine that has proved nothing. Its error text would reach operators in the name of this node, and is left out.
+async fn ask_stranger<T>(
+    InitMember { name, peer, .. }: &InitMember,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, Status> {
+    let call = call.map_err(|status| match status.source() {
+        // Only an error of the connection has a source.
+        Some(_) => status,
+        None => unavailable(format!("refused with {:?}", status.code())),
+    });
+    let answer = peer::timed(Duration::from_secs(5), call).await;
+    answer.map_err(|it| unavailable(format!("{name} at {peer} does not answer: {}", it.message())))
 }
 
 /// The public record of a member, from what it said of itself.

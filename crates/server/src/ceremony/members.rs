@@ -161,8 +161,11 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
         })?;
         let request = AdmitRequest { domain_id, raft_id, root_key };
         peer::timed(STEP_TIMEOUT, client.admit(request)).await.map_err(|status| {
-            let told =
-                format!("{} does not let itself be admitted: {}", new.name, status.message());
+            let told = format!(
+                "{} does not let itself be admitted, and may have the root key now; the unverified reason: {}",
+                new.name,
+                status.message()
+            );
             // A refusal by the node itself is final. After a broken connection, a retry may help.
             if status.code() == Code::FailedPrecondition {
                 precondition(told)

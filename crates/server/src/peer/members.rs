@@ -300,6 +300,7 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
     let _entering = node.entering.lock().await;
     let domain_id = domain_id(&request.domain_id)?;
     let root = root_key(node, &request.root_key, domain_id, request.raft_id, Way::Admission)?;
+    node.bind_to(domain_id).map_err(|error| precondition(error.to_string()))?;
     let is_resumed = node.hosted().is_some_and(|hosted| hosted.raft_id().0 == request.raft_id);
     let has_old_id = !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed);
     let EpochNumber(epoch) = root.0;
@@ -312,13 +313,12 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
         if !hosted.knows(caller) {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
         }
-        let same = hosted.domain_id().0 == domain_id;
         // An admission that broke off before this node became a member gives way to a new one, and
         // so does a membership that ended: a Raft id is never used again.
         let is_member = hosted.is_member() && !hosted.has_removed(&node.name);
         // A member opens with its share only. For a node that is no member yet, only the root key of this call counts: an
         // earlier one may come from somebody else.
-        if same && is_resumed {
+        if is_resumed {
             if is_member {
                 return Ok(());
             }
@@ -332,7 +332,7 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
         }
         // A node with a share may be a voter already, and not have applied the change yet.
         let may_vote = !is_resumed && !hosted.seal().kept().is_empty();
-        if !same || is_member || may_vote {
+        if is_member || may_vote {
             return Err(precondition(
                 "this node still holds a membership; stop it, empty its data folder, and add it again",
             ));
