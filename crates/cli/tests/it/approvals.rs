@@ -10,7 +10,7 @@ use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::start_code::encrypt_operator_share;
 
 use crate::harness::tls::{Ca, Certificate, channel};
-use crate::harness::{Cluster, LONG, run, wait_for};
+use crate::harness::{Cluster, LONG, run, wait_for, with_each_seal};
 
 fn refused(command: &mut Command, why: &str) {
     let output = command.output().unwrap();
@@ -38,101 +38,109 @@ fn add_with(cluster: &Cluster, node: &str, approvals: &[PathBuf]) -> Command {
 
 #[test]
 fn one_operator_admits_nobody() {
-    let mut cluster = Cluster::start(1);
-    cluster.add_spare_node("n2");
-    let shares = [1, 2, 3].map(|number| cluster.share_file(number));
-    let too_few = |found: usize| format!("{found} operators approved this, and 3 must");
-    for (given, counted) in [
-        (vec![], 0),
-        (vec![&shares[0]], 1),
-        (vec![&shares[0], &shares[1]], 2),
-        (vec![&shares[0], &shares[1], &shares[1]], 2),
-    ] {
-        let given: Vec<PathBuf> = given.into_iter().cloned().collect();
-        refused(&mut cluster.add_command_approved_by(&["n2"], &given), &too_few(counted));
-    }
+    with_each_seal(1, |cluster| {
+        cluster.add_similar_node("n2");
+        let shares = [1, 2, 3].map(|number| cluster.share_file(number));
+        let too_few = |found: usize| format!("{found} operators approved this, and 3 must");
+        for (given, counted) in [
+            (vec![], 0),
+            (vec![&shares[0]], 1),
+            (vec![&shares[0], &shares[1]], 2),
+            (vec![&shares[0], &shares[1], &shares[1]], 2),
+        ] {
+            let given: Vec<PathBuf> = given.into_iter().cloned().collect();
+            refused(&mut cluster.add_command_approved_by(&["n2"], &given), &too_few(counted));
+        }
 
-    // Approvals are for one process of one machine.
-    let old: Vec<PathBuf> = [1, 2, 3].map(|operator| approve(&cluster, "n2", operator)).into();
-    cluster.kill("n2");
-    cluster.restart("n2");
-    refused(&mut add_with(&cluster, "n2", &old), &too_few(0));
-    let mut wrong_machine = cluster.add_command(&["n2"]);
-    wrong_machine.args(["--start-code", "n2=K7QF2-MZD4A-K7QF2-MZD4A-K7QF2"]);
-    refused(&mut wrong_machine, "this is not the start code of");
-    assert_eq!(cluster.nodes_at("n1").unwrap().len(), 1);
+        // Approvals are for one process of one machine.
+        let old: Vec<PathBuf> = [1, 2, 3].map(|operator| approve(cluster, "n2", operator)).into();
+        cluster.kill("n2");
+        cluster.restart("n2");
+        refused(&mut add_with(cluster, "n2", &old), &too_few(0));
+        let mut wrong_machine = cluster.add_command(&["n2"]);
+        wrong_machine.args(["--start-code", "n2=K7QF2-MZD4A-K7QF2-MZD4A-K7QF2"]);
+        refused(&mut wrong_machine, "this is not the start code of");
+        assert_eq!(cluster.nodes_at("n1").unwrap().len(), 1);
 
-    // Each of three operators approves alone.
-    let new: Vec<PathBuf> = [5, 2, 4].map(|operator| approve(&cluster, "n2", operator)).into();
-    run(&mut add_with(&cluster, "n2", &new));
-    let listed =
-        run(cluster.cli().args(["--output", "json", "audit", "list", "--action", "AddNodes"]));
-    let listed = String::from_utf8(listed).unwrap();
-    assert!(listed.contains("2,4,5"), "the audit log does not name who approved: {listed}");
+        // Each of three operators approves alone.
+        let new: Vec<PathBuf> = [5, 2, 4].map(|operator| approve(cluster, "n2", operator)).into();
+        run(&mut add_with(cluster, "n2", &new));
+        let listed =
+            run(cluster.cli().args(["--output", "json", "audit", "list", "--action", "AddNodes"]));
+        let listed = String::from_utf8(listed).unwrap();
+        assert!(listed.contains("2,4,5"), "the audit log does not name who approved: {listed}");
+    });
 }
 
 /// A client certificate of the same authority, and the address, are not enough to take an empty node.
 #[test]
 fn an_empty_node_belongs_to_its_owner() {
-    let mut cluster = Cluster::start(1);
-    cluster.add_spare_node("n2");
-    let init = |code: &str| {
-        let mut command = cluster.cli_as("key-user");
-        let out = cluster.dir.path().join(uuid::Uuid::new_v4().to_string());
-        command.env("CONCLAVE_ENDPOINTS", format!("https://{}", cluster.node("n2").api));
-        command.env("CONCLAVE_START_CODES", "/nowhere").args([
-            "--timeout",
-            "3",
-            "operator",
-            "init",
-        ]);
-        command.args(["--member", &format!("n2={}", cluster.node("n2").peer)]);
-        command.args(["--start-code", &format!("n2={code}"), "--shares-out"]).arg(out);
-        command
-    };
-    refused(&mut init("K7QF2-MZD4A-K7QF2-MZD4A-K7QF2"), "this is not the start code of");
-    assert_eq!(cluster.status_at("n2").unwrap()["initialized"], false);
-    let text = std::fs::read_to_string(cluster.node("n2").data_dir.join("start-code")).unwrap();
-    run(&mut init(text.trim().strip_prefix("n2 ").unwrap()));
+    with_each_seal(1, |cluster| {
+        cluster.add_similar_node("n2");
+        let init = |code: &str| {
+            let mut command = cluster.cli_as("key-user");
+            let out = cluster.dir.path().join(uuid::Uuid::new_v4().to_string());
+            command.env("CONCLAVE_ENDPOINTS", format!("https://{}", cluster.node("n2").api));
+            command.env("CONCLAVE_START_CODES", "/nowhere").args([
+                "--timeout",
+                "3",
+                "operator",
+                "init",
+            ]);
+            command.args(["--member", &format!("n2={}", cluster.node("n2").peer)]);
+            command.args(["--start-code", &format!("n2={code}"), "--shares-out"]).arg(out);
+            command
+        };
+        refused(&mut init("K7QF2-MZD4A-K7QF2-MZD4A-K7QF2"), "this is not the start code of");
+        assert_eq!(cluster.status_at("n2").unwrap()["initialized"], false);
+        let text = std::fs::read_to_string(cluster.node("n2").data_dir.join("start-code")).unwrap();
+        run(&mut init(text.trim().strip_prefix("n2 ").unwrap()));
+    });
 }
 
 #[test]
 fn one_wrong_share_is_refused_alone_and_the_right_shares_count() {
-    let mut cluster = Cluster::start(3);
-    let id = cluster.follower();
-    let mut wrong =
-        OperatorShare::from_text(&std::fs::read_to_string(cluster.share_file(4)).unwrap()).unwrap();
-    wrong.share.x = 2;
-    let wrong_file = cluster.dir.path().join("wrong");
-    std::fs::write(&wrong_file, wrong.to_text().expose()).unwrap();
-    cluster.kill(&id);
-    cluster.restart(&id);
-    wait_for("the first share to be taken", LONG, || {
-        cluster.enter_shares(&id, &[1]).status.success().then_some(())
+    with_each_seal(3, |cluster| {
+        let id = cluster.follower();
+        let mut wrong =
+            OperatorShare::from_text(&std::fs::read_to_string(cluster.share_file(4)).unwrap())
+                .unwrap();
+        wrong.share.x = 2;
+        let wrong_file = cluster.dir.path().join("wrong");
+        std::fs::write(&wrong_file, wrong.to_text().expose()).unwrap();
+        run(cluster.cli_at(&id).args(["operator", "seal"]));
+        wait_for("the first share to be taken", LONG, || {
+            cluster.enter_shares(&id, &[1]).status.success().then_some(())
+        });
+        let mut unseal = cluster.cli_at(&id);
+        unseal.args(["operator", "unseal", "--share-file"]).arg(&wrong_file);
+        refused(&mut unseal, "operator share 2 is wrong");
+        assert!(cluster.enter_shares(&id, &[2, 3]).status.success());
+        cluster.wait_state(&id, "open");
     });
-    let mut unseal = cluster.cli_at(&id);
-    unseal.args(["operator", "unseal", "--share-file"]).arg(&wrong_file);
-    refused(&mut unseal, "operator share 2 is wrong");
-    assert!(cluster.enter_shares(&id, &[2, 3]).status.success());
-    cluster.wait_state(&id, "open");
 }
 
 /// Another process has the TLS key, the disk and the address of the node. The operator gives the code that the real machine
 /// showed.
 #[test]
 fn an_impostor_is_not_unsealed() {
-    let mut cluster = Cluster::start(1);
-    let shown = std::fs::read_to_string(cluster.node("n1").data_dir.join("start-code")).unwrap();
-    cluster.kill("n1");
-    cluster.restart("n1");
-    let mut unseal = cluster.cli_at("n1");
-    unseal.env_remove("CONCLAVE_START_CODES").args(["operator", "unseal", "--start-code"]);
-    unseal.arg(shown.trim().replace(' ', "="));
-    for number in [1, 2, 3] {
-        unseal.arg("--share-file").arg(cluster.share_file(number));
-    }
-    refused(&mut unseal, "Nothing secret was sent");
-    assert_eq!(cluster.own_status("n1").unwrap()["state"], "sealed");
+    with_each_seal(1, |cluster| {
+        let shown =
+            std::fs::read_to_string(cluster.node("n1").data_dir.join("start-code")).unwrap();
+        cluster.kill("n1");
+        // The impostor has no HSM.
+        let environment = std::mem::take(&mut cluster.nodes[0].env);
+        cluster.restart("n1");
+        cluster.nodes[0].env = environment;
+        let mut unseal = cluster.cli_at("n1");
+        unseal.env_remove("CONCLAVE_START_CODES").args(["operator", "unseal", "--start-code"]);
+        unseal.arg(shown.trim().replace(' ', "="));
+        for number in [1, 2, 3] {
+            unseal.arg("--share-file").arg(cluster.share_file(number));
+        }
+        refused(&mut unseal, "Nothing secret was sent");
+        assert_eq!(cluster.own_status("n1").unwrap()["state"], "sealed");
+    });
 }
 
 /// Somebody recorded the operator shares on their way to a node, without being able to read them.

@@ -119,7 +119,9 @@ fn online_a_majority_of_the_voters_must_bear_witness() {
 
 #[test]
 fn a_listing_shows_what_it_was_asked_for() {
-    let cluster = Cluster::start(3);
+    let mut cluster = Cluster::start(3);
+    // With more endpoints, a slow call gets a second attempt and a second audit entry.
+    cluster.know(&["n1"]);
     let key = key_in_use(&cluster);
     let (arn, id) = (key["arn"].as_str().unwrap(), key["key_id"].as_str().unwrap());
     let other = key_in_use(&cluster);

@@ -35,7 +35,7 @@ use tonic::Status;
 use tonic::transport::{Channel, Endpoint};
 
 use crate::harness::tls::{Ca, Certificate, proving_channel};
-use crate::harness::{Cluster, LONG, json, run, wait_for};
+use crate::harness::{Cluster, LONG, json, run, wait_for, with_each_seal};
 
 struct Nobody;
 
@@ -46,7 +46,7 @@ impl PeerDialer for Nobody {
 }
 
 /// A copy of the disk of a running node.
-fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
+pub fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
     let folder = cluster.domain_folder(id);
     cluster.stop_process(id);
     run(Command::new("cp").arg("-r").arg(&folder).arg(to));
@@ -92,46 +92,52 @@ pub fn remove(cluster: &mut Cluster, id: &str) -> serde_json::Value {
 
 #[test]
 fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
-    let mut cluster = Cluster::start(4);
-    run(cluster.cli().args(["key", "create"]));
-    let memory = memory_of(&cluster, "n4");
-    let removed = remove(&mut cluster, "n4");
-    let at_return = cluster.own_status("n1").unwrap()["applied_index"].as_u64().unwrap();
-    // At once, while the records are still encrypted again.
-    let keys = [(); 3].map(|()| {
-        json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap()["key_id"].clone()
-    });
-    assert!(keys.iter().all(|key| !removed["known_keys"].as_array().unwrap().contains(key)));
-    wait_for("n1 to have all of it", LONG, || {
-        (cluster.own_status("n1")?["applied_index"].as_u64()? > at_return + 3).then_some(())
-    });
+    with_each_seal(4, |cluster| {
+        let known = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
+        let memory = memory_of(cluster, "n4");
+        let removed = remove(cluster, "n4");
+        assert_eq!(removed["known_keys"], serde_json::json!([known["key_id"]]));
+        let at_return = cluster.own_status("n1").unwrap()["applied_index"].as_u64().unwrap();
+        // At once, while the records are still encrypted again.
+        let keys = [(); 3].map(|()| {
+            json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap()["key_id"]
+                .clone()
+        });
+        run(cluster.cli().args(["key", "rotate", known["key_id"].as_str().unwrap()]));
+        assert!(keys.iter().all(|key| !removed["known_keys"].as_array().unwrap().contains(key)));
+        cluster.wait_same_head(&["n1", "n2", "n3"]);
 
-    let dir = tempfile::tempdir().unwrap();
-    let copy = copy_disk(&cluster, "n1", dir.path());
-    let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
-    let owner = Owner { domain: cluster.domain_id("n1").0, raft_id };
-    let mut log = LogStore::open(&copy.join("raft"), owner).unwrap();
-    let runtime = Runtime::new().unwrap();
-    let entries = runtime.block_on(log.try_get_log_entries(at_return + 1..)).unwrap();
-    let commands = entries.into_iter().filter_map(|entry| entry.payload.command);
-    let mut created = 0;
-    for command in commands.map(|command| store::Command::decode(command.bytes().clone()).unwrap())
-    {
-        let Some(store::command::Op::Batch(batch)) = command.op else { continue };
-        for txn in batch.txns {
-            assert!(memory.open_entry(&txn.audit.unwrap()).is_err(), "an audit entry is readable");
-            for write in txn.writes {
-                let id = RecordId::parse(&write.record).unwrap();
-                if let (false, Some(store::write::Op::Put(blob))) =
-                    (id.kind().is_public(), write.op)
-                {
-                    assert!(memory.open_record(&id, &blob).is_err(), "{id} is readable");
-                    created += usize::from(id.kind() == Kind::Key);
+        let dir = tempfile::tempdir().unwrap();
+        let copy = copy_disk(cluster, "n1", dir.path());
+        let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
+        let owner = Owner { domain: cluster.domain_id("n1").0, raft_id };
+        let mut log = LogStore::open(&copy.join("raft"), owner).unwrap();
+        let runtime = Runtime::new().unwrap();
+        let entries = runtime.block_on(log.try_get_log_entries(at_return + 1..)).unwrap();
+        let commands = entries.into_iter().filter_map(|entry| entry.payload.command);
+        let mut created = 0;
+        for command in
+            commands.map(|command| store::Command::decode(command.bytes().clone()).unwrap())
+        {
+            let Some(store::command::Op::Batch(batch)) = command.op else { continue };
+            for txn in batch.txns {
+                assert!(
+                    memory.open_entry(&txn.audit.unwrap()).is_err(),
+                    "an audit entry is readable"
+                );
+                for write in txn.writes {
+                    let id = RecordId::parse(&write.record).unwrap();
+                    if let (false, Some(store::write::Op::Put(blob))) =
+                        (id.kind().is_public(), write.op)
+                    {
+                        assert!(memory.open_record(&id, &blob).is_err(), "{id} is readable");
+                        created += usize::from(id.kind() == Kind::Key);
+                    }
                 }
             }
         }
-    }
-    assert!(created >= 3, "the log has {created} new keys");
+        assert!(created >= 4, "the log has {created} new keys and versions");
+    });
 }
 
 /// Operators unsealed the stolen node after the theft, so the thief has their shares.
@@ -407,7 +413,7 @@ fn a_damaged_record_of_the_operators_key_does_not_stop_a_removal() {
 }
 
 /// The operators in the newest share on the disk of a node.
-fn operators_of(cluster: &Cluster, id: &str) -> OperatorKeyRecord {
+pub fn operators_of(cluster: &Cluster, id: &str) -> OperatorKeyRecord {
     let newest = cluster.shares_of(id).into_iter().max().unwrap().to_string();
     let share = std::fs::read(cluster.domain_folder(id).join("shares").join(newest)).unwrap();
     StoredShare::parse(&share).unwrap().plan.operator

@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::harness::tls::{Ca, Certificate, peer_channel};
-use crate::harness::{Cluster, LONG, wait_for};
+use crate::harness::{Cluster, LONG, wait_for, with_each_seal};
 
 /// A node that has not refused after this time counts as a node that answers.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -38,36 +38,36 @@ const ANSWERED: [&str; 4] = [
 
 #[test]
 fn an_impostor_is_refused_by_all_methods_but_four() {
-    let mut cluster = Cluster::start(3);
-    let impostor = Impostor::with_files_of(&cluster, "n3");
-    let beside_the_member = impostor.answered_methods(&cluster, "n1");
-    cluster.kill("n3");
-    let in_place_of_the_member = impostor.answered_methods(&cluster, "n1");
-    cluster.kill("n1");
-    cluster.kill("n2");
-    cluster.restart("n1");
-    cluster.restart("n2");
-    let during_a_cold_start = impostor.answered_methods(&cluster, "n1");
+    with_each_seal(3, |cluster| {
+        let impostor = Impostor::with_files_of(cluster, "n3");
+        let beside_the_member = impostor.answered_methods(cluster, "n1");
+        cluster.kill("n3");
+        let in_place_of_the_member = impostor.answered_methods(cluster, "n1");
+        cluster.kill("n1");
+        cluster.kill("n2");
+        cluster.restart("n1");
+        let during_a_cold_start = impostor.answered_methods(cluster, "n1");
 
-    for (when, answered) in [
-        ("beside the running member", beside_the_member),
-        ("in place of the dead member", in_place_of_the_member),
-        ("during a cold start", during_a_cold_start),
-    ] {
-        let answered: Vec<&str> = answered.into_iter().collect();
-        let mut expected = ANSWERED;
-        expected.sort_unstable();
-        assert_eq!(answered, expected, "{when}, an impostor gets answers from these methods");
-    }
+        for (when, answered) in [
+            ("beside the running member", beside_the_member),
+            ("in place of the dead member", in_place_of_the_member),
+            ("during a cold start", during_a_cold_start),
+        ] {
+            let answered: Vec<&str> = answered.into_iter().collect();
+            let mut expected = ANSWERED;
+            expected.sort_unstable();
+            assert_eq!(answered, expected, "{when}, an impostor gets answers from these methods");
+        }
 
-    // Nothing has changed, and all nodes open after a restart.
-    cluster.restart("n3");
-    ["n1", "n2", "n3"].iter().for_each(|id| drop(cluster.enter_shares(id, &[1, 2, 3])));
-    ["n1", "n2", "n3"].iter().for_each(|id| cluster.wait_state(id, "open"));
-    let status = cluster.status().unwrap();
-    assert_eq!((&status["share_epoch"], &status["pending_epoch"]), (&1.into(), &Value::Null));
-    let roles = status["nodes"].as_array().unwrap().iter().map(|node| node["role"].clone());
-    assert_eq!(roles.collect::<Vec<_>>(), ["voter"; 3]);
+        // Nothing has changed, and all nodes open after a restart.
+        cluster.restart("n2");
+        cluster.restart("n3");
+        cluster.open_all(&["n1", "n2", "n3"]);
+        let status = cluster.status().unwrap();
+        assert_eq!((&status["share_epoch"], &status["pending_epoch"]), (&1.into(), &Value::Null));
+        let roles = status["nodes"].as_array().unwrap().iter().map(|node| node["role"].clone());
+        assert_eq!(roles.collect::<Vec<_>>(), ["voter"; 3]);
+    });
 }
 
 /// The impostor even knows the start code of the leader, and gives the leader a root key of the impostor's making.

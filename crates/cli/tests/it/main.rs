@@ -53,6 +53,7 @@ mod sealing;
 mod secrets;
 mod self_tests;
 mod share_epochs;
+mod takeover;
 mod theft;
 mod throttling;
 mod tls;

@@ -26,6 +26,22 @@ use serde_json::Value;
 /// Generous: tests wait for conditions, this only ends a wait that would never end.
 pub const LONG: Duration = Duration::from_secs(60);
 
+/// Runs a test with operator seals and with SoftHSM. Afterwards, all members must open after a cold start.
+pub fn with_each_seal(nodes: usize, test: impl Fn(&mut Cluster)) {
+    for seal in ["operator", "pkcs11"] {
+        eprintln!("seal: {seal}");
+        let mut cluster = Cluster::start_with(nodes, &["--seal", seal]);
+        test(&mut cluster);
+        let members = wait_for("the members", LONG, || cluster.nodes_at("n1"));
+        let members: Vec<_> = members.iter().map(|node| node["id"].as_str().unwrap()).collect();
+        for id in &members {
+            cluster.kill(id);
+        }
+        members.iter().for_each(|id| cluster.restart(id));
+        cluster.open_all(&members);
+    }
+}
+
 pub fn conclave() -> Command {
     Command::new(env!("CARGO_BIN_EXE_conclave"))
 }

@@ -17,6 +17,26 @@ impl Cluster {
         Self::start_with(nodes, &["--seal", "pkcs11"])
     }
 
+    pub fn has_hsms(&self) -> bool {
+        self.hsm_folder("n1").exists()
+    }
+
+    /// Waits until these nodes are open. Nodes with HSMs get no operator shares.
+    pub fn open_all(&self, ids: &[&str]) {
+        match self.has_hsms() {
+            true => ids.iter().for_each(|id| self.wait_state(id, "open")),
+            false => self.unseal_all(ids),
+        }
+    }
+
+    /// Starts an empty node with the same kind of seal as the members.
+    pub fn add_similar_node(&mut self, id: &str) {
+        match self.has_hsms() {
+            true => self.add_spare_node_with_token(id),
+            false => self.add_spare_node(id),
+        }
+    }
+
     /// The tokens of that node, to be taken out and put back.
     pub fn tokens(&self, id: &str) -> SoftHsm {
         SoftHsm::open(&self.hsm_folder(id))
