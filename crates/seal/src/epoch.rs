@@ -93,8 +93,7 @@ impl ShareEpoch {
         }
 
         let places = u8::try_from(members.len()).map_err(|_| DealError::NumberZero)?;
-        let threshold = places / 2 + 1;
-        let threshold = threshold.max(threshold_min);
+        let threshold = threshold_min.max(places / 2 + 1);
         let xs: Vec<u8> = (1..=places).collect();
         let coefficients = labels::share_coefficients(root, domain, number, threshold);
         let shares = sharing::deal(root, threshold, &xs, &coefficients)?;

@@ -134,9 +134,12 @@ async fn step(
 
     let status = hosted.replica.status();
     let does_it = hosted.is_open() && status.leader == Some(status.raft_id);
-    // A rotation fails while there are too many domain keys, so the older keys must be retired all the same.
-    if does_it && owes_rotation(hosted) && rotate(hosted).await.is_ok() {
-        return Ok(Next::AfterRest);
+    if does_it && owes_rotation(hosted) {
+        match rotate(hosted).await {
+            Ok(()) => return Ok(Next::AfterRest),
+            // There may be too many domain keys, so the retirement of older keys must go on.
+            Err(status) => debug!(reason = status.message(), "no new domain key yet"),
+        }
     }
     if !does_it || epochs.older.is_empty() {
         *stage = Stage::Idle;

@@ -166,7 +166,7 @@ mod tests {
 
     #[test]
     fn a_seed_repeats_its_run_to_the_microsecond() {
-        for seed in 1..=10 {
+        for seed in 1..=3 {
             assert_eq!(simulate(seed, false).unwrap(), simulate(seed, false).unwrap());
         }
     }

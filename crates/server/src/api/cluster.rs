@@ -23,7 +23,7 @@ use zeroize::Zeroizing;
 
 use crate::api::kms::{execute, from_message, into_message};
 use crate::ceremony::dealing::Order;
-use crate::ceremony::{draining, founding, members, operators, rooting, unsealing};
+use crate::ceremony::{draining, founding, members, operators, removal, rooting, unsealing};
 use crate::listener::Connection;
 use crate::meta::{CallMeta, invalid, precondition, put_revision};
 use crate::node::Node;
@@ -159,7 +159,7 @@ impl Cluster for ClusterApi {
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let _inside = node.admission.enter()?;
         let name = request.into_inner().name;
-        let removed = async move { members::remove(&node, &hosted, &caller, &name).await };
+        let removed = async move { removal::remove(&node, &hosted, &caller, &name).await };
         to_the_end(removed).await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }

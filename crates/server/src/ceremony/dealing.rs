@@ -290,7 +290,7 @@ impl<'a> Order<'a> {
                 &mut SystemEntropy,
             )
             .map_err(|error| match error {
-                // They have changed since the ground was read, or are just being read anew here.
+                // The domain keys have changed, or the keyring is out of date.
                 PlanError::DomainKeys => NotDone::Overtaken,
                 error => precondition(error.to_string()).into(),
             })

@@ -243,7 +243,7 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
         invalid(format!("{name}: {error}"))
     })?;
     let mut client = peer::client(node, name, addr, None)?;
-    let hello = ask_stranger(new, client.hello(HelloRequest {})).await?;
+    let hello = call_unproven(new, client.hello(HelloRequest {})).await?;
     let keys = [&hello.start_key, &hello.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
     let [Ok(start_key), Ok(enrolment_key)] = keys else {
         return Err(precondition(format!("{name} at {addr} answers without proper keys")));
@@ -258,7 +258,7 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
     let (encrypted, reply_key) =
         encrypt_request(&[], &start_key, &mut SystemEntropy).map_err(refused)?;
     let described = client.describe(DescribeRequest { encrypted });
-    let described = ask_stranger(new, described).await?;
+    let described = call_unproven(new, described).await?;
     let says = reply_key.decrypt(&described.encrypted).map_err(refused)?;
     let says = NodeDescription::decode(says.expose())
         .map_err(|error| precondition(format!("{name} cannot be understood: {error}")))?;
@@ -274,8 +274,8 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
     Ok(Greeted { says, start_key })
 }
 
-/// Calls a machine that has proved nothing. Its error text would reach operators in the name of this node, and is left out.
-async fn ask_stranger<T>(
+/// Calls an unproven machine, and drops the machine's error text. Operators would take the text for a member's advice.
+async fn call_unproven<T>(
     InitMember { name, peer, .. }: &InitMember,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {

@@ -11,6 +11,7 @@ pub(crate) mod members;
 pub(crate) mod opening;
 pub(crate) mod operators;
 pub(crate) mod recovering;
+pub(crate) mod removal;
 pub(crate) mod rooting;
 pub(crate) mod storing;
 pub(crate) mod tending;
