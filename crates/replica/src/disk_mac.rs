@@ -5,6 +5,9 @@
 //! on the disk only under the node's share of the root key. A sealed node therefore cannot check its disk, and writes
 //! nothing: the log waits for the key.
 //!
+//! The disk may change after this check. So the process keeps digests of the authenticated bytes, and compares each later
+//! read with these digests.
+//!
 //! An older state of the same disk has valid codes. The other voters recognize an older state: see `returning`.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};

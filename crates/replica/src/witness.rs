@@ -37,6 +37,8 @@ pub(crate) struct Witness {
     own: Arc<Durable>,
     dir: PathBuf,
     mac: Arc<DiskMac>,
+    /// The content and the MAC of the file at the start. A second read could return another file.
+    loaded: Option<(Vec<u8>, Bytes)>,
     seen: Mutex<Seen>,
     /// Held while the file is written.
     writing: Mutex<()>,
@@ -79,10 +81,14 @@ impl Witness {
     pub(crate) fn open(dir: &Path, start: u64, own: Arc<Durable>, mac: Arc<DiskMac>) -> Self {
         let path = dir.join(FILE);
         let mut seen = Seen { is_saved: true, ..Seen::default() };
+        let mut loaded = None;
         let fits = std::fs::metadata(&path).is_ok_and(|meta| meta.len() <= FILE_BYTES_MAX);
         if fits && let Ok(bytes) = std::fs::read(&path) {
             match decode(&bytes) {
-                Some((of, _)) => seen.of = of,
+                Some((of, code)) => {
+                    loaded = Some((encode_seen(&of), code));
+                    seen.of = of;
+                }
                 None => tracing::warn!(
                     file = %path.display(),
                     "what was seen of the other disks is unreadable and starts anew"
@@ -90,14 +96,12 @@ impl Witness {
             }
         }
         let (seen, writing) = (Mutex::new(seen), Mutex::default());
-        Self { start, own, dir: dir.to_owned(), mac, seen, writing }
+        Self { start, own, dir: dir.to_owned(), mac, loaded, seen, writing }
     }
 
-    /// Whether this node wrote the file under `key`. A missing file is not: somebody may have deleted the file, so that this
-    /// node forgets what it saw. Call this before anything is saved.
+    /// Whether this node wrote the loaded file under `key`. A missing file fails: an attacker may have deleted the file.
     pub(crate) fn is_under(&self, key: &Key) -> bool {
-        let bytes = std::fs::read(self.dir.join(FILE)).unwrap_or_default();
-        decode(&bytes).is_some_and(|(of, code)| witness_tag(key, &encode_seen(&of))[..] == code)
+        self.loaded.as_ref().is_some_and(|(seen, code)| witness_tag(key, seen)[..] == *code)
     }
 
     /// Whether this node has seen nobody's disk.
@@ -257,6 +261,17 @@ mod tests {
         witness.hear(7, Some(&held(4, 101, 2))).unwrap();
         assert_eq!(witness.before(7, 2), Some(most));
         assert_eq!(witness.before(7, 3), Some(Held::from_proto(&held(4, 101, 0))));
+    }
+
+    #[test]
+    fn a_file_that_returns_after_the_start_proves_nothing() {
+        let dir = tempfile::tempdir().unwrap();
+        let key = || Key::from_array(Box::new([3; 32]));
+        let loaded_nothing = open(dir.path());
+        let mac = Arc::new(DiskMac::known(key()));
+        Witness::open(dir.path(), 1, Arc::default(), mac).save_all().unwrap();
+        assert!(open(dir.path()).is_under(&key()));
+        assert!(!loaded_nothing.is_under(&key()));
     }
 
     #[test]

@@ -374,4 +374,4 @@ pub enum ApplyError {
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

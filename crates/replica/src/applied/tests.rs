@@ -9,8 +9,9 @@ use super::*;
 use crate::clock::SystemClock;
 use crate::types::{Command, Leader, Payload};
 
-struct Bench {
-    applied: Arc<Applied>,
+pub(crate) struct Bench {
+    pub(crate) config: ReplicaConfig,
+    pub(crate) applied: Arc<Applied>,
     next: u64,
     _dir: tempfile::TempDir,
     _notices: mpsc::UnboundedReceiver<Notice>,
@@ -19,14 +20,14 @@ struct Bench {
 const WRITER: u64 = 1;
 
 impl Bench {
-    fn new() -> Bench {
+    pub(crate) fn new() -> Bench {
         let dir = tempfile::tempdir().unwrap();
         let config = ReplicaConfig::new(dir.path(), "test", [1; 16], 1, "n");
         let (notices, _notices) = mpsc::unbounded_channel();
         let clock = Arc::new(ClusterClock::new(Arc::new(SystemClock)));
         let nothing = Restored::nothing(&config);
         let applied = Applied::open(&config, nothing, notices, clock, Arc::default()).unwrap();
-        let mut bench = Bench { applied: Arc::new(applied), next: 1, _dir: dir, _notices };
+        let mut bench = Bench { config, applied: Arc::new(applied), next: 1, _dir: dir, _notices };
         let register = proto::RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
         bench.apply(Op::RegisterWriter(register));
         bench
@@ -41,7 +42,7 @@ impl Bench {
         self.applied.apply(&[entry]).unwrap().remove(0)
     }
 
-    fn write(&mut self, writes: &[(u64, Option<&str>)]) {
+    pub(crate) fn write(&mut self, writes: &[(u64, Option<&str>)]) {
         let writes = writes.iter().map(|(id, blob)| match blob {
             Some(blob) => Write::put(record(*id), blob.as_bytes().to_vec()),
             None => Write::delete(record(*id)),

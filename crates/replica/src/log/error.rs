@@ -157,13 +157,11 @@ pub enum Damage {
         /// Why not.
         source: CodecError,
     },
-    /// An entry lies under another's index.
-    #[error("entry {found} lies in the place of entry {index}")]
-    Misplaced {
-        /// The place.
+    /// An entry has valid checksums, but is not the entry that this process knows.
+    #[error("entry {index} changed while the node ran; find out who can write to this disk")]
+    Changed {
+        /// Which entry.
         index: u64,
-        /// What the entry says it is.
-        found: u64,
     },
     /// An entry that does not continue the log.
     #[error("entry {found} follows {last:?}")]

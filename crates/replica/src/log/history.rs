@@ -17,7 +17,7 @@ impl History {
 }
 
 /// The end of a log as it was found at the start.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ending {
     pub(super) history: History,
     /// Of the last batch.

@@ -202,8 +202,8 @@ impl Journal {
             extent.last_index = extent.last_index.max(highest);
         }
         for (index, start, bytes) in self.marks.drain(..) {
-            let offset = file_offset(first, self.opening.len() + start) as u32;
-            let slot = Slot { segment: active.number, offset, bytes: bytes as u32 };
+            let offset = file_offset(first, self.opening.len() + start);
+            let slot = Slot::new(active.number, offset, &self.payload[start..start + bytes]);
             self.placed.push((index, slot));
         }
         self.payload.clear();

@@ -2,12 +2,14 @@
 //! others are.
 //!
 //! An entry is here from the moment it is appended, and stays at least until it is durable; then the
-//! oldest give way to [`RECENT_BYTES_MAX`], and 12 bytes that say where it lies remain of each.
+//! oldest give way to [`RECENT_BYTES_MAX`], and only a [`Slot`] of 44 bytes remains of each.
 //! Nothing here touches the disk.
 
 use std::collections::VecDeque;
 use std::io;
 use std::ops::Range;
+
+use conclave_crypto::sha256;
 
 use super::record::{Bounds, Change, Head};
 use super::segment::SegmentNumber;
@@ -37,21 +39,32 @@ pub(super) struct Memory {
     failure: Option<String>,
 }
 
-/// Where an entry's record lies.
+/// The position and the digest of an entry's record.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Slot {
-    /// Meaningless until the entry is durable, and so is `offset`.
+    /// Meaningless until the entry is durable, and so are `offset` and `sha256`.
     pub(super) segment: SegmentNumber,
     /// In the segment's file.
     pub(super) offset: u32,
     /// Of the record, without what sectors add to it.
     pub(super) bytes: u32,
+    /// Of the record that this process wrote, or authenticated at its start. The disk may return other bytes later.
+    pub(super) sha256: [u8; 32],
 }
 
 impl Slot {
+    pub(super) fn new(segment: SegmentNumber, offset: u64, record: &[u8]) -> Self {
+        Self {
+            segment,
+            offset: offset as u32,
+            bytes: record.len() as u32,
+            sha256: sha256(&[record]),
+        }
+    }
+
     fn unplaced(bytes: usize) -> Self {
         let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-        Self { segment: SegmentNumber(0), offset: 0, bytes }
+        Self { segment: SegmentNumber(0), offset: 0, bytes, sha256: [0; 32] }
     }
 }
 

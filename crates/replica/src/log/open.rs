@@ -262,7 +262,7 @@ impl Replay<'_> {
                 Some((Record::Opening(_) | Record::Tag(_), _)) => {
                     return Err(segment.fault(batch, RecordFault::Content).into());
                 }
-                Some((Record::Change(change), bytes)) => {
+                Some((Record::Change(change), _)) => {
                     if let Change::Append(entry) = &change {
                         let (found, bounds) = (entry.log_id, self.memory.bounds());
                         if !bounds.continues_with(found) {
@@ -270,8 +270,7 @@ impl Replay<'_> {
                         }
                         *last_index = (*last_index).max(Some(found.index));
                     }
-                    let slot =
-                        Slot { segment: segment.number, offset: at as u32, bytes: bytes as u32 };
+                    let slot = Slot::new(segment.number, at, &batch.payload[start..offset]);
                     self.memory.replay(change, slot);
                 }
             }

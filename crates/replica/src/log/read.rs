@@ -1,10 +1,11 @@
-//! Reading entries back by their slots, each sector and each record checked again.
+//! Reads entries from the disk, and compares each record with its digest in memory.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
+use conclave_crypto::sha256;
 
 use super::error::Damage;
 use super::folder::SegmentFile;
@@ -75,6 +76,9 @@ impl Files {
         for (index, slot) in (start..).zip(run) {
             let record = unseal(salt, bytes, first, slot.offset.into(), slot.bytes as usize);
             let record = record.ok_or_else(|| damaged(Damage::Checksum { index }))?;
+            if sha256(&[&record]) != slot.sha256 {
+                return Err(damaged(Damage::Changed { index }));
+            }
             entries.push(decode_entry_record(index, Bytes::from(record)).map_err(damaged)?);
         }
         Ok(())

@@ -219,12 +219,8 @@ pub(super) fn decode(payload: &Bytes) -> Result<Option<(Record, usize)>, RecordF
 
 /// The entry with this index, from the bytes of its record.
 pub(super) fn decode_entry_record(index: u64, record: Bytes) -> Result<Entry, Damage> {
-    let framed = unframe(&record)
-        .filter(|(kind, body)| *kind == ENTRY && body.len() + FRAME == record.len());
-    let (_, body) = framed.ok_or(Damage::Checksum { index })?;
-    let entry = decode_entry(body).map_err(|source| Damage::Entry { index, source })?;
-    let found = entry.log_id.index;
-    if found == index { Ok(entry) } else { Err(Damage::Misplaced { index, found }) }
+    let (_, body) = unframe(&record).ok_or(Damage::Checksum { index })?;
+    decode_entry(body).map_err(|source| Damage::Entry { index, source })
 }
 
 fn unframe(payload: &Bytes) -> Option<(u8, Bytes)> {

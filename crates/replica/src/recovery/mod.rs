@@ -82,7 +82,7 @@ pub struct Holding {
 }
 
 /// What shows who wrote the source.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 struct Codes {
     snapshot: Option<Current>,
     log: Option<Ending>,

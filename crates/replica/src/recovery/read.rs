@@ -34,8 +34,7 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
     if let Some(file) = &parts.snapshot {
         let (Restored { state: restored, last_applied, .. }, current) = snapshots.check(file)?;
         (state, last) = (restored, last_applied);
-        codes.snapshot = Some(current);
-        for record in snapshots.records_of(file)? {
+        for record in snapshots.records_of(codes.snapshot.insert(current))? {
             let (id, blob) = record?;
             if id.kind().is_public() {
                 public.insert(id, Arc::from(blob));

@@ -10,7 +10,7 @@ use openraft::storage::RaftLogStorage;
 use tokio::sync::mpsc;
 
 use super::read::{Pages, Parts};
-use super::{FAR, Holding, RecoveryError, Source};
+use super::{Codes, FAR, Holding, RecoveryError, Source};
 use crate::applied::{Applied, Restored};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
@@ -41,16 +41,7 @@ pub async fn rebuild(
     let mac = Arc::new(DiskMac::known(disk_key));
     copy_segments(&parts.audit, &config.audit_dir(), holding)?;
     let (snapshots, _) = SnapshotStore::open(&config, mac.clone())?;
-    let applied = replay(&parts, &config, &snapshots).await?;
-    let is_same = applied.read(|content| {
-        let head = content.state.head();
-        content.last_applied == Some(holding.last)
-            && (head.size, head.hash) == (holding.audit_size, holding.audit_head)
-    });
-    // Somebody may have written to the source since it was checked.
-    if !is_same || applied.state_digest() != holding.state_digest {
-        return Err(RecoveryError::Changed);
-    }
+    let applied = replay(&parts, &holding.codes, &config, &snapshots).await?;
     let leader = Leader { term: holding.term + 1, node_id: raft_id };
     let begins = LogId::new(leader, raft_id);
     let members =
@@ -100,25 +91,30 @@ fn copy_segments(from: &Path, to: &Path, holding: &Holding) -> Result<(), Recove
 /// The state at the end of the source's log, with its records and its audit history in the new folder.
 async fn replay(
     parts: &Parts,
+    authenticated: &Codes,
     config: &ReplicaConfig,
     snapshots: &SnapshotStore,
 ) -> Result<Applied, RecoveryError> {
-    let restored = match &parts.snapshot {
-        Some(file) => snapshots.check(file)?.0,
-        None => Restored::nothing(config),
-    };
+    let checked = parts.snapshot.as_ref().map(|file| snapshots.check(file));
+    let (restored, snapshot) = checked.transpose()?.unzip();
+    let log = parts.log()?;
+    // Somebody may have written to the source since it was authenticated.
+    if *authenticated != (Codes { snapshot, log: log.as_ref().map(LogStore::ending) }) {
+        return Err(RecoveryError::Changed);
+    }
+    let restored = restored.unwrap_or_else(|| Restored::nothing(config));
     let last = restored.last_applied;
     let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
     // Nobody proposes here, so nobody is to be told.
     let (notices, _) = mpsc::unbounded_channel();
     let applied = Applied::open(config, restored, notices, clock, Arc::default())?;
-    if let Some(file) = &parts.snapshot {
+    if let Some(file) = &authenticated.snapshot {
         applied.fill(snapshots.records_of(file)?.map(|record| record.map_err(Into::into)))?;
     }
     // What opening took on trust, and what a start would check in the background.
     let scrub = applied.segments().scrub();
     scrub.run(|_| true)?;
-    if let Some(log) = parts.log()? {
+    if let Some(log) = log {
         let mut pages = Pages::after(log, last);
         while let Some(entries) = pages.next(parts).await? {
             applied.apply(&entries)?;

@@ -66,11 +66,11 @@ impl SnapshotStore {
         let meta = write_items(&applied.freeze(), &mut writer)?;
         let unsynced = applied.segments().unsynced()?;
         unsynced.map_or(Ok(()), |unsynced| unsynced.sync())?;
-        let (_, bytes, sha256) = writer.finish()?;
+        let fingerprint = writer.finish()?;
         let file = std::fs::File::open(unnamed).on(unnamed)?;
-        let current = Current { meta: meta.clone(), path: unnamed.to_owned(), bytes, sha256 };
+        let current = Current { meta: meta.clone(), path: unnamed.to_owned(), fingerprint };
         self.adopt(unnamed, current)?;
-        Ok(Snapshot { meta, snapshot: SnapshotData { file, bytes, sha256, received: None } })
+        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }
 }
 

@@ -22,22 +22,30 @@ const ITEM_BYTES_MAX: usize = 4 << 20;
 /// Items are seldom longer.
 const USUAL_ITEM_BYTES: usize = 64 << 10;
 /// Bytes of the digest at the end.
-pub(crate) const DIGEST_BYTES: usize = 32;
+const DIGEST_BYTES: usize = 32;
 const FRAME_OVERHEAD: usize = 8;
+
+/// Identifies the content of a snapshot file. Always computed, never taken from the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Fingerprint {
+    /// The length of the file.
+    pub(crate) bytes: u64,
+    /// Of all frames.
+    pub(crate) sha256: [u8; DIGEST_BYTES],
+}
 
 /// Writes a snapshot file. Until [`SnapshotWriter::finish`] it is worth nothing.
 pub(crate) struct SnapshotWriter {
     path: PathBuf,
     file: BufWriter<File>,
     digest: Running,
-    bytes: u64,
 }
 
 impl SnapshotWriter {
     pub(crate) fn create(path: &Path) -> Result<Self, FileError> {
         let file = File::options().read(true).write(true).create(true).truncate(true).open(path);
         let file = BufWriter::new(file.on(path)?);
-        Ok(Self { path: path.to_owned(), file, digest: Running::new(), bytes: 0 })
+        Ok(Self { path: path.to_owned(), file, digest: Running::new() })
     }
 
     pub(crate) fn write(&mut self, item: &SnapshotItem) -> Result<(), FileError> {
@@ -51,18 +59,16 @@ impl SnapshotWriter {
 
     fn put(&mut self, bytes: &[u8]) -> Result<(), FileError> {
         self.digest.update(bytes);
-        self.bytes += bytes.len() as u64;
         self.file.write_all(bytes).on(&self.path)
     }
 
-    /// Ends the file and makes its content durable, though not its name. Gives back the file, its
-    /// length and digest.
-    pub(crate) fn finish(mut self) -> Result<(File, u64, [u8; 32]), FileError> {
-        let digest = std::mem::replace(&mut self.digest, Running::new()).finish();
-        self.file.write_all(&digest).on(&self.path)?;
+    /// Ends the file and makes its content durable, though not its name.
+    pub(crate) fn finish(mut self) -> Result<Fingerprint, FileError> {
+        let fingerprint = self.digest.fingerprint();
+        self.file.write_all(&fingerprint.sha256).on(&self.path)?;
         let file = self.file.into_inner().map_err(|error| error.into_error()).on(&self.path)?;
         file.sync_all().on(&self.path)?;
-        Ok((file, self.bytes + DIGEST_BYTES as u64, digest))
+        Ok(fingerprint)
     }
 }
 
@@ -102,12 +108,16 @@ impl SnapshotReader {
         Ok(Some(item))
     }
 
+    /// Covers the whole file after [`SnapshotReader::next_item`] has returned `None`.
+    pub(super) fn fingerprint(&self) -> Fingerprint {
+        self.digest.fingerprint()
+    }
+
     fn check_end(&mut self) -> Result<(), SnapshotFileError> {
-        let expected = std::mem::replace(&mut self.digest, Running::new()).finish();
         let mut rest = Vec::new();
         let limit = DIGEST_BYTES as u64 + 1;
         self.file.by_ref().take(limit).read_to_end(&mut rest).on(&self.path)?;
-        if rest != expected {
+        if rest != self.fingerprint().sha256 {
             return Err(self.damaged("its SHA-256 does not match"));
         }
         Ok(())
@@ -140,22 +150,26 @@ impl SnapshotReader {
     }
 }
 
-/// A SHA-256 (FIPS 180-4) over what has passed so far.
-pub(super) struct Running(Context);
+/// The SHA-256 (FIPS 180-4) and the length of the frames so far.
+struct Running {
+    sha256: Context,
+    bytes: u64,
+}
 
 impl Running {
-    pub(super) fn new() -> Self {
-        Self(Context::new(&SHA256))
+    fn new() -> Self {
+        Self { sha256: Context::new(&SHA256), bytes: 0 }
     }
 
-    pub(super) fn update(&mut self, bytes: &[u8]) {
-        self.0.update(bytes);
+    fn update(&mut self, bytes: &[u8]) {
+        self.sha256.update(bytes);
+        self.bytes += bytes.len() as u64;
     }
 
-    pub(super) fn finish(self) -> [u8; DIGEST_BYTES] {
-        let mut digest = [0; DIGEST_BYTES];
-        digest.copy_from_slice(self.0.finish().as_ref());
-        digest
+    fn fingerprint(&self) -> Fingerprint {
+        let mut sha256 = [0; DIGEST_BYTES];
+        sha256.copy_from_slice(self.sha256.clone().finish().as_ref());
+        Fingerprint { bytes: self.bytes + DIGEST_BYTES as u64, sha256 }
     }
 }
 

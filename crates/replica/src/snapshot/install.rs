@@ -49,15 +49,15 @@ impl Arrived {
     }
 
     pub(crate) fn sha256(&self) -> [u8; 32] {
-        self.current.sha256
+        self.current.fingerprint.sha256
     }
 
     /// Makes it something to install, with the audit steps that lead to it.
     pub(crate) fn with_steps(self, steps: StagedSteps) -> Result<Snapshot, SnapshotError> {
-        let Current { meta, path, bytes, sha256 } = self.current;
+        let Current { meta, path, fingerprint } = self.current;
         let file = File::open(&path).on(&path)?;
         let received = Some(Received { path, steps });
-        Ok(Snapshot { meta, snapshot: SnapshotData { file, bytes, sha256, received } })
+        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received } })
     }
 }
 
@@ -84,6 +84,9 @@ impl SnapshotStore {
         let _alone = self.alone();
         let received = data.received.ok_or(SnapshotError::NotReceived)?;
         let (restored, current) = self.check(&received.path)?;
+        if current.fingerprint != data.fingerprint {
+            return Err(SnapshotError::Changed { file: received.path });
+        }
         append_steps(applied, &restored, &received.steps)?;
         self.adopt(&received.path, current)?;
         let records = self.records()?.map(|record| record.map_err(Into::into));

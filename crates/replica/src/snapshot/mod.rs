@@ -8,6 +8,8 @@ mod build;
 mod file;
 mod install;
 mod steps;
+#[cfg(test)]
+mod tests;
 
 use std::fs::{self, File};
 use std::io;
@@ -25,6 +27,7 @@ use crate::disk_mac::{DiskMac, snapshot_tag};
 use crate::types::{Leader, PeerNode, RaftId, SnapshotMeta};
 
 pub(crate) use self::build::Builder;
+use self::file::Fingerprint;
 pub use self::file::SnapshotFileError;
 pub(crate) use self::file::SnapshotReader;
 pub(crate) use self::install::Arrived;
@@ -43,8 +46,7 @@ const STAGED_STEPS: &str = "steps.tmp";
 /// An open snapshot file.
 pub(crate) struct SnapshotData {
     file: File,
-    bytes: u64,
-    sha256: [u8; 32],
+    fingerprint: Fingerprint,
     /// Of one that was received and is to be installed: where it lies, and the steps it needs.
     received: Option<Received>,
 }
@@ -57,12 +59,12 @@ struct Received {
 impl SnapshotData {
     /// Length of the file.
     pub(crate) fn bytes(&self) -> u64 {
-        self.bytes
+        self.fingerprint.bytes
     }
 
     /// The digest that the file ends in.
     pub(crate) fn sha256(&self) -> [u8; 32] {
-        self.sha256
+        self.fingerprint.sha256
     }
 
     pub(crate) fn file_mut(&mut self) -> &mut File {
@@ -82,12 +84,11 @@ pub(crate) struct SnapshotStore {
 }
 
 /// A snapshot file that was checked.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Current {
     meta: SnapshotMeta,
     path: PathBuf,
-    bytes: u64,
-    sha256: [u8; 32],
+    fingerprint: Fingerprint,
 }
 
 impl Current {
@@ -97,7 +98,7 @@ impl Current {
 
     /// The name has the message authentication code, so that a file and its code appear together.
     fn file_name(&self, key: Option<&Key>) -> String {
-        let tag = key.map(|key| hex::encode(snapshot_tag(key, &self.sha256)));
+        let tag = key.map(|key| hex::encode(snapshot_tag(key, &self.fingerprint.sha256)));
         let tag = tag.map(|tag| format!("-{tag}")).unwrap_or_default();
         format!("{:016x}{tag}.snap", self.index())
     }
@@ -109,8 +110,8 @@ impl Current {
 
     fn open(&self) -> Result<Snapshot, SnapshotError> {
         let file = File::open(&self.path).on(&self.path)?;
-        let Current { meta, bytes, sha256, .. } = self.clone();
-        Ok(Snapshot { meta, snapshot: SnapshotData { file, bytes, sha256, received: None } })
+        let Current { meta, fingerprint, .. } = self.clone();
+        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }
 }
 
@@ -168,15 +169,16 @@ impl SnapshotStore {
     }
 
     /// The records of the snapshot that counts; none if there is none.
-    pub(crate) fn records(&self) -> Result<Records, SnapshotError> {
-        let current = self.current();
-        let records = current.as_ref().map(|current| self.records_of(&current.path));
-        records.unwrap_or_else(|| Ok(Records::none(self)))
+    pub(crate) fn records(
+        &self,
+    ) -> Result<impl Iterator<Item = Result<Record, SnapshotError>> + use<>, SnapshotError> {
+        let records = self.current().as_ref().map(|current| self.records_of(current));
+        Ok(records.transpose()?.into_iter().flatten())
     }
 
     /// The whole file is as it was written and makes a state.
     pub(crate) fn check(&self, path: &Path) -> Result<(Restored, Current), SnapshotError> {
-        let mut records = self.records_of(path)?;
+        let mut records = self.read(path, None)?;
         for record in &mut records {
             record?;
         }
@@ -190,16 +192,23 @@ impl SnapshotStore {
         if meta.last_log_id.is_none_or(|id| id.index != state.applied().0) {
             return Err(SnapshotError::OtherIndex { file: path.to_owned() });
         }
-        let (bytes, sha256) = ending(path)?;
-        let current = Current { meta: meta.clone(), path: path.to_owned(), bytes, sha256 };
+        let fingerprint = records.reader.fingerprint();
+        let current = Current { meta: meta.clone(), path: path.to_owned(), fingerprint };
         let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
         Ok((Restored { state, last_applied, membership }, current))
     }
 
-    pub(crate) fn records_of(&self, path: &Path) -> Result<Records, SnapshotError> {
+    /// Reads a checked file again. If the file has changed, the last item is an error.
+    pub(crate) fn records_of(&self, checked: &Current) -> Result<Records, SnapshotError> {
+        self.read(&checked.path, Some(checked.fingerprint))
+    }
+
+    fn read(&self, path: &Path, expected: Option<Fingerprint>) -> Result<Records, SnapshotError> {
         Ok(Records {
             path: path.to_owned(),
-            reader: Some(SnapshotReader::open(path)?),
+            reader: SnapshotReader::open(path)?,
+            expected,
+            has_ended: false,
             restorer: Restorer::with_segment_bytes(self.domain_id, self.segment_bytes),
         })
     }
@@ -263,35 +272,18 @@ pub(crate) fn index_of(path: &Path) -> Option<u64> {
     u64::from_str_radix(name.split_once('-').map_or(name, |(index, _)| index), 16).ok()
 }
 
-/// Length and closing digest of a file that was checked.
-fn ending(path: &Path) -> Result<(u64, [u8; 32]), FileError> {
-    let read = || -> io::Result<(u64, [u8; 32])> {
-        use std::io::{Read, Seek, SeekFrom};
-        let mut file = File::open(path)?;
-        let bytes = file.seek(SeekFrom::End(-(file::DIGEST_BYTES as i64)))?;
-        let mut digest = [0; file::DIGEST_BYTES];
-        file.read_exact(&mut digest)?;
-        Ok((bytes + file::DIGEST_BYTES as u64, digest))
-    };
-    read().on(path)
-}
-
 /// The records of a snapshot file, checked as they pass.
 pub(crate) struct Records {
     path: PathBuf,
-    reader: Option<SnapshotReader>,
+    reader: SnapshotReader,
+    expected: Option<Fingerprint>,
+    has_ended: bool,
     restorer: Restorer,
 }
 
 impl Records {
-    fn none(store: &SnapshotStore) -> Self {
-        let restorer = Restorer::with_segment_bytes(store.domain_id, store.segment_bytes);
-        Self { path: PathBuf::new(), reader: None, restorer }
-    }
-
     fn next_record(&mut self) -> Result<Option<Record>, SnapshotError> {
-        let Some(reader) = &mut self.reader else { return Ok(None) };
-        while let Some(item) = reader.next_item()? {
+        while let Some(item) = self.reader.next_item()? {
             let record = self.restorer.push(item).map_err(|source| SnapshotError::Restore {
                 file: self.path.clone(),
                 source: Box::new(source),
@@ -300,7 +292,9 @@ impl Records {
                 return Ok(record);
             }
         }
-        self.reader = None;
+        if self.expected.is_some_and(|expected| expected != self.reader.fingerprint()) {
+            return Err(SnapshotError::Changed { file: self.path.clone() });
+        }
         Ok(None)
     }
 }
@@ -309,10 +303,11 @@ impl Iterator for Records {
     type Item = Result<Record, SnapshotError>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let next = self.next_record().transpose();
-        if matches!(next, Some(Err(_))) {
-            self.reader = None;
+        if self.has_ended {
+            return None;
         }
+        let next = self.next_record().transpose();
+        self.has_ended = !matches!(next, Some(Ok(_)));
         next
     }
 }
@@ -345,6 +340,12 @@ pub enum SnapshotError {
     /// Raft and the store say different things about its last log entry.
     #[error("snapshot {} contradicts itself about its last log entry", file.display())]
     OtherIndex {
+        /// Which file.
+        file: PathBuf,
+    },
+    /// The file is a valid snapshot, but not the snapshot that this process checked.
+    #[error("snapshot {} changed after it was checked; find out who can write to this disk", file.display())]
+    Changed {
         /// Which file.
         file: PathBuf,
     },

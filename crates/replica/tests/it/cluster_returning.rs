@@ -133,7 +133,10 @@ async fn a_silent_witness_is_heard_when_it_returns() {
     // What only the leader saw of it: nobody else is told.
     cluster.links.cut(back, other, true);
     cluster.links.cut(other, back, true);
+    // The commits need this node, so the leader has its acknowledgements.
+    cluster.links.cut(leader, other, true);
     commit_from(&cluster, leader, 0..20).await;
+    cluster.links.cut(leader, other, false);
     cluster.converge().await;
     cluster.stop(back).await;
     cluster.links.isolate(leader, true);

@@ -10,7 +10,7 @@ use crate::log_support::{
 };
 use conclave_replica::codec::encode_entry;
 use conclave_replica::log::{Damage, LogStore, OpenError, Owner};
-use conclave_replica::types::{Entry, Vote};
+use conclave_replica::types::{Command, Entry, Payload, Vote};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
@@ -257,4 +257,36 @@ fn a_folder_that_lost_its_segments_is_not_a_new_log() {
     std::fs::remove_dir(&path).unwrap();
     std::fs::write(folder.path().join("raft.redb"), "").unwrap();
     assert!(matches!(LogStore::open(&path, OWNER), Err(OpenError::Earlier { .. })));
+}
+
+/// An attacker overwrites the files of an open log with another log, whose checksums are all valid.
+#[tokio::test]
+async fn an_entry_that_changes_while_the_log_is_open_is_refused() {
+    // 16 MiB, so that the first entries are only on the disk.
+    let filled_with = async |byte: u8| {
+        let folder = tempfile::tempdir().unwrap();
+        let mut log = open(folder.path());
+        for index in 1..=32 {
+            let command = Some(Command::from_bytes(vec![byte; 512 << 10].into()));
+            let payload = Payload { command, membership: None };
+            append(&mut log, vec![Entry { log_id: id(index), payload }]).await.unwrap();
+        }
+        (folder, log)
+    };
+    let first_segment = |folder: &tempfile::TempDir| {
+        let files = std::fs::read_dir(folder.path().join("raft")).unwrap();
+        files.map(|file| file.unwrap().path()).min().unwrap()
+    };
+    let (forged, _) = filled_with(2).await;
+    for reopens in [false, true] {
+        let (folder, mut log) = filled_with(1).await;
+        if reopens {
+            drop(log);
+            log = open(folder.path());
+        }
+        log.try_get_log_entries(1..2).await.unwrap();
+        std::fs::copy(first_segment(&forged), first_segment(&folder)).unwrap();
+        let refused = log.try_get_log_entries(1..2).await.map(drop).unwrap_err();
+        assert!(refused.to_string().contains("entry 1 changed"), "{refused}");
+    }
 }

@@ -1,0 +1,35 @@
+//! An attacker replaces a snapshot file between two reads.
+
+use super::*;
+use crate::applied::tests::Bench;
+
+/// A store with one snapshot, and the bytes of this snapshot. The only record has this value.
+fn store_with(value: &str) -> (Bench, SnapshotStore, Vec<u8>) {
+    let mut bench = Bench::new();
+    bench.write(&[(1, Some(value))]);
+    let (store, _) = SnapshotStore::open(&bench.config, Arc::new(DiskMac::without())).unwrap();
+    store.build(&bench.applied).unwrap();
+    let bytes = fs::read(&store.current().as_ref().unwrap().path).unwrap();
+    (bench, store, bytes)
+}
+
+#[test]
+fn records_come_only_from_the_checked_file() {
+    let ((_bench, store, _), (.., forged)) = (store_with("disabled"), store_with("enabled"));
+    assert!(store.records().unwrap().all(|record| record.is_ok()));
+    fs::write(&store.current().as_ref().unwrap().path, forged).unwrap();
+    assert!(matches!(store.records().unwrap().last(), Some(Err(SnapshotError::Changed { .. }))));
+}
+
+#[test]
+fn only_the_received_file_is_installed() {
+    let ((bench, store, sent), (.., forged)) = (store_with("disabled"), store_with("enabled"));
+    let mut receiving = store.receive().unwrap();
+    receiving.write(&sent).unwrap();
+    let arrived = store.arrived(receiving).unwrap();
+    let steps = StepStager::create(&store, arrived.chain_end, arrived.chain_end).unwrap();
+    let received = arrived.with_steps(steps.finish().unwrap()).unwrap();
+    fs::write(store.dir.join(RECEIVING), forged).unwrap();
+    let installed = store.install(&bench.applied, received.snapshot);
+    assert!(matches!(installed, Err(SnapshotError::Changed { .. })), "{installed:?}");
+}
