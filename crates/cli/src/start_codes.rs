@@ -9,15 +9,16 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::Args;
-use conclave_client::{Client, ClientError};
+use conclave_client::{Client, ClientError, Reply};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_pki::NodeName;
 use conclave_proto::v1::{
     CommitOperatorSharesRequest, DealtOperatorShares, GetStartKeysRequest, InitPlan, InitShares,
     NewOperatorShares, OperatorSharesPlan, PrepareInitRequest, PrepareOperatorSharesRequest,
+    RecoverRequest, RecoveredNode, UnsealProgress, UnsealRequest,
 };
 use conclave_seal::StartCode;
-use conclave_seal::start_code::{encrypt_operator_share, encrypt_request};
+use conclave_seal::start_code::{Method, SHARE_SEPARATOR, encrypt_request};
 use prost::Message;
 use zeroize::Zeroizing;
 
@@ -131,9 +132,9 @@ impl StartKey {
         plan: &InitPlan,
     ) -> Result<InitShares, CliError> {
         let call = async |encrypted| {
-            Ok(client.prepare_init(PrepareInitRequest { encrypted }).await?.value.encrypted)
+            Ok(client.prepare_init(PrepareInitRequest { encrypted }).await?.map(|it| it.encrypted))
         };
-        self.ask(&plan.encode_to_vec(), call).await
+        Ok(self.ask(Method::PrepareInit, &plan.encode_to_vec(), call).await?.value)
     }
 
     /// Asks this process to make new operator shares.
@@ -144,9 +145,9 @@ impl StartKey {
     ) -> Result<NewOperatorShares, CliError> {
         let call = async |encrypted| {
             let request = PrepareOperatorSharesRequest { encrypted };
-            Ok(client.prepare_operator_shares(request).await?.value.encrypted)
+            Ok(client.prepare_operator_shares(request).await?.map(|it| it.encrypted))
         };
-        self.ask(&plan.encode_to_vec(), call).await
+        Ok(self.ask(Method::PrepareOperatorShares, &plan.encode_to_vec(), call).await?.value)
     }
 
     /// Tells this process that the new operator shares with this id are kept, and count from now on.
@@ -157,32 +158,54 @@ impl StartKey {
     ) -> Result<DealtOperatorShares, CliError> {
         let call = async |encrypted| {
             let request = CommitOperatorSharesRequest { encrypted };
-            Ok(client.commit_operator_shares(request).await?.value.encrypted)
+            Ok(client.commit_operator_shares(request).await?.map(|it| it.encrypted))
         };
-        self.ask(id, call).await
+        Ok(self.ask(Method::CommitOperatorShares, id, call).await?.value)
+    }
+
+    /// Gives operator shares to this process, so that it can decrypt its own share.
+    pub(crate) async fn unseal(
+        &self,
+        client: &Client,
+        shares: &[Zeroizing<String>],
+    ) -> Result<Reply<UnsealProgress>, CliError> {
+        let call = async |encrypted| {
+            Ok(client.unseal(UnsealRequest { encrypted }).await?.map(|it| it.encrypted))
+        };
+        self.ask(Method::Unseal, join(shares).as_bytes(), call).await
+    }
+
+    /// Opens this process with operator shares alone.
+    pub(crate) async fn recover(
+        &self,
+        client: &Client,
+        shares: &[Zeroizing<String>],
+    ) -> Result<Reply<RecoveredNode>, CliError> {
+        let call = async |encrypted| {
+            Ok(client.recover(RecoverRequest { encrypted }).await?.map(|it| it.encrypted))
+        };
+        self.ask(Method::Recover, join(shares).as_bytes(), call).await
     }
 
     /// Makes a call that this process alone can read and answer.
     async fn ask<A: Message + Default>(
         &self,
+        method: Method,
         request: &[u8],
-        call: impl AsyncFnOnce(Vec<u8>) -> Result<Vec<u8>, ClientError>,
-    ) -> Result<A, CliError> {
+        call: impl AsyncFnOnce(Vec<u8>) -> Result<Reply<Vec<u8>>, ClientError>,
+    ) -> Result<Reply<A>, CliError> {
         let other =
             |_| CliError::NotDone("another machine answers in place of the node".to_owned());
         let (encrypted, reply_key) =
-            encrypt_request(request, &self.0, &mut SystemEntropy).map_err(other)?;
-        let answer = reply_key.decrypt(&call(encrypted).await?).map_err(other)?;
-        A::decode(answer.expose())
-            .map_err(|error| CliError::NotDone(format!("the answer cannot be read: {error}")))
+            encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(other)?;
+        let reply = call(encrypted).await?;
+        let answer = A::decode(reply_key.decrypt(&reply.value).map_err(other)?.expose())
+            .map_err(|error| CliError::NotDone(format!("the answer cannot be read: {error}")))?;
+        Ok(reply.map(|_| answer))
     }
+}
 
-    /// Encrypts operator shares to this process.
-    pub(crate) fn encrypt(&self, shares: &[Zeroizing<String>]) -> Result<Vec<Vec<u8>>, CliError> {
-        let encrypt = |share: &Zeroizing<String>| {
-            encrypt_operator_share(share, &self.0, &mut SystemEntropy)
-                .map_err(|_| CliError::NotDone("the node's start key is unusable".to_owned()))
-        };
-        shares.iter().map(encrypt).collect()
-    }
+fn join(shares: &[Zeroizing<String>]) -> Zeroizing<String> {
+    let texts: Vec<_> = shares.iter().map(|share| share.as_str()).collect();
+    Zeroizing::new(texts.join(SHARE_SEPARATOR))
 }

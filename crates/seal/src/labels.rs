@@ -47,7 +47,7 @@
 //! | next identity key, signed by the one before | `conclave/next-identity/v1` public-key(32) |
 //! | request to one process and its answer, HPKE info and AAD | `conclave/start-request/v1` |
 //! | approval, signed | `conclave/approval/v1` domain approval |
-//! | operator share on its way to a node, HPKE info | `conclave/unseal/v1` |
+//! | request to a start key, HPKE info; the associated data is one byte for the method | `conclave/start-request/v1` |
 //!
 //! | identifier | how |
 //! |---|---|
@@ -241,9 +241,6 @@ pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
 
 /// What a request to one process, and the answer, are bound to.
 pub(crate) const REQUEST_INFO: &[u8] = b"conclave/start-request/v1";
-
-/// What an operator share is bound to on its way to a node.
-pub(crate) const UNSEAL_INFO: &[u8] = b"conclave/unseal/v1";
 
 /// What a holder signs when it has stored its share.
 pub(crate) fn stored_message(

@@ -193,6 +193,21 @@ pub enum RootKeyError {
     Hpke(#[from] HpkeError),
 }
 
+/// The method of an encrypted request. An attacker cannot pass the request to another method, and return that answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the names of gRPC methods")]
+pub enum Method {
+    Describe = 1,
+    PrepareInit = 2,
+    PrepareOperatorShares = 3,
+    CommitOperatorShares = 4,
+    Unseal = 5,
+    Recover = 6,
+}
+
+/// Separates the operator shares in a request for [`Method::Unseal`] or [`Method::Recover`].
+pub const SHARE_SEPARATOR: &str = "\0";
+
 /// What the answer to an encrypted request is encrypted with.
 #[derive(Debug)]
 pub struct ReplyKey(Key);
@@ -202,25 +217,28 @@ pub struct ReplyKey(Key);
 /// # Errors
 /// [`HpkeError::WeakPublicKey`] if the start key is none that a node makes.
 pub fn encrypt_request(
+    method: Method,
     request: &[u8],
     start_key: &HpkePublicKey,
     entropy: &mut dyn Entropy,
 ) -> Result<(Vec<u8>, ReplyKey), HpkeError> {
     let key = Key::generate(entropy);
     let plaintext = Zeroizing::new([key.expose(), request].concat());
-    let encrypted = hpke::hpke_seal(start_key, labels::REQUEST_INFO, &[], &plaintext, entropy)?;
+    let encrypted =
+        hpke::hpke_seal(start_key, labels::REQUEST_INFO, &[method as u8], &plaintext, entropy)?;
     Ok((encrypted, ReplyKey(key)))
 }
 
 /// The request that was encrypted to this process.
 ///
 /// # Errors
-/// [`HpkeError`] if the request was encrypted to another process, or changed.
+/// [`HpkeError`] if the request was encrypted to another process or for another method, or changed.
 pub fn decrypt_request(
+    method: Method,
     encrypted: &[u8],
     start_key: &HpkePrivateKey,
 ) -> Result<(Secret, ReplyKey), HpkeError> {
-    let plaintext = hpke::hpke_open(start_key, labels::REQUEST_INFO, &[], encrypted)?;
+    let plaintext = hpke::hpke_open(start_key, labels::REQUEST_INFO, &[method as u8], encrypted)?;
     let (key, request) =
         plaintext.expose().split_first_chunk::<32>().ok_or(HpkeError::NotAuthentic)?;
     let key = Key::from_slice(key).map_err(|_| HpkeError::NotAuthentic)?;
@@ -242,25 +260,18 @@ impl ReplyKey {
     }
 }
 
-/// Encrypts an operator share to the process with that start key. Compare the start code first.
-///
-/// # Errors
-/// [`HpkeError::WeakPublicKey`] if the start key is none that a node makes.
-pub fn encrypt_operator_share(
-    share: &str,
-    start_key: &HpkePublicKey,
-    entropy: &mut dyn Entropy,
-) -> Result<Vec<u8>, HpkeError> {
-    hpke::hpke_seal(start_key, labels::UNSEAL_INFO, &[], share.as_bytes(), entropy)
-}
+#[cfg(test)]
+mod tests {
+    use conclave_crypto::SystemEntropy;
 
-/// The operator share that was encrypted to this process.
-///
-/// # Errors
-/// [`HpkeError`] if the share was encrypted to another process, or changed.
-pub fn decrypt_operator_share(
-    encrypted: &[u8],
-    start_key: &HpkePrivateKey,
-) -> Result<Secret, HpkeError> {
-    hpke::hpke_open(start_key, labels::UNSEAL_INFO, &[], encrypted)
+    use super::*;
+
+    #[test]
+    fn a_request_is_good_for_one_method() {
+        let key = HpkePrivateKey::generate(&mut SystemEntropy);
+        let (request, _) =
+            encrypt_request(Method::Recover, b"share", &key.public(), &mut SystemEntropy).unwrap();
+        assert!(decrypt_request(Method::Unseal, &request, &key).is_err());
+        assert!(decrypt_request(Method::Recover, &request, &key).is_ok());
+    }
 }

@@ -11,8 +11,8 @@ use conclave_client::{Client, ClientError};
 use conclave_pki::{NodeName, domain::DomainIdError, write_private};
 use conclave_proto::v1::{
     AuditHeadRequest, CommitInitRequest, CompromisedNode, DealtOperatorShares, InitPlan,
-    OperatorSharesPlan, RecoverRequest, RecoverResponse, RotateDomainKeyRequest, RotateRootRequest,
-    RotateRootResponse, SealRequest, UnsealRequest, UnsealResponse,
+    OperatorSharesPlan, RecoveredNode, RotateDomainKeyRequest, RotateRootRequest,
+    RotateRootResponse, SealRequest, UnsealProgress,
 };
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -142,10 +142,9 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
         OperatorCommand::Deal(args) => deal(app, &client, &args, None).await,
         OperatorCommand::Recover { share_files, start_codes } => {
             let start_key = app.wait("asking", start_codes.check(&client)).await?;
-            let encrypted_shares = start_key.encrypt(&read_shares(&share_files)?)?;
-            let request = RecoverRequest { encrypted_shares };
-            let reply = app.wait("recovering", client.recover(request)).await?;
-            let RecoverResponse { state, share_epoch, alone } = &reply.value;
+            let shares = read_shares(&share_files)?;
+            let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
+            let RecoveredNode { state, share_epoch, alone } = &reply.value;
             let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone });
             let next = match alone {
                 true => {
@@ -451,10 +450,9 @@ async fn unseal(
     let reply = if share_files.is_empty() {
         ask_for_shares(app, client, start_key).await?
     } else {
-        let encrypted_shares = start_key.encrypt(&read_shares(share_files)?)?;
-        app.wait("unsealing", client.unseal(UnsealRequest { encrypted_shares })).await?
+        app.wait("unsealing", start_key.unseal(client, &read_shares(share_files)?)).await?
     };
-    let UnsealResponse { state, progress, threshold } = &reply.value;
+    let UnsealProgress { state, progress, threshold } = &reply.value;
     let json = json!({ "state": state, "progress": progress, "threshold": threshold });
     app.show(&with_meta(json, &reply), |out| {
         let node = &reply.endpoint;
@@ -478,7 +476,7 @@ async fn ask_for_shares(
     app: &App,
     client: &Client,
     start_key: &StartKey,
-) -> Result<conclave_client::Reply<UnsealResponse>, CliError> {
+) -> Result<conclave_client::Reply<UnsealProgress>, CliError> {
     if !std::io::stdin().is_terminal() {
         let message = "no terminal to ask for shares on; give --share-file FILE for each share";
         return Err(CliError::Usage(message.to_owned()));
@@ -497,19 +495,20 @@ async fn ask_for_shares(
                 "stopped after {given} shares; the node keeps them in memory until it stops"
             )));
         }
-        let request = UnsealRequest { encrypted_shares: start_key.encrypt(&[typed])? };
-        match app.wait("unsealing", client.unseal(request)).await {
+        match app.wait("unsealing", start_key.unseal(client, &[typed])).await {
             Ok(reply) if reply.value.state == "sealed" => {
-                let UnsealResponse { progress, threshold, .. } = reply.value;
+                let UnsealProgress { progress, threshold, .. } = reply.value;
                 given = progress;
                 app.say(&format!("{progress} of {threshold} shares"));
             }
             Ok(reply) => return Ok(reply),
-            Err(error @ ClientError::Refused(_)) if errors < TYPING_ERRORS_MAX => {
+            Err(CliError::Client(error @ ClientError::Refused(_)))
+                if errors < TYPING_ERRORS_MAX =>
+            {
                 errors += 1;
                 app.say(&format!("{error}; try again, or press Enter to stop"));
             }
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
 }

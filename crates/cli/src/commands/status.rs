@@ -24,28 +24,33 @@ const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 /// Prints the status of all nodes.
 ///
 /// # Errors
-/// [`CliError::NoQuorum`], after the status, if no node can commit.
+/// [`CliError::NoQuorum`], after the status, if no node can commit, or no node proves that it belongs to the domain.
 pub(crate) async fn run(app: &App) -> Result<(), CliError> {
-    let status = ask(app, &app.client()?, false).await?;
+    let (status, is_proven) = ask(app, &app.client()?, false).await?;
     if status.initialized && !has_quorum(&status) {
         return Err(CliError::NoQuorum(explain_no_quorum(&status)));
+    }
+    if app.domain().is_some() && !is_proven {
+        let advice = "no endpoint has proved to be an open node of this domain. Check the endpoints and the domain id.";
+        return Err(CliError::NoQuorum(advice.to_owned()));
     }
     Ok(())
 }
 
 /// Prints the status of all nodes, or of the first endpoint. With a domain id, sealed nodes are the last resort.
+/// Also returns whether the answering node proved the domain id.
 pub(crate) async fn ask(
     app: &App,
     client: &Client,
     local_only: bool,
-) -> Result<StatusResponse, CliError> {
+) -> Result<(StatusResponse, bool), CliError> {
     let request = StatusRequest { local_only };
     let (status, is_proven) = match app.wait("asking", ask_open_nodes(client, request)).await {
         Some(status) => (status, app.domain().is_some()),
         None => (app.wait("asking", client.status(request)).await?.value, false),
     };
     show(app, &status, is_proven)?;
-    Ok(status)
+    Ok((status, is_proven))
 }
 
 /// The members as an open node knows them, with a warning if the list may be old.

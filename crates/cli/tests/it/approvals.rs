@@ -7,7 +7,7 @@ use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_proto::v1::cluster_client::ClusterClient;
 use conclave_proto::v1::{GetStartKeysRequest, UnsealRequest};
 use conclave_seal::operator_share::OperatorShare;
-use conclave_seal::start_code::encrypt_operator_share;
+use conclave_seal::start_code::{Method, SHARE_SEPARATOR, encrypt_request};
 
 use crate::harness::tls::{Ca, Certificate, channel};
 use crate::harness::{Cluster, LONG, run, wait_for, with_each_seal};
@@ -157,11 +157,12 @@ fn recorded_shares_do_not_open_a_node_that_was_sealed_since() {
     let mut client = ClusterClient::new(channel);
     let keys = runtime.block_on(client.get_start_keys(GetStartKeysRequest {})).unwrap();
     let start_key = HpkePublicKey::from_bytes(&keys.into_inner().start_key).unwrap();
-    let encrypt = |number: usize| {
-        let share = std::fs::read_to_string(cluster.share_file(number)).unwrap();
-        encrypt_operator_share(share.trim(), &start_key, &mut SystemEntropy).unwrap()
-    };
-    let recorded = UnsealRequest { encrypted_shares: [1, 2, 3].map(encrypt).into() };
+    let read =
+        |number| std::fs::read_to_string(cluster.share_file(number)).unwrap().trim().to_owned();
+    let shares = [1, 2, 3].map(read).join(SHARE_SEPARATOR);
+    let (encrypted, _) =
+        encrypt_request(Method::Unseal, shares.as_bytes(), &start_key, &mut SystemEntropy).unwrap();
+    let recorded = UnsealRequest { encrypted };
     runtime.block_on(client.unseal(recorded.clone())).unwrap();
     cluster.wait_state(&id, "open");
 

@@ -8,7 +8,7 @@ use conclave_crypto::{HpkePrivateKey, SystemEntropy};
 use conclave_pki::{Authority, Kind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{self, export_audit_response::Item};
 use conclave_seal::StartCode;
-use conclave_seal::start_code::{decrypt_operator_share, decrypt_request};
+use conclave_seal::start_code::{Method, decrypt_request};
 use prost::Message;
 use serde_json::Value;
 use tonic::Code;
@@ -263,7 +263,8 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
     let world = World::with_node(move |call| match call.path.as_str() {
         "/conclave.v1.Cluster/PrepareInit" => {
             let request: v1::PrepareInitRequest = call.decode();
-            let (plan, reply_key) = decrypt_request(&request.encrypted, &start_key).unwrap();
+            let (plan, reply_key) =
+                decrypt_request(Method::PrepareInit, &request.encrypted, &start_key).unwrap();
             let plan = v1::InitPlan::decode(plan.expose()).unwrap();
             assert_eq!((plan.threshold, plan.shares, plan.members.len()), (2, 3, 1));
             let shares = v1::InitShares {
@@ -295,11 +296,12 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
         }),
         _ => {
             let request: v1::UnsealRequest = call.decode();
-            let shares = request.encrypted_shares.iter();
-            let shares = shares.map(|it| decrypt_operator_share(it, &start_key).unwrap());
-            let shares: Vec<_> = shares.map(|share| share.expose().to_vec()).collect();
-            assert_eq!(shares, [b"one".to_vec(), b"three".to_vec()]);
-            Answer::of(&v1::UnsealResponse { state: "open".to_owned(), progress: 2, threshold: 2 })
+            let (shares, reply_key) =
+                decrypt_request(Method::Unseal, &request.encrypted, &start_key).unwrap();
+            assert_eq!(shares.expose(), b"one\0three");
+            let answer = v1::UnsealProgress { state: "open".to_owned(), progress: 2, threshold: 2 };
+            let encrypted = reply_key.encrypt(&answer.encode_to_vec(), &mut SystemEntropy);
+            Answer::of(&v1::UnsealResponse { encrypted })
         }
     });
     let folder = shares.to_str().unwrap();
@@ -325,6 +327,40 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
     assert!(world.fails(2, &unseal).contains("start code of n1 is not known here"));
     let unsealed = world.json(&[&unseal[..], &["--start-code", &start_code]].concat());
     assert_eq!(unsealed["state"], "open");
+}
+
+/// An attacker has the TLS key of n1, answers at its address, and repeats the public start keys of n1.
+#[test]
+fn an_impostor_cannot_report_success() {
+    let [start_key, enrolment_key] =
+        [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
+    let (start_code, encrypted_salt) =
+        StartCode::generate((&start_key, &enrolment_key), &mut SystemEntropy);
+    let world = World::with_node(move |call| match call.path.as_str() {
+        "/conclave.v1.Cluster/GetStartKeys" => Answer::of(&v1::GetStartKeysResponse {
+            start_key: start_key.as_bytes().to_vec(),
+            enrolment_key: enrolment_key.as_bytes().to_vec(),
+            encrypted_salt: encrypted_salt.clone(),
+        }),
+        "/conclave.v1.Cluster/Status" => {
+            let nodes = vec![v1::NodeStatus { has_quorum: true, ..Default::default() }];
+            Answer::of(&v1::StatusResponse { initialized: true, nodes, ..Default::default() })
+        }
+        _ => {
+            let open = v1::UnsealProgress { state: "open".to_owned(), progress: 1, threshold: 1 };
+            Answer::of(&v1::UnsealResponse { encrypted: open.encode_to_vec() })
+        }
+    });
+    let share = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&share, "one").unwrap();
+    let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
+    for command in ["unseal", "recover"] {
+        let said = world
+            .fails(1, &["operator", command, "--share-file", share, "--start-code", &start_code]);
+        assert!(said.contains("another machine answers"), "{said}");
+    }
+    let status = world.run(&["status", "--timeout", "2", "--domain-id", &"d0".repeat(16)]);
+    assert_eq!(status.status.code(), Some(6), "{status:?}");
 }
 
 /// An attacker has the TLS key of n1 and answers at its address. The attacker knows all of the memory of n4 too, and

@@ -20,7 +20,7 @@ use conclave_proto::v1::{
 };
 use conclave_replica::Identity;
 use conclave_seal::proof::HeldRoots;
-use conclave_seal::start_code::{Way, encrypt_request, encrypt_root_key};
+use conclave_seal::start_code::{Method, Way, encrypt_request, encrypt_root_key};
 use conclave_seal::{EpochNumber, IdentityKey, RaftId};
 use prost::Message;
 use serde_json::Value;
@@ -317,7 +317,8 @@ fn admit_n1(nodes: &Nodes, raft_ids: &[u64]) -> Vec<bool> {
             MembersClient::new(peer_channel(&nodes.node("n1").peer, &stolen, &authority));
         let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
         let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
-        let (encrypted, reply_key) = encrypt_request(&[], &start_key, entropy).unwrap();
+        let (encrypted, reply_key) =
+            encrypt_request(Method::Describe, &[], &start_key, entropy).unwrap();
         let reply = members.describe(peer::DescribeRequest { encrypted }).await.unwrap();
         let reply = reply_key.decrypt(&reply.get_ref().encrypted).unwrap();
         let key = peer::NodeDescription::decode(reply.expose()).unwrap().admission_key;
@@ -435,8 +436,13 @@ fn prepare_as(nodes: &Nodes, at: &str, principal: &str) -> Result<InitShares, St
         let client = nodes.client_at(at).at_first();
         let keys = client.get_start_keys(GetStartKeysRequest {}).await.unwrap().value;
         let start_key = HpkePublicKey::from_bytes(&keys.start_key).unwrap();
-        let (encrypted, reply_key) =
-            encrypt_request(&plan.encode_to_vec(), &start_key, &mut SystemEntropy).unwrap();
+        let (encrypted, reply_key) = encrypt_request(
+            Method::PrepareInit,
+            &plan.encode_to_vec(),
+            &start_key,
+            &mut SystemEntropy,
+        )
+        .unwrap();
         let reply = client.prepare_init(PrepareInitRequest { encrypted }).await;
         let reply = reply.map_err(|error| error.to_string())?.value;
         Ok(InitShares::decode(reply_key.decrypt(&reply.encrypted).unwrap().expose()).unwrap())

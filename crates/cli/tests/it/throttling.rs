@@ -121,7 +121,7 @@ async fn bad_shares(cluster: &Cluster, times: usize) -> Vec<Status> {
     let mut client = ClusterClient::new(channel);
     let mut statuses = Vec::new();
     for _ in 0..times {
-        let request = UnsealRequest { encrypted_shares: vec![b"no share".to_vec()] };
+        let request = UnsealRequest { encrypted: b"no share".to_vec() };
         statuses.push(client.unseal(request).await.unwrap_err());
     }
     statuses

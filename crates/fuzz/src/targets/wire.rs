@@ -9,7 +9,7 @@ use conclave_kms::{Refusal, Request};
 use conclave_proto::{peer, raft, store, v1};
 use conclave_seal::delivery::open_request;
 use conclave_seal::exchange::{Giver, Parties, ask};
-use conclave_seal::start_code::{decrypt_operator_share, encrypt_operator_share};
+use conclave_seal::start_code::{Method, SHARE_SEPARATOR, decrypt_request, encrypt_request};
 use conclave_seal::{NodeSeal, OperatorKeyRecord, OperatorShareText, OperatorSplit, RaftId};
 use conclave_store::{Family, Guarded, Kind, Outcome, RecordId, View, check_command};
 use prost::Message;
@@ -224,11 +224,13 @@ fn cluster_request(input: &[u8]) -> bool {
             let record =
                 record.ok().flatten().and_then(|blob| OperatorKeyRecord::parse(&blob).ok());
             seal.operator_key_changed(record.expect("the stage has an operator key"));
-            let mut enter = |encrypted: &Vec<u8>| {
-                let share = decrypt_operator_share(encrypted, &START_KEY).ok()?;
-                seal.operator_share(std::str::from_utf8(share.expose()).ok()?, NOW_MS).ok()
+            let Ok((shares, _)) = decrypt_request(Method::Unseal, &sent.encrypted, &START_KEY)
+            else {
+                return false;
             };
-            sent.encrypted_shares.iter().fold(false, |any, share| any | enter(share).is_some())
+            let shares =
+                std::str::from_utf8(shares.expose()).unwrap_or_default().split(SHARE_SEPARATOR);
+            shares.fold(false, |any, share| any | seal.operator_share(share, NOW_MS).is_ok())
         }
         3 => {
             let Some(sent) = message::<v1::ListAuditRequest>(bytes) else { return false };
@@ -258,12 +260,12 @@ fn cluster_requests() -> Vec<Vec<u8>> {
         threshold: 3,
         principal: "operator".to_owned(),
     };
-    let encrypt = |share: &OperatorShareText| {
-        let entropy = &mut SeededEntropy::from_number(8);
-        encrypt_operator_share(share.expose(), &START_KEY.public(), entropy)
-            .expect("a start key is a proper key")
-    };
-    let encrypted_shares = STAGE.founding.operator_shares.iter().map(encrypt).collect();
+    let shares: Vec<_> =
+        STAGE.founding.operator_shares.iter().map(OperatorShareText::expose).collect();
+    let (shares, entropy) = (shares.join(SHARE_SEPARATOR), &mut SeededEntropy::from_number(8));
+    let (encrypted, _) =
+        encrypt_request(Method::Unseal, shares.as_bytes(), &START_KEY.public(), entropy)
+            .expect("a start key is a proper key");
     let list = v1::ListAuditRequest {
         limit: 10,
         principal: "uma".to_owned(),
@@ -276,7 +278,7 @@ fn cluster_requests() -> Vec<Vec<u8>> {
             1,
             &v1::AddNodesRequest { nodes: init.members, ..Default::default() }.encode_to_vec(),
         ),
-        chosen(2, &v1::UnsealRequest { encrypted_shares }.encode_to_vec()),
+        chosen(2, &v1::UnsealRequest { encrypted }.encode_to_vec()),
         chosen(3, &list.encode_to_vec()),
         chosen(4, b"0c0ffee0-1234-4234-9234-123456789012\n1500"),
     ]

@@ -16,7 +16,7 @@ use conclave_proto::v1::{
     RotateRootResponse, SealRequest, SealResponse, StatusRequest, StatusResponse, UnsealRequest,
     UnsealResponse,
 };
-use conclave_seal::start_code::{ReplyKey, decrypt_request};
+use conclave_seal::start_code::{Method, ReplyKey, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
@@ -35,8 +35,8 @@ pub(crate) struct ClusterApi(pub(crate) Arc<Node>);
 
 impl ClusterApi {
     /// Decrypts a request to this process.
-    fn decrypt(&self, encrypted: &[u8]) -> Result<(Secret, ReplyKey), Status> {
-        decrypt_request(encrypted, &self.0.start_keys().key).map_err(|_| {
+    fn decrypt(&self, method: Method, encrypted: &[u8]) -> Result<(Secret, ReplyKey), Status> {
+        decrypt_request(method, encrypted, &self.0.start_keys().key).map_err(|_| {
             invalid("the request was encrypted to another process, or changed; read the start code again")
         })
     }
@@ -55,7 +55,7 @@ impl Cluster for ClusterApi {
         request: Request<PrepareInitRequest>,
     ) -> Result<Response<PrepareInitResponse>, Status> {
         let (caller, node) = (client(&request)?, &self.0);
-        let (plan, reply_key) = self.decrypt(&request.get_ref().encrypted)?;
+        let (plan, reply_key) = self.decrypt(Method::PrepareInit, &request.get_ref().encrypted)?;
         let plan = InitPlan::decode(plan.expose())
             .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
         if plan.principal != caller.principal {
@@ -109,15 +109,11 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<UnsealResponse>, Status> {
         let caller = client(&request)?;
         let hosted = self.0.require_hosted()?;
-        let shares = request.into_inner().encrypted_shares;
         throttle::limit(&self.0, &self.0.unseals, &caller.principal)?;
-        let progress = unsealing::unseal(&self.0, &hosted, &caller, &shares).await?;
+        let encrypted =
+            unsealing::unseal(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
         self.0.unseals.put_back(&caller.principal, Instant::now());
-        Ok(Response::new(UnsealResponse {
-            state: progress.state.as_str().to_owned(),
-            progress: progress.held.into(),
-            threshold: progress.threshold.into(),
-        }))
+        Ok(Response::new(UnsealResponse { encrypted }))
     }
 
     async fn seal(&self, request: Request<SealRequest>) -> Result<Response<SealResponse>, Status> {
@@ -183,7 +179,8 @@ impl Cluster for ClusterApi {
         let hosted = self.0.require_hosted()?;
         let _inside = self.0.admission.enter()?;
         throttle::limit(&self.0, &self.0.unseals, &caller.principal)?;
-        let (plan, reply_key) = self.decrypt(&request.get_ref().encrypted)?;
+        let (plan, reply_key) =
+            self.decrypt(Method::PrepareOperatorShares, &request.get_ref().encrypted)?;
         let plan = OperatorSharesPlan::decode(plan.expose())
             .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
         let prepared = operators::prepare(&self.0, &hosted, &caller, &plan).await?;
@@ -200,7 +197,8 @@ impl Cluster for ClusterApi {
         let caller = client(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
         let _inside = node.admission.enter()?;
-        let (id, reply_key) = self.decrypt(&request.get_ref().encrypted)?;
+        let (id, reply_key) =
+            self.decrypt(Method::CommitOperatorShares, &request.get_ref().encrypted)?;
         let dealt = async move { operators::commit(&node, &hosted, &caller, id.expose()).await };
         let dealt = to_the_end(dealt).await?.encode_to_vec();
         let encrypted = reply_key.encrypt(&dealt, &mut SystemEntropy);
@@ -214,10 +212,10 @@ impl Cluster for ClusterApi {
         let caller = client(&request)?;
         let hosted = self.0.require_hosted()?;
         throttle::limit(&self.0, &self.0.unseals, &caller.principal)?;
-        let shares = request.into_inner().encrypted_shares;
-        let recovered = operators::recover(&self.0, &hosted, &caller, &shares).await?;
+        let encrypted =
+            operators::recover(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
         self.0.unseals.put_back(&caller.principal, Instant::now());
-        Ok(Response::new(recovered))
+        Ok(Response::new(RecoverResponse { encrypted }))
     }
 
     async fn exclude_node(

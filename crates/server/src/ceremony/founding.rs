@@ -20,7 +20,7 @@ use conclave_proto::record::Member;
 use conclave_proto::v1::{InitMember, InitPlan, InitShares};
 use conclave_replica::PeerNode;
 use conclave_seal::operator_share::OperatorSplit;
-use conclave_seal::start_code::{StartCodeError, Way, encrypt_request, encrypt_root_key};
+use conclave_seal::start_code::{Method, StartCodeError, Way, encrypt_request, encrypt_root_key};
 use conclave_seal::{FoundingInput, RaftId, SealKind, StartCode, found};
 use conclave_store::{Revision, TxnBody};
 use futures::TryFutureExt;
@@ -256,7 +256,7 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
     // The code vouches for the keys only, so the process itself must say the rest.
     let refused = |_| precondition(format!("another machine answers in place of {name}"));
     let (encrypted, reply_key) =
-        encrypt_request(&[], &start_key, &mut SystemEntropy).map_err(refused)?;
+        encrypt_request(Method::Describe, &[], &start_key, &mut SystemEntropy).map_err(refused)?;
     let described = client.describe(DescribeRequest { encrypted });
     let described = call_unproven(new, described).await?;
     let says = reply_key.decrypt(&described.encrypted).map_err(refused)?;

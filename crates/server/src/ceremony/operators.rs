@@ -12,26 +12,26 @@ use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::seal::DealOperatorShares;
 use conclave_proto::v1::{
-    DealtOperatorShares, NewOperatorShares, OperatorSharesPlan, RecoverResponse,
+    DealtOperatorShares, NewOperatorShares, OperatorSharesPlan, RecoveredNode,
 };
 use conclave_seal::approval::Action;
 use conclave_seal::dealing::NewOperators;
-use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::pool::{OperatorSharePool, PoolError, Progress};
+use conclave_seal::start_code::{Method, ReplyKey};
 use conclave_seal::{OperatorKey, OperatorSplit};
-use tonic::{Code, Status};
+use prost::Message;
+use tonic::Status;
 use tracing::{info, warn};
 
 use crate::ceremony::dealing::{Change, Order, STEP_TIMEOUT, ground};
 use crate::ceremony::recovering::deal_alone;
 use crate::ceremony::rooting::missing;
-use crate::ceremony::unsealing::with_operator_share;
+use crate::ceremony::unsealing::{GivenShares, refusal};
 use crate::hosted::Hosted;
 use crate::meta::{invalid, precondition, unavailable};
 use crate::node::Node;
 use crate::pending::PendingOperators;
-use crate::refusals::named;
 use crate::resealing;
 use crate::system_events::{SystemEvent, record_or_later};
 
@@ -128,21 +128,21 @@ pub(crate) async fn commit(
 }
 
 /// Opens this node with the operators' key alone. The shares are the authority. A node that leads a
-/// recovered domain becomes its only member with that, under a new root key.
+/// recovered domain becomes its only member with that, under a new root key. Returns the encrypted answer.
 pub(crate) async fn recover(
     node: &Arc<Node>,
     hosted: &Arc<Hosted>,
     caller: &Caller,
-    encrypted_shares: &[Vec<u8>],
-) -> Result<RecoverResponse, Status> {
+    encrypted: &[u8],
+) -> Result<Vec<u8>, Status> {
     let start_keys = node.start_keys();
-    let given = operator_key(node, hosted, encrypted_shares);
+    let given = operator_key(node, hosted, encrypted);
     let happened = SystemEvent {
         refused: given.as_ref().err().map(|s| s.message().to_owned()).unwrap_or_default(),
         ..SystemEvent::by(caller, "Recover", vec![hosted.name.clone()])
     };
     record_or_later(hosted, happened).await;
-    let (operator, shares) = given?;
+    let (operator, shares, reply_key) = given?;
     let record = hosted.seal().operator_record().cloned();
     let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
     let Some((number, _)) = roots.as_ref().and_then(|roots| roots.last()) else {
@@ -171,7 +171,7 @@ pub(crate) async fn recover(
     if !hosted.holds_root() {
         let detail = hosted.detail();
         return Err(precondition(format!(
-            "no root key in the records of this node counts: {detail}"
+            "no root key in the records of this node counts. The disk may be forged or damaged: recover from another disk. {detail}"
         )));
     }
     hosted.news.notify_one();
@@ -188,38 +188,32 @@ pub(crate) async fn recover(
         }
     };
     let state = hosted.state().as_str().to_owned();
-    Ok(RecoverResponse { state, share_epoch: share_epoch.0, alone })
+    let answer = RecoveredNode { state, share_epoch: share_epoch.0, alone };
+    Ok(reply_key.encrypt(&answer.encode_to_vec(), &mut SystemEntropy))
 }
 
 /// Combines operator shares. Returns the operator key and the shares that were needed.
 fn operator_key(
     node: &Node,
     hosted: &Hosted,
-    encrypted_shares: &[Vec<u8>],
-) -> Result<(OperatorKey, Vec<OperatorShare>), Status> {
+    encrypted: &[u8],
+) -> Result<(OperatorKey, Vec<OperatorShare>, ReplyKey), Status> {
     if let Some(reason) = hosted.barred() {
         return Err(precondition(reason));
     }
-    if encrypted_shares.len() > usize::from(OPERATOR_SHARES_MAX) {
-        return Err(precondition("at most 16 operator shares in one call"));
-    }
+    let (shares, reply_key) = GivenShares::decrypt(node, Method::Recover, encrypted)?;
     let record = hosted.seal().operator_record().cloned();
     let record =
         record.ok_or_else(|| unavailable("the domain's records are not known here yet"))?;
     let (mut pool, mut taken) = (OperatorSharePool::default(), Vec::<OperatorShare>::new());
-    for encrypted in encrypted_shares {
-        let added = with_operator_share(node, encrypted, |text| {
-            let progress = pool.add(text, hosted.domain_id(), &record, 0)?;
-            Ok((progress, OperatorShare::from_text(text).map_err(PoolError::from)?))
-        });
-        let (progress, share) = added.map_err(|refused| {
-            named(Code::InvalidArgument, "ValidationException", refused.to_string())
-        })?;
+    for text in shares.iter() {
+        let progress = pool.add(text, hosted.domain_id(), &record, 0).map_err(refusal)?;
+        let share = OperatorShare::from_text(text).map_err(PoolError::from).map_err(refusal)?;
         if taken.iter().all(|other| other.share.x != share.share.x) {
             taken.push(share);
         }
         if let Progress::Complete(key) = progress {
-            return Ok((key, taken));
+            return Ok((key, taken, reply_key));
         }
     }
     let (held, threshold) = (pool.len(), record.split.threshold());

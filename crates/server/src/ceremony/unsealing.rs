@@ -2,11 +2,14 @@
 
 use std::sync::Arc;
 
+use conclave_crypto::{Secret, SystemEntropy};
 use conclave_kms::{Admin, AdminAction, Caller, Request};
+use conclave_proto::v1::UnsealProgress;
 use conclave_seal::SealState;
 use conclave_seal::node::UnsealError;
 use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
-use conclave_seal::start_code::decrypt_operator_share;
+use conclave_seal::start_code::{Method, ReplyKey, SHARE_SEPARATOR, decrypt_request};
+use prost::Message;
 use tonic::{Code, Status};
 use tracing::{info, warn};
 
@@ -18,81 +21,94 @@ use crate::refusals::named;
 use crate::requests;
 use crate::system_events::{SystemEvent, record_or_later};
 
-/// How far the unsealing is.
-pub(crate) struct Progress {
-    pub(crate) state: SealState,
-    pub(crate) held: u8,
-    pub(crate) threshold: u8,
+/// The operator shares of one request. Wiped on drop.
+pub(crate) struct GivenShares(Secret);
+
+impl GivenShares {
+    /// Decrypts a request with the start key.
+    ///
+    /// # Errors
+    /// If the request is for another process or method, or has too many shares.
+    pub(crate) fn decrypt(
+        node: &Node,
+        method: Method,
+        encrypted: &[u8],
+    ) -> Result<(Self, ReplyKey), Status> {
+        let (text, reply_key) = decrypt_request(method, encrypted, &node.start_keys().key)
+            .map_err(|_| refusal(UnsealError::NotEncryptedToThisNode))?;
+        let shares = Self(text);
+        if shares.iter().count() > usize::from(OPERATOR_SHARES_MAX) {
+            return Err(precondition("at most 16 operator shares in one call"));
+        }
+        Ok((shares, reply_key))
+    }
+
+    /// The texts of the shares. Invalid UTF-8 counts as one empty share.
+    pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
+        std::str::from_utf8(self.0.expose()).unwrap_or_default().split(SHARE_SEPARATOR)
+    }
 }
 
-/// Decrypts an operator share for the time of `use_it`, and then wipes the share.
-///
-/// # Errors
-/// [`UnsealError::NotEncryptedToThisNode`], and the errors of `use_it`.
-pub(crate) fn with_operator_share<T>(
-    node: &Node,
-    encrypted: &[u8],
-    use_it: impl FnOnce(&str) -> Result<T, UnsealError>,
-) -> Result<T, UnsealError> {
-    let share = decrypt_operator_share(encrypted, &node.start_keys().key)
-        .map_err(|_| UnsealError::NotEncryptedToThisNode)?;
-    use_it(std::str::from_utf8(share.expose()).map_err(|_| UnsealError::NotEncryptedToThisNode)?)
+/// The answer to a refused operator share.
+pub(crate) fn refusal(reason: impl Into<UnsealError>) -> Status {
+    match reason.into() {
+        reason @ (UnsealError::NotCaughtUp | UnsealError::NoShare) => {
+            precondition(reason.to_string())
+        }
+        reason => named(Code::InvalidArgument, "ValidationException", reason.to_string()),
+    }
 }
 
-/// Takes operator shares. They stay in memory for ten minutes; the shares are the authority.
+/// Takes operator shares, which stay in memory for ten minutes. The shares are the authority. Returns the encrypted answer.
 pub(crate) async fn unseal(
     node: &Node,
     hosted: &Arc<Hosted>,
     caller: &Caller,
-    encrypted_shares: &[Vec<u8>],
-) -> Result<Progress, Status> {
-    if encrypted_shares.len() > usize::from(OPERATOR_SHARES_MAX) {
-        return Err(precondition("at most 16 operator shares in one call"));
-    }
+    encrypted: &[u8],
+) -> Result<Vec<u8>, Status> {
     if let Some(reason) = hosted.barred() {
         return Err(precondition(reason));
     }
-    let threshold = hosted.seal().operator_record().map_or(0, |it| it.split.threshold());
     let before = hosted.state();
-    let mut refused = None;
-    for encrypted in encrypted_shares {
-        let now_ms = hosted.replica.own_clock_ms();
-        let effects = with_operator_share(node, encrypted, |share| {
-            hosted.seal().operator_share(share, now_ms)
-        });
-        match effects {
-            Ok(effects) => carry_out_or_refuse(hosted, effects)?,
-            Err(reason) => {
-                refused = Some(reason);
-                break;
-            }
-        }
-    }
+    let entered = enter_shares(node, hosted, encrypted);
     hosted.news.notify_one();
-    let after = hosted.state();
-    let happened = SystemEvent {
-        parameters: vec![("state", after.as_str().to_owned())],
-        refused: refused.as_ref().map(ToString::to_string).unwrap_or_default(),
-        ..SystemEvent::by(caller, "Unseal", vec![hosted.name.clone()])
-    };
-    if refused.is_some() || before != after {
+    let state = hosted.state();
+    if entered.is_err() || state != before {
+        let refused = entered.as_ref().err().map(|status| status.message().to_owned());
+        match &refused {
+            None => info!(state = state.as_str(), "operator shares entered"),
+            Some(reason) => warn!(reason, "operator shares refused"),
+        }
+        let happened = SystemEvent {
+            parameters: vec![("state", state.as_str().to_owned())],
+            refused: refused.unwrap_or_default(),
+            ..SystemEvent::by(caller, "Unseal", vec![hosted.name.clone()])
+        };
         record_or_later(hosted, happened).await;
     }
-    match refused {
-        None => {
-            if before != after {
-                info!(state = after.as_str(), "operator shares entered");
-            }
-            Ok(Progress { state: after, held: hosted.seal().operator_shares_held(), threshold })
+    let seal = hosted.seal();
+    let answer = UnsealProgress {
+        state: state.as_str().to_owned(),
+        progress: seal.operator_shares_held().into(),
+        threshold: seal.operator_record().map_or(0, |it| it.split.threshold()).into(),
+    };
+    Ok(entered?.encrypt(&answer.encode_to_vec(), &mut SystemEntropy))
+}
+
+fn enter_shares(node: &Node, hosted: &Arc<Hosted>, encrypted: &[u8]) -> Result<ReplyKey, Status> {
+    let start_keys = node.start_keys();
+    let (shares, reply_key) = GivenShares::decrypt(node, Method::Unseal, encrypted)?;
+    for share in shares.iter() {
+        let now_ms = hosted.replica.own_clock_ms();
+        let mut seal = hosted.seal();
+        if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
+            return Err(precondition("an operator has sealed this node meanwhile"));
         }
-        Some(reason) => {
-            warn!(%reason, "operator shares refused");
-            Err(match reason {
-                UnsealError::NotCaughtUp | UnsealError::NoShare => precondition(reason.to_string()),
-                _ => named(Code::InvalidArgument, "ValidationException", reason.to_string()),
-            })
-        }
+        let effects = seal.operator_share(share, now_ms).map_err(refusal)?;
+        drop(seal);
+        carry_out_or_refuse(hosted, effects)?;
     }
+    Ok(reply_key)
 }
 
 /// Wipes every key of this node. The applied records of this node decide who may seal the node. A sealed node writes

@@ -15,7 +15,7 @@ use conclave_proto::peer::{
 };
 use conclave_replica::{Identity, PeerCaller};
 use conclave_seal::delivery::open_request;
-use conclave_seal::start_code::{RootKeyError, Way, decrypt_request, decrypt_root_key};
+use conclave_seal::start_code::{Method, RootKeyError, Way, decrypt_request, decrypt_root_key};
 use conclave_seal::{DomainId, EpochNumber, RaftId};
 use prost::Message;
 use tonic::{Request, Response, Status};
@@ -82,7 +82,8 @@ impl Members for MembersApi {
         request: Request<DescribeRequest>,
     ) -> Result<Response<DescribeResponse>, Status> {
         let node = self.node()?;
-        let decrypted = decrypt_request(&request.get_ref().encrypted, &node.start_keys().key);
+        let decrypted =
+            decrypt_request(Method::Describe, &request.get_ref().encrypted, &node.start_keys().key);
         // A request with content was meant for another method, whose caller must not get this answer.
         let (_, reply_key) = decrypted
             .ok()
