@@ -1,8 +1,28 @@
 //! The few disk verbs that durability rests on.
 
-use std::fs::File;
+use std::fs::{File, OpenOptions};
 use std::io;
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+
+/// Options that refuse a symbolic link. An attacker who writes to the data folder could link to a file with a secret.
+pub(crate) fn no_follow() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.custom_flags(OFlags::NOFOLLOW.bits() as i32);
+    options
+}
+
+/// Like [`File::open`], but refuses a symbolic link.
+pub(crate) fn open_file(path: &Path) -> io::Result<File> {
+    no_follow().read(true).open(path)
+}
+
+/// Like [`File::create`], but refuses a symbolic link.
+pub(crate) fn create_file(path: &Path) -> io::Result<File> {
+    no_follow().write(true).create(true).truncate(true).open(path)
+}
 
 /// Makes names created, renamed or removed in `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {

@@ -98,6 +98,9 @@ impl Replica {
             };
             let (applied, snapshots, log) =
                 opening.await.map_err(|error| StartError::Raft(error.to_string()))??;
+            log.check_snapshot(applied.read(|content| content.last_applied))
+                .await
+                .on(&config.data_dir)?;
 
             let peers = Arc::new(Peers::new(&config, dialer));
             let start = {
@@ -342,9 +345,9 @@ impl Replica {
     }
 
     /// Audit steps from `first` up to but not including `end`, at most
-    /// [`STEPS_PER_READ_MAX`](crate::STEPS_PER_READ_MAX). Reads the disk.
+    /// [`STEPS_PER_READ_MAX`](crate::STEPS_PER_READ_MAX). Reads the disk, and verifies the steps against hashes in memory.
     pub fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
-        let plan = self.core.applied.segments().plan(first, end)?;
+        let plan = self.core.applied.segments().plan_verified(first, end)?;
         plan.run().inspect_err(|error| returning::found(&self.core, error))
     }
 

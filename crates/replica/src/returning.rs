@@ -295,13 +295,12 @@ fn others(core: &Core, membership: &Membership) -> Others {
 pub(crate) fn scrub(core: &Arc<Core>) {
     let scrub = core.applied.segments().scrub();
     let files = scrub.files();
-    let checked = scrub.run(|file| {
-        core.applied.segments().checked(file);
-        !core.is_stopped()
-    });
-    match checked {
-        Ok(()) if files > 0 => tracing::info!(files, "the audit history was checked"),
-        Ok(()) => {}
+    match scrub.run(|| !core.is_stopped()) {
+        Ok(_) if files == 0 || core.is_stopped() => {}
+        Ok(checked) => {
+            core.applied.segments().checked(checked);
+            tracing::info!(files, "the audit history was checked");
+        }
         Err(error) => give_up(core, error.to_string()),
     }
 }

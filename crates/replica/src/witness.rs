@@ -18,7 +18,7 @@ use conclave_crypto::Key;
 use conclave_proto::raft as proto;
 use prost::Message;
 
-use crate::disk::{FileError, OnFile, sync_dir};
+use crate::disk::{FileError, OnFile, create_file, sync_dir};
 use crate::disk_mac::{DiskMac, witness_tag};
 use crate::held::{Durable, Held};
 use crate::types::RaftId;
@@ -175,7 +175,7 @@ impl Witness {
 
     fn write(&self, bytes: &[u8]) -> Result<(), FileError> {
         let (unnamed, path) = (self.dir.join(UNNAMED), self.dir.join(FILE));
-        let mut file = std::fs::File::create(&unnamed).on(&unnamed)?;
+        let mut file = create_file(&unnamed).on(&unnamed)?;
         file.write_all(bytes).on(&unnamed)?;
         file.sync_all().on(&unnamed)?;
         std::fs::rename(&unnamed, &path).on(&path)?;

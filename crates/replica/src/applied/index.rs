@@ -3,7 +3,7 @@
 //! sled's `flush` does not reach the disk on Linux, so nothing depends on what it kept. What is
 //! read from it is checked against the digest that the state holds in memory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -12,7 +12,7 @@ use bincode::config::{Configuration, standard};
 use conclave_store::{BlobDigest, ReadError, RecordId};
 use rustix::fs::{FallocateFlags, fallocate};
 
-use crate::disk::{FileError, OnFile};
+use crate::disk::{FileError, OnFile, no_follow};
 
 /// sled's own cache, in bytes.
 const CACHE_BYTES: u64 = 32 << 20;
@@ -87,7 +87,7 @@ impl Index {
 
     /// Makes room ahead of need. Where there is none the log finds out too, and says so.
     fn reserve(&self) {
-        let reserved = File::options().write(true).open(&self.file).and_then(|file| {
+        let reserved = no_follow().write(true).open(&self.file).and_then(|file| {
             let end = file.metadata()?.len();
             Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, RESERVED_BYTES)?)
         });

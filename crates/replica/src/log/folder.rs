@@ -4,7 +4,7 @@
 
 use std::cell::RefCell;
 use std::fmt::Debug;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, TryLockError};
 use std::io::{self, IoSlice};
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -13,6 +13,8 @@ use std::sync::Arc;
 use conclave_planted_bugs::Bug;
 use rustix::fs::{Advice, FallocateFlags, OFlags, fadvise, fallocate};
 use rustix::io::{Errno, ReadWriteFlags, pwritev2};
+
+use crate::disk::{create_file, no_follow};
 
 use super::sector::{PAGE_SECTORS, SECTOR};
 use crate::disk::sync_dir;
@@ -91,7 +93,7 @@ impl Folder for OsFolder {
 
     fn create(&self, name: &str, bytes: u64) -> io::Result<Arc<dyn SegmentFile>> {
         let path = self.path.join(name);
-        match fallocate(File::create(&path)?, FallocateFlags::empty(), 0, bytes) {
+        match fallocate(create_file(&path)?, FallocateFlags::empty(), 0, bytes) {
             Ok(()) | Err(Errno::OPNOTSUPP) => Ok(Arc::new(OsFile::open(&path)?)),
             Err(error) => Err(error.into()),
         }
@@ -122,10 +124,13 @@ struct OsFile {
 
 impl OsFile {
     fn open(path: &Path) -> io::Result<Self> {
-        let mut options = OpenOptions::new();
+        let mut options = no_follow();
         options.read(true).write(true);
         let buffered = options.open(path)?;
-        let direct = match options.custom_flags(OFlags::DIRECT.bits() as i32).open(path) {
+        let direct = match options
+            .custom_flags((OFlags::DIRECT | OFlags::NOFOLLOW).bits() as i32)
+            .open(path)
+        {
             Ok(file) => Some(file),
             Err(error) if refuses_direct(&error) => None,
             Err(error) => return Err(error),

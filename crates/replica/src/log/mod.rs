@@ -213,6 +213,18 @@ impl LogStore {
         self.inner.ending
     }
 
+    /// Checks that the log and a snapshot that ends at `last` have one history. The two files have separate MACs, so an
+    /// attacker could pair a snapshot with entries that the node has since truncated.
+    pub(crate) async fn check_snapshot(&self, last: Option<LogId>) -> io::Result<()> {
+        let Some(last) = last else { return Ok(()) };
+        match self.read(last.index..last.index.saturating_add(1), 0).await?.first() {
+            Some(Entry { log_id, .. }) if *log_id != last => Err(refused(format!(
+                "the snapshot ends at {last}, but the log has {log_id}: the files come from different times; use another disk"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
     /// How far the disk has come, as it grows.
     pub fn held(&self) -> Arc<Durable> {
         self.inner.durable.clone()

@@ -45,6 +45,7 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
     let mut term = last.map_or(0, |last| last.leader_id.term);
     let mut committed_index = snapshot_index.unwrap_or(0);
     if let Some(mut log) = parts.log()? {
+        log.check_snapshot(last).await?;
         codes.log = Some(log.ending());
         let vote = log.vote()?.map_or(0, |vote| vote.leader_id.term);
         term = term.max(vote);

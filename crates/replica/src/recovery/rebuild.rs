@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
+use std::io::Read;
 use std::path::Path;
 use std::sync::Arc;
 
+use conclave_audit::segment::{HEADER_LEN, parse_header};
 use conclave_crypto::{Entropy, Key, SystemEntropy};
 use openraft::storage::RaftLogStorage;
 use tokio::sync::mpsc;
@@ -14,7 +16,7 @@ use super::{Codes, FAR, Holding, RecoveryError, Source};
 use crate::applied::{Applied, Restored};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
-use crate::disk::{OnFile, create_dir, sync_dir};
+use crate::disk::{FileError, OnFile, create_dir, sync_dir};
 use crate::disk_mac::DiskMac;
 use crate::log::{LogStore, Owner};
 use crate::snapshot::SnapshotStore;
@@ -81,11 +83,21 @@ fn copy_segments(from: &Path, to: &Path, holding: &Holding) -> Result<(), Recove
         if entry.path().extension().is_none_or(|extension| extension != "seg") {
             continue;
         }
-        let copy = to.join(entry.file_name());
-        fs::copy(entry.path(), &copy).on(&copy)?;
-        File::open(&copy).and_then(|file| file.sync_all()).on(&copy)?;
+        copy_segment(&entry.path(), &to.join(entry.file_name()))?;
     }
     Ok(sync_dir(to).on(to)?)
+}
+
+/// Copies a file only if it begins like a segment. The name may be a link to an operator share, which this process can read.
+fn copy_segment(from: &Path, to: &Path) -> Result<(), FileError> {
+    let (source, mut header) = (File::open(from).on(from)?, Vec::new());
+    (&source).take(HEADER_LEN as u64).read_to_end(&mut header).on(from)?;
+    if parse_header(&header).is_err() {
+        return Ok(());
+    }
+    let mut copy = File::create_new(to).on(to)?;
+    std::io::copy(&mut header.as_slice().chain(source), &mut copy).on(to)?;
+    copy.sync_all().on(to)
 }
 
 /// The state at the end of the source's log, with its records and its audit history in the new folder.
@@ -113,7 +125,7 @@ async fn replay(
     }
     // What opening took on trust, and what a start would check in the background.
     let scrub = applied.segments().scrub();
-    scrub.run(|_| true)?;
+    scrub.run(|| true)?;
     if let Some(log) = log {
         let mut pages = Pages::after(log, last);
         while let Some(entries) = pages.next(parts).await? {

@@ -10,9 +10,10 @@
 mod read;
 mod scan;
 mod scrub;
+mod verify;
 
 use std::collections::VecDeque;
-use std::fs::{File, OpenOptions};
+use std::fs::File;
 use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,9 +23,10 @@ use conclave_audit::segment::{self, Header};
 use conclave_audit::{DomainId, Hash};
 use conclave_proto::audit::Step;
 
-use crate::disk::{FileError, OnFile, create_dir, passes};
+use crate::disk::{FileError, OnFile, create_dir, no_follow, passes};
 
 pub use read::STEPS_PER_READ_MAX;
+use verify::ANCHOR_EVERY;
 
 /// The offset of every so many steps is kept in memory.
 const MARK_EVERY: u64 = 64;
@@ -43,8 +45,11 @@ pub(crate) struct Segments {
     syncing: Vec<Syncing>,
     /// Appended but not yet written, in order.
     pending: VecDeque<Pending>,
-    /// Index after the last step that was handed to the system.
-    written: u64,
+    appended: ChainEnd,
+    /// The end of the steps that were handed to the system.
+    written: ChainEnd,
+    /// Trusted chain hashes, oldest first; never empty. Older files have none until the scrub has ended.
+    anchors: Vec<ChainEnd>,
 }
 
 /// A thread that syncs a full file.
@@ -104,6 +109,13 @@ pub(crate) struct ChainEnd {
     pub(crate) hash: Hash,
 }
 
+impl ChainEnd {
+    /// The end that `step` claims. Apply and the segment reader give only hashes of the right length.
+    fn after(step: &Step) -> Self {
+        Self { size: step.index + 1, hash: step.hash.as_slice().try_into().unwrap_or_default() }
+    }
+}
+
 impl Segments {
     /// Opens the files, cut back to `keep`, which the last durable snapshot names. The last file is
     /// read and checked against the chain; those before it are for [`Segments::scrub`].
@@ -113,23 +125,33 @@ impl Segments {
         keep: ChainEnd,
     ) -> Result<Self, SegmentsError> {
         create_dir(dir).on(dir)?;
-        let segments = scan::cut_back(dir, domain, keep)?;
+        let (segments, anchors) = scan::cut_back(dir, domain, keep)?;
         let mut tail = None;
         if let Some(last) = segments.last() {
             let path = path_of(dir, last.number);
-            let file = OpenOptions::new().append(true).open(&path).on(&path)?;
+            let file = no_follow().append(true).open(&path).on(&path)?;
             tail = Some(Tail { number: last.number, file });
         }
         let folder = Arc::new(File::open(dir).on(dir)?);
         let (dir, syncing, pending) = (dir.to_owned(), Vec::new(), VecDeque::new());
-        let mut opened = Self { dir, folder, domain, segments, tail, syncing, pending, written: 0 };
-        opened.written = opened.end();
-        Ok(opened)
+        let (appended, written) = (keep, keep);
+        Ok(Self {
+            dir,
+            folder,
+            domain,
+            segments,
+            tail,
+            syncing,
+            pending,
+            appended,
+            written,
+            anchors,
+        })
     }
 
     /// Index of the step that comes next.
     pub(crate) fn end(&self) -> u64 {
-        self.segments.last().map_or(0, |segment| segment.end)
+        self.appended.size
     }
 
     /// Appends the next step, which belongs into segment `number`. Nothing is written before
@@ -148,6 +170,10 @@ impl Segments {
         self.pend(number, &frame);
         if let Some(last) = self.segments.last_mut() {
             last.count(last.bytes + frame.len() as u64);
+        }
+        self.appended = ChainEnd::after(step);
+        if self.appended.size.is_multiple_of(ANCHOR_EVERY) {
+            self.anchors.push(self.appended);
         }
         Ok(())
     }
@@ -186,7 +212,7 @@ impl Segments {
             }
             self.pending.pop_front();
         }
-        self.written = self.end();
+        self.written = self.appended;
         Ok(())
     }
 
@@ -217,7 +243,7 @@ impl Segments {
 fn begin(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
     let path = path_of(dir, number);
     // It may be there, begun when the disk was full; a start removes what else might be in it.
-    let file = match OpenOptions::new().append(true).create(true).open(&path) {
+    let file = match no_follow().append(true).create(true).open(&path) {
         Err(error) if passes(&error) => return Ok(None),
         file => file.on(&path)?,
     };
@@ -280,8 +306,7 @@ fn path_of(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.seg"))
 }
 
-/// What is wrong with the audit history on this disk. All but `File` and `OutOfOrder` mean damage:
-/// the node must be rebuilt under a new Raft id.
+/// What is wrong with the audit history on this disk. After damage, the node must be rebuilt under a new Raft id.
 #[derive(Debug, thiserror::Error)]
 pub enum SegmentsError {
     /// The disk refused.
@@ -332,6 +357,19 @@ pub enum SegmentsError {
         /// Steps the snapshot names.
         named: u64,
     },
+    /// The steps have valid checksums, but another chain hash than this process knows.
+    #[error(
+        "audit history: steps {first} to {end} changed while the node ran; find out who can write to this disk, and rebuild this node"
+    )]
+    Changed {
+        /// The first step that was read.
+        first: u64,
+        /// The index after the last step that was read.
+        end: u64,
+    },
+    /// The scrub after the start has not ended.
+    #[error("this node still checks its older audit files; ask another node, or try again later")]
+    Unchecked,
     /// A step that does not come next. An error of ours.
     #[error(
         "audit step {index} of segment {number} does not follow step {end} in segment {current}"
@@ -363,8 +401,10 @@ impl SegmentsError {
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Header { .. } | Self::Misplaced { .. } | Self::Frame { .. } => true,
-            Self::Chain { .. } | Self::Differs { .. } => true,
-            Self::File(_) | Self::OutOfOrder { .. } | Self::Absent { .. } => false,
+            Self::Chain { .. } | Self::Differs { .. } | Self::Changed { .. } => true,
+            Self::File(_) | Self::OutOfOrder { .. } | Self::Absent { .. } | Self::Unchecked => {
+                false
+            }
         }
     }
 }

@@ -33,14 +33,22 @@ impl Segments {
     /// [`STEPS_PER_READ_MAX`]. What a full disk keeps back is not there yet. What is planned stays
     /// readable, as nothing written ever changes.
     pub(crate) fn plan(&self, first: u64, end: u64) -> Result<Reading, SegmentsError> {
-        let have = self.written;
+        self.check_written(first, end)?;
+        Ok(self.locate(first, end.min(first.saturating_add(STEPS_PER_READ_MAX))))
+    }
+
+    pub(super) fn check_written(&self, first: u64, end: u64) -> Result<(), SegmentsError> {
+        let have = self.written.size;
         if first > end || end > have {
             return Err(SegmentsError::Absent { first, end, have });
         }
-        let end = end.min(first.saturating_add(STEPS_PER_READ_MAX));
+        Ok(())
+    }
+
+    pub(super) fn locate(&self, first: u64, end: u64) -> Reading {
         let mut parts = Vec::new();
         for segment in &self.segments {
-            if segment.first >= end || segment.end <= first {
+            if first == end || segment.first >= end || segment.end <= first {
                 continue;
             }
             let from = segment.marks.partition_point(|(index, _)| *index <= first);
@@ -52,7 +60,7 @@ impl Segments {
             let path = path_of(&self.dir, segment.number);
             parts.push(Part { path, index, offset, bytes });
         }
-        Ok(Reading { parts, first, end })
+        Reading { parts, first, end }
     }
 }
 

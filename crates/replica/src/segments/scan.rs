@@ -2,36 +2,36 @@
 //! the chain; what lies beyond is cut away, because replay writes it again.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use conclave_audit::segment::{HEADER_LEN, Header, Reader, parse_header};
-use conclave_audit::{DomainId, Hash, Head, check_step};
+use conclave_audit::{DomainId, Head, check_step};
 
-use super::{ChainEnd, Segment, SegmentsError, path_of};
-use crate::disk::{FileError, OnFile, sync_dir};
+use super::{ANCHOR_EVERY, ChainEnd, Segment, SegmentsError, path_of};
+use crate::disk::{FileError, OnFile, no_follow, sync_dir};
 
 /// The segments up to `keep`, after everything beyond it is gone, durably. Of all but the last only
-/// the header was read.
+/// the header was read. Also returns the anchors of the last file.
 pub(super) fn cut_back(
     dir: &Path,
     domain: DomainId,
     keep: ChainEnd,
-) -> Result<Vec<Segment>, SegmentsError> {
+) -> Result<(Vec<Segment>, Vec<ChainEnd>), SegmentsError> {
     let mut files = files(dir)?;
     let mut segments = by_headers(&mut files, domain, keep)?;
-    let mut at = ChainEnd { size: 0, hash: Head::genesis(&domain).hash };
+    let genesis = ChainEnd { size: 0, hash: Head::genesis(&domain).hash };
+    // After older files, only the scrub finds the hash before the first step.
+    let mut anchors = Vec::from_iter((segments.len() <= 1).then_some(genesis));
     if let Some(Segment { number, first, .. }) = segments.pop() {
         let path = path_of(dir, number);
-        // What the step before the first one hashes to, scrubbing finds out.
-        let before = (first == 0).then_some(at.hash);
         let header = Header { number, first_index: first, domain };
-        let (segment, end) = scan(&path, header, before, keep.size)?;
-        at = end.unwrap_or(at);
+        let segment = scan(&path, header, &mut anchors, keep.size)?;
         cut_file(&path, segment.bytes)?;
         segments.push(segment);
     }
+    let at = *anchors.last().unwrap_or(&genesis);
     if at != keep {
         let (dir, found, named) = (dir.to_owned(), at.size, keep.size);
         return Err(SegmentsError::Differs { dir, found, named });
@@ -40,7 +40,7 @@ pub(super) fn cut_back(
         fs::remove_file(&path).on(&path)?;
     }
     sync_dir(dir).on(dir)?;
-    Ok(segments)
+    Ok((segments, anchors))
 }
 
 /// Takes out the files that begin before `keep`, as their headers have it.
@@ -93,14 +93,14 @@ fn files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, FileError> {
     Ok(files)
 }
 
-/// Reads one file's steps before number `until`, and where their chain ends; `None` if there are
-/// none. `before` is the hash that the first one follows; without it that one's own is taken.
+/// Reads the steps of one file before number `until`, which must follow the last of `anchors`. Without anchors, the first
+/// step's own hash counts. Afterwards, the last anchor is the end of the chain.
 pub(super) fn scan(
     path: &Path,
     expected: Header,
-    mut before: Option<Hash>,
+    anchors: &mut Vec<ChainEnd>,
     until: u64,
-) -> Result<(Segment, Option<ChainEnd>), SegmentsError> {
+) -> Result<Segment, SegmentsError> {
     let mut bytes = Vec::new();
     File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)).on(path)?;
     let file = || path.to_owned();
@@ -111,27 +111,28 @@ pub(super) fn scan(
     }
     let mut segment = Segment::new(header.number, header.first_index);
     let mut reader = Reader::resume(&bytes[HEADER_LEN..], HEADER_LEN as u64, header.first_index);
+    let mut at = anchors.last().copied();
     while segment.end < until {
         let offset = reader.offset();
         let frame =
             reader.next_frame().map_err(|source| SegmentsError::Frame { file: file(), source })?;
         let Some(frame) = frame else { break };
-        let hash = match before {
-            Some(before) => check_step(&before, segment.end, &frame.step)
-                .map_err(|source| SegmentsError::Chain { file: file(), offset, source })?,
-            // The reader gives only steps with a hash of this length.
-            None => Hash::try_from(frame.step.hash.as_slice()).unwrap_or_default(),
-        };
-        before = Some(hash);
+        if let Some(before) = at {
+            check_step(&before.hash, segment.end, &frame.step)
+                .map_err(|source| SegmentsError::Chain { file: file(), offset, source })?;
+        }
         segment.count(frame.end);
+        at = Some(ChainEnd::after(&frame.step));
+        if anchors.is_empty() || segment.end.is_multiple_of(ANCHOR_EVERY) {
+            anchors.extend(at);
+        }
     }
-    let end = before.filter(|_| segment.end > segment.first);
-    let end = end.map(|hash| ChainEnd { size: segment.end, hash });
-    Ok((segment, end))
+    anchors.extend(at.filter(|at| anchors.last() != Some(at)));
+    Ok(segment)
 }
 
 fn cut_file(path: &Path, bytes: u64) -> Result<(), FileError> {
-    let file = OpenOptions::new().write(true).open(path).on(path)?;
+    let file = no_follow().write(true).open(path).on(path)?;
     file.set_len(bytes).on(path)?;
     file.sync_all().on(path)
 }

@@ -16,12 +16,16 @@ pub(crate) struct Scrub {
     files: Vec<(u64, u64, u64)>,
     /// The file whose first step must follow.
     next: Option<(u64, u64)>,
+    /// The oldest anchor in memory, which the files must lead to.
+    trusted: ChainEnd,
 }
 
-/// One file was checked: where its steps are.
+/// The result of a scrub.
+#[derive(Default)]
 pub(crate) struct Checked {
-    number: u64,
-    marks: Marks,
+    /// For each file, oldest first.
+    marks: Vec<Marks>,
+    anchors: Vec<ChainEnd>,
 }
 
 impl Segments {
@@ -32,14 +36,15 @@ impl Segments {
         let files: Vec<_> = unread.map(|s| (s.number, s.first, s.end)).collect();
         let next = self.segments.get(files.len()).filter(|_| !files.is_empty());
         let next = next.map(|segment| (segment.number, segment.first));
-        Scrub { dir: self.dir.clone(), domain: self.domain, files, next }
+        Scrub { dir: self.dir.clone(), domain: self.domain, files, next, trusted: self.anchors[0] }
     }
 
-    /// Takes over where the steps of a checked file are.
+    /// Takes over the positions and the anchors of the checked files.
     pub(crate) fn checked(&mut self, checked: Checked) {
-        if let Some(segment) = self.segments.iter_mut().find(|s| s.number == checked.number) {
-            segment.marks = checked.marks;
+        for (segment, marks) in self.segments.iter_mut().zip(checked.marks) {
+            segment.marks = marks;
         }
+        self.anchors.splice(..0, checked.anchors);
     }
 }
 
@@ -49,25 +54,33 @@ impl Scrub {
         self.files.len()
     }
 
-    /// Reads file after file, and tells of each; goes on as long as the answer is yes.
-    pub(crate) fn run(self, mut tell: impl FnMut(Checked) -> bool) -> Result<(), SegmentsError> {
-        let mut at = ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash };
+    /// Reads all files. The result is empty if `goes_on` returns false between two files.
+    pub(crate) fn run(self, goes_on: impl Fn() -> bool) -> Result<Checked, SegmentsError> {
+        let mut anchors = vec![ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash }];
+        let mut marks = Vec::new();
         let header = |number, first_index| Header { number, first_index, domain: self.domain };
         for (number, first, named) in self.files {
+            if !goes_on() {
+                return Ok(Checked::default());
+            }
             let path = path_of(&self.dir, number);
-            let (segment, end) = scan::scan(&path, header(number, first), Some(at.hash), u64::MAX)?;
-            at = end.unwrap_or(at);
-            if at.size != named {
-                return Err(SegmentsError::Differs { dir: path, found: at.size, named });
+            let segment = scan::scan(&path, header(number, first), &mut anchors, u64::MAX)?;
+            if segment.end != named {
+                return Err(SegmentsError::Differs { dir: path, found: segment.end, named });
             }
-            if !tell(Checked { number, marks: segment.marks }) {
-                return Ok(());
-            }
+            marks.push(segment.marks);
         }
         if let Some((number, first)) = self.next {
-            let path = path_of(&self.dir, number);
-            scan::scan(&path, header(number, first), Some(at.hash), first + 1)?;
+            scan::scan(
+                &path_of(&self.dir, number),
+                header(number, first),
+                &mut anchors,
+                first + 1,
+            )?;
         }
-        Ok(())
+        if anchors.pop() != Some(self.trusted) {
+            return Err(SegmentsError::Changed { first: 0, end: self.trusted.size });
+        }
+        Ok(Checked { marks, anchors })
     }
 }

@@ -12,6 +12,10 @@ const DOMAIN: DomainId = [7; 16];
 
 /// `count` steps of a chain, and where it ends after each number of them.
 fn chain(count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+    chain_of(1, count)
+}
+
+fn chain_of(byte: u8, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
     let mut head = Head::genesis(&DOMAIN);
     let mut ends = vec![ChainEnd { size: 0, hash: head.hash }];
     let mut steps = Vec::new();
@@ -20,7 +24,7 @@ fn chain(count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
             index,
             sequence: index + 1,
             log_index: index,
-            entry: Some(SealedEntry { key: 1, commitment: vec![1; 32], sealed: vec![9; 40] }),
+            entry: Some(SealedEntry { key: 1, commitment: vec![byte; 32], sealed: vec![9; 40] }),
             ..Step::default()
         };
         step.hash = head.append(&StepData::from_proto(&step).unwrap()).to_vec();
@@ -98,12 +102,7 @@ fn a_torn_end_beyond_the_snapshot_is_cut() {
 /// What a start and the scrubbing after it find.
 fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<Segments, SegmentsError> {
     let mut segments = Segments::open(dir, DOMAIN, keep)?;
-    let mut checked = Vec::new();
-    segments.scrub().run(|file| {
-        checked.push(file);
-        true
-    })?;
-    checked.into_iter().for_each(|file| segments.checked(file));
+    segments.checked(segments.scrub().run(|| true)?);
     Ok(segments)
 }
 
@@ -158,24 +157,45 @@ fn files_of_two_histories_do_not_join() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 25);
     let first = path_of(dir.path(), 1);
-    let mut other = Head::genesis(&DOMAIN);
     let mut bytes = fs::read(&first).unwrap()[..segment::HEADER_LEN].to_vec();
-    for index in 0..10 {
-        let mut step = Step {
-            index,
-            sequence: index + 1,
-            log_index: index,
-            entry: Some(SealedEntry { key: 1, commitment: vec![2; 32], sealed: vec![9; 40] }),
-            ..Step::default()
-        };
-        step.hash = other.append(&StepData::from_proto(&step).unwrap()).to_vec();
-        bytes.extend(segment::encode_frame(&step));
-    }
+    bytes.extend(chain_of(2, 10).0.iter().flat_map(segment::encode_frame));
     fs::write(&first, bytes).unwrap();
     assert!(matches!(
         open_and_scrub(dir.path(), ends[25]),
         Err(SegmentsError::Chain { file, .. }) if file == path_of(dir.path(), 2)
     ));
+}
+
+#[test]
+fn verified_reads_cover_any_range_after_the_scrub() {
+    let dir = tempfile::tempdir().unwrap();
+    let (steps, ends) = written(dir.path(), 600);
+    let unchecked = Segments::open(dir.path(), DOMAIN, ends[305]).unwrap();
+    assert!(matches!(unchecked.plan_verified(300, 305), Err(SegmentsError::Unchecked)));
+    let mut segments = open_and_scrub(dir.path(), ends[305]).unwrap();
+    write(&mut segments, &steps[305..]);
+    let edges = [0, 1, 10, 255, 256, 257, 300, 301, 305, 306, 512, 599, 600];
+    for first in edges {
+        for end in edges.into_iter().filter(|end| *end >= first) {
+            let read = segments.plan_verified(first, end).unwrap().run().unwrap();
+            assert_eq!(read, &steps[first as usize..end as usize]);
+        }
+    }
+}
+
+/// An attacker replaces all files with another valid chain.
+#[test]
+fn a_history_that_changes_after_the_start_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, ends) = written(dir.path(), 25);
+    let unchecked = Segments::open(dir.path(), DOMAIN, ends[25]).unwrap();
+    let checked = open_and_scrub(dir.path(), ends[25]).unwrap();
+    write(&mut Segments::open(dir.path(), DOMAIN, ends[0]).unwrap(), &chain_of(2, 25).0);
+    assert!(matches!(unchecked.scrub().run(|| true), Err(SegmentsError::Changed { .. })));
+    for first in 0..25 {
+        let read = checked.plan_verified(first, first + 1).unwrap().run();
+        assert!(matches!(read, Err(SegmentsError::Changed { .. })));
+    }
 }
 
 /// A filesystem in memory that holds so many files.
@@ -223,7 +243,7 @@ fn a_segment_that_finds_no_room_to_begin_waits_for_it() {
     assert!(segments.pending_bytes() > 0, "the disk was to be full");
     assert!(segments.unsynced().is_err(), "no snapshot may name what is not on the disk");
     assert!(matches!(segments.plan(0, 35), Err(SegmentsError::Absent { have: 15, .. })));
-    assert_eq!(read(&segments, 0, 15), &steps[..15]);
+    assert_eq!(segments.plan_verified(0, 15).unwrap().run().unwrap(), &steps[..15]);
 
     disk.grow(100);
     write(&mut segments, &steps[35..]);

@@ -11,7 +11,7 @@ use super::{BUILDING, Current, Snapshot, SnapshotData, SnapshotError, SnapshotSt
 use crate::applied::{Applied, Frozen};
 use crate::codec;
 use crate::counters::Counters;
-use crate::disk::OnFile;
+use crate::disk::{OnFile, open_file};
 use crate::standing::Standings;
 use crate::types::{SnapshotMeta, Types};
 
@@ -67,7 +67,7 @@ impl SnapshotStore {
         let unsynced = applied.segments().unsynced()?;
         unsynced.map_or(Ok(()), |unsynced| unsynced.sync())?;
         let fingerprint = writer.finish()?;
-        let file = std::fs::File::open(unnamed).on(unnamed)?;
+        let file = open_file(unnamed).on(unnamed)?;
         let current = Current { meta: meta.clone(), path: unnamed.to_owned(), fingerprint };
         self.adopt(unnamed, current)?;
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })

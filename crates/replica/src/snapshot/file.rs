@@ -15,7 +15,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use conclave_proto::store::{SnapshotItem, snapshot_item};
 use prost::Message;
 
-use crate::disk::{FileError, OnFile};
+use crate::disk::{FileError, OnFile, create_file};
 
 /// Largest encoded item: the store keeps its own below 2 MiB.
 const ITEM_BYTES_MAX: usize = 4 << 20;
@@ -43,7 +43,7 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn create(path: &Path) -> Result<Self, FileError> {
-        let file = File::options().read(true).write(true).create(true).truncate(true).open(path);
+        let file = create_file(path);
         let file = BufWriter::new(file.on(path)?);
         Ok(Self { path: path.to_owned(), file, digest: Running::new() })
     }

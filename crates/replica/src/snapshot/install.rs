@@ -13,7 +13,7 @@ use super::{
     Current, RECEIVING, Received, Snapshot, SnapshotData, SnapshotError, SnapshotStore, StagedSteps,
 };
 use crate::applied::{Applied, Restored};
-use crate::disk::OnFile;
+use crate::disk::{OnFile, create_file};
 use crate::segments::ChainEnd;
 use crate::types::SnapshotMeta;
 
@@ -64,7 +64,7 @@ impl Arrived {
 impl SnapshotStore {
     pub(crate) fn receive(&self) -> Result<Receiving, SnapshotError> {
         let path = self.dir.join(RECEIVING);
-        let file = File::create(&path).on(&path)?;
+        let file = create_file(&path).on(&path)?;
         Ok(Receiving { path, file, bytes: 0 })
     }
 

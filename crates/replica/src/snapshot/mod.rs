@@ -22,7 +22,7 @@ use conclave_store::Restorer;
 use crate::applied::{Record, Restored};
 use crate::codec::{self, CodecError};
 use crate::config::ReplicaConfig;
-use crate::disk::{FileError, OnFile, create_dir, passes, sync_dir};
+use crate::disk::{FileError, OnFile, create_dir, open_file, passes, sync_dir};
 use crate::disk_mac::{DiskMac, snapshot_tag};
 use crate::types::{Leader, PeerNode, RaftId, SnapshotMeta};
 
@@ -109,7 +109,7 @@ impl Current {
     }
 
     fn open(&self) -> Result<Snapshot, SnapshotError> {
-        let file = File::open(&self.path).on(&self.path)?;
+        let file = open_file(&self.path).on(&self.path)?;
         let Current { meta, fingerprint, .. } = self.clone();
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }

@@ -12,7 +12,7 @@ use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD, Reader, encode_frame}
 use conclave_proto::audit::Step;
 
 use super::{STAGED_STEPS, SnapshotError, SnapshotStore};
-use crate::disk::OnFile;
+use crate::disk::{OnFile, create_file};
 use crate::segments::ChainEnd;
 
 /// Takes in steps, from where this node's history ends to where the snapshot's does.
@@ -38,7 +38,7 @@ impl StepStager {
         target: ChainEnd,
     ) -> Result<Self, SnapshotError> {
         let path = store.dir.join(STAGED_STEPS);
-        let file = BufWriter::new(File::create(&path).on(&path)?);
+        let file = BufWriter::new(create_file(&path).on(&path)?);
         Ok(Self { path, file, first: from.size, at: from, target })
     }
 

@@ -33,3 +33,19 @@ fn only_the_received_file_is_installed() {
     let installed = store.install(&bench.applied, received.snapshot);
     assert!(matches!(installed, Err(SnapshotError::Changed { .. })), "{installed:?}");
 }
+
+#[test]
+fn a_link_to_another_file_is_neither_sent_nor_overwritten() {
+    let (bench, store, _) = store_with("disabled");
+    let pin = bench.config.data_dir.join("pin");
+    fs::write(&pin, "secret").unwrap();
+    let snapshot = store.current().as_ref().unwrap().path.clone();
+    fs::remove_file(&snapshot).unwrap();
+    for link in [snapshot, store.dir.join(RECEIVING), store.dir.join(BUILDING)] {
+        std::os::unix::fs::symlink(&pin, link).unwrap();
+    }
+    assert!(
+        store.get().is_err() && store.receive().is_err() && store.build(&bench.applied).is_err()
+    );
+    assert_eq!(fs::read(pin).unwrap(), b"secret");
+}

@@ -5,8 +5,11 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::common::{Cluster, DOMAIN, Tweak, all_steps, number_of, record};
+use crate::log_support::append;
 use conclave_crypto::Key;
+use conclave_replica::log::{LogStore, Owner};
 use conclave_replica::recovery::{FAR, RecoveryError, Source, read, rebuild};
+use conclave_replica::types::{Entry, Leader, LogId, Payload};
 use conclave_replica::{PeerNode, Standing};
 use conclave_store::View;
 
@@ -137,4 +140,36 @@ async fn damage_is_refused_and_what_is_left_can_be_used_by_itself() {
     bytes[middle] ^= 1;
     fs::write(one("snapshot"), &bytes).unwrap();
     assert!(matches!(read(&snapshot).await, Err(RecoveryError::Snapshot(_))));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_link_in_the_source_copies_no_secret() {
+    let cluster = stopped(NONE, 1).await;
+    let share = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&share, "an operator share").unwrap();
+    std::os::unix::fs::symlink(&share, cluster.data_dir(1).join("audit/x.seg")).unwrap();
+    let (source, made) = (source(&cluster, 1), cluster.data_dir(1 << 50));
+    rebuild(&source, &read(&source).await.unwrap(), &made, lone(), key()).await.unwrap();
+    assert!(content(&made).values().all(|bytes| bytes != b"an operator share"));
+}
+
+/// The log of a former leader has entries that were never committed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_log_of_another_history_does_not_continue_a_snapshot() {
+    let cluster = stopped(SNAPSHOTS, 150).await;
+    let (source, path) = (source(&cluster, 1), cluster.data_dir(1).join("raft"));
+    let holding = read(&source).await.unwrap();
+    fs::remove_dir_all(&path).unwrap();
+    let mut log = LogStore::open(&path, Owner { domain: DOMAIN, raft_id: 1 }).unwrap();
+    let entry = |index| Entry {
+        log_id: LogId::new(Leader { term: 0, node_id: 1 }, index),
+        payload: Payload::default(),
+    };
+    append(&mut log, (0..=holding.last.index).map(entry).collect()).await.unwrap();
+    drop(log);
+
+    let refused = read(&source).await.unwrap_err();
+    assert!(refused.to_string().contains("different times"), "{refused}");
+    let refused = rebuild(&source, &holding, &cluster.data_dir(1 << 50), lone(), key()).await;
+    assert!(matches!(refused, Err(RecoveryError::Changed)), "{refused:?}");
 }

@@ -173,6 +173,9 @@ async fn read(hosted: &Arc<Hosted>, first: u64, end: u64) -> Result<Vec<Step>, S
         .await
         .map_err(|_| unavailable("reading the audit log ended unexpectedly"))?
         .map_err(|error| {
+            if matches!(error, conclave_replica::SegmentsError::Unchecked) {
+                return unavailable(error.to_string());
+            }
             tracing::error!(%error, "the audit log cannot be read");
             unavailable("the audit log cannot be read here; the node's log has the reason")
         })
