@@ -91,7 +91,7 @@ impl StartCodes {
         let found = self.all().into_iter().find(|(known, _)| known.as_ref() == name);
         found.map(|(_, code)| code).ok_or_else(|| {
             CliError::Usage(format!(
-                "the start code of {name} is not known here; read it on that machine, in the file start-code in /run/conclave or in the data folder, and give --start-code {name}=CODE"
+                "the start code of {name} is not known here; read it on that machine, in /run/conclave/start-code or the configured start_code_file, and give --start-code {name}=CODE"
             ))
         })
     }
@@ -115,7 +115,7 @@ impl StartCodes {
                 Ok(StartKey(start_key))
             }
             _ => Err(CliError::NotDone(format!(
-                "this is not the start code of {name}. The code changes at each start: read it again on that machine, in the file start-code in /run/conclave or in the data folder. If it is the same, another machine answers in place of {name}. Nothing secret was sent"
+                "this is not the start code of {name}. The code changes at each start: read it again on that machine, in /run/conclave/start-code or the configured start_code_file. If it is the same, another machine answers in place of {name}. Nothing secret was sent"
             ))),
         }
     }

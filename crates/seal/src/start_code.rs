@@ -121,7 +121,7 @@ impl FromStr for StartCode {
 /// The text is no start code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a start code has {LEN} letters and digits, such as K7QF2-MZD4A-…; read the code in the file start-code in /run/conclave or in the data folder"
+    "a start code has {LEN} letters and digits, such as K7QF2-MZD4A-…; read the code in /run/conclave/start-code or the configured start_code_file"
 )]
 pub struct StartCodeError;
 

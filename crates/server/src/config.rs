@@ -31,6 +31,7 @@ pub(crate) use seal::Seal;
 #[serde(deny_unknown_fields)]
 struct RawConfig {
     data_dir: PathBuf,
+    start_code_file: Option<PathBuf>,
     domain: Option<String>,
     join_token: Option<PathBuf>,
     #[serde(default)]
@@ -123,6 +124,8 @@ pub struct RaftTimes {
 pub struct Config {
     /// Where the node keeps everything.
     pub data_dir: PathBuf,
+    /// Where the node writes its start code. Operators trust this file, so it is outside the data folder.
+    pub start_code_file: PathBuf,
     /// The only domain that the node enters, if the operator named one.
     pub domain: Option<DomainId>,
     /// The file with which a new node gets into a domain, if there is one.
@@ -247,8 +250,19 @@ impl Config {
                 expected: "needs 3 × heartbeat_ms <= election_ms_min < election_ms_max",
             });
         }
+        let data_dir = folder.join(raw.data_dir);
+        let start_code_file =
+            folder.join(raw.start_code_file.unwrap_or_else(|| "/run/conclave/start-code".into()));
+        if start_code_file.starts_with(&data_dir) {
+            return Err(ConfigError::Value {
+                key: "start_code_file",
+                value: start_code_file.display().to_string(),
+                expected: "must be outside data_dir, because an attacker with the disk could change the code",
+            });
+        }
         Ok(Self {
-            data_dir: folder.join(raw.data_dir),
+            data_dir,
+            start_code_file,
             domain: raw.domain.map(|text| domain(&text)).transpose()?,
             join_token: raw.join_token.map(|path| folder.join(path)),
             region: place("region", raw.region)?,
@@ -398,6 +412,7 @@ mod tests {
     fn what_does_not_hold_is_refused_with_the_key_named() {
         for (from, to, names) in [
             ("region", "regoin", "regoin"),
+            ("data_dir", "start_code_file = 'data/code'\ndata_dir", "start_code_file"),
             ("data_dir", "worker_threads = 0\ndata_dir", "worker_threads"),
             ("127.0.0.1:7400", "0.0.0.0:7400", "api.advertise"),
             ("127.0.0.1:7400", "localhost", "api.listen"),

@@ -3,7 +3,6 @@
 //! ```text
 //! <data_dir>/lock                        held while a node runs
 //! <data_dir>/enrolment                   HPKE key pair, made once for an empty folder
-//! <data_dir>/start-code                  name and start code of the process that runs, or ran last
 //! <data_dir>/domains/<hex id>/identity   which domain, and as which Raft id
 //! <data_dir>/domains/<hex id>/shares/<epoch>
 //! <data_dir>/domains/<hex id>/recovered  what it was made from, if the quorum was once lost
@@ -89,6 +88,11 @@ pub enum FolderError {
         /// The node that was started.
         name: String,
     },
+    /// The start code cannot be written.
+    #[error(
+        "cannot write the start code: {0}; create this folder for the node's user, or set `start_code_file` in the configuration"
+    )]
+    StartCode(Box<FolderError>),
 }
 
 /// A locked data folder.
@@ -109,16 +113,13 @@ impl Folder {
             .truncate(false)
             .write(true)
             .mode(0o600)
+            .custom_flags(rustix::fs::OFlags::NOFOLLOW.bits() as i32)
             .open(&lock_path)
             .map_err(io_at(&lock_path))?;
         if rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err() {
             return Err(FolderError::InUse { path: path.to_owned() });
         }
-        // Whoever wrote to this folder while the node was stopped may have left a code of another machine.
-        match fs::remove_file(path.join("start-code")) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(io_at(path)(error)),
-            _ => Ok(Self { path: path.to_owned(), _lock: lock }),
-        }
+        Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
     /// The node's enrolment key, made when the folder is new.
@@ -142,28 +143,6 @@ impl Folder {
         let bytes = Zeroizing::new(file.encode_to_vec());
         zeroize::Zeroize::zeroize(&mut file.private_key);
         write(&self.path.join("enrolment"), &bytes)
-    }
-
-    /// Writes the start code to the file `start-code`: in the folder of the service under /run, which systemd empties at each
-    /// stop, or in the data folder.
-    pub(crate) fn put_start_code(&self, name: &str, code: &StartCode) -> Result<(), FolderError> {
-        write(&self.start_code(), format!("{name} {code}\n").as_bytes())
-    }
-
-    /// Removes the file with the start code.
-    pub(crate) fn remove_start_code(&self) -> Result<(), FolderError> {
-        let path = self.start_code();
-        match fs::remove_file(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            removed => removed.map_err(io_at(&path)),
-        }
-    }
-
-    /// The file with the start code.
-    pub(crate) fn start_code(&self) -> PathBuf {
-        let runtime = std::env::var("RUNTIME_DIRECTORY").unwrap_or_default();
-        let folder = runtime.split(':').next().filter(|path| !path.is_empty()).map(Path::new);
-        folder.unwrap_or(&self.path).join("start-code")
     }
 
     /// The domain in this folder, if there is one.
@@ -272,6 +251,12 @@ pub(crate) struct DomainFolder {
     pub(crate) recovered: Option<Recovered>,
 }
 
+/// The associated data of a recovered disk key. It covers the facts about the source, which later enter the audit log.
+pub(crate) fn recovery_context(raft_id: u64, recovered: &Recovered) -> Vec<u8> {
+    let facts = Recovered { disk_keys: Vec::new(), ..recovered.clone() };
+    [&raft_id.to_be_bytes()[..], &facts.encode_to_vec()].concat()
+}
+
 fn recovered(domain: &Path) -> Result<Option<Recovered>, FolderError> {
     let path = domain.join("recovered");
     let Some(bytes) = read(&path)? else { return Ok(None) };
@@ -309,10 +294,10 @@ impl DomainFolder {
     /// The key of the codes on a recovered disk, which has no share yet. `root` must be a root key of the domain, because
     /// everybody can make the key of a recovered folder under a key of their own.
     pub(crate) fn recovered_disk_key(&self, epoch: EpochNumber, root: &Key) -> Option<Key> {
-        let (under, context) =
-            ((root, DomainId(self.domain_id), epoch), self.raft_id.to_be_bytes());
-        let keys = self.recovered.iter().flat_map(|recovered| &recovered.disk_keys);
-        let mut keys = keys.filter(|key| key.share_epoch == epoch.0);
+        let recovered = self.recovered.as_ref()?;
+        let under = (root, DomainId(self.domain_id), epoch);
+        let context = recovery_context(self.raft_id, recovered);
+        let mut keys = recovered.disk_keys.iter().filter(|key| key.share_epoch == epoch.0);
         keys.find_map(|key| decrypt_disk_keys(&key.encrypted, under, &context)?.pop())
     }
 
@@ -368,6 +353,26 @@ impl DomainFolder {
     }
 }
 
+/// Writes the line `NAME CODE` to `path`, or removes the file if the node has no code to show.
+pub(crate) fn put_start_code(
+    path: &Path,
+    name: &str,
+    code: Option<&StartCode>,
+) -> Result<(), FolderError> {
+    let Some(code) = code else { return remove_if_present(path) };
+    path.parent()
+        .map_or(Ok(()), make_dir)
+        .and_then(|()| write(path, format!("{name} {code}\n").as_bytes()))
+        .map_err(|error| FolderError::StartCode(Box::new(error)))
+}
+
+fn remove_if_present(path: &Path) -> Result<(), FolderError> {
+    match fs::remove_file(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed.map_err(io_at(path)),
+    }
+}
+
 /// Refuses links in `path`.
 fn refuse_links(path: &Path) -> Result<(), FolderError> {
     let metadata = path.symlink_metadata().map_err(io_at(path))?;
@@ -409,10 +414,7 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, FolderError> {
 fn write(path: &Path, bytes: &[u8]) -> Result<(), FolderError> {
     let beside = path.with_extension("new");
     // A new file, because whoever wrote to this folder while the node was stopped may have left a link there.
-    match fs::remove_file(&beside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(io_at(&beside)(error)),
-        _ => {}
-    }
+    remove_if_present(&beside)?;
     let mut file = OpenOptions::new()
         .create_new(true)
         .write(true)
@@ -446,6 +448,9 @@ fn io_at(path: &Path) -> impl FnOnce(io::Error) -> FolderError + '_ {
 
 #[cfg(test)]
 mod tests {
+    use conclave_proto::seal::RecoveredDiskKey;
+    use conclave_seal::stored::encrypt_disk_keys;
+
     use super::*;
 
     #[test]
@@ -463,11 +468,7 @@ mod tests {
             domain.drop_share(1).unwrap();
             *folder.enrolment().unwrap().public().as_bytes()
         };
-        // Written while the node was stopped, perhaps by somebody else.
-        let planted = dir.path().join("start-code");
-        fs::write(&planted, "n3 K7QF2-MZD4A-K7QF2-MZD4A-K7QF2").unwrap();
         let folder = Folder::open(dir.path()).unwrap();
-        assert!(!planted.exists());
         assert_eq!(folder.enrolment().unwrap().public().as_bytes(), &public);
         let domain = folder.domain().unwrap().unwrap();
         assert_eq!((domain.domain_id, domain.raft_id), ([7; 16], 3));
@@ -475,5 +476,21 @@ mod tests {
         assert_eq!(epochs, [2, 3]);
         folder.remove_domain(&domain).unwrap();
         assert!(folder.domain().unwrap().is_none());
+    }
+
+    #[test]
+    fn a_recovered_disk_key_opens_only_with_the_true_facts() {
+        let (root, epoch) = (Key::generate(&mut SystemEntropy), EpochNumber(1));
+        let facts = Recovered { last_index: 7, ..Recovered::default() };
+        let (under, context) = ((&root, DomainId([7; 16]), epoch), recovery_context(3, &facts));
+        let encrypted = encrypt_disk_keys(&[&root], under, &context, &mut SystemEntropy);
+        let opens_with = |last_index| {
+            let disk_keys = vec![RecoveredDiskKey { share_epoch: 1, encrypted: encrypted.clone() }];
+            let recovered = Some(Recovered { last_index, disk_keys, ..facts.clone() });
+            let folder =
+                DomainFolder { path: PathBuf::new(), domain_id: [7; 16], raft_id: 3, recovered };
+            folder.recovered_disk_key(epoch, &root).is_some()
+        };
+        assert!(opens_with(7) && !opens_with(8));
     }
 }

@@ -23,7 +23,7 @@ use crate::credentials::Credentials;
 use crate::dialer::Dialer;
 use crate::drain::Admission;
 use crate::error::StartError;
-use crate::folder::{DomainFolder, Folder, FolderError};
+use crate::folder::{DomainFolder, Folder, FolderError, put_start_code};
 use crate::hosted::Hosted;
 use crate::joining::Joining;
 use crate::listener::App;
@@ -351,17 +351,17 @@ impl Node {
     }
 
     fn show_start_code(&self) -> Result<(), FolderError> {
+        let file = &self.config.start_code_file;
         let start_keys = self.start_keys();
         if start_keys.is_of_token {
-            return self.folder.remove_start_code();
+            return put_start_code(file, &self.name, None);
         }
         // The log must not be a source of start codes, because the log also quotes other machines.
-        let file = self.folder.start_code();
         info!(
             ?file,
             "to add or unseal this node, take the start code from this file, never from a log"
         );
-        self.folder.put_start_code(&self.name, &start_keys.code)
+        put_start_code(file, &self.name, Some(&start_keys.code))
     }
 
     /// This node as the records have it.

@@ -97,7 +97,7 @@ impl Cluster {
     /// The command `conclave WORDS` of the operator.
     pub(crate) fn command(&self, words: &str) -> Command {
         let endpoints: Vec<_> = self.nodes.iter().map(|node| node.api.to_string()).collect();
-        let code = |node: &Node| node.data.join("start-code").display().to_string();
+        let code = |node: &Node| format!("{}/start-code", node.name);
         let mut command = Command::new(&self.conclave);
         command
             .args(words.split_whitespace())

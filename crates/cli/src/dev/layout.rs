@@ -142,7 +142,7 @@ impl Layout {
 
     /// Where the nodes show their start codes.
     pub(super) fn start_code_files(&self) -> Vec<PathBuf> {
-        self.nodes.iter().map(|node| node.data_dir.join("start-code")).collect()
+        self.nodes.iter().map(|node| node.data_dir.with_file_name("start-code")).collect()
     }
 
     /// Where the certificates are while nothing is published.
@@ -234,7 +234,8 @@ impl Layout {
 /// One worker thread for each node, because all nodes share the processors of one machine.
 fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
-        "data_dir = \"data\"\nregion = \"local\"\nzone = \"{name}\"\nworker_threads = 1\n\n\
+        "data_dir = \"data\"\nstart_code_file = \"start-code\"\n\
+         region = \"local\"\nzone = \"{name}\"\nworker_threads = 1\n\n\
          [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
          [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n",
         name = plan.name,

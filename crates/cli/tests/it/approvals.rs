@@ -93,7 +93,7 @@ fn an_empty_node_belongs_to_its_owner() {
         };
         refused(&mut init("K7QF2-MZD4A-K7QF2-MZD4A-K7QF2"), "this is not the start code of");
         assert_eq!(cluster.status_at("n2").unwrap()["initialized"], false);
-        let text = std::fs::read_to_string(cluster.node("n2").data_dir.join("start-code")).unwrap();
+        let text = std::fs::read_to_string(cluster.node("n2").start_code_file()).unwrap();
         run(&mut init(text.trim().strip_prefix("n2 ").unwrap()));
     });
 }
@@ -125,8 +125,7 @@ fn one_wrong_share_is_refused_alone_and_the_right_shares_count() {
 #[test]
 fn an_impostor_is_not_unsealed() {
     with_each_seal(1, |cluster| {
-        let shown =
-            std::fs::read_to_string(cluster.node("n1").data_dir.join("start-code")).unwrap();
+        let shown = std::fs::read_to_string(cluster.node("n1").start_code_file()).unwrap();
         cluster.kill("n1");
         // The impostor has no HSM.
         let environment = std::mem::take(&mut cluster.nodes[0].env);

@@ -73,7 +73,7 @@ const FALSE_CODE: &str = "start_code=AAAAA-BBBBB-CCCCC-DDDDD-EEEEE";
 fn no_start_code_comes_from_a_log_or_a_false_node() {
     let mut cluster = Cluster::start(1);
     cluster.add_spare_node("n2");
-    let file = std::fs::read_to_string(cluster.node("n2").data_dir.join("start-code")).unwrap();
+    let file = std::fs::read_to_string(cluster.node("n2").start_code_file()).unwrap();
     assert!(!cluster.log_of("n2").contains(file.trim().rsplit(' ').next().unwrap()));
 
     cluster.kill("n2");

@@ -261,7 +261,7 @@ fn plant_domain(nodes: &Nodes, root: (EpochNumber, &Key)) -> Result<(), tonic::S
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
     let authority = Ca::of(&nodes.dir.path().join("pki"));
     let target = nodes.node("n1");
-    let file = std::fs::read_to_string(target.data_dir.join("start-code")).unwrap();
+    let file = std::fs::read_to_string(target.start_code_file()).unwrap();
     let start_code = file.trim().rsplit(' ').next().unwrap();
     let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
     let domain = identity.keys().domain();
@@ -308,7 +308,7 @@ fn a_process_never_returns_to_an_earlier_raft_id() {
 fn admit_n1(nodes: &Nodes, raft_ids: &[u64]) -> Vec<bool> {
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
     let authority = Ca::of(&nodes.dir.path().join("pki"));
-    let file = std::fs::read_to_string(nodes.node("n1").data_dir.join("start-code")).unwrap();
+    let file = std::fs::read_to_string(nodes.node("n1").start_code_file()).unwrap();
     let start_code = file.trim().rsplit(' ').next().unwrap();
     let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
     let (domain, entropy) = (identity.keys().domain(), &mut SystemEntropy);
@@ -419,7 +419,7 @@ fn prepare(nodes: &Nodes, at: &str) -> InitShares {
 fn prepare_as(nodes: &Nodes, at: &str, principal: &str) -> Result<InitShares, String> {
     let member = |id: &&str| {
         let NodeInfo { peer, data_dir, .. } = nodes.node(id);
-        let text = std::fs::read_to_string(data_dir.join("start-code")).unwrap();
+        let text = std::fs::read_to_string(data_dir.with_file_name("start-code")).unwrap();
         let start_code = text.trim().strip_prefix(&format!("{id} ")).unwrap().to_owned();
         InitMember { name: (*id).to_owned(), peer: peer.clone(), start_code }
     };

@@ -76,7 +76,7 @@ fn a_root_key_from_an_impostor_is_refused() {
     let cluster = Cluster::start(3);
     let impostor = Impostor::with_files_of(&cluster, "n3");
     let leader = cluster.node(&cluster.leader()).clone();
-    let file = std::fs::read_to_string(leader.data_dir.join("start-code")).unwrap();
+    let file = std::fs::read_to_string(leader.start_code_file()).unwrap();
     let start_code = file.trim().rsplit(' ').next().unwrap();
     let (domain_id, raft_id) = (impostor.domain_id.to_vec(), raft_id(&cluster, &leader.id));
     Runtime::new().unwrap().block_on(async {

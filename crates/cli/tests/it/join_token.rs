@@ -106,7 +106,7 @@ fn a_join_token_is_good_for_one_membership() {
     });
     // Who has the token knows the start code that the node had until now.
     wait_for("another start code", LONG, || {
-        let shown = fs::read_to_string(cluster.node("n4").data_dir.join("start-code")).ok()?;
+        let shown = fs::read_to_string(cluster.node("n4").start_code_file()).ok()?;
         (!shown.contains(&start_code)).then_some(())
     });
     let list = ["--output", "json", "audit", "list", "--action", "AddNodes"];
@@ -119,7 +119,7 @@ fn a_join_token_is_good_for_one_membership() {
     cluster.restart("n4");
     is_refused(&cluster, "n4", "was a member before");
     // The thief could answer for this start code. So nobody must see it and approve it.
-    assert!(!cluster.node("n4").data_dir.join("start-code").exists());
+    assert!(!cluster.node("n4").start_code_file().exists());
     cluster.kill("n4");
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n4"]));
     fs::remove_file(cluster.dir.path().join("n4/log")).unwrap();
@@ -131,7 +131,7 @@ fn a_join_token_is_good_for_one_membership() {
     give_token(&cluster, "n4", &[1, 2, 3]);
     cluster.restart("n4");
     cluster.wait_state("n4", "open");
-    let shown = cluster.node("n4").data_dir.join("start-code");
+    let shown = cluster.node("n4").start_code_file();
     wait_for("a start code", LONG, || shown.exists().then_some(()));
     // A member does not need the file any more.
     cluster.kill("n4");

@@ -250,7 +250,7 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
     };
     if !expected.is_of((&start_key, &enrolment_key), &hello.encrypted_salt) {
         return Err(precondition(format!(
-            "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in the file start-code in /run/conclave or in the data folder. If it is the same, another machine answers in place of {name}"
+            "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in /run/conclave/start-code or the configured start_code_file. If it is the same, another machine answers in place of {name}"
         )));
     }
     // The code vouches for the keys only, so the process itself must say the rest.

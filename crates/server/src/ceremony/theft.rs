@@ -75,7 +75,7 @@ impl Order<'_> {
             let (name, peer) = (member.name.clone(), member.peer.clone());
             let start_code = start_codes.get(&name).cloned().ok_or_else(|| {
                 precondition(format!(
-                    "the start code of {name} is not known, and without it {name} would get no share; read it on that machine, in the file start-code in /run/conclave or in the data folder, and give --start-code {name}=CODE"
+                    "the start code of {name} is not known, and without it {name} would get no share; read it on that machine, in /run/conclave/start-code or the configured start_code_file, and give --start-code {name}=CODE"
                 ))
             })?;
             let greeted = greet(node, &InitMember { name, peer, start_code }).await;

@@ -15,7 +15,7 @@ use zeroize::Zeroizing;
 
 use super::{Found, From, RecoverError, Statement, operator_record};
 use crate::config::Config;
-use crate::folder::{FORMAT, Folder};
+use crate::folder::{FORMAT, Folder, recovery_context};
 
 /// A data folder that was made.
 #[derive(Clone, Debug)]
@@ -56,7 +56,7 @@ pub async fn begin(
         return Err(RecoverError::NotEmpty(config.data_dir));
     }
     let holding = recovery::read(&found.source).await?;
-    if (holding.last.index, holding.audit_head) != (stated.last_index, stated.audit_head) {
+    if found.state(&holding)? != *stated {
         return Err(recovery::RecoveryError::Changed.into());
     }
     let domain = DomainId(holding.domain_id);
@@ -78,18 +78,8 @@ pub async fn begin(
     let raft_id =
         recovery::rebuild(&found.source, &holding, unfinished.path(), node, disk_key.duplicate())
             .await?;
-    let encrypted = |(epoch, root): &(EpochNumber, Key)| RecoveredDiskKey {
-        share_epoch: epoch.0,
-        encrypted: encrypt_disk_keys(
-            &[&disk_key],
-            (root, domain, *epoch),
-            &raft_id.to_be_bytes(),
-            &mut SystemEntropy,
-        ),
-    };
-    let disk_keys = roots.iter().map(encrypted).collect();
     let made_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
-    let recovered = Recovered {
+    let mut recovered = Recovered {
         format: FORMAT,
         node: name.clone(),
         made_ms: u64::try_from(made_ms).unwrap_or(u64::MAX),
@@ -100,8 +90,14 @@ pub async fn begin(
         time_ms: stated.time_ms,
         audit_size: stated.audit_size,
         audit_head: stated.audit_head.to_vec(),
-        disk_keys,
+        disk_keys: Vec::new(),
     };
+    let context = recovery_context(raft_id, &recovered);
+    for (epoch, root) in &roots {
+        let encrypted =
+            encrypt_disk_keys(&[&disk_key], (root, domain, *epoch), &context, &mut SystemEntropy);
+        recovered.disk_keys.push(RecoveredDiskKey { share_epoch: epoch.0, encrypted });
+    }
     unfinished.finish(raft_id, &recovered)?;
     Ok(Made { node: name, data_dir: config.data_dir, raft_id })
 }

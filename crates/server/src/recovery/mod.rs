@@ -39,7 +39,7 @@ pub enum From {
 }
 
 /// The statement that operators see before they decide on a recovery.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement {
     /// The domain's id.
     pub domain_id: [u8; 16],

@@ -58,6 +58,12 @@ pub struct NodeInfo {
     pub env: BTreeMap<String, String>,
 }
 
+impl NodeInfo {
+    pub fn start_code_file(&self) -> PathBuf {
+        self.config.with_file_name("start-code")
+    }
+}
+
 pub struct Cluster {
     pub dir: tempfile::TempDir,
     /// A folder on a tmpfs.
@@ -512,7 +518,7 @@ impl Cluster {
 
 /// Where these nodes show their start codes, as `CONCLAVE_START_CODES` has it.
 pub fn start_code_files(nodes: &[NodeInfo]) -> String {
-    let file = |node: &NodeInfo| node.data_dir.join("start-code").display().to_string();
+    let file = |node: &NodeInfo| node.start_code_file().display().to_string();
     nodes.iter().map(file).collect::<Vec<_>>().join(":")
 }
 
@@ -529,7 +535,8 @@ pub fn spare_node(pki: &Path, folder: &Path, id: &str) -> NodeInfo {
     std::fs::write(
         &config,
         format!(
-            "data_dir = \"data\"\nregion = \"local\"\nzone = \"{id}\"\n\n\
+            "data_dir = \"data\"\nstart_code_file = \"start-code\"\n\
+         region = \"local\"\nzone = \"{id}\"\n\n\
              [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
              [tls]\nca = {ca:?}\ncert = \"{id}.pem\"\nkey = \"{id}.key\"\n",
             ca = pki.join("ca.pem"),
