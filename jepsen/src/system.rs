@@ -5,6 +5,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+pub(crate) use conclave_faults::output;
 
 /// Ends a wait that would never end. No verdict depends on a shorter time.
 const WAIT_MAX: Duration = Duration::from_secs(90);
@@ -27,15 +28,6 @@ pub(crate) fn enter_namespaces() -> Result<()> {
         return Err(error).context("cannot run unshare; install util-linux");
     }
     shell("mkdir -p /run/netns; mount -t tmpfs none /run/netns; ip link set lo up").map(drop)
-}
-
-/// Runs a command that must succeed, and returns its standard output.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
-    let words: Vec<_> = std::iter::once(command.get_program()).chain(command.get_args()).collect();
-    let name = words.join(" ".as_ref()).display().to_string();
-    let done = command.output().with_context(|| format!("cannot run `{name}`"))?;
-    ensure!(done.status.success(), "`{name}`: {}", String::from_utf8_lossy(&done.stderr).trim());
-    Ok(String::from_utf8(done.stdout)?)
 }
 
 /// Runs a shell script that stops at the first error. Nothing is quoted, so pass paths through [`output`].

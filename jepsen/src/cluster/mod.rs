@@ -1,6 +1,5 @@
 //! A cluster of real processes, operated through the command line like a production cluster.
 
-mod disk;
 pub(crate) mod network;
 mod node;
 

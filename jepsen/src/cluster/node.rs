@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use conclave_faults::{Clock, Disk};
 use conclave_hsm_faults::softhsm::{self, SoftHsm};
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 use time::{OffsetDateTime, format_description::well_known::Rfc3339};
 
-use super::disk::Disk;
-use crate::system::{retry, shell};
+use crate::system::retry;
 
 const PIN: &str = "throw-away";
 
@@ -55,7 +55,7 @@ pub(crate) struct Node {
     /// Whether the current fault has changed the data folder, so that healing must replace the node.
     pub(crate) is_damaged: bool,
     probe: SocketAddr,
-    clock: PathBuf,
+    clock: Clock,
     command: Command,
     process: Option<Child>,
 }
@@ -94,18 +94,15 @@ impl Node {
             );
         }
         fs::write(folder.join("conclave.toml"), config)?;
-        let clock = folder.join("clock");
+        let clock = Clock::create(folder.join("clock"))?;
         if setup.fake_clocks {
-            command
-                .env("LD_PRELOAD", shell("ls /usr/lib/*/faketime/libfaketimeMT.so.1")?.trim())
-                .env("FAKETIME_TIMESTAMP_FILE", &clock)
-                .envs([("FAKETIME_CACHE_DURATION", "1"), ("FAKETIME_DONT_FAKE_MONOTONIC", "1")]);
+            command.envs(clock.env());
         }
         let log = setup.logs.join(format!("{name}.log"));
         command.stderr(File::create(&log)?);
         let data = folder.join("disk/data");
         let (may_exit, is_damaged, process) = (false, false, None);
-        let node = Self {
+        Ok(Self {
             name,
             api,
             peer,
@@ -118,9 +115,7 @@ impl Node {
             clock,
             command,
             process,
-        };
-        node.write_clock(0)?;
-        Ok(node)
+        })
     }
 
     /// Starts the process, unless the process runs.
@@ -158,7 +153,7 @@ impl Node {
 
     /// Shifts the wall clock, and waits until the node's log shows the shifted time.
     pub(crate) fn shift_clock(&self, seconds: i64) -> Result<()> {
-        self.write_clock(seconds)?;
+        self.clock.shift(seconds)?;
         retry(|| {
             // The node logs a malformed request.
             self.get("not a path")?;
@@ -201,7 +196,7 @@ impl Node {
     /// Ends all faults of process, disk and clock.
     pub(super) fn heal(&mut self) -> Result<()> {
         self.check_running()?;
-        self.write_clock(0)?;
+        self.clock.shift(0)?;
         self.signal(Signal::CONT)?;
         if self.is_damaged {
             self.wipe()?;
@@ -230,12 +225,6 @@ impl Node {
             kill_process(Pid::from_child(process), signal)?;
         }
         Ok(())
-    }
-
-    fn write_clock(&self, seconds: i64) -> Result<()> {
-        let next = self.clock.with_extension("next");
-        fs::write(&next, format!("{seconds:+}\n"))?;
-        Ok(fs::rename(next, &self.clock)?)
     }
 }
 

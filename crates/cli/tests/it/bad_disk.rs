@@ -9,8 +9,6 @@ use crate::harness::traffic::add_large_entries;
 use crate::harness::{Cluster, LONG, json, wait_for};
 
 const NODES: usize = 3;
-/// Of each node's disk.
-const MEGABYTES: u64 = 256;
 /// What a slow disk takes for each write of the log.
 const SLOW: Duration = Duration::from_millis(300);
 /// How long a disk hangs, seconds; the full run takes 20.
@@ -127,14 +125,14 @@ fn a_disk_that_hangs_comes_back_without_a_person() {
     let mut cluster = Cluster::start(NODES);
     let names = cluster.names();
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
-    let disks = cluster.move_to_disks(&ids, MEGABYTES);
+    let mut disks = cluster.move_to_disks(&ids);
     let load = Load::start(&cluster);
     let hang = Duration::from_secs(faults::count(HANG_SECS.0, HANG_SECS.1));
     for role in ROLES {
         let id = node_as(&cluster, role);
-        let disk = &disks[names.iter().position(|name| *name == id).unwrap()];
+        let disk = &mut disks[names.iter().position(|name| *name == id).unwrap()];
         let began = Instant::now();
-        disk.freeze();
+        disk.freeze().unwrap();
         wait_for("a thread to hang on the disk", LONG, || {
             thread_states(cluster.pid(&id)).contains(&'D').then_some(())
         });
@@ -144,7 +142,7 @@ fn a_disk_that_hangs_comes_back_without_a_person() {
         assert!(began.elapsed() < hang, "everybody waited for {id}");
         std::thread::sleep(hang.saturating_sub(began.elapsed()));
         assert!(thread_states(cluster.pid(&id)).contains(&'D'), "it does not hang any more");
-        disk.thaw();
+        disk.heal().unwrap();
         load.wait_for_more();
         // Open still, or again, and nobody came by.
         cluster.wait_state(&id, "open");
@@ -160,15 +158,15 @@ fn a_full_disk_takes_up_again_when_there_is_room() {
     let mut cluster = Cluster::start_with(NODES, &["--snapshot-entries", "100"]);
     let names = cluster.names();
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
-    let disks = cluster.move_to_disks(&ids, MEGABYTES);
+    let mut disks = cluster.move_to_disks(&ids);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap().to_owned();
     let load = Load::start(&cluster);
     for role in ROLES {
         let id = node_as(&cluster, role);
-        let disk = &disks[names.iter().position(|name| *name == id).unwrap()];
+        let disk = &mut disks[names.iter().position(|name| *name == id).unwrap()];
         let pid = cluster.pid(&id);
-        disk.fill();
+        disk.fill().unwrap();
         // The node first uses up the log segments that it has already: 16 MiB each.
         let others: Vec<&str> = ids.iter().copied().filter(|other| *other != id).collect();
         wait_for("the full disk to be felt", 10 * LONG, || {
@@ -179,7 +177,7 @@ fn a_full_disk_takes_up_again_when_there_is_room() {
         });
         let took = load.wait_for_more();
         eprintln!("{role:?} {id} is full: progress after {took:.1?}");
-        disk.free();
+        disk.heal().unwrap();
         load.wait_for_more();
         cluster.wait_state(&id, "open");
         assert_eq!(cluster.pid(&id), pid, "{id} was started again");

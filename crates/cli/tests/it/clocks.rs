@@ -38,7 +38,7 @@ fn one_wrong_clock_moves_nothing() {
         for seconds in [TWO_YEARS, -TWO_HOURS] {
             let (id, other) = (pick(&cluster, leads), pick(&cluster, !leads));
             let (leader, term) = (cluster.leader(), cluster.term(&other).unwrap());
-            clocks[number(&id)].set(seconds);
+            clocks[number(&id)].shift(seconds).unwrap();
             cluster.wait_clock_off(&id, seconds);
             let began = Instant::now();
             while began.elapsed() < wrong {
@@ -49,7 +49,7 @@ fn one_wrong_clock_moves_nothing() {
             let who = if leads { "leader" } else { "follower" };
             eprintln!("the clock of {who} {id} is {seconds:+} s off: {terms} elections");
             assert!(terms < ELECTIONS_MAX, "leadership flaps: {leader} led before");
-            clocks[number(&id)].set(0);
+            clocks[number(&id)].shift(0).unwrap();
             cluster.wait_clock_off(&id, 0);
         }
     }
@@ -57,7 +57,7 @@ fn one_wrong_clock_moves_nothing() {
     // It starts with it, too.
     let id = cluster.follower();
     cluster.kill(&id);
-    clocks[number(&id)].set(TWO_YEARS);
+    clocks[number(&id)].shift(TWO_YEARS).unwrap();
     cluster.launch(&id, &clocks[number(&id)].env());
     cluster.unseal_all(&[&id]);
     cluster.wait_clock_off(&id, TWO_YEARS);

@@ -109,7 +109,7 @@ fn material_expires_once_though_the_leader_dies_in_the_middle() {
     let never = Imported::new(&cluster, 201, None);
     for (round, days) in (1_usize..).zip([31_i64, 61, 91]) {
         let leader = cluster.leader();
-        clocks.iter().for_each(|clock| clock.set(days * DAY));
+        clocks.iter().for_each(|clock| clock.shift(days * DAY).unwrap());
         // One of the first: then the leader is gone.
         wait_for("the first of them to expire", LONG, || keys[0].waits(&cluster).then_some(()));
         cluster.kill(&leader);
@@ -151,26 +151,26 @@ fn one_clock_expires_no_material_and_brings_none_back() {
     let key = Imported::new(&cluster, 1, Some("30d"));
     for leads in [false, true] {
         let ahead = if leads { cluster.leader() } else { cluster.follower() };
-        clocks[number_of(&ahead)].set(TWO_YEARS);
+        clocks[number_of(&ahead)].shift(TWO_YEARS).unwrap();
         cluster.wait_clock_off(&ahead, TWO_YEARS);
         // Many looks of the scheduler: its loop is a second, each of these a commit.
         for _ in 0..100 {
             assert_eq!(key.state(&cluster).as_deref(), Some("Enabled"));
         }
         key.assert_works(&cluster, &nodes);
-        clocks[number_of(&ahead)].set(0);
+        clocks[number_of(&ahead)].shift(0).unwrap();
         cluster.wait_clock_off(&ahead, 0);
     }
     assert_eq!(audited(&cluster, "DeleteExpiredKeyMaterial").get(&key.id), None);
 
     // An hour past the date all say so; then one is two hours back, before it, and starts like that too.
     let past = 30 * DAY + HOUR;
-    clocks.iter().for_each(|clock| clock.set(past));
+    clocks.iter().for_each(|clock| clock.shift(past).unwrap());
     wait_for("the material to expire", LONG, || key.waits(&cluster).then_some(()));
     for leads in [false, true] {
         let back = if leads { cluster.leader() } else { cluster.follower() };
         let clock = &clocks[number_of(&back)];
-        clock.set(past - 2 * HOUR);
+        clock.shift(past - 2 * HOUR).unwrap();
         cluster.wait_clock_off(&back, past - 2 * HOUR);
         for _ in 0..50 {
             assert!(key.waits(&cluster));
@@ -180,7 +180,7 @@ fn one_clock_expires_no_material_and_brings_none_back() {
         cluster.launch(&back, &clock.env());
         cluster.unseal_all(&[&back]);
         key.assert_waits(&cluster, &nodes);
-        clock.set(past);
+        clock.shift(past).unwrap();
         cluster.wait_clock_off(&back, past);
     }
     assert_eq!(audited(&cluster, "DeleteExpiredKeyMaterial").get(&key.id), Some(&1));

@@ -3,13 +3,11 @@
 use std::time::Duration;
 
 use crate::harness::Cluster;
-use crate::harness::faults::disk::Disk;
 use crate::harness::faults::{self, Dice};
 use crate::harness::steady::Load;
+use conclave_faults::Disk;
 
 const NODES: usize = 3;
-/// Of each node's disk.
-const MEGABYTES: u64 = 512;
 /// A cut comes within this after the load got going again.
 const WITHIN: Duration = Duration::from_millis(1500);
 /// How many cuts; the full run is 100, half of them of all three nodes at once.
@@ -25,7 +23,7 @@ fn acknowledged_writes_survive_power_loss_of_one_node_and_of_all() {
     let mut cluster = Cluster::start_with(NODES, &["--snapshot-entries", "200"]);
     let names = cluster.names();
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
-    let disks = cluster.move_to_disks(&ids, MEGABYTES);
+    let mut disks = cluster.move_to_disks(&ids);
     let load = Load::start(&cluster);
 
     for cut in 0..faults::count(CUTS.0, CUTS.1) {
@@ -34,10 +32,10 @@ fn acknowledged_writes_survive_power_loss_of_one_node_and_of_all() {
         if cut % 2 == 0 {
             let hit = usize::try_from(dice.below(NODES as u64)).unwrap();
             let ends_by_itself = dice.below(2) == 0;
-            one(&mut cluster, &disks[hit], ids[hit], ends_by_itself, &load);
+            one(&mut cluster, &mut disks[hit], ids[hit], ends_by_itself, &load);
             eprintln!("cut {cut}: {} alone", ids[hit]);
         } else {
-            all(&mut cluster, &disks, &ids);
+            all(&mut cluster, &mut disks, &ids);
             eprintln!("cut {cut}: all at once");
         }
         let took = load.wait_for_more();
@@ -48,9 +46,9 @@ fn acknowledged_writes_survive_power_loss_of_one_node_and_of_all() {
 }
 
 /// The others go on meanwhile. A node whose disk is gone must not live on, even if nobody kills it.
-fn one(cluster: &mut Cluster, disk: &Disk, id: &str, ends_by_itself: bool, load: &Load) {
+fn one(cluster: &mut Cluster, disk: &mut Disk, id: &str, ends_by_itself: bool, load: &Load) {
     let from = cluster.log_of(id).len();
-    disk.cut_power();
+    disk.fail().unwrap();
     if ends_by_itself {
         let words = cluster.wait_ended(id, from);
         assert!(words.contains("stopped"), "{id} says nothing of it: {words}");
@@ -58,17 +56,17 @@ fn one(cluster: &mut Cluster, disk: &Disk, id: &str, ends_by_itself: bool, load:
         cluster.kill(id);
     }
     load.wait_for_more();
-    disk.restore_power();
+    disk.heal().unwrap();
     cluster.restart(id);
     cluster.unseal_all(&[id]);
 }
 
-fn all(cluster: &mut Cluster, disks: &[Disk], ids: &[&str]) {
-    disks.iter().for_each(Disk::cut_power);
+fn all(cluster: &mut Cluster, disks: &mut [Disk], ids: &[&str]) {
+    disks.iter_mut().try_for_each(Disk::fail).unwrap();
     for id in ids {
         cluster.kill(id);
     }
-    disks.iter().for_each(Disk::restore_power);
+    disks.iter_mut().try_for_each(Disk::heal).unwrap();
     ids.iter().for_each(|id| cluster.launch(id, &[]));
     cluster.unseal_all(ids);
 }

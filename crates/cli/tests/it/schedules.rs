@@ -27,7 +27,7 @@ fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
     }
     let mut cluster = Cluster::start(3);
     let clocks = with_clocks_of_their_own(&mut cluster);
-    let set_all = |seconds| clocks.iter().for_each(|clock| clock.set(seconds));
+    let set_all = |seconds| clocks.iter().for_each(|clock| clock.shift(seconds).unwrap());
     let count = count_from("CONCLAVE_DUE_KEYS", 20);
     let rotated: Vec<String> = (0..count).map(|_| make(&cluster)).collect();
     for id in &rotated {
@@ -79,7 +79,7 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
     for leads in [false, true] {
         let id = if leads { cluster.leader() } else { cluster.follower() };
         let number = id[1..].parse::<usize>().unwrap() - 1;
-        clocks[number].set(TWO_YEARS);
+        clocks[number].shift(TWO_YEARS).unwrap();
         cluster.wait_clock_off(&id, TWO_YEARS);
         // Many looks of the scheduler: its loop is a second, each of these a commit.
         for _ in 0..100 {
@@ -87,14 +87,14 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         }
         assert_eq!(versions(&cluster, &rotated), 1);
         assert_eq!(key(&cluster, &["describe", &deleted]).unwrap()["state"], "PendingDeletion");
-        clocks[number].set(0);
+        clocks[number].shift(0).unwrap();
         cluster.wait_clock_off(&id, 0);
     }
     // Two of three are a majority; the third is hours back, and says nothing against it.
     let others: Vec<usize> =
         (0..3).filter(|n| format!("n{}", n + 1) != cluster.follower()).collect();
-    clocks[(0..3).find(|n| !others.contains(n)).unwrap()].set(-2 * 3_600);
-    others.iter().for_each(|n| clocks[*n].set(8 * DAY));
+    clocks[(0..3).find(|n| !others.contains(n)).unwrap()].shift(-2 * 3_600).unwrap();
+    others.iter().for_each(|n| clocks[*n].shift(8 * DAY).unwrap());
     wait_for("the key to be destroyed", LONG, || is_gone(&cluster, &deleted).then_some(()));
     assert_eq!(versions(&cluster, &rotated), 1);
     assert_eq!(audited(&cluster, "DestroyKey").get(&deleted), Some(&1));

@@ -1,52 +1,11 @@
-//! A node's clock, by libfaketime: set anew while the node runs, its monotonic clock untouched.
+//! Gives each node a clock that the test can shift.
 
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
+use conclave_faults::Clock;
+
 use super::super::{Cluster, LONG, conclave, run, wait_for};
-
-/// Where Debian puts it; the folder between is the machine's.
-const LIBRARY: &str = "faketime/libfaketimeMT.so.1";
-
-/// The file that a node's clock follows: seconds to be added, as text.
-pub struct Clock {
-    file: PathBuf,
-}
-
-impl Clock {
-    /// A clock for that node, right to begin with.
-    pub fn new(cluster: &Cluster, id: &str) -> Self {
-        let clock = Self { file: cluster.dir.path().join(id).join("clock") };
-        clock.set(0);
-        clock
-    }
-
-    /// What a node is started with.
-    pub fn env(&self) -> Vec<(String, String)> {
-        let library = fs::read_dir("/usr/lib")
-            .unwrap()
-            .map(|folder| folder.unwrap().path().join(LIBRARY))
-            .find(|path| path.exists())
-            .expect("libfaketime is not here: run scripts/test, which installs it");
-        [
-            ("LD_PRELOAD", library.to_str().unwrap()),
-            ("FAKETIME_TIMESTAMP_FILE", self.file.to_str().unwrap()),
-            ("FAKETIME_NO_CACHE", "1"),
-            ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
-        ]
-        .map(|(name, value)| (name.to_owned(), value.to_owned()))
-        .to_vec()
-    }
-
-    /// Sets it that many seconds off.
-    pub fn set(&self, seconds: i64) {
-        // By rename: the node reads the file at every look at its clock.
-        let beside = self.file.with_extension("new");
-        fs::write(&beside, format!("{seconds:+}\n")).unwrap();
-        fs::rename(&beside, &self.file).unwrap();
-    }
-}
 
 impl Cluster {
     /// Waits until that node's clock is so many seconds off, as it shows itself: it writes the time,
@@ -72,9 +31,12 @@ pub fn with_clocks_of_their_own(cluster: &mut Cluster) -> Vec<Clock> {
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
     ids.iter().for_each(|id| cluster.terminate(id));
     let fresh = cluster.dir.path().join("fresh");
-    let clocks: Vec<Clock> = ids.iter().map(|id| Clock::new(cluster, id)).collect();
+    let clocks: Vec<Clock> = ids
+        .iter()
+        .map(|id| Clock::create(cluster.dir.path().join(id).join("clock")).unwrap())
+        .collect();
     // Valid since the day before, for whoever is hours back.
-    clocks[0].set(-86_400);
+    clocks[0].shift(-86_400).unwrap();
     let conclave = || {
         let mut command = conclave();
         command.envs(clocks[0].env());
@@ -107,7 +69,7 @@ pub fn with_clocks_of_their_own(cluster: &mut Cluster) -> Vec<Clock> {
         let from = file.unwrap().path();
         fs::copy(&from, pki.join(from.file_name().unwrap())).unwrap();
     }
-    clocks[0].set(0);
+    clocks[0].shift(0).unwrap();
     for (id, clock) in ids.iter().zip(&clocks) {
         cluster.launch(id, &clock.env());
     }

@@ -7,14 +7,14 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 
-use crate::system::output;
+use crate::output;
 
 const BYTES: u64 = 1 << 30;
 /// The ioctl `FS_IOC_SHUTDOWN` with `NOLOGFLUSH`. Perl makes the call, because the workspace forbids `unsafe`.
 const SHUT_DOWN: &str =
     r#"sysopen(D, $ARGV[0], 0) && ioctl(D, 0x8004587d, my $flag = pack("L", 2)) or die $!"#;
 
-#[derive(Clone, Copy, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 enum State {
     Healthy,
     Failed,
@@ -23,14 +23,16 @@ enum State {
 }
 
 /// A mounted file system. Each fault returns only after a check of its effect.
-pub(crate) struct Disk {
+#[derive(Debug)]
+pub struct Disk {
     image: PathBuf,
     mount: PathBuf,
     state: State,
 }
 
 impl Disk {
-    pub(super) fn create(mount: &Path) -> Result<Self> {
+    /// Mounts 1 GiB at `mount`, until the drop. The image lies beside this folder.
+    pub fn create(mount: &Path) -> Result<Self> {
         let image = mount.with_extension("img");
         fs::create_dir_all(mount)?;
         File::create(&image)?.set_len(BYTES)?;
@@ -41,7 +43,7 @@ impl Disk {
     }
 
     /// Fails all further I/O, and drops all data that was not synced, as a power loss does.
-    pub(crate) fn fail(&mut self) -> Result<()> {
+    pub fn fail(&mut self) -> Result<()> {
         self.run("perl", &["-e", SHUT_DOWN])?;
         self.state = State::Failed;
         ensure!(File::create(self.filler()).is_err(), "the disk still accepts writes");
@@ -49,7 +51,7 @@ impl Disk {
     }
 
     /// Takes all free space.
-    pub(crate) fn fill(&mut self) -> Result<()> {
+    pub fn fill(&mut self) -> Result<()> {
         let mut filler = File::options().create(true).append(true).open(self.filler())?;
         self.state = State::Full;
         // The call fails, and ext4 keeps the blocks that it could allocate.
@@ -63,19 +65,20 @@ impl Disk {
     }
 
     /// Blocks all writers.
-    pub(crate) fn freeze(&mut self) -> Result<()> {
+    pub fn freeze(&mut self) -> Result<()> {
         self.run("fsfreeze", &["--freeze"])?;
         self.state = State::Frozen;
         ensure!(self.run("fsfreeze", &["--freeze"]).is_err(), "the disk is not frozen");
         Ok(())
     }
 
-    pub(super) fn has_failed(&self) -> bool {
+    /// Whether [`Disk::fail`] is in effect.
+    pub fn has_failed(&self) -> bool {
         self.state == State::Failed
     }
 
     /// Ends the fault. After [`Disk::fail`], no process may have files open.
-    pub(super) fn heal(&mut self) -> Result<()> {
+    pub fn heal(&mut self) -> Result<()> {
         match std::mem::replace(&mut self.state, State::Healthy) {
             State::Healthy => Ok(()),
             State::Failed => self.run("umount", &[]).and_then(|()| self.attach()),
@@ -99,7 +102,10 @@ impl Disk {
 
 impl Drop for Disk {
     fn drop(&mut self) {
-        // After an error, the end of the mount namespace removes the mount.
+        if self.state == State::Frozen {
+            let _ = self.heal();
+        }
+        // Lazily, because a node may still have files open after a panic.
         let _ = self.run("umount", &["--lazy"]);
     }
 }
