@@ -4,7 +4,6 @@
 //! AppendEntries and is handed to [`ClusterClock`].
 
 use std::future::Future;
-use std::io::{Read, Seek, SeekFrom};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -19,7 +18,8 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, TransferLeaderError,
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use openraft::{RaftNetworkFactory, RaftNetworkV2};
+use openraft::type_config::TypeConfigExt;
+use openraft::{RaftNetworkFactory, RaftNetworkV2, StorageError};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
@@ -39,8 +39,6 @@ pub(crate) const APPEND_BYTES: usize = 2 << 20;
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
 /// A vote may take this long: the voter fsyncs before it answers.
 const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
-/// Bytes of a snapshot in one message.
-const SNAPSHOT_CHUNK_BYTES: usize = 256 << 10;
 /// Chunks read ahead of the network.
 const SNAPSHOT_CHUNKS_AHEAD: usize = 4;
 
@@ -258,10 +256,10 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             bytes: snapshot.snapshot.bytes(),
             sha256: Bytes::copy_from_slice(&snapshot.snapshot.sha256()),
         };
-        tokio::task::spawn_blocking(move || read_chunks(start, snapshot.snapshot, &chunks));
         let call = client.install_snapshot(ReceiverStream::new(receiver));
         let answer = tokio::select! {
             closed = cancel => return Err(closed.into()),
+            damaged = send_chunks(start, snapshot.snapshot, chunks) => return Err(damaged.into()),
             answer = within(option.hard_ttl(), call) => answer?,
         };
         let vote = codec::require_vote(answer.vote.as_ref(), "SnapshotResponse.vote")
@@ -354,38 +352,25 @@ fn append_response_from_proto(
     }
 }
 
-/// Sends the file until its end or until nobody listens. A file that ends early is found by its
-/// receiver, which knows length and digest.
-fn read_chunks(
+/// Sends the file until its end or until nobody listens. Returns only if this node's own file is damaged.
+async fn send_chunks(
     start: proto::SnapshotStart,
-    mut data: SnapshotData,
-    chunks: &tokio::sync::mpsc::Sender<proto::SnapshotChunk>,
-) {
+    data: SnapshotData,
+    chunks: tokio::sync::mpsc::Sender<proto::SnapshotChunk>,
+) -> StorageError<Types> {
     use proto::snapshot_chunk::Part;
-    let send = |part| chunks.blocking_send(proto::SnapshotChunk { part: Some(part) }).is_ok();
-    if !send(Part::Start(start)) {
-        return;
+    let sender = chunks.clone();
+    let send = move |part| sender.blocking_send(proto::SnapshotChunk { part: Some(part) }).is_ok();
+    let read = tokio::task::spawn_blocking(move || {
+        send(Part::Start(start));
+        data.read_chunks(|chunk| send(Part::Data(chunk.into())))
+    });
+    if let Ok(Err(error)) = read.await {
+        return StorageError::read_snapshot(None, Types::err_from_error(&error));
     }
-    if let Err(error) = data.file_mut().seek(SeekFrom::Start(0)) {
-        tracing::error!(%error, "the snapshot to send cannot be read");
-        return;
-    }
-    loop {
-        let mut chunk = vec![0; SNAPSHOT_CHUNK_BYTES];
-        match data.file_mut().read(&mut chunk) {
-            Ok(0) => return,
-            Ok(read) => {
-                chunk.truncate(read);
-                if !send(Part::Data(chunk.into())) {
-                    return;
-                }
-            }
-            Err(error) => {
-                tracing::error!(%error, "the snapshot to send cannot be read");
-                return;
-            }
-        }
-    }
+    // The stream ends only now, so that the peer's refusal cannot hide an error.
+    drop(chunks);
+    std::future::pending().await
 }
 
 #[cfg(test)]

@@ -347,8 +347,7 @@ impl Replica {
     /// Audit steps from `first` up to but not including `end`, at most
     /// [`STEPS_PER_READ_MAX`](crate::STEPS_PER_READ_MAX). Reads the disk, and verifies the steps against hashes in memory.
     pub fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
-        let plan = self.core.applied.segments().plan_verified(first, end)?;
-        plan.run().inspect_err(|error| returning::found(&self.core, error))
+        self.core.applied.steps(first, end).inspect_err(|error| returning::found(&self.core, error))
     }
 
     /// Forms the Raft group. Every founder may call it, with the same members; it counts once.

@@ -282,8 +282,15 @@ fn read_steps(
     answers: &mpsc::Sender<Result<FetchStepsResponse, Status>>,
 ) {
     while first < end {
-        let plan = core.applied.segments().plan(first, end);
-        let steps = match plan.and_then(|reading| reading.run()) {
+        let read = match core.applied.steps(first, end) {
+            // The peer verifies the chain too, and must not wait for the scrub.
+            Err(SegmentsError::Unchecked) => {
+                let plan = core.applied.segments().plan(first, end);
+                plan.and_then(|reading| reading.run())
+            }
+            verified => verified,
+        };
+        let steps = match read {
             Ok(steps) => steps,
             Err(error) => {
                 let status = match error {

@@ -253,7 +253,7 @@ impl Config {
         let data_dir = folder.join(raw.data_dir);
         let start_code_file =
             folder.join(raw.start_code_file.unwrap_or_else(|| "/run/conclave/start-code".into()));
-        if start_code_file.starts_with(&data_dir) {
+        if resolved(&start_code_file).starts_with(resolved(&data_dir)) {
             return Err(ConfigError::Value {
                 key: "start_code_file",
                 value: start_code_file.display().to_string(),
@@ -384,6 +384,13 @@ pub(crate) fn is_host_port(text: &str) -> bool {
     host_fits && port.parse::<u16>().is_ok_and(|p| p > 0)
 }
 
+/// `path` from the root, without links in the part that exists.
+fn resolved(path: &Path) -> PathBuf {
+    let path = Path::new(".").join(path);
+    let from = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
+    path.ancestors().find_map(from).unwrap_or(path)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -412,7 +419,11 @@ mod tests {
     fn what_does_not_hold_is_refused_with_the_key_named() {
         for (from, to, names) in [
             ("region", "regoin", "regoin"),
-            ("data_dir", "start_code_file = 'data/code'\ndata_dir", "start_code_file"),
+            (
+                "data_dir",
+                "start_code_file = '/etc/../etc/conclave/data/code'\ndata_dir",
+                "start_code_file",
+            ),
             ("data_dir", "worker_threads = 0\ndata_dir", "worker_threads"),
             ("127.0.0.1:7400", "0.0.0.0:7400", "api.advertise"),
             ("127.0.0.1:7400", "localhost", "api.listen"),

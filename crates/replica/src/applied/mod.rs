@@ -135,6 +135,16 @@ impl Applied {
         self.applied_index.subscribe()
     }
 
+    /// Verified audit steps from the disk. Steps beyond the applied head belong to an unfinished install, and are not trusted.
+    pub(crate) fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
+        let have = self.read(|content| content.state.head().size);
+        if end > have {
+            return Err(SegmentsError::Absent { first, end, have });
+        }
+        let reading = self.segments().plan_verified(first, end)?;
+        reading.run()
+    }
+
     pub(crate) fn segments(&self) -> MutexGuard<'_, Segments> {
         // A half-appended round is never read: its steps are beyond what any reader asks for, and
         // the node stops.

@@ -357,7 +357,7 @@ pub enum SegmentsError {
         /// Steps the snapshot names.
         named: u64,
     },
-    /// The steps have valid checksums, but another chain hash than this process knows.
+    /// The steps have valid checksums, but are not the steps that this process knows.
     #[error(
         "audit history: steps {first} to {end} changed while the node ran; find out who can write to this disk, and rebuild this node"
     )]

@@ -83,8 +83,7 @@ impl Reading {
             }
         }
         if steps.len() as u64 != self.end - self.first {
-            let have = self.first + steps.len() as u64;
-            return Err(SegmentsError::Absent { first: self.first, end: self.end, have });
+            return Err(SegmentsError::Changed { first: self.first, end: self.end });
         }
         Ok(steps)
     }

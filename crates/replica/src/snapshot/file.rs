@@ -21,6 +21,8 @@ use crate::disk::{FileError, OnFile, create_file};
 const ITEM_BYTES_MAX: usize = 4 << 20;
 /// Items are seldom longer.
 const USUAL_ITEM_BYTES: usize = 64 << 10;
+/// Bytes of a snapshot in one message to a peer.
+const CHUNK_BYTES: u64 = 256 << 10;
 /// Bytes of the digest at the end.
 const DIGEST_BYTES: usize = 32;
 const FRAME_OVERHEAD: usize = 8;
@@ -32,6 +34,35 @@ pub(crate) struct Fingerprint {
     pub(crate) bytes: u64,
     /// Of all frames.
     pub(crate) sha256: [u8; DIGEST_BYTES],
+}
+
+impl Fingerprint {
+    /// Gives the bytes of a newly opened `file` to `take`, until `take` returns false.
+    ///
+    /// # Errors
+    /// Before the last chunk, if the file has another fingerprint.
+    pub(super) fn read_chunks(
+        self,
+        mut file: &File,
+        mut take: impl FnMut(Vec<u8>) -> bool,
+    ) -> io::Result<()> {
+        let (mut digest, frames) = (Running::new(), self.bytes - DIGEST_BYTES as u64);
+        while digest.bytes < frames {
+            let mut chunk = vec![0; CHUNK_BYTES.min(frames - digest.bytes) as usize];
+            file.read_exact(&mut chunk)?;
+            digest.update(&chunk);
+            if !take(chunk) {
+                return Ok(());
+            }
+        }
+        if digest.fingerprint() != self {
+            return Err(io::Error::other(
+                "the snapshot changed after it was checked; rebuild this node",
+            ));
+        }
+        take(self.sha256.to_vec());
+        Ok(())
+    }
 }
 
 /// Writes a snapshot file. Until [`SnapshotWriter::finish`] it is worth nothing.

@@ -67,8 +67,9 @@ impl SnapshotData {
         self.fingerprint.sha256
     }
 
-    pub(crate) fn file_mut(&mut self) -> &mut File {
-        &mut self.file
+    /// Gives the bytes of the file to `take`, until `take` returns false. Fails if the file has changed.
+    pub(crate) fn read_chunks(self, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
+        self.fingerprint.read_chunks(&self.file, take)
     }
 }
 

@@ -129,3 +129,28 @@ fn newest_snapshot(dir: &Path) -> std::path::PathBuf {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|kind| kind == "snap")).max().unwrap()
 }
+
+/// Otherwise the leader would send the same file forever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_snapshot_has_changed_stops_and_the_laggard_catches_up() {
+    let mut cluster = Cluster::founded(3, |_| {}).await;
+    let leader = cluster.leader().await;
+    let (laggard, node) = (leader % 3 + 1, cluster.node(leader).clone());
+    cluster.commit(laggard, 0).await;
+    cluster.stop(laggard).await;
+    let missed = cluster.commit(leader, 1).await.log_index.0;
+    node.trigger_snapshot().await.unwrap();
+    eventually("the log is purged", async || {
+        node.purge_log(missed).await.unwrap();
+        (node.status().purged_index >= Some(missed)).then_some(())
+    })
+    .await;
+    for file in std::fs::read_dir(cluster.data_dir(leader).join("snapshot")).unwrap() {
+        let file = std::fs::File::options().write(true).open(file.unwrap().path());
+        std::io::Write::write_all(&mut file.unwrap(), b"rot").unwrap();
+    }
+    cluster.start(laggard).await;
+    let reason = eventually("the leader stops", async || node.status().stopped).await;
+    assert!(reason.contains("the snapshot changed"), "{reason}");
+    cluster.commit(laggard, 2).await;
+}
