@@ -37,6 +37,9 @@ const INSTALL_SNAPSHOT_MS: u64 = 600_000;
 pub struct ReplicaConfig {
     /// Folder of this domain on this node; made if absent. Nothing else may write in it.
     pub data_dir: PathBuf,
+    /// The folder of the index, which each start empties and rebuilds. sled follows links and trusts its own files, so an
+    /// attacker must not be able to write here. The default, inside `data_dir`, is for tests.
+    pub index_dir: PathBuf,
     /// Cluster name, as the certificates have it.
     pub cluster: String,
     /// The domain's id.
@@ -72,8 +75,10 @@ impl ReplicaConfig {
         raft_id: RaftId,
         name: impl Into<String>,
     ) -> Self {
+        let data_dir = data_dir.into();
         Self {
-            data_dir: data_dir.into(),
+            index_dir: data_dir.join("index"),
+            data_dir,
             cluster: cluster.into(),
             domain_id,
             raft_id,
@@ -97,11 +102,6 @@ impl ReplicaConfig {
     /// Where snapshots are, and what is being received.
     pub(crate) fn snapshot_dir(&self) -> PathBuf {
         self.data_dir.join("snapshot")
-    }
-
-    /// Where the index is that every start rebuilds.
-    pub(crate) fn index_dir(&self) -> PathBuf {
-        self.data_dir.join("index")
     }
 
     /// Where the Raft log is.

@@ -42,7 +42,7 @@
 //! | root key on its way to a new node, signed by the identity key | the HPKE info, then the encrypted key |
 //! | dealing as holders store it, signed by the identity key | `conclave/plan/v1` domain len·dealing len·operator-key |
 //! | salt of a start code, AAD | `conclave/start-code-salt/v1` |
-//! | disk keys, AAD | Raft id, then SHA-256 of the dealing as it is signed; in a recovered folder only the Raft id |
+//! | disk keys, AAD | Raft id, then SHA-256 of the dealing as it is signed; in a recovered folder the Raft id, then `Recovered` without its disk keys |
 //! | identity key, AAD | operator generation |
 //! | next identity key, signed by the one before | `conclave/next-identity/v1` public-key(32) |
 //! | request to one process and its answer, HPKE info and AAD | `conclave/start-request/v1` |

@@ -31,6 +31,7 @@ pub(crate) use seal::Seal;
 #[serde(deny_unknown_fields)]
 struct RawConfig {
     data_dir: PathBuf,
+    cache_dir: Option<PathBuf>,
     start_code_file: Option<PathBuf>,
     domain: Option<String>,
     join_token: Option<PathBuf>,
@@ -124,6 +125,8 @@ pub struct RaftTimes {
 pub struct Config {
     /// Where the node keeps everything.
     pub data_dir: PathBuf,
+    /// Where the node rebuilds its index at each start. Outside the data folder, because sled trusts its own files.
+    pub cache_dir: PathBuf,
     /// Where the node writes its start code. Operators trust this file, so it is outside the data folder.
     pub start_code_file: PathBuf,
     /// The only domain that the node enters, if the operator named one.
@@ -251,18 +254,27 @@ impl Config {
             });
         }
         let data_dir = folder.join(raw.data_dir);
-        let start_code_file =
-            folder.join(raw.start_code_file.unwrap_or_else(|| "/run/conclave/start-code".into()));
-        if resolved(&start_code_file).starts_with(resolved(&data_dir)) {
-            return Err(ConfigError::Value {
-                key: "start_code_file",
-                value: start_code_file.display().to_string(),
-                expected: "must be outside data_dir, because an attacker with the disk could change the code",
-            });
-        }
+        let trusted = |key, given: Option<PathBuf>, default: &str| {
+            let path = folder.join(given.unwrap_or_else(|| default.into()));
+            if resolved(&path).starts_with(resolved(&data_dir)) {
+                let expected =
+                    "must be outside data_dir, where an attacker with the disk could write";
+                return Err(ConfigError::Value {
+                    key,
+                    value: path.display().to_string(),
+                    expected,
+                });
+            }
+            Ok(path)
+        };
         Ok(Self {
+            cache_dir: trusted("cache_dir", raw.cache_dir, "/var/cache/conclave")?,
+            start_code_file: trusted(
+                "start_code_file",
+                raw.start_code_file,
+                "/run/conclave/start-code",
+            )?,
             data_dir,
-            start_code_file,
             domain: raw.domain.map(|text| domain(&text)).transpose()?,
             join_token: raw.join_token.map(|path| folder.join(path)),
             region: place("region", raw.region)?,
@@ -419,6 +431,7 @@ mod tests {
     fn what_does_not_hold_is_refused_with_the_key_named() {
         for (from, to, names) in [
             ("region", "regoin", "regoin"),
+            ("data_dir", "cache_dir = 'data'\ndata_dir", "cache_dir"),
             (
                 "data_dir",
                 "start_code_file = '/etc/../etc/conclave/data/code'\ndata_dir",

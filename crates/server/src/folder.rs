@@ -6,7 +6,7 @@
 //! <data_dir>/domains/<hex id>/identity   which domain, and as which Raft id
 //! <data_dir>/domains/<hex id>/shares/<epoch>
 //! <data_dir>/domains/<hex id>/recovered  what it was made from, if the quorum was once lost
-//! <data_dir>/domains/<hex id>/…          log, index, snapshots and audit segments: the replica's
+//! <data_dir>/domains/<hex id>/…          log, snapshots and audit segments: the replica's
 //! ```
 //! Each file is written under another name, synced and renamed. The only plaintext secret in this folder is the enrolment
 //! key, which opens only messages inside connections between open nodes.
@@ -88,11 +88,9 @@ pub enum FolderError {
         /// The node that was started.
         name: String,
     },
-    /// The start code cannot be written.
-    #[error(
-        "cannot write the start code: {0}; create this folder for the node's user, or set `start_code_file` in the configuration"
-    )]
-    StartCode(Box<FolderError>),
+    /// A path outside the data folder cannot be written.
+    #[error("{1}; create this folder for the node's user, or set `{0}` in the configuration")]
+    Setting(&'static str, Box<FolderError>),
 }
 
 /// A locked data folder.
@@ -363,7 +361,12 @@ pub(crate) fn put_start_code(
     path.parent()
         .map_or(Ok(()), make_dir)
         .and_then(|()| write(path, format!("{name} {code}\n").as_bytes()))
-        .map_err(|error| FolderError::StartCode(Box::new(error)))
+        .map_err(|error| FolderError::Setting("start_code_file", Box::new(error)))
+}
+
+/// Creates the node's private folder in `cache_dir`.
+pub(crate) fn make_cache_dir(path: &Path) -> Result<(), FolderError> {
+    make_dir(path).map_err(|error| FolderError::Setting("cache_dir", Box::new(error)))
 }
 
 fn remove_if_present(path: &Path) -> Result<(), FolderError> {

@@ -23,7 +23,7 @@ use crate::credentials::Credentials;
 use crate::dialer::Dialer;
 use crate::drain::Admission;
 use crate::error::StartError;
-use crate::folder::{DomainFolder, Folder, FolderError, put_start_code};
+use crate::folder::{DomainFolder, Folder, FolderError, make_cache_dir, put_start_code};
 use crate::hosted::Hosted;
 use crate::joining::Joining;
 use crate::listener::App;
@@ -109,6 +109,7 @@ impl Node {
         let name = identity.name().to_owned();
         let cluster = identity.cluster().clone();
         let folder = Folder::open(&config.data_dir)?;
+        make_cache_dir(&config.cache_dir.join(&name))?;
         let mut domain = folder.domain()?;
         if let Some(begun) = &domain
             && !begun.was_member()?
@@ -260,6 +261,7 @@ impl Node {
             folder.raft_id,
             self.name.as_str(),
         );
+        config.index_dir = self.config.cache_dir.join(&self.name).join("index");
         config.snapshot_every = raft.snapshot_entries;
         config.heartbeat_ms = raft.heartbeat_ms;
         config.election_min_ms = raft.election_ms_min;

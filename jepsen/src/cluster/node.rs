@@ -69,6 +69,7 @@ impl Node {
         let [api, peer, probe] = [7400, 7401, 7402].map(|port| SocketAddr::new(address, port));
         let mut config = format!(
             "data_dir = 'disk/data'
+             cache_dir = 'disk/cache'
              start_code_file = 'start-code'
              worker_threads = 1
              api.listen = '{api}'

@@ -159,13 +159,7 @@ fn rolling_restart(cluster: &mut Cluster, order: &[usize]) -> Result<String> {
 /// Flips one bit in each of three random files, and starts the node on the damaged disk.
 fn flip_bits(node: &mut Node, rng: &mut Rng) -> Result<String> {
     node.stop(Signal::KILL)?;
-    let files = output(Command::new("find").arg(&node.data).args([
-        "-type",
-        "f",
-        "-not",
-        "-path",
-        "*/index/*",
-    ]))?;
+    let files = output(Command::new("find").arg(&node.data).args(["-type", "f"]))?;
     let mut files: Vec<&str> = files.lines().collect();
     files.sort_unstable();
     rng.shuffle(&mut files);

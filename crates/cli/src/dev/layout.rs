@@ -234,7 +234,7 @@ impl Layout {
 /// One worker thread for each node, because all nodes share the processors of one machine.
 fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
-        "data_dir = \"data\"\nstart_code_file = \"start-code\"\n\
+        "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
          region = \"local\"\nzone = \"{name}\"\nworker_threads = 1\n\n\
          [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
          [tls]\nca = \"ca.pem\"\ncert = \"node.pem\"\nkey = \"node.key\"\n",

@@ -209,7 +209,7 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
     let world = World::alone();
     fs::write(
         world.path("conclave.toml"),
-        "data_dir = \"data\"\nstart_code_file = \"start-code\"\n\
+        "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
          region = \"a\"\nzone = \"a\"\n\
          [api]\nlisten = \"127.0.0.1:0\"\nadvertise = \"n1.example.test:7400\"\n\
          [peer]\nlisten = \"127.0.0.1:0\"\nadvertise = \"127.0.0.1:7401\"\n\

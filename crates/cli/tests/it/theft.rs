@@ -363,3 +363,14 @@ fn what_a_lone_node_knew_opens_nothing_once_it_has_company() {
     }
     run(cluster.cli().args(["key", "describe", &key]));
 }
+
+/// sled follows links. An attacker once linked a file of the index to `ca.pem`, and the node wrote a forged record there.
+#[test]
+fn the_data_folder_has_no_file_of_the_index() {
+    let cluster = Cluster::start(1);
+    let has_index = |folder: &std::path::Path| {
+        !run(std::process::Command::new("find").arg(folder).args(["-name", "db"])).is_empty()
+    };
+    let node = cluster.node("n1");
+    assert!(has_index(&node.config.with_file_name("cache")) && !has_index(&node.data_dir));
+}

@@ -106,7 +106,7 @@ impl Applied {
         let segments = Segments::open(&config.audit_dir(), config.domain_id, end)?;
         let Restored { state, last_applied, membership } = restored;
         let applied_index = watch::Sender::new(state.applied().0);
-        let index = Index::create(&config.index_dir())?;
+        let index = Index::create(&config.index_dir)?;
         Ok(Self {
             content: RwLock::new(Content {
                 state,

@@ -1,8 +1,9 @@
 //! Making the folder of a group of one.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
 use std::io::Read;
+use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -39,7 +40,10 @@ pub async fn rebuild(
     let raft_id = far_after(holding.last.index);
     create_dir(dir).on(dir)?;
     let parts = Parts::open(source)?;
-    let config = ReplicaConfig::new(dir, "", holding.domain_id, raft_id, node.name.clone());
+    let mut config = ReplicaConfig::new(dir, "", holding.domain_id, raft_id, node.name.clone());
+    let private = Permissions::from_mode(0o700);
+    let cache = tempfile::Builder::new().permissions(private).tempdir().on(&std::env::temp_dir())?;
+    config.index_dir = cache.path().join("index");
     let mac = Arc::new(DiskMac::known(disk_key));
     copy_segments(&parts.audit, &config.audit_dir(), holding)?;
     let (snapshots, _) = SnapshotStore::open(&config, mac.clone())?;
@@ -54,7 +58,6 @@ pub async fn rebuild(
     drop(applied);
     Witness::open(dir, 0, Arc::default(), mac.clone()).save_all()?;
     begin_log(&config, begins, Vote::new(leader.term, raft_id), mac).await?;
-    fs::remove_dir_all(config.index_dir()).on(&config.index_dir())?;
     sync_dir(dir).on(dir)?;
     Ok(raft_id)
 }

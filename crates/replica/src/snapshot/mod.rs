@@ -137,7 +137,11 @@ impl SnapshotStore {
             let path = entry.on(&store.dir)?.path();
             match index_of(&path) {
                 Some(index) => newest = newest.max(Some((index, path))),
-                None => fs::remove_file(&path).on(&path)?,
+                // No other files: an attacker may have replaced the folder with a link.
+                None if path.extension() == Some("tmp".as_ref()) => {
+                    fs::remove_file(&path).on(&path)?
+                }
+                None => {}
             }
         }
         let Some((_, path)) = newest else { return Ok((store, None)) };

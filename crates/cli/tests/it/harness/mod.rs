@@ -535,7 +535,7 @@ pub fn spare_node(pki: &Path, folder: &Path, id: &str) -> NodeInfo {
     std::fs::write(
         &config,
         format!(
-            "data_dir = \"data\"\nstart_code_file = \"start-code\"\n\
+            "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
          region = \"local\"\nzone = \"{id}\"\n\n\
              [api]\nlisten = \"{api}\"\n\n[peer]\nlisten = \"{peer}\"\n\n\
              [tls]\nca = {ca:?}\ncert = \"{id}.pem\"\nkey = \"{id}.key\"\n",

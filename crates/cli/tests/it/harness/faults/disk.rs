@@ -26,7 +26,7 @@ impl Cluster {
         tool("cp", &["-a", text(&self.node(id).data_dir), text(&data)]);
         tool("sync", &["--file-system", text(&data)]);
         let config = fs::read_to_string(&self.node(id).config).unwrap();
-        let moved = config.replace("data_dir = \"data\"", "data_dir = \"disk/data\"");
+        let moved = config.replace("_dir = \"", "_dir = \"disk/");
         assert_ne!(config, moved);
         fs::write(&self.node(id).config, moved).unwrap();
         self.nodes.iter_mut().find(|node| node.id == id).unwrap().data_dir = data;

@@ -29,6 +29,9 @@ impl Cluster {
     }
 
     fn find_files(&self, id: &str, part: Part) -> Vec<PathBuf> {
+        if part == Part::Index {
+            return files_under(&self.node(id).config.with_file_name("cache"));
+        }
         let domains = self.node(id).data_dir.join("domains");
         let files = files_under(&domains);
         let domain = files[0].strip_prefix(&domains).unwrap().components().next().unwrap();
@@ -36,7 +39,7 @@ impl Cluster {
         let holds = |file: &&PathBuf| {
             let inside = file.strip_prefix(&domain).unwrap().to_str().unwrap();
             match part {
-                Part::Index => inside.starts_with("index/"),
+                Part::Index => false,
                 Part::Log => inside.starts_with("raft") || inside.starts_with("log"),
                 Part::Snapshot => inside.starts_with("snapshot/") && inside.ends_with(".snap"),
                 Part::Audit => inside.starts_with("audit/"),
