@@ -1,5 +1,5 @@
 //! `scripts/aws-clients`: real AWS clients against a cluster, with the binary that is under test. The AWS
-//! SDK for Rust takes part only in `scripts/holds`, because its build takes minutes.
+//! SDK for Rust takes part only in `scripts/soak`, because its build takes minutes.
 
 use std::path::Path;
 use std::process::Command;

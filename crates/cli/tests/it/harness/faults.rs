@@ -65,12 +65,6 @@ impl Dice {
         self.0 ^= self.0 >> 27;
         (self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33) % end
     }
-
-    /// Waits for less than that: when a fault comes is part of what is drawn.
-    pub fn wait_below(&mut self, limit: Duration) {
-        let limit_ms = u64::try_from(limit.as_millis()).unwrap();
-        std::thread::sleep(Duration::from_millis(self.below(limit_ms)));
-    }
 }
 
 /// What became of a node that was started.

@@ -350,9 +350,9 @@ impl Drop for Cluster {
 }
 
 /// Whether the figures that the project promises are to be held against this run: on a machine that
-/// does nothing else, with a release build (`scripts/holds`). They are printed in any case.
+/// does nothing else, with a release build (`scripts/soak`). They are printed in any case.
 pub fn figures_count() -> bool {
-    std::env::var_os("CONCLAVE_HOLDS").is_some()
+    std::env::var_os("CONCLAVE_SOAK").is_some()
 }
 
 /// A count from the environment, so that the same test runs briefly often and for long once.
