@@ -81,8 +81,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
         refused(&node.api, Some(&stale), &new_ca, "the old authority's", HTTP_1).await;
         let forged = old_ca.issue("spiffe://dev/node/n1");
         refused(&node.peer, Some(&forged), &new_ca, "its node", HTTP_2).await;
-        let outlived = counted(node, &second, "conclave_peer_connections_outlived_total").await;
-        assert!(outlived > 0, "{}: peers' connections with old certificates ended", node.id);
+        until(node, &second, "conclave_peer_connections_outlived_total", 1).await;
     }
     let (done, reconnected) = load.stop().await;
     println!("{done} requests, {reconnected} clients connected anew, none failed");
