@@ -365,7 +365,7 @@ async fn send_chunks(
         send(Part::Start(start));
         data.read_chunks(|chunk| send(Part::Data(chunk.into())))
     });
-    if let Ok(Err(error)) = read.await {
+    if let Err(error) = read.await.unwrap_or_else(|panic| Err(panic.into())) {
         return StorageError::read_snapshot(None, Types::err_from_error(&error));
     }
     // The stream ends only now, so that the peer's refusal cannot hide an error.

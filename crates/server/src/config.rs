@@ -123,7 +123,7 @@ pub struct RaftTimes {
 /// What a node runs with: every value checked.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// Where the node keeps everything.
+    /// The folder of the node's durable state.
     pub data_dir: PathBuf,
     /// Where the node rebuilds its index at each start. Outside the data folder, because sled trusts its own files.
     pub cache_dir: PathBuf,

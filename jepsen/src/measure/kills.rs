@@ -31,7 +31,7 @@ pub(super) fn failover(mut cluster: Cluster, kills: usize) -> Result<()> {
     let mut table = Table::new("kills | p50, ms | p99, ms | longest, ms | failed calls");
     table.row(
         &format!("{kills} | {p50} | {p99} | {longest} | {failed}"),
-        failed == 0 && p99 <= 2_000,
+        failed == 0 && p50 <= 1_200 && p99 <= 2_000 && longest <= 2_500,
     );
     table.finish()
 }

@@ -74,8 +74,7 @@ pub(crate) struct SnapshotWriter {
 
 impl SnapshotWriter {
     pub(crate) fn create(path: &Path) -> Result<Self, FileError> {
-        let file = create_file(path);
-        let file = BufWriter::new(file.on(path)?);
+        let file = BufWriter::new(create_file(path).on(path)?);
         Ok(Self { path: path.to_owned(), file, digest: Running::new() })
     }
 
