@@ -1,6 +1,6 @@
-//! Compiles the protos with protox, so that no protoc is needed, and gives the messages of the service
-//! of keys the JSON form that the AWS KMS protocol has for them. Makes the page of docs/api.md on the way,
-//! for `examples/reference.rs` to put there: the descriptors are at hand here.
+//! Compiles the protos with protox, so the build needs no protoc. Adds the JSON form of the AWS API
+//! to the messages of the key service. Also generates the API reference, which
+//! `examples/reference.rs` copies to docs/api.md.
 
 use std::error::Error;
 use std::path::Path;
@@ -53,8 +53,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The operations of the service of keys, as macros that hand the list of them to another macro: each
-/// face and each list of them is made of the protos alone.
+/// Generates macros that pass the list of operations to a second macro. The protos thus stay the
+/// only source of the list.
 fn operations(set: &FileDescriptorSet) -> String {
     let services = set.file.iter().filter(|file| file.name() == KMS).flat_map(|f| &f.service);
     let methods: Vec<_> = services.flat_map(|service| &service.method).collect();
@@ -77,7 +77,7 @@ fn operations(set: &FileDescriptorSet) -> String {
         )
     };
     let all = "`Name name Request Response;` for each operation on keys and principals.";
-    let aws = "The same for those that AWS KMS has.";
+    let aws = "Like `operations`, but only the operations of AWS KMS.";
     make(all, "operations", &list(&|_| true), &list(&others))
         + &make(aws, "aws_operations", &list(&of_aws), &list(&|name| of_aws(name) && others(name)))
 }
@@ -110,10 +110,10 @@ fn snake_case(name: &str) -> String {
     snake
 }
 
-/// serde attributes for each message and field of the service of keys.
+/// Adds serde attributes to the messages and fields of the key service.
 fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
-    let messages = set.file.iter().filter(|file| file.name() == KMS).flat_map(|f| &f.message_type);
-    for message in messages {
+    let files = set.file.iter().filter(|file| file.name().starts_with("conclave/v1/kms"));
+    for message in files.flat_map(|file| &file.message_type) {
         let path = format!(".conclave.v1.{}", message.name());
         builder = builder
             .type_attribute(&path, "#[derive(serde::Serialize, serde::Deserialize)]")
@@ -126,9 +126,9 @@ fn json(mut builder: Builder, set: &FileDescriptorSet) -> Builder {
     builder
 }
 
-/// The names and shapes of AWS KMS: upper camel case, blobs in base64, dates in seconds; null is as good
-/// as absent, what is absent is left out. Lists that are there even when empty have their JSON name
-/// written out in the proto.
+/// Returns the serde attribute for the conventions of AWS KMS: upper camel case, blobs in base64,
+/// dates in seconds, and `null` as an absent value. An empty list is left out, unless the proto
+/// gives the list an explicit `json_name`.
 fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String {
     let Some(name) = json_name(field) else { return "#[serde(skip)]".to_owned() };
     let written_out = field.json_name() == name;
@@ -165,8 +165,8 @@ fn json_field(message: &DescriptorProto, field: &FieldDescriptorProto) -> String
     format!("#[serde(rename = \"{name}\"{with}{object}{absent})]")
 }
 
-/// Messages that can hold a secret get a hand-written `Debug` that shows none of it.
-const SECRET_BEARING: [&str; 42] = [
+/// Messages that can hold a secret. `lib.rs` gives these messages a redacted `Debug`.
+const SECRET_BEARING: [&str; 44] = [
     ".conclave.record.v1.SecretKey",
     ".conclave.record.v1.Key",
     ".conclave.record.v1.BackingKey",
@@ -177,7 +177,9 @@ const SECRET_BEARING: [&str; 42] = [
     ".conclave.seal.v1.OperatorShare",
     ".conclave.seal.v1.Enrolment",
     ".conclave.seal.v1.RootKey",
+    ".conclave.seal.v1.JoinToken",
     ".conclave.v1.InitShares",
+    ".conclave.v1.NewOperatorShares",
     ".conclave.v1.UnsealRequest",
     ".conclave.v1.Tag",
     ".conclave.v1.CreateKeyRequest",

@@ -1,4 +1,4 @@
-//! What a batch costs on its way to bytes and back. `cargo bench -p conclave-proto`
+//! The cost of encoding and decoding a batch. `cargo bench -p conclave-proto`
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 
 use std::hint::black_box;
@@ -8,7 +8,7 @@ use conclave_proto::store::{Batch, Command, Guard, Txn, command::Op};
 use criterion::{Criterion, criterion_group, criterion_main};
 use prost::Message;
 
-/// As 64 clients make it: each txn guards its principal and its key, and carries one entry.
+/// A batch from 64 clients. Every txn has guards for its principal and its key, and an audit entry.
 fn batch() -> Command {
     let guard = |number: u8| Guard {
         record: vec![number; 17],

@@ -1,28 +1,28 @@
-//! What a field is called in the JSON of the AWS KMS protocol.
+//! The names of fields in the JSON of the AWS API.
 
 use prost_types::{DescriptorProto, FieldDescriptorProto};
 
-/// Whose messages have a JSON form.
+/// The file of the key service.
 pub(crate) const KMS: &str = "conclave/v1/kms.proto";
-/// Fields from this number on are not part of it.
+/// Fields from this number on exist only in the gRPC API.
 const OWN_FIELDS: i32 = 100;
 /// Nor are these operations.
 pub(crate) const OWN_OPERATIONS: [&str; 4] =
     ["GetKeyTombstone", "CreatePrincipal", "ListPrincipals", "DeletePrincipal"];
 
-/// Its upper camel case name; none for a field that is Conclave's own.
+/// The upper camel case name, or `None` if the AWS API lacks the field.
 pub(crate) fn json_name(field: &FieldDescriptorProto) -> Option<String> {
     let mut name = field.json_name().to_owned();
     name[..1].make_ascii_uppercase();
     (field.number() < OWN_FIELDS).then_some(name)
 }
 
-/// Whether it is a date, in JSON in seconds.
+/// Whether the field is a timestamp. JSON has timestamps in seconds.
 pub(crate) fn is_date(field: &FieldDescriptorProto) -> bool {
     field.name().ends_with("_ms")
 }
 
-/// The message that a map's pairs are, if `field` of `message` is a map.
+/// The entry type of `field`, if the field is a map.
 pub(crate) fn map_entry<'a>(
     message: &'a DescriptorProto,
     field: &FieldDescriptorProto,

@@ -1,4 +1,4 @@
-//! Makes docs/api.md of the protos and the comments in them: what each operation takes and gives.
+//! Generates docs/api.md from the protos and their comments.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Write as _;
@@ -16,13 +16,12 @@ const CLUSTER: &str = "conclave/v1/cluster.proto";
 const HEAD: &str = "\
 # API reference
 
-*Made from [proto/conclave/v1](../proto/conclave/v1) by `cargo run -p conclave-proto --example reference`: it is the
-comments there that are to be changed.*
+*Generated from [proto/conclave/v1](../proto/conclave/v1) by `cargo run -p conclave-proto --example reference`. To change
+this page, edit the comments of the protos.*
 
-Members are called as gRPC has them, and under *JSON* as the AWS KMS protocol has them ([which operations are offered
-there, and what differs](aws-compatibility.md)). *gRPC only*: a member of Conclave's own. In JSON, bytes are in base64
-with padding, dates in seconds, and null is as good as absent. Over gRPC, a member that is not *optional* and is absent
-is the empty text, zero, false or no bytes.
+The first column has a field's name in the gRPC API, and the column *JSON* has the name in the
+[AWS API](aws-compatibility.md). In JSON, bytes are in base64 with padding, dates are in seconds, and null means absent.
+In gRPC, an absent field is empty, zero or false, unless the field is *optional*.
 
 ";
 
@@ -32,7 +31,7 @@ pub(crate) fn page(set: &FileDescriptorSet) -> String {
     let files = [KMS, CLUSTER]
         .map(|name| set.file.iter().find(|file| file.name() == name).expect("both are compiled"));
     let mut page = HEAD.to_owned();
-    let mut used = Used::default();
+    let mut used = NestedTypes::default();
     for file in files {
         let comments = Comments::of(file);
         for (number, service) in file.service.iter().enumerate() {
@@ -45,7 +44,7 @@ pub(crate) fn page(set: &FileDescriptorSet) -> String {
     page
 }
 
-/// What stands in comments, by the place in the file that descriptors give it.
+/// The comments of a file, by the location path of the descriptor.
 struct Comments(HashMap<Vec<i32>, String>);
 
 impl Comments {
@@ -58,7 +57,7 @@ impl Comments {
         Self(comments.collect())
     }
 
-    /// On one line.
+    /// Returns the comment at `path` as a single line.
     fn line(&self, path: &[i32]) -> String {
         self.paragraphs(path).join(" ")
     }
@@ -72,11 +71,11 @@ impl Comments {
     }
 }
 
-/// A message or an enumeration, with the comments on it and in it.
-struct Named<'a> {
+/// A message or an enumeration with its comments.
+struct CommentedType<'a> {
     kind: Kind<'a>,
     comment: String,
-    /// Of its fields or values, in their order.
+    /// The comments of the fields or values, in order.
     comments: Vec<String>,
 }
 
@@ -85,10 +84,10 @@ enum Kind<'a> {
     Enum(&'a EnumDescriptorProto),
 }
 
-/// By full name, in the order of the files.
+/// All messages and enumerations, by full name.
 struct Types<'a> {
     order: Vec<String>,
-    by_name: BTreeMap<String, Named<'a>>,
+    by_name: BTreeMap<String, CommentedType<'a>>,
 }
 
 impl<'a> Types<'a> {
@@ -104,28 +103,29 @@ impl<'a> Types<'a> {
             let mut add = |name: &str, kind: Kind<'a>, (comment, comments)| {
                 let name = format!(".{}.{name}", file.package());
                 types.order.push(name.clone());
-                types.by_name.insert(name, Named { kind, comment, comments });
+                types.by_name.insert(name, CommentedType { kind, comment, comments });
             };
             for (at, message) in file.message_type.iter().enumerate() {
-                let told = of([4, at as i32], 2, message.field.len());
-                add(message.name(), Kind::Message(message), told);
+                let text = of([4, at as i32], 2, message.field.len());
+                add(message.name(), Kind::Message(message), text);
             }
             for (at, values) in file.enum_type.iter().enumerate() {
-                let told = of([5, at as i32], 2, values.value.len());
-                add(values.name(), Kind::Enum(values), told);
+                let text = of([5, at as i32], 2, values.value.len());
+                add(values.name(), Kind::Enum(values), text);
             }
         }
         types
     }
 
-    fn get(&self, name: &str) -> &Named<'a> {
+    fn get(&self, name: &str) -> &CommentedType<'a> {
         &self.by_name[name]
     }
 }
 
-/// What members are made of: to be described once, with JSON names if any of them has one.
+/// The nested types to describe at the end of the page. The value says whether the type has JSON
+/// names.
 #[derive(Default)]
-struct Used(BTreeMap<String, bool>);
+struct NestedTypes(BTreeMap<String, bool>);
 
 struct Service<'a> {
     file: &'a FileDescriptorProto,
@@ -135,7 +135,7 @@ struct Service<'a> {
 }
 
 impl Service<'_> {
-    fn write(&self, path: &[i32], page: &mut String, used: &mut Used) {
+    fn write(&self, path: &[i32], page: &mut String, used: &mut NestedTypes) {
         let is_kms = self.file.name() == KMS;
         let _ = writeln!(page, "## {}.{}\n", self.file.package(), self.service.name());
         if path[1] == 0 {
@@ -146,7 +146,7 @@ impl Service<'_> {
         for (at, method) in self.service.method.iter().enumerate() {
             let comment = self.comments.line(&[path, &[2, at as i32]].concat());
             if is_kms && !comment.is_empty() {
-                // There it is about all that follow; what one does is said above its request.
+                // In the key service, the comment of a method is the heading of a group of methods.
                 let _ = writeln!(page, "**{}**\n", comment.trim_end_matches('.'));
             }
             let own = if is_kms { String::new() } else { comment };
@@ -161,7 +161,7 @@ impl Service<'_> {
         comment: &str,
         json: bool,
         page: &mut String,
-        used: &mut Used,
+        used: &mut NestedTypes,
     ) {
         let request = self.types.get(method.input_type());
         let response = self.types.get(method.output_type());
@@ -171,15 +171,21 @@ impl Service<'_> {
             let _ = writeln!(page, "{comment}\n");
         }
         let streamed = if method.server_streaming() { "stream of responses" } else { "response" };
-        write_members("request", request, json, page, used);
-        write_members(streamed, response, json, page, used);
+        write_fields("request", request, json, page, used);
+        write_fields(streamed, response, json, page, used);
     }
 }
 
-fn write_members(what: &str, named: &Named<'_>, json: bool, page: &mut String, used: &mut Used) {
+fn write_fields(
+    what: &str,
+    named: &CommentedType<'_>,
+    json: bool,
+    page: &mut String,
+    used: &mut NestedTypes,
+) {
     let Kind::Message(message) = named.kind else { return };
     if message.field.is_empty() {
-        let _ = writeln!(page, "*The {what} has no members.*\n");
+        let _ = writeln!(page, "*The {what} has no fields.*\n");
         return;
     }
     let (head, line) = if json { (" JSON |", "---|") } else { ("", "") };
@@ -190,9 +196,9 @@ fn write_members(what: &str, named: &Named<'_>, json: bool, page: &mut String, u
             Some(Some(name)) => format!(" `{name}` |"),
             Some(None) => " *gRPC only* |".to_owned(),
         };
-        let told = type_of(message, field, json, used);
+        let type_name = type_of(message, field, json, used);
         let comment = if comment.is_empty() { String::new() } else { format!(" {comment}") };
-        let _ = writeln!(page, "| `{}` |{name} {told} |{comment} |", field.name());
+        let _ = writeln!(page, "| `{}` |{name} {type_name} |{comment} |", field.name());
     }
     page.push('\n');
 }
@@ -201,7 +207,7 @@ fn type_of(
     message: &DescriptorProto,
     field: &FieldDescriptorProto,
     json: bool,
-    used: &mut Used,
+    used: &mut NestedTypes,
 ) -> String {
     if let Some(entry) = map_entry(message, field) {
         let ends = entry.field.iter().map(|end| type_of(entry, end, json, used));
@@ -220,13 +226,13 @@ fn type_of(
     match (field.label(), field.proto3_optional(), field.oneof_index) {
         (Label::Repeated, _, _) => format!("list of {one}"),
         (_, true, _) => format!("{one}, optional"),
-        (_, false, Some(_)) => format!("{one}, if it is this"),
+        (_, false, Some(_)) => format!("{one}, one of several"),
         _ => one,
     }
 }
 
-/// What the members above are made of, and what those are made of.
-fn write_messages(types: &Types<'_>, mut used: Used, page: &mut String) {
+/// Describes the nested types, including the types inside nested types.
+fn write_messages(types: &Types<'_>, mut used: NestedTypes, page: &mut String) {
     let mut texts: BTreeMap<String, String> = BTreeMap::new();
     loop {
         let before = used.0.clone();
@@ -239,7 +245,7 @@ fn write_messages(types: &Types<'_>, mut used: Used, page: &mut String) {
             break;
         }
     }
-    page.push_str("## What members are made of\n\n");
+    page.push_str("## Types\n\n");
     let mut headings = BTreeSet::new();
     for name in types.order.iter().filter(|name| texts.contains_key(*name)) {
         let short = name.rsplit('.').next().unwrap_or_default();
@@ -250,12 +256,12 @@ fn write_messages(types: &Types<'_>, mut used: Used, page: &mut String) {
     page.push('\n');
 }
 
-fn write_type(named: &Named<'_>, json: bool, text: &mut String, used: &mut Used) {
+fn write_type(named: &CommentedType<'_>, json: bool, text: &mut String, used: &mut NestedTypes) {
     if !named.comment.is_empty() {
         let _ = writeln!(text, "{}\n", named.comment);
     }
     match named.kind {
-        Kind::Message(_) => write_members("member", named, json, text, used),
+        Kind::Message(_) => write_fields("field", named, json, text, used),
         Kind::Enum(values) => {
             text.push_str("| value | |\n|---|---|\n");
             for (value, comment) in values.value.iter().zip(&named.comments) {

@@ -1,10 +1,10 @@
-//! How the AWS KMS protocol writes single values in JSON: what serde would not do by itself.
+//! The JSON forms of the AWS KMS protocol, where they differ from serde's defaults.
 
 use serde::de::Visitor;
 use serde::{Deserialize, Deserializer};
 
-/// Reads a message from an object and nothing else: by itself serde takes an array too, whose elements
-/// it gives to the fields in their order.
+/// A deserializer that accepts only JSON objects. By default, serde also reads a struct from an
+/// array.
 pub struct Object<D>(pub D);
 
 impl<'de, D: Deserializer<'de>> Deserializer<'de> for Object<D> {
@@ -28,14 +28,14 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Message<T> {
     }
 }
 
-/// A message within a message.
+/// Reads a nested message.
 pub(crate) fn object<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<T>, D::Error> {
     Ok(Option::<Message<T>>::deserialize(deserializer)?.map(|Message(message)| message))
 }
 
-/// Several.
+/// Reads a list of nested messages.
 pub(crate) fn objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Vec<T>, D::Error> {
@@ -43,7 +43,7 @@ pub(crate) fn objects<'de, T: Deserialize<'de>, D: Deserializer<'de>>(
     Ok(all.into_iter().map(|Message(message)| message).collect())
 }
 
-/// Names and values, each name once: serde would keep the last.
+/// A string map. Refuses a duplicate name, where serde would keep the last value.
 pub(crate) mod pairs {
     use std::collections::BTreeMap;
     use std::fmt;
@@ -93,7 +93,7 @@ pub(crate) mod pairs {
     }
 }
 
-/// Anything; null reads as if it were absent.
+/// A scalar or a list. `null` reads as the default value.
 pub(crate) mod or_default {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -138,7 +138,7 @@ pub(crate) mod blob {
         }
 
         fn visit_str<E: Error>(self, text: &str) -> Result<Vec<u8>, E> {
-            // What was given is not repeated: it may be a secret.
+            // The error leaves out the input, because the input may be a secret.
             STANDARD.decode(text).map_err(|_| E::custom("not base64 with padding"))
         }
 
@@ -152,7 +152,7 @@ pub(crate) mod blob {
     }
 }
 
-/// A time: here milliseconds, in JSON seconds, with a fraction if need be.
+/// A timestamp: milliseconds in protobuf, fractional seconds in JSON.
 pub(crate) mod date {
     use serde::{Deserializer, Serializer};
 
@@ -172,7 +172,7 @@ pub(crate) mod date {
     }
 }
 
-/// The same, or nothing.
+/// An optional timestamp.
 pub(crate) mod optional_date {
     use serde::de::Error;
     use serde::{Deserialize, Deserializer, Serializer};
@@ -188,7 +188,7 @@ pub(crate) mod optional_date {
     }
 
     pub(crate) fn deserialize<'de, D: Deserializer<'de>>(d: D) -> Result<Option<u64>, D::Error> {
-        /// 1 January 10000: no client means a later one.
+        /// 1 January 10000. A later date is a mistake of the client.
         const SECONDS_MAX: f64 = 253_402_300_800.0;
         let Some(seconds) = Option::<f64>::deserialize(d)? else { return Ok(None) };
         if (0.0..=SECONDS_MAX).contains(&seconds) {

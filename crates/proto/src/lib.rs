@@ -1,15 +1,15 @@
-//! Generated types of everything Conclave stores, replicates or says on the wire.
+//! The generated types for all stored, replicated and transmitted data.
 //!
-//! The sources are in `proto/`; this crate adds nothing but module names, a `Debug` that shows nothing
-//! for each message that can hold a secret or a name that the store must not know, and to the messages
-//! of the service of keys the JSON form of the AWS KMS protocol (`build.rs`).
+//! The sources are in `proto/`. Messages with secrets or confidential names get a redacted `Debug`.
+//! `build.rs` adds the JSON form of the AWS API to the messages of the key service.
 #![allow(missing_docs, unreachable_pub, reason = "generated from proto/, where the comments stand")]
 #![allow(clippy::all, reason = "generated")]
 
 pub mod codec;
 pub mod json;
 
-// Nested as the packages are, since generated code refers to its neighbours by `super`.
+// The nesting follows the packages, because generated code reaches sibling packages through
+// `super`.
 mod conclave {
     pub mod audit {
         pub mod v1 {
@@ -46,19 +46,19 @@ mod conclave {
     }
 }
 
-/// Audit entries and the chain's steps.
+/// Audit entries and their hash chain.
 pub use conclave::audit::v1 as audit;
-/// Between nodes.
+/// The services between nodes.
 pub use conclave::peer::v1 as peer;
 /// Raft's own types.
 pub use conclave::raft::v1 as raft;
-/// What record blobs hold.
+/// The content of records.
 pub use conclave::record::v1 as record;
-/// What a node keeps of its seal.
+/// Shares, approvals and join tokens.
 pub use conclave::seal::v1 as seal;
-/// What Raft replicates and a snapshot holds.
+/// The payloads of the Raft log and of snapshots.
 pub use conclave::store::v1 as store;
-/// The native face.
+/// The gRPC API for clients.
 pub use conclave::v1;
 
 include!(concat!(env!("OUT_DIR"), "/operations.rs"));
@@ -84,7 +84,9 @@ redacted!(
     seal::OperatorShare,
     seal::Enrolment,
     seal::RootKey,
+    seal::JoinToken,
     v1::InitShares,
+    v1::NewOperatorShares,
     v1::UnsealRequest,
     v1::Tag,
     v1::CreateKeyRequest,
