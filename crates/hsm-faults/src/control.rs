@@ -1,27 +1,27 @@
-//! What the faulty module is told: a file of `key = value` lines, read again at each call.
+//! The control file of the faulty module: `key = value` lines that the module reads at every call.
 
 use std::path::{Path, PathBuf};
 
-/// What goes wrong. The default is nothing.
+/// The faults to inject. The default injects no fault.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Faults {
-    /// Functions it happens in, such as `C_Decrypt`; all if empty.
+    /// The affected functions, for example `C_Decrypt`. An empty list means all functions.
     pub functions: Vec<String>,
-    /// Waited before each call, milliseconds.
+    /// The delay before every call, in milliseconds.
     pub delay_ms: u64,
-    /// Answered to each call, as `CKR_…` is numbered.
+    /// A `CKR_…` code that every call returns.
     pub fail_always: Option<u64>,
-    /// Answered once.
+    /// A `CKR_…` code that only the next call returns.
     pub fail_once: Option<u64>,
-    /// Whether calls do not return until this is false again.
+    /// Blocks calls until the flag is cleared.
     pub hang: bool,
-    /// Flags of the token that are shown set.
+    /// Extra flags that `C_GetTokenInfo` reports.
     pub token_flags: u64,
-    /// Whether the token chooses the initialisation vector, and refuses any other.
+    /// Lets the token choose the IV, and refuse an IV from the caller.
     pub iv_by_token: bool,
 }
 
-/// A control file and who writes it.
+/// The writer of a control file.
 #[derive(Debug)]
 pub struct Control {
     path: PathBuf,
@@ -29,19 +29,19 @@ pub struct Control {
 }
 
 impl Control {
-    /// Makes a control file: nothing goes wrong yet.
+    /// Creates a control file without faults.
     pub fn new(path: &Path) -> Self {
         let control = Self { path: path.to_owned(), writes: std::cell::Cell::new(0) };
         control.set(&Faults::default());
         control
     }
 
-    /// The file.
+    /// The path of the control file.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// From the next call on, this goes wrong. A `fail_once` counts anew.
+    /// Injects `faults` from the next call on, and re-arms `fail_once`.
     ///
     /// # Panics
     /// If the file cannot be written.
@@ -65,24 +65,24 @@ impl Control {
         std::fs::rename(&temporary, &self.path).expect("the control file can be renamed");
     }
 
-    /// The functions that were called so far, in order.
+    /// The functions called so far, in order.
     pub fn calls(&self) -> Vec<String> {
         let text = std::fs::read_to_string(calls_path(&self.path)).unwrap_or_default();
         text.lines().map(str::to_owned).collect()
     }
 
-    /// How often that function was called so far.
+    /// The number of calls to `function` so far.
     pub fn count(&self, function: &str) -> usize {
         self.calls().iter().filter(|call| *call == function).count()
     }
 }
 
-/// Where the module notes each call.
+/// The file where the module logs every call.
 pub(crate) fn calls_path(control: &Path) -> PathBuf {
     control.with_extension("calls")
 }
 
-/// Reads a control file; gives the number of its writing too.
+/// Reads a control file. Returns the version of the file, and the faults.
 pub(crate) fn read(path: &Path) -> (u64, Faults) {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let mut faults = Faults::default();

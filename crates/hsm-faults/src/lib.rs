@@ -1,8 +1,8 @@
-//! For tests alone: SoftHSM tokens in temporary folders ([`softhsm`]), and a PKCS#11 module that
-//! stands before SoftHSM's and fails as a file tells it, call by call ([`control`]).
+//! Test tools: SoftHSM tokens in temporary directories ([`softhsm`]), and a PKCS#11 proxy in front
+//! of SoftHSM that injects faults into single calls ([`control`]).
 //!
-//! The module is this very crate as a shared library, [`module_path`]. Whoever loads it has two
-//! variables in its environment: [`CONTROL_VARIABLE`], and SoftHSM's own `SOFTHSM2_CONF`.
+//! The proxy is this crate, built as a shared library ([`module_path`]). A process that loads the
+//! proxy needs two environment variables: [`CONTROL_VARIABLE`] and `SOFTHSM2_CONF`.
 
 use std::path::PathBuf;
 
@@ -13,13 +13,13 @@ pub mod softhsm;
 /// The environment variable that names the control file.
 pub const CONTROL_VARIABLE: &str = "CONCLAVE_HSM_FAULTS";
 
-/// The faulty module, as cargo built it for the test that asks.
+/// The path of the faulty module that Cargo built for the running test.
 ///
 /// # Panics
-/// If it is not there.
+/// If the module was not built.
 pub fn module_path() -> PathBuf {
-    let test = std::env::current_exe().expect("a test knows where it is");
-    let folder = test.parent().expect("and in which folder");
+    let test = std::env::current_exe().expect("the test binary has a path");
+    let folder = test.parent().expect("the test binary is in a directory");
     let path = folder.join("libconclave_hsm_faults.so");
     assert!(path.exists(), "{} was not built; depend on conclave-hsm-faults", path.display());
     path

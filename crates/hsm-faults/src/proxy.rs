@@ -1,5 +1,5 @@
-//! The module itself: SoftHSM's function list with every function that the node calls replaced by
-//! one that looks at the control file first.
+//! The PKCS#11 proxy: SoftHSM's function list, with a wrapper around every function that a node
+//! calls. The wrappers read the control file first.
 #![allow(non_snake_case, reason = "the standard's names")]
 #![allow(clippy::too_many_arguments, reason = "the standard's functions")]
 #![allow(clippy::missing_safety_doc, reason = "PKCS#11 is the contract")]
@@ -15,7 +15,7 @@ use cryptoki_sys::*;
 use crate::control::{self, Faults};
 use crate::{CONTROL_VARIABLE, softhsm};
 
-/// The real functions and ours, for the life of the process.
+/// The function lists of SoftHSM and of the proxy. Both live as long as the process.
 struct Lists {
     /// Keeps the library loaded.
     _library: Pkcs11,
@@ -25,11 +25,11 @@ struct Lists {
 
 // SAFETY: function pointers into a library that stays loaded.
 unsafe impl Send for Lists {}
-// SAFETY: as above; `ours` is handed out by address and never changed.
+// SAFETY: as above; `proxy` is handed out by address and never changed.
 unsafe impl Sync for Lists {}
 
 static LISTS: OnceLock<Option<Lists>> = OnceLock::new();
-/// The writing of the control file whose `fail_once` has happened.
+/// The last version of the control file whose `fail_once` was injected.
 static FAILED_AT: AtomicU64 = AtomicU64::new(0);
 
 fn lists() -> Option<&'static Lists> {
@@ -44,7 +44,7 @@ fn control_file() -> PathBuf {
     std::env::var_os(CONTROL_VARIABLE).map(PathBuf::from).unwrap_or_default()
 }
 
-/// What goes wrong in this function now; notes the call.
+/// Logs a call to `function`. Returns the version of the control file and the faults for the call.
 fn told(function: &str) -> (u64, Faults) {
     let path = control_file();
     let calls = control::calls_path(&path);
@@ -59,7 +59,7 @@ fn told(function: &str) -> (u64, Faults) {
     (write, faults)
 }
 
-/// Waits and hangs as told; gives what to answer instead of calling, if anything.
+/// Injects delays and hangs. Returns an error code if the call must fail without reaching SoftHSM.
 fn before(function: &str) -> Option<CK_RV> {
     let (mut write, mut faults) = told(function);
     std::thread::sleep(Duration::from_millis(faults.delay_ms));
@@ -82,7 +82,7 @@ macro_rules! forwarded {
                     return code;
                 }
                 match real().$name {
-                    // SAFETY: the caller's arguments, as they came.
+                    // SAFETY: the caller's arguments are passed on unchanged.
                     Some(function) => unsafe { function($($arg),*) },
                     None => CKR_FUNCTION_NOT_SUPPORTED,
                 }
@@ -123,24 +123,24 @@ forwarded! {
         out_len: CK_ULONG_PTR);
 }
 
-/// Shows flags of the PIN that SoftHSM never sets.
+/// Reports PIN flags that SoftHSM never sets.
 unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: CK_TOKEN_INFO_PTR) -> CK_RV {
     if let Some(code) = before("C_GetTokenInfo") {
         return code;
     }
     let Some(function) = real().C_GetTokenInfo else { return CKR_FUNCTION_NOT_SUPPORTED };
-    // SAFETY: the caller's arguments, as they came.
+    // SAFETY: the caller's arguments are passed on unchanged.
     let code = unsafe { function(slot, info) };
     let (_, faults) = control::read(&control_file());
     if code == CKR_OK && !info.is_null() {
-        // SAFETY: the call succeeded, so it points to a CK_TOKEN_INFO.
+        // SAFETY: the call succeeded, so `info` points to a CK_TOKEN_INFO.
         unsafe { (*info).flags |= faults.token_flags as CK_FLAGS };
     }
     code
 }
 
-/// Chooses the initialisation vector, if told to: what the application gives must be zeros, and is
-/// written over, as AWS CloudHSM does.
+/// Chooses the IV if `iv_by_token` is set. The application must then pass zeros, and the proxy
+/// overwrites the zeros, as AWS CloudHSM does.
 unsafe extern "C" fn C_EncryptInit(
     session: CK_SESSION_HANDLE,
     mechanism: CK_MECHANISM_PTR,
@@ -151,10 +151,10 @@ unsafe extern "C" fn C_EncryptInit(
     }
     let Some(function) = real().C_EncryptInit else { return CKR_FUNCTION_NOT_SUPPORTED };
     let (_, faults) = control::read(&control_file());
-    // SAFETY: the caller's mechanism, if it gave one.
+    // SAFETY: `mechanism` is not null, so it points to the caller's mechanism.
     let is_gcm = !mechanism.is_null() && unsafe { (*mechanism).mechanism } == CKM_AES_GCM;
     if faults.iv_by_token && is_gcm {
-        // SAFETY: with this mechanism the parameter is a CK_GCM_PARAMS that names an IV so long.
+        // SAFETY: the parameter of CKM_AES_GCM is a CK_GCM_PARAMS with an IV of `ulIvLen` bytes.
         let iv = unsafe {
             let params = (*mechanism).pParameter.cast::<CK_GCM_PARAMS>();
             std::slice::from_raw_parts_mut((*params).pIv, (*params).ulIvLen as usize)
@@ -163,26 +163,26 @@ unsafe extern "C" fn C_EncryptInit(
             return CKR_MECHANISM_PARAM_INVALID;
         }
         let Some(random) = real().C_GenerateRandom else { return CKR_FUNCTION_NOT_SUPPORTED };
-        // SAFETY: room for as many bytes.
+        // SAFETY: `iv` has room for `iv.len()` bytes.
         let code = unsafe { random(session, iv.as_mut_ptr(), iv.len() as CK_ULONG) };
         if code != CKR_OK {
             return code;
         }
     }
-    // SAFETY: the caller's arguments.
+    // SAFETY: the caller's arguments are passed on.
     unsafe { function(session, mechanism, key) }
 }
 
 fn load() -> Option<Lists> {
-    // SAFETY: SoftHSM's own initialisers.
+    // SAFETY: loading runs only SoftHSM's own initializers.
     let library = unsafe { Pkcs11::new(softhsm::module()) }.ok()?;
     let mut list = std::ptr::null_mut();
-    // SAFETY: room for one pointer.
+    // SAFETY: `list` has room for a pointer.
     let code = unsafe { library.C_GetFunctionList(&mut list) };
     if code != CKR_OK || list.is_null() {
         return None;
     }
-    // SAFETY: the call succeeded, so it points to a function list.
+    // SAFETY: the call succeeded, so `list` points to a function list.
     let real = unsafe { *list };
     let mut ours = replaced(real);
     ours.C_GetTokenInfo = Some(C_GetTokenInfo);
@@ -190,7 +190,7 @@ fn load() -> Option<Lists> {
     Some(Lists { _library: library, real, ours: Mutex::new(ours) })
 }
 
-/// The one function that a loader looks for.
+/// The entry point of a PKCS#11 module.
 ///
 /// # Safety
 /// `list` is null or has room for a pointer.
@@ -203,7 +203,8 @@ pub unsafe extern "C" fn C_GetFunctionList(list: CK_FUNCTION_LIST_PTR_PTR) -> CK
     let Some(lists) = lists() else { return CKR_GENERAL_ERROR };
     let ours =
         lists.ours.lock().map_or(std::ptr::null_mut(), |mut ours| std::ptr::from_mut(&mut *ours));
-    // SAFETY: see above. What is pointed to lives in a static.
+    // SAFETY: `list` is not null, so it has room for a pointer. The function list lives in a
+    // static.
     unsafe { *list = ours };
     CKR_OK
 }

@@ -1,9 +1,10 @@
-//! SoftHSM tokens, each in a folder of its own that can be moved away and back.
+//! SoftHSM tokens for tests. Every token is a directory, so moving the directory simulates a
+//! removal.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Where Debian and others put the module.
+/// The paths where Linux distributions install the module.
 const MODULES: [&str; 4] = [
     "/usr/lib/softhsm/libsofthsm2.so",
     "/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so",
@@ -11,10 +12,10 @@ const MODULES: [&str; 4] = [
     "/usr/lib64/pkcs11/libsofthsm2.so",
 ];
 
-/// SoftHSM's module.
+/// The path of SoftHSM's module.
 ///
 /// # Panics
-/// If SoftHSM is not installed: `scripts/test` installs it.
+/// If SoftHSM is not installed. `scripts/test` installs SoftHSM.
 pub fn module() -> PathBuf {
     MODULES
         .iter()
@@ -23,17 +24,17 @@ pub fn module() -> PathBuf {
         .expect("SoftHSM 2 is needed (Debian: apt-get install softhsm2)")
 }
 
-/// A store of tokens: a configuration for `SOFTHSM2_CONF` and the folder it names.
+/// A token store: a configuration file for `SOFTHSM2_CONF`, and a token directory.
 #[derive(Debug)]
 pub struct SoftHsm {
     folder: PathBuf,
 }
 
 impl SoftHsm {
-    /// Makes a store without tokens in a folder that exists.
+    /// Creates an empty store in an existing directory.
     ///
     /// # Panics
-    /// If it cannot be written.
+    /// If the directory cannot be written.
     pub fn create(folder: &Path) -> Self {
         let hsm = Self { folder: folder.to_owned() };
         std::fs::create_dir_all(hsm.tokens()).expect("the folder can be written");
@@ -45,20 +46,20 @@ impl SoftHsm {
         hsm
     }
 
-    /// A store that exists.
+    /// Opens an existing store.
     pub fn open(folder: &Path) -> Self {
         Self { folder: folder.to_owned() }
     }
 
-    /// What `SOFTHSM2_CONF` is to be for whoever uses these tokens.
+    /// The value of `SOFTHSM2_CONF` for processes that use the store.
     pub fn configuration(&self) -> PathBuf {
         self.folder.join("softhsm2.conf")
     }
 
-    /// Makes a token.
+    /// Creates a token.
     ///
     /// # Panics
-    /// If `softhsm2-util` cannot.
+    /// If `softhsm2-util` fails.
     pub fn add_token(&self, label: &str, pin: &str) {
         let output = Command::new("softhsm2-util")
             .args([
@@ -77,36 +78,36 @@ impl SoftHsm {
         assert!(output.status.success(), "{output:?}");
     }
 
-    /// Takes all tokens out; the module then knows of none.
+    /// Removes all tokens, so the module finds no token.
     ///
     /// # Panics
-    /// If they cannot be moved.
+    /// If the tokens cannot be moved.
     pub fn take_out(&self) {
         move_all(&self.tokens(), &self.taken_out());
     }
 
-    /// Puts them back.
+    /// Restores the removed tokens.
     ///
     /// # Panics
-    /// If they cannot be moved.
+    /// If the tokens cannot be moved.
     pub fn put_back(&self) {
         move_all(&self.taken_out(), &self.tokens());
     }
 
-    /// Takes the whole HSM away: the module cannot even be initialised.
+    /// Simulates the loss of the whole HSM: even `C_Initialize` fails.
     ///
     /// # Panics
-    /// If it is away already.
+    /// If the HSM is already disconnected.
     pub fn go_away(&self) {
-        std::fs::rename(self.tokens(), self.folder.join("away")).expect("it is there");
+        std::fs::rename(self.tokens(), self.folder.join("away")).expect("the HSM is connected");
     }
 
-    /// Brings it back.
+    /// Undoes [`SoftHsm::disconnect`].
     ///
     /// # Panics
-    /// If it is there.
+    /// If the HSM is not disconnected.
     pub fn come_back(&self) {
-        std::fs::rename(self.folder.join("away"), self.tokens()).expect("it is away");
+        std::fs::rename(self.folder.join("away"), self.tokens()).expect("the HSM is disconnected");
     }
 
     fn tokens(&self) -> PathBuf {
@@ -122,6 +123,6 @@ fn move_all(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("the folder can be written");
     for entry in std::fs::read_dir(from).expect("the folder can be read") {
         let entry = entry.expect("the folder can be read");
-        std::fs::rename(entry.path(), to.join(entry.file_name())).expect("it can be moved");
+        std::fs::rename(entry.path(), to.join(entry.file_name())).expect("the token can be moved");
     }
 }

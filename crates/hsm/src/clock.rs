@@ -1,4 +1,4 @@
-//! Notes when a call into the module began, so that another thread sees one that does not return.
+//! Records the start of every call into the module, so other threads can detect a call that hangs.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -7,19 +7,19 @@ use cryptoki::error::Error;
 
 use crate::error::{HsmError, from_call};
 
-/// The call that is under way, if any.
+/// The start time of the call in progress, if any.
 #[derive(Debug, Default)]
 pub(crate) struct CallClock {
     began: Mutex<Option<Instant>>,
 }
 
 impl CallClock {
-    /// Makes a call whose failure needs no closer look.
+    /// Runs a timed call, and converts a failure to an [`HsmError`].
     pub(crate) fn call<T>(&self, call: impl FnOnce() -> Result<T, Error>) -> Result<T, HsmError> {
         self.watch(call).map_err(|error| from_call(&error))
     }
 
-    /// Makes a call.
+    /// Runs a timed call, and returns the result unchanged.
     pub(crate) fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
         self.set(Some(Instant::now()));
         let answer = call();
@@ -27,7 +27,7 @@ impl CallClock {
         answer
     }
 
-    /// How long the call under way has taken so far.
+    /// The duration so far of the call in progress.
     pub(crate) fn under_way(&self) -> Option<Duration> {
         self.began.lock().unwrap_or_else(PoisonError::into_inner).map(|began| began.elapsed())
     }

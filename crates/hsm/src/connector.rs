@@ -1,5 +1,5 @@
-//! From settings to a session that is logged in. Remembers a PIN that was refused, so that it is
-//! never tried twice: three tries lock many a token.
+//! Opens a session and logs in. A refused PIN is never tried twice, because three wrong attempts
+//! lock many tokens.
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,24 +18,21 @@ use crate::module::Module;
 use crate::session::TokenSession;
 use crate::settings::Settings;
 
-/// Opens sessions with one token, one after another.
+/// Opens sessions with a token, one at a time.
 pub struct Connector {
     settings: Settings,
     clock: Arc<CallClock>,
-    /// The PIN that the token refused last.
+    /// The last PIN that the token refused.
     refused: Option<Secret>,
 }
 
-/// A token in words, as it describes itself.
+/// The identifying fields of a token's `CK_TOKEN_INFO`.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields of `CK_TOKEN_INFO`")]
 pub struct TokenDescription {
-    /// Its label.
     pub label: String,
-    /// Its serial number.
     pub serial: String,
-    /// Who made it.
     pub manufacturer: String,
-    /// What it is.
     pub model: String,
 }
 
@@ -47,7 +44,7 @@ impl fmt::Display for TokenDescription {
 }
 
 impl Connector {
-    /// For the token in `settings`; touches nothing yet.
+    /// Creates a connector for the token in `settings`, without calling the module.
     pub fn new(settings: Settings) -> Self {
         Self::with_clock(settings, Arc::default())
     }
@@ -56,11 +53,11 @@ impl Connector {
         Self { settings, clock, refused: None }
     }
 
-    /// Loads the module if need be, initialises it, finds the token, checks what it can do and logs
-    /// in with the PIN as it is found now. At most one login is tried.
+    /// Loads and initializes the module, finds the token, checks the mechanisms and logs in. Reads
+    /// the PIN again on every call, and attempts at most one login.
     ///
     /// # Errors
-    /// [`HsmError`]. After [`HsmError::PinRefused`] no login is tried before the PIN is another.
+    /// [`HsmError`]. After [`HsmError::PinRefused`], no login is attempted until the PIN changes.
     pub fn connect(&mut self) -> Result<TokenSession, HsmError> {
         let pin = self.settings.pin.read()?;
         if self.refused.as_ref().is_some_and(|refused| refused.ct_eq(pin.expose())) {
@@ -83,7 +80,7 @@ impl Connector {
         ))
     }
 
-    /// What the token says of its PIN, before a try is spent.
+    /// Checks the token's PIN flags before a login attempt is spent.
     fn check_pin_state(
         &self,
         info: &TokenInfo,
@@ -99,7 +96,7 @@ impl Connector {
             return Err(HsmError::PinLastTry { source_of_pin: self.settings.pin.clone() });
         }
         if info.user_pin_count_low() {
-            warn!(token = %description, "somebody entered a wrong PIN since the last login; logging in once");
+            warn!(token = %description, "the HSM reports a wrong PIN since the last login; attempting a single login");
         }
         Ok(())
     }
@@ -115,7 +112,8 @@ impl Connector {
         Ok(())
     }
 
-    /// Asks for one, not for the list: the crate logs an error for each entry that it does not know.
+    /// Queries a single mechanism. Listing all mechanisms would make `cryptoki` log an error for
+    /// every unknown entry.
     fn mechanism(
         &self,
         module: &Module,

@@ -1,4 +1,4 @@
-//! What goes wrong with a token, and whose turn it is then: ours, later, or a person's.
+//! HSM errors, classified by remedy: retry later, or call an operator.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,205 +12,110 @@ use crate::pin::{PinError, PinSource};
 use crate::settings::TokenSelector;
 use crate::wrapped::{AAD_LEN_MAX, PLAINTEXT_LEN_MAX};
 
-/// Who can do something about an error.
+/// The action that resolves an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
-    /// It may pass: try again later, nothing else is needed.
+    /// The error may be transient, so a retry is enough.
     RetryLater,
-    /// It stays until a person changes the configuration, the token or its PIN.
+    /// The error persists until an operator changes the configuration, the token or the PIN.
     NeedsPerson,
 }
 
-/// Why the token did not do what it was asked. No message holds a PIN or a key.
+/// A failure of the token or the module. No message contains a PIN or a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum HsmError {
-    /// The module cannot be loaded.
     #[error("cannot load the PKCS#11 module {path}: {reason}; check seal.pkcs11.module and that the vendor's software is installed", path = path.display())]
-    Module {
-        /// The module.
-        path: PathBuf,
-        /// What the loader said.
-        reason: String,
-    },
-    /// Something else in this process uses the module.
-    #[error("the PKCS#11 module {path} is in use by this process already, perhaps by a call that has not returned; restart the node if this stays", path = path.display())]
-    ModuleInUse {
-        /// The module.
-        path: PathBuf,
-    },
-    /// No such token.
+    Module { path: PathBuf, reason: String },
+    #[error("this process already uses the PKCS#11 module {path}, perhaps in a call that hangs; restart the node if the error persists", path = path.display())]
+    ModuleInUse { path: PathBuf },
     #[error(
-        "no token {selector} is present; put it in, or check seal.pkcs11 against `pkcs11-tool --module … --list-token-slots`"
+        "no token {selector} is present; insert the token, or check seal.pkcs11 against `pkcs11-tool --module … --list-token-slots`"
     )]
-    TokenAbsent {
-        /// The token looked for.
-        selector: TokenSelector,
-    },
-    /// Several such tokens.
-    #[error("{found} tokens {selector} are present; name one by seal.pkcs11.token_serial")]
-    TokenAmbiguous {
-        /// The token looked for.
-        selector: TokenSelector,
-        /// How many there are.
-        found: usize,
-    },
-    /// The token cannot do what is needed.
+    TokenAbsent { selector: TokenSelector },
+    #[error("{found} tokens {selector} are present; select one with seal.pkcs11.token_serial")]
+    TokenAmbiguous { selector: TokenSelector, found: usize },
     #[error(
-        "the token has no {mechanism}, which is needed; see `pkcs11-tool --module … --list-mechanisms` and docs/hsm.md"
+        "the token does not support {mechanism}; see `pkcs11-tool --module … --list-mechanisms` and docs/hsm.md"
     )]
-    MechanismMissing {
-        /// The mechanism.
-        mechanism: &'static str,
-    },
-    /// There is no PIN to log in with.
+    MechanismMissing { mechanism: &'static str },
     #[error(transparent)]
     Pin(#[from] PinError),
-    /// The token refused the PIN. It is not tried again.
     #[error(
-        "the token refused the PIN in {source_of_pin}; it will not be tried again, lest the token be locked. Correct it there and it is read again; if the token's PIN was changed to it instead, restart the node"
+        "the token refused the PIN in {source_of_pin}; the node does not retry this PIN, to avoid locking the token. Correct the PIN there, and the node reads it again. If you change the token's PIN instead, restart the node"
     )]
-    PinRefused {
-        /// Where it was read.
-        source_of_pin: PinSource,
-    },
-    /// One more wrong PIN would lock the token.
+    PinRefused { source_of_pin: PinSource },
     #[error(
-        "the token is one wrong PIN away from being locked, so no login is tried; log in by hand (`pkcs11-tool --module … --login --list-objects`), which resets the count, and check {source_of_pin}"
+        "one more wrong PIN locks the token, so the node does not log in; reset the counter with a manual login (`pkcs11-tool --module … --login --list-objects`), and check {source_of_pin}"
     )]
-    PinLastTry {
-        /// Where the PIN would be read.
-        source_of_pin: PinSource,
-    },
-    /// Too many wrong PINs.
+    PinLastTry { source_of_pin: PinSource },
     #[error("the token's user PIN is locked; unlock it with the security officer's PIN")]
     PinLocked,
-    /// There is no user PIN yet, or it must be changed first.
     #[error(
-        "the token has no user PIN yet, or wants a new one; initialise the token and set the PIN with the vendor's tool"
+        "the token's user PIN is not set or has expired; initialize the token and set the PIN with the vendor's tool"
     )]
     PinNotReady,
-    /// More than one key of that name.
     #[error(
         "{found} keys in the token are labelled {label}; remove all but the one in use with the vendor's tool"
     )]
-    DuplicateKeys {
-        /// The label.
-        label: KeyLabel,
-        /// How many there are.
-        found: usize,
-    },
-    /// The key is gone.
+    DuplicateKeys { label: KeyLabel, found: usize },
     #[error(
-        "the token does not hold the key {label} that this was wrapped with; put in the token it was made in, or let the node enrol anew"
+        "the token does not hold the key {label}, which wraps this node's share; insert the original token, or replace the node with `conclave node replace`"
     )]
-    KeyAbsent {
-        /// The label.
-        label: KeyLabel,
-    },
-    /// A key of that name is not what it must be.
+    KeyAbsent { label: KeyLabel },
     #[error(
-        "the key {label} in the token must not be used: {why}; remove it if nothing else needs it, and check what the token allows"
+        "the key {label} in the token must not be used: {why}; remove the key if no other application needs it, and check the token's policy"
     )]
-    KeyUnfit {
-        /// The label.
-        label: KeyLabel,
-        /// What is wrong with it.
-        why: &'static str,
-    },
-    /// A destroyed key is still there.
+    KeyUnfit { label: KeyLabel, why: &'static str },
     #[error(
-        "the token says that it destroyed the key {label}, yet lists it; remove it with the vendor's tool"
+        "the token still lists the key {label} after destroying it; remove the key with the vendor's tool"
     )]
-    NotDestroyed {
-        /// The label.
-        label: KeyLabel,
-    },
-    /// Altered bytes, or another use.
+    NotDestroyed { label: KeyLabel },
     #[error(
-        "what was wrapped with the key {label} is damaged or belongs to something else; if the disk is sound, let the node enrol anew"
+        "the share wrapped with the key {label} is damaged or belongs to another node; check the disk, then replace the node with `conclave node replace`"
     )]
-    NotAuthentic {
-        /// The label.
-        label: KeyLabel,
-    },
-    /// Not bytes that were wrapped here.
+    NotAuthentic { label: KeyLabel },
     #[error(
-        "{bytes} bytes are not something that was wrapped by a token; if the disk is sound, let the node enrol anew"
+        "the HSM-wrapped share is malformed ({bytes} bytes); check the disk, then replace the node with `conclave node replace`"
     )]
-    Malformed {
-        /// How many bytes.
-        bytes: usize,
-    },
-    /// More than a token is asked to encrypt.
+    Malformed { bytes: usize },
     #[error(
-        "a token wraps at most {PLAINTEXT_LEN_MAX} bytes with {AAD_LEN_MAX} of context, not {bytes}"
+        "cannot wrap {bytes} bytes: the limits are {PLAINTEXT_LEN_MAX} bytes of plaintext and {AAD_LEN_MAX} bytes of associated data"
     )]
-    TooLong {
-        /// How many bytes.
-        bytes: usize,
-    },
-    /// The token's answer makes no sense.
+    TooLong { bytes: usize },
     #[error(
-        "the token answered {function} with something unusable: {what}; check seal.pkcs11.iv and the vendor's release notes"
+        "the token returned an unusable result from {function}: {what}; check seal.pkcs11.iv and the vendor's release notes"
     )]
-    Unusable {
-        /// The call.
-        function: &'static str,
-        /// What was wrong.
-        what: &'static str,
-    },
-    /// A call failed for a reason that will not pass by itself.
-    #[error("the token refuses {function}: {code}; check its policy and the rights of its user")]
-    Refused {
-        /// The call.
-        function: String,
-        /// The vendor's answer, as `CKR_…`.
-        code: String,
-    },
-    /// A call failed; the session is given up and opened anew.
+    Unusable { function: &'static str, what: &'static str },
+    /// A call failed permanently. `code` is the module's `CKR_…` code.
     #[error(
-        "the HSM failed in {function}: {code}; it is tried again by itself, look at the HSM if this stays"
+        "the token refuses {function}: {code}; check the token's policy and the permissions of the HSM user"
     )]
-    Failed {
-        /// The call.
-        function: String,
-        /// The vendor's answer, as `CKR_…`.
-        code: String,
-    },
-    /// Not connected at the moment.
+    Refused { function: String, code: String },
+    /// A call failed, possibly for a transient reason. The worker opens a new session.
+    #[error(
+        "the HSM failed in {function}: {code}; the node retries automatically, check the HSM if the error persists"
+    )]
+    Failed { function: String, code: String },
+    /// The worker is disconnected. `cause` is the last error.
     #[error("the HSM is not ready: {why}")]
-    NotReady {
-        /// What happened last.
-        why: Arc<HsmError>,
-    },
-    /// The first connection is still being made.
-    #[error("the HSM is being connected")]
+    NotReady { why: Arc<HsmError> },
+    #[error("still connecting to the HSM")]
     Connecting,
-    /// A call does not return.
-    #[error("the HSM has not answered for {} s; look at the HSM and its connection, restart the node if it answers others", for_.as_secs())]
-    NotAnswering {
-        /// For how long.
-        for_: Duration,
-    },
-    /// The HSM answers, but the whole took too long.
-    #[error("the HSM took longer than {} s; it is tried again by itself, look at its load if this stays", limit.as_secs())]
-    TooSlow {
-        /// The limit.
-        limit: Duration,
-    },
-    /// Too many wait already.
-    #[error("{waiting} requests wait for the HSM already; try again")]
-    Busy {
-        /// How many.
-        waiting: usize,
-    },
-    /// The worker has ended.
+    /// A single call hangs.
+    #[error("the HSM has not answered for {} s; check the HSM and the connection, and restart the node if other programs reach the HSM", for_.as_secs())]
+    NotAnswering { for_: Duration },
+    /// The calls return, but the whole request timed out.
+    #[error("the HSM request timed out after {} s; the node retries automatically, check the HSM's load if the error persists", limit.as_secs())]
+    TooSlow { limit: Duration },
+    #[error("the HSM queue is full ({waiting} requests); try again")]
+    Busy { waiting: usize },
     #[error("the HSM worker has ended; restart the node")]
     WorkerEnded,
 }
 
 impl HsmError {
-    /// Who can do something about it.
+    /// The action that resolves the error.
     pub fn remedy(&self) -> Remedy {
         match self {
             Self::TokenAbsent { .. }
@@ -242,13 +147,13 @@ impl HsmError {
         }
     }
 
-    /// Whether a new connection may help where this one failed.
+    /// Whether the operation may succeed on a new connection.
     pub(crate) fn wants_new_connection(&self) -> bool {
         matches!(self, Self::Failed { .. } | Self::TokenAbsent { .. })
     }
 }
 
-/// What a failed call means wherever it was made. Callers that know more look at the code first.
+/// The default classification of a failed call. Callers with more context match on the code first.
 pub(crate) fn from_call(error: &Error) -> HsmError {
     let Error::Pkcs11(code, function) = error else {
         return match error {
@@ -256,7 +161,7 @@ pub(crate) fn from_call(error: &Error) -> HsmError {
                 function: "a call".to_owned(),
                 code: "the module does not have that function".to_owned(),
             },
-            // Conversions: an answer that does not fit its type.
+            // A conversion error: a returned value does not fit the expected type.
             _ => HsmError::Failed { function: "a call".to_owned(), code: error.to_string() },
         };
     };
@@ -270,12 +175,13 @@ pub(crate) fn from_call(error: &Error) -> HsmError {
     }
 }
 
-/// As in the standard: `C_EncryptInit`.
+/// The function's name in the PKCS#11 standard, for example `C_EncryptInit`.
 fn function_name(function: Function) -> String {
     format!("C_{function:?}")
 }
 
-/// As in the standard: `CKR_DEVICE_ERROR`. The crate's own text is a paragraph each.
+/// The code's name in the PKCS#11 standard, for example `CKR_DEVICE_ERROR`. `cryptoki` would print
+/// a whole paragraph.
 fn code_name(code: RvError) -> String {
     match code {
         RvError::VendorDefined(code) | RvError::UnknownErrorCode(code) => format!("{code:#010x}"),
@@ -292,8 +198,8 @@ fn code_name(code: RvError) -> String {
     }
 }
 
-/// Whether a failure may pass with a new session, or once the HSM is back. In doubt it may: a
-/// module's own codes are mostly about its connection.
+/// Whether a failure may end with a new session, or when the HSM is back. Unknown codes count as
+/// transient, because vendor codes mostly concern the connection.
 fn passes(code: RvError) -> bool {
     !matches!(
         code,

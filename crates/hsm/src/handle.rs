@@ -1,4 +1,4 @@
-//! What a node holds of its HSM: asks the worker, and never waits longer than it said.
+//! The node's async handle to the HSM. Sends requests to the worker thread, and enforces timeouts.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -16,27 +16,27 @@ use crate::settings::Settings;
 use crate::status::{HsmState, HsmStatus, Shared};
 use crate::worker::{self, Job, Request, Wake};
 
-/// Requests that may wait at once. A node has a handful of shares; more than this means that
-/// somebody asks again without having waited for the answer.
+/// The maximum number of queued requests. A node has only a few shares, so a longer queue means
+/// that a caller retries without waiting for the response.
 const QUEUE: usize = 8;
-/// Between looks at whether the HSM still answers while a request waits.
+/// The interval at which a waiting request checks for a call that hangs.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long a stop waits for the session to be closed.
+/// The time that [`Hsm::stop`] waits for the session to close.
 const STOP_LIMIT: Duration = Duration::from_secs(3);
 
-/// How long what may take. [`Timing::default`] is right for a node.
+/// Timeouts and intervals. Nodes use [`Timing::default`].
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// A step of up to four calls into the module; longer means that it does not answer. An HSM
-    /// that takes 2 s for each call is slow, not dead.
+    /// The timeout of a step with up to four calls into the module. After the timeout, the HSM
+    /// counts as unresponsive. An HSM that takes 2 s per call is slow, not dead.
     pub call: Duration,
-    /// A whole request, waiting for its turn included.
+    /// The timeout of a whole request, including the time in the queue.
     pub request: Duration,
-    /// The first pause between connections.
+    /// The first delay between connection attempts.
     pub backoff_min: Duration,
-    /// The longest.
+    /// The longest delay between connection attempts.
     pub backoff_max: Duration,
-    /// Between looks at an idle token.
+    /// The interval between health checks of an idle token.
     pub probe_every: Duration,
 }
 
@@ -52,7 +52,8 @@ impl Default for Timing {
     }
 }
 
-/// A handle on the one thread that talks to the token. Clones share it; it ends with the last.
+/// A handle to the only thread that calls the token. Clones share the thread, and dropping the last
+/// clone ends the thread.
 #[derive(Clone)]
 pub struct Hsm {
     requests: SyncSender<Box<dyn Job>>,
@@ -61,12 +62,12 @@ pub struct Hsm {
 }
 
 impl Hsm {
-    /// Starts connecting, in the background and for as long as it takes.
+    /// Starts the worker. The worker connects in the background and retries without limit.
     pub fn start(settings: Settings) -> Self {
         Self::start_with(settings, Timing::default())
     }
 
-    /// The same with other times, for tests.
+    /// Like [`Hsm::start`], with custom timing for tests.
     pub fn start_with(settings: Settings, timing: Timing) -> Self {
         let (requests, received) = sync_channel(QUEUE);
         let shared = Arc::new(Shared::new());
@@ -77,18 +78,18 @@ impl Hsm {
             worker::run(connector, &received, &theirs, timing);
         });
         if let Err(error) = spawned {
-            // The receiver went with it, so every request is answered accordingly.
-            error!(%error, "no thread for the HSM");
+            // The receiver was dropped with the closure, so every request fails with `WorkerEnded`.
+            error!(%error, "cannot start the HSM worker thread: restart the node");
         }
         Self { requests, shared, timing }
     }
 
-    /// How the HSM is. Never waits.
+    /// The current status. Never waits for the HSM.
     pub fn status(&self) -> HsmStatus {
         self.shared.status(self.timing.call)
     }
 
-    /// [`TokenSession::wrap`].
+    /// Runs [`TokenSession::wrap`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
@@ -101,7 +102,7 @@ impl Hsm {
         self.ask(move |session| session.wrap(&label, &aad, plaintext.expose())).await
     }
 
-    /// [`TokenSession::unwrap`].
+    /// Runs [`TokenSession::unwrap`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
@@ -114,7 +115,7 @@ impl Hsm {
         self.ask(move |session| session.unwrap(&label, &aad, &wrapped)).await
     }
 
-    /// [`TokenSession::destroy`].
+    /// Runs [`TokenSession::destroy`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
@@ -122,7 +123,7 @@ impl Hsm {
         self.ask(move |session| session.destroy(&label)).await
     }
 
-    /// [`TokenSession::list`].
+    /// Runs [`TokenSession::list`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
@@ -130,12 +131,12 @@ impl Hsm {
         self.ask(move |session| session.list(&prefix)).await
     }
 
-    /// Closes the session and finalises the module, for every clone of this handle, and waits until
-    /// that is done, for 3 s at most; gives whether it is.
+    /// Closes the session and finalizes the module, for all clones of the handle. Returns whether
+    /// the worker ended within 3 s.
     ///
-    /// Called before the process ends. The end of a process tears down the module's library, and
-    /// while a call is under way in it that can crash, or wait for ever for a lock that the call
-    /// held (seen with SoftHSM). If this gives `false`, end without it: by SIGKILL.
+    /// Call `stop` before the process exits. A normal exit tears down the module's library. If a
+    /// call is in progress, the teardown can crash, or deadlock on a lock of the call (seen with
+    /// SoftHSM). So if `stop` returns `false`, skip the teardown by exiting with SIGKILL.
     pub async fn stop(&self) -> bool {
         self.shared.stop();
         // If the queue is full, the worker wakes anyway.
@@ -145,8 +146,9 @@ impl Hsm {
         matches!(tokio::time::timeout(STOP_LIMIT, ended).await, Ok(Ok(_)))
     }
 
-    /// Asks the worker. Answered at once while the HSM is known to be away or not to answer; waits
-    /// for the first connection and for others' requests, within the limit.
+    /// Sends a request to the worker. Fails immediately if the HSM is known to be disconnected or
+    /// unresponsive. Otherwise waits, up to the timeout, for the first connection and for earlier
+    /// requests.
     async fn ask<T: Send + 'static>(
         &self,
         run: impl Fn(&TokenSession) -> Result<T, HsmError> + Send + 'static,
@@ -159,7 +161,7 @@ impl Hsm {
             TrySendError::Disconnected(_) => HsmError::WorkerEnded,
         })?;
         let began = Instant::now();
-        // Giving up drops `answer`, and the worker leaves out what nobody waits for.
+        // An early return drops `response`, and the worker skips requests without a receiver.
         loop {
             match tokio::time::timeout(LOOK, &mut answer).await {
                 Ok(Ok(answer)) => return answer,
@@ -185,7 +187,7 @@ impl Hsm {
     }
 }
 
-/// Says that the worker has ended, however it did.
+/// Reports the end of the worker when dropped, even after a panic.
 struct Ended(Arc<Shared>);
 
 impl Drop for Ended {

@@ -1,25 +1,25 @@
-//! What a key is called in the token.
+//! The labels of keys in the token.
 
 use std::fmt;
 use std::str::FromStr;
 
-/// Longest label, bytes. Some tokens take no more than 127.
+/// The maximum length of a label, in bytes. Some tokens accept at most 127.
 pub const KEY_LABEL_LEN_MAX: usize = 100;
 
 /// A key's label (`CKA_LABEL`): 1 to 100 printable ASCII characters without spaces.
 ///
-/// Several nodes may share one token, so whoever makes labels puts the domain, the node and the
-/// share epoch into them.
+/// Several nodes may share a token, so the caller includes the domain, the node and the share epoch
+/// in the label.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyLabel(String);
 
-/// A text that cannot label a key.
+/// The text is not a valid key label.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 #[error(
     "a key label has 1 to {KEY_LABEL_LEN_MAX} printable ASCII characters and no space, not {text:?}"
 )]
 pub struct KeyLabelError {
-    /// The text.
     pub text: String,
 }
 

@@ -1,14 +1,15 @@
-//! A node's hands on a PKCS#11 token: AES-256 keys that never leave it wrap the node's shares.
+//! A PKCS#11 client that wraps a node's shares with non-extractable AES-256 keys in an HSM token.
 //!
-//! [`Connector`] and [`TokenSession`] are the blocking core: one call after another, each answered
-//! or failed with an [`HsmError`] that says whose turn it is. [`Hsm`] is what a node holds: a
-//! thread of its own does the calls, because a call into a vendor's library may never return and
-//! cannot be stopped; the handle answers all the same, and the thread connects again by itself when
-//! the session, the token or the whole HSM went away.
+//! [`Connector`] and [`TokenSession`] are the blocking core. Every failure is an [`HsmError`] with
+//! a [`Remedy`].
 //!
-//! What it does not do: it knows nothing of domains, epochs or shares (labels and additional data
-//! are the caller's), keeps no key or PIN, and makes no token: that is the operator's work, with
-//! the vendor's tools (`docs/hsm.md`).
+//! [`Hsm`] is the node's async handle. A call into a vendor's library may hang and cannot be
+//! cancelled, so a dedicated thread makes all calls, and the handle stays responsive. The thread
+//! reconnects after the loss of the session, the token or the whole HSM.
+//!
+//! The crate does not know about domains, epochs or shares: the caller provides labels and
+//! associated data. The crate stores no key or PIN. Operators create tokens with the vendor's tools
+//! (`docs/hsm.md`).
 
 mod clock;
 mod connector;

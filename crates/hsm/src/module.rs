@@ -1,8 +1,8 @@
-//! The vendor's shared library: loaded once, initialised for one connection at a time.
+//! The vendor's shared library: loaded once, and initialized for one connection at a time.
 //!
-//! PKCS#11 keeps one state for a whole process, so that finalising a module ends every session
-//! there is. Hence one [`Module`] per library at a time. The library itself stays loaded until the
-//! process ends: several vendors' crash when they are unloaded.
+//! PKCS#11 state is global to the process, so finalizing a module ends all sessions. Therefore a
+//! library has at most one [`Module`] at a time. The library stays loaded until the process ends,
+//! because several vendors' libraries crash when unloaded.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -16,7 +16,6 @@ use crate::clock::CallClock;
 use crate::error::{HsmError, from_call};
 use crate::settings::TokenSelector;
 
-/// A library that has been loaded.
 struct Loaded {
     path: PathBuf,
     library: Pkcs11,
@@ -29,7 +28,7 @@ fn loaded() -> MutexGuard<'static, Vec<Loaded>> {
     LOADED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A module that has been initialised; finalised when dropped.
+/// An initialized module. Dropping the value finalizes the module.
 pub(crate) struct Module {
     path: PathBuf,
     library: Pkcs11,
@@ -42,13 +41,13 @@ impl Module {
         let module = Self { path: path.to_owned(), library, clock: Arc::clone(clock) };
         let args = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
         match clock.watch(|| module.library.initialize(args)) {
-            // Left over from a connection that could not be ended.
+            // The module is still initialized if an earlier connection failed to finalize.
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => Ok(module),
             Err(error) => Err(from_call(&error)),
         }
     }
 
-    /// The one slot whose token is meant, and what the token says of itself.
+    /// Finds the only token that matches `selector`.
     pub(crate) fn find(&self, selector: &TokenSelector) -> Result<(Slot, TokenInfo), HsmError> {
         let slots = self.clock.call(|| self.library.get_slots_with_token())?;
         let mut found = Vec::new();
@@ -60,7 +59,7 @@ impl Module {
             match self.token_info(slot) {
                 Ok(info) if is_meant(selector, &info) => found.push((slot, info)),
                 Ok(_) => {}
-                // Another reader's trouble is not ours, unless the token is found nowhere else.
+                // An error in a slot matters only if no other slot has the token.
                 Err(error) => failed = Some(error),
             }
         }
@@ -84,8 +83,8 @@ impl Module {
 impl Drop for Module {
     fn drop(&mut self) {
         if let Err(error) = self.clock.watch(|| self.library.clone().finalize()) {
-            // Of no consequence: the next connection takes an initialised module as it is.
-            debug!(error = %from_call(&error), "the module could not be finalised");
+            // Harmless: the next connection accepts an initialized module.
+            debug!(error = %from_call(&error), "cannot finalize the PKCS#11 module");
         }
         for entry in loaded().iter_mut().filter(|entry| entry.path == self.path) {
             entry.in_use = false;
@@ -93,7 +92,7 @@ impl Drop for Module {
     }
 }
 
-/// Loads a library, or takes it up again.
+/// Loads or reuses a library, and marks the library as in use.
 fn take(path: &Path) -> Result<Pkcs11, HsmError> {
     let mut loaded = loaded();
     if let Some(entry) = loaded.iter_mut().find(|entry| entry.path == path) {

@@ -1,7 +1,7 @@
-//! Where the token's PIN comes from: a file, an environment variable or a systemd credential.
+//! The source of the token's PIN: a file, an environment variable or a systemd credential.
 //!
-//! It is read each time a session is opened and forgotten after the login, so that a corrected file
-//! is noticed without a restart.
+//! The PIN is read for every new session and wiped after the login, so a corrected file takes
+//! effect without a restart.
 
 use std::fs::File;
 use std::io::Read;
@@ -11,65 +11,45 @@ use std::path::{Path, PathBuf};
 use conclave_crypto::Secret;
 use zeroize::Zeroizing;
 
-/// Longest PIN, bytes. That of a cloud HSM is `user:password`.
+/// The maximum length of a PIN, in bytes. The PIN of a cloud HSM is `user:password`.
 pub const PIN_LEN_MAX: usize = 255;
 
-/// Where systemd puts the credentials of a service.
+/// The environment variable with the directory of a systemd service's credentials.
 const CREDENTIALS_DIRECTORY: &str = "CREDENTIALS_DIRECTORY";
 
-/// Where the PIN is found. Never the PIN itself.
+/// The location of the PIN. Never contains the PIN itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PinSource {
-    /// A file that not every user may read; one line end after the PIN is left out.
+    /// A file that is not world-accessible. A single trailing line break is ignored.
     File(PathBuf),
-    /// An environment variable of this process. Whoever may read `/proc/PID/environ` can read it.
+    /// An environment variable. Every user with access to `/proc/PID/environ` can read the PIN.
     Env(String),
     /// A credential that systemd passed to the service (`LoadCredential=`, `LoadCredentialEncrypted=`).
     Credential(String),
 }
 
-/// Why there is no PIN to log in with.
+/// The PIN is missing, invalid or stored unsafely.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum PinError {
-    /// The file cannot be read.
-    #[error("cannot read the PIN from {path}: {reason}; check seal.pkcs11.pin_file or pin_credential, and who may read it", path = path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// What the system said.
-        reason: String,
-    },
-    /// Every user of the machine can read the file.
+    #[error("cannot read the PIN from {path}: {reason}; check seal.pkcs11.pin_file or pin_credential, and the file's permissions", path = path.display())]
+    Read { path: PathBuf, reason: String },
     #[error("the PIN file {path} is open to every user (mode {mode:03o}); run `chmod 600` on it", path = path.display())]
-    OpenToAll {
-        /// The file.
-        path: PathBuf,
-        /// Its permissions.
-        mode: u32,
-    },
-    /// The variable is not set.
+    OpenToAll { path: PathBuf, mode: u32 },
     #[error(
         "the environment variable {name} is not set or not text; it should hold the token's PIN (seal.pkcs11.pin_env)"
     )]
-    NotInEnvironment {
-        /// The variable.
-        name: String,
-    },
-    /// This process was given no credentials.
+    NotInEnvironment { name: String },
     #[error(
         "systemd passed no credentials; add LoadCredential={name}:/path to the unit (seal.pkcs11.pin_credential)"
     )]
-    NoCredentials {
-        /// The credential looked for.
-        name: String,
-    },
-    /// Too short or too long.
-    #[error("a PIN has 1 to {PIN_LEN_MAX} bytes, what was found has {found}")]
-    Length {
-        /// How many bytes there were, or one more than are looked at.
-        found: usize,
-    },
-    /// Not text.
+    NoCredentials { name: String },
+    /// A long file is only read to just beyond the limit, so `found` may be less than the file's
+    /// size.
+    #[error(
+        "the PIN has {found} bytes, but must have 1 to {PIN_LEN_MAX}; check the PIN source in seal.pkcs11"
+    )]
+    Length { found: usize },
     #[error("the PIN is not UTF-8 text; check that the right file was given")]
     NotText,
 }
@@ -78,7 +58,7 @@ impl PinSource {
     /// Reads the PIN.
     ///
     /// # Errors
-    /// If the source is absent, open to everybody, or holds no PIN.
+    /// If the source is missing or world-accessible, or contains no valid PIN.
     pub fn read(&self) -> Result<Secret, PinError> {
         match self {
             Self::File(path) => from_file(path),
@@ -113,8 +93,8 @@ fn from_file(path: &Path) -> Result<Secret, PinError> {
     if mode & 0o007 != 0 {
         return Err(PinError::OpenToAll { path: path.to_owned(), mode });
     }
-    // Room from the start for the longest PIN, its line end and one byte too many: a buffer that
-    // grows leaves copies behind.
+    // Reserve room for the longest PIN, a line break and an excess byte, because a growing buffer
+    // leaves copies in memory.
     let limit = PIN_LEN_MAX + 3;
     let mut bytes = Zeroizing::new(Vec::with_capacity(limit));
     file.take(limit as u64).read_to_end(&mut bytes).map_err(failed)?;

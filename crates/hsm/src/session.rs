@@ -1,7 +1,7 @@
-//! A session that is logged in: wrap, unwrap, destroy, list.
+//! The operations of a logged-in session: wrap, unwrap, destroy and list.
 //!
-//! Everything here is one blocking call after another. Nothing is tried again except where a token
-//! does not say whether it failed or was given the wrong bytes.
+//! All calls block. The only retry is in `unwrap`, for tokens that do not distinguish a device
+//! failure from a wrong ciphertext.
 
 use std::sync::Arc;
 
@@ -22,12 +22,12 @@ use crate::module::Module;
 use crate::settings::{IvSource, TokenSelector};
 use crate::wrapped::{self, AAD_LEN_MAX, IV_LEN, PLAINTEXT_LEN_MAX, TAG_LEN};
 
-/// The tag in bits, as PKCS#11 counts it.
+/// The length of the GCM tag. PKCS#11 counts in bits.
 const TAG_BITS: Ulong = Ulong::new(128);
 
-/// A token, logged in. Dropping it closes the session and finalises the module.
+/// A logged-in session. Dropping the value closes the session and finalizes the module.
 pub struct TokenSession {
-    /// There until this is dropped: the session goes before the module.
+    /// Always `Some` until `drop`, which closes the session before the module is finalized.
     session: Option<Session>,
     module: Module,
     slot: Slot,
@@ -48,16 +48,16 @@ impl TokenSession {
         Self { session: Some(session), module, slot, description, iv, clock }
     }
 
-    /// The token in words.
+    /// The description of the token at the time of the login.
     pub fn description(&self) -> &TokenDescription {
         &self.description
     }
 
-    /// Encrypts `plaintext` under the token's key of that label, and binds it to `aad`. The key is
-    /// made if there is none; what is returned has been seen to unwrap.
+    /// Encrypts `plaintext` under the key with `label`, bound to `aad`. Generates the key if
+    /// needed, and verifies the result with a trial decryption.
     ///
     /// # Errors
-    /// [`HsmError`]; a key made before the failure stays and is used the next time.
+    /// [`HsmError`]. A key generated before the failure stays in the token for the next attempt.
     pub fn wrap(
         &self,
         label: &KeyLabel,
@@ -73,17 +73,17 @@ impl TokenSession {
         if !opened.ct_eq(plaintext) {
             return Err(HsmError::Unusable {
                 function: "C_Decrypt",
-                what: "it does not give back what was encrypted",
+                what: "the decrypted data differs from the plaintext",
             });
         }
         Ok(wrapped::join(&key.id, &iv, &sealed))
     }
 
-    /// Decrypts what [`TokenSession::wrap`] made under the same label and `aad`.
+    /// Decrypts the output of [`TokenSession::wrap`] for `label` and `aad`.
     ///
     /// # Errors
-    /// [`HsmError::KeyAbsent`] if the token does not hold the key, [`HsmError::NotAuthentic`] if
-    /// label, `aad` or bytes are others; else what failed.
+    /// [`HsmError::KeyAbsent`] if the token lacks the key, [`HsmError::NotAuthentic`] if the label,
+    /// `aad` or the bytes differ, or the error of a failed call.
     pub fn unwrap(&self, label: &KeyLabel, aad: &[u8], wrapped: &[u8]) -> Result<Secret, HsmError> {
         if aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: aad.len() });
@@ -102,8 +102,8 @@ impl TokenSession {
         if !may_mean_not_authentic(&error) {
             return Err(from_call(&error));
         }
-        // SoftHSM, for one, has a single code for "wrong tag" and for "something broke". If the key
-        // works for other bytes and still not for these, it is these.
+        // SoftHSM and other tokens return a single code for a wrong tag and for a device failure.
+        // If the key works for test data and still fails for the input, the input is wrong.
         if self.check_works(&key).is_err() {
             return Err(from_call(&error));
         }
@@ -112,26 +112,26 @@ impl TokenSession {
         })
     }
 
-    /// Destroys every key of that label; says whether there was one.
+    /// Destroys every key with `label`. Returns whether a key existed.
     ///
     /// # Errors
-    /// [`HsmError::NotDestroyed`] if the token still lists one afterwards, or what failed.
+    /// [`HsmError::NotDestroyed`] if the token still lists a key, or the error of a failed call.
     pub fn destroy(&self, label: &KeyLabel) -> Result<bool, HsmError> {
         self.keys().destroy(label)
     }
 
-    /// The labels that start with `prefix`, of keys such as [`TokenSession::wrap`] makes, in order.
+    /// The sorted labels of the token's AES keys that start with `prefix`.
     ///
     /// # Errors
-    /// What failed.
+    /// The error of a failed call.
     pub fn list(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
         self.keys().list(prefix)
     }
 
-    /// Whether token and session are still there.
+    /// Checks that the session is alive and the token is still in the slot.
     ///
     /// # Errors
-    /// What is not.
+    /// [`HsmError::TokenAbsent`] if the token was swapped, or the error of a failed call.
     pub fn probe(&self) -> Result<(), HsmError> {
         self.clock.call(|| self.session().get_session_info())?;
         let now = describe(&self.module.token_info(self.slot)?);
@@ -147,7 +147,7 @@ impl TokenSession {
     }
 
     fn session(&self) -> &Session {
-        self.session.as_ref().expect("it is taken by drop alone")
+        self.session.as_ref().expect("only `drop` takes the session")
     }
 
     fn encrypt(
@@ -167,14 +167,12 @@ impl TokenSession {
         })?;
         let unusable = |what| Err(HsmError::Unusable { function: "C_Encrypt", what });
         match self.iv {
-            IvSource::Token if iv == [0; IV_LEN] => {
-                unusable("it was to choose the initialisation vector and did not")
+            IvSource::Token if iv == [0; IV_LEN] => unusable("the token did not generate the IV"),
+            IvSource::Node if iv != chosen => {
+                unusable("the token generated its own IV (set seal.pkcs11.iv = \"token\")")
             }
-            IvSource::Node if iv != chosen => unusable(
-                "it chose an initialisation vector of its own (set seal.pkcs11.iv = \"token\")",
-            ),
             _ if sealed.len() != plaintext.len() + TAG_LEN => {
-                unusable("the ciphertext does not have the length of AES-GCM's with a 16-byte tag")
+                unusable("the ciphertext has the wrong length for AES-GCM with a 16-byte tag")
             }
             _ => Ok((iv, sealed)),
         }
@@ -196,7 +194,7 @@ impl TokenSession {
         })
     }
 
-    /// Seals and opens something of no meaning.
+    /// Encrypts and decrypts test data.
     fn check_works(&self, key: &Found) -> Result<(), HsmError> {
         let (iv, sealed) = self.encrypt(key, b"conclave/probe", &[0; 16])?;
         self.decrypt(key, &iv, b"conclave/probe", &sealed)
@@ -207,13 +205,13 @@ impl TokenSession {
 
 impl Drop for TokenSession {
     fn drop(&mut self) {
-        // A call like any other: it may hang.
+        // Closing the session may hang like any call, so the clock must run.
         let session = self.session.take();
         self.clock.watch(|| drop(session));
     }
 }
 
-/// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0, which the crate does not name.
+/// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0. `cryptoki` has no name for the code.
 const AEAD_DECRYPT_FAILED: u64 = 0x35;
 
 fn says_not_authentic(error: &Error) -> bool {

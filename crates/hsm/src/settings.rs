@@ -1,31 +1,31 @@
-//! Which token to use, and how to get into it.
+//! The settings of the connection to a token.
 
 use std::fmt;
 use std::path::PathBuf;
 
 use crate::pin::PinSource;
 
-/// Everything needed to open a token. Holds no secret.
+/// The module, token and PIN source to connect with. Contains no secret.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// The vendor's PKCS#11 module: a shared library.
     pub module: PathBuf,
-    /// Which of its tokens.
+    /// The token to use among the module's tokens.
     pub token: TokenSelector,
-    /// Where the user PIN is.
+    /// The location of the user PIN.
     pub pin: PinSource,
-    /// Who chooses the initialisation vectors.
+    /// The source of the initialization vectors.
     pub iv: IvSource,
 }
 
-/// Names one token of a module.
+/// Selects a token of a module.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TokenSelector {
-    /// By its label.
+    /// The token's label.
     Label(String),
-    /// By its serial number.
+    /// The token's serial number.
     Serial(String),
-    /// By its slot's id. SoftHSM, among others, gives a token a new slot when it is made anew.
+    /// The slot id. Some modules, including SoftHSM, assign a new slot when a token is recreated.
     Slot(u64),
 }
 
@@ -39,13 +39,13 @@ impl fmt::Display for TokenSelector {
     }
 }
 
-/// Who chooses the initialisation vector of an encryption.
+/// The source of the initialization vector (IV) of an encryption.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum IvSource {
-    /// This program, from the token's randomness. What most modules expect.
+    /// The node generates a random IV, as most modules expect.
     #[default]
     Node,
-    /// The token, which writes it back into the parameters: AWS CloudHSM, and modules in a FIPS
-    /// mode that refuse any other.
+    /// The token generates the IV and writes the IV into the parameters. Required by AWS CloudHSM,
+    /// and by modules that refuse external IVs in FIPS mode.
     Token,
 }

@@ -1,4 +1,4 @@
-//! How the HSM is, for people; shared between the worker and its handles.
+//! The HSM status for operators, shared between the worker and the handles.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,30 +11,30 @@ use crate::clock::CallClock;
 use crate::connector::TokenDescription;
 use crate::error::{HsmError, Remedy};
 
-/// How the HSM is at the moment.
+/// The current status of the HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HsmStatus {
-    /// The token, once it has been seen.
+    /// The token of the last successful connection.
     pub token: Option<TokenDescription>,
-    /// Whether it can be used.
+    /// The state of the connection.
     pub state: HsmState,
 }
 
-/// Whether the HSM can be used.
+/// The state of the connection to the HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HsmState {
-    /// The first connection is being made.
+    /// The first connection attempt is in progress.
     Connecting,
     /// Logged in.
     Ready,
-    /// Not connected; tried again by itself.
+    /// Disconnected because of the error. The worker retries automatically.
     Waiting(HsmError),
-    /// A call has not returned for so long.
+    /// A call has been hanging for the given time.
     NotAnswering(Duration),
 }
 
 impl HsmState {
-    /// Whether it stays so until a person does something.
+    /// Whether the state persists until an operator intervenes.
     pub fn needs_person(&self) -> bool {
         matches!(self, Self::Waiting(why) if why.remedy() == Remedy::NeedsPerson)
     }
@@ -60,11 +60,11 @@ impl fmt::Display for HsmStatus {
     }
 }
 
-/// What the worker says, and the call it is in.
+/// The state that the worker shares with the handles.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) clock: Arc<CallClock>,
-    /// Whether the worker has ended; its session and module with it.
+    /// Whether the worker has ended. The session and the module are then closed.
     pub(crate) ended: watch::Sender<bool>,
     status: Mutex<HsmStatus>,
     is_stopping: AtomicBool,
@@ -90,7 +90,7 @@ impl Shared {
         self.is_stopping.load(Ordering::SeqCst)
     }
 
-    /// As it is; a call that has taken `call_limit` already counts as not answered.
+    /// The current status. A call that has reached `call_timeout` makes the HSM unresponsive.
     pub(crate) fn status(&self, call_limit: Duration) -> HsmStatus {
         let mut status = self.lock().clone();
         if let Some(for_) = self.not_answering(call_limit) {
@@ -99,7 +99,7 @@ impl Shared {
         status
     }
 
-    /// For how long the call under way has not been answered, if longer than `call_limit`.
+    /// The duration of the call in progress, if the call has reached `call_timeout`.
     pub(crate) fn not_answering(&self, call_limit: Duration) -> Option<Duration> {
         self.clock.under_way().filter(|for_| *for_ >= call_limit)
     }
@@ -108,7 +108,7 @@ impl Shared {
         *self.lock() = HsmStatus { token: Some(token), state: HsmState::Ready };
     }
 
-    /// Says whether this is news.
+    /// Records a disconnect. Returns whether the state changed.
     pub(crate) fn waiting(&self, why: HsmError) -> bool {
         let mut status = self.lock();
         let state = HsmState::Waiting(why);
@@ -117,7 +117,7 @@ impl Shared {
         is_news
     }
 
-    /// Why it waits, if it does.
+    /// The error for requests that arrive while the worker is disconnected.
     pub(crate) fn why_not(&self) -> Option<HsmError> {
         match &self.lock().state {
             HsmState::Waiting(why) => Some(HsmError::NotReady { why: Arc::new(why.clone()) }),

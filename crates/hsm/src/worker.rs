@@ -1,6 +1,7 @@
-//! The thread that owns the connection: connects, works, probes while idle, and connects again.
+//! The thread that owns the connection: connects, serves requests, probes while idle, and
+//! reconnects.
 //!
-//! Everything that may hang hangs here and nowhere else. The thread is never joined.
+//! All calls that may hang run on this thread, so the thread is never joined.
 
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, RecvTimeoutError};
@@ -15,17 +16,17 @@ use crate::handle::Timing;
 use crate::session::TokenSession;
 use crate::status::Shared;
 
-/// A request, whatever its answer is.
+/// A request with the response type erased.
 pub(crate) trait Job: Send {
-    /// Whether somebody still waits for the answer.
+    /// Whether the caller still waits for the response.
     fn is_wanted(&self) -> bool;
-    /// Does it and answers, or leaves the answer open.
+    /// Runs the request, and responds on success. After a failure, the request can be retried.
     fn attempt(&mut self, session: &TokenSession) -> Result<(), HsmError>;
-    /// Answers with a failure.
+    /// Responds with an error.
     fn refuse(&mut self, error: HsmError);
 }
 
-/// A [`Job`] and whom to answer.
+/// A [`Job`] with a channel for the response.
 pub(crate) struct Request<T, F> {
     pub(crate) run: F,
     pub(crate) reply: Option<oneshot::Sender<Result<T, HsmError>>>,
@@ -49,12 +50,12 @@ impl<T: Send, F: Fn(&TokenSession) -> Result<T, HsmError> + Send> Job for Reques
 
 impl<T, F> Request<T, F> {
     fn answer(&mut self, answer: Result<T, HsmError>) {
-        // Whoever asked may have given up.
+        // The caller may have timed out.
         self.reply.take().map(|reply| reply.send(answer));
     }
 }
 
-/// Wakes the worker, so that it sees that it is to stop.
+/// An empty job that wakes the worker to check the stop flag.
 pub(crate) struct Wake;
 
 impl Job for Wake {
@@ -69,15 +70,15 @@ impl Job for Wake {
     fn refuse(&mut self, _: HsmError) {}
 }
 
-/// Why a connection was given up.
+/// The reason for the end of a connection.
 enum End {
-    /// Nobody holds a handle any more, or it was told to stop.
+    /// The last handle was dropped, or a stop was requested.
     Unwanted,
-    /// It failed, in the middle of this job if there is one, which is worth a second attempt.
+    /// The connection failed. An interrupted job gets a second attempt.
     Lost(HsmError, Option<Box<dyn Job>>),
 }
 
-/// Works until the last handle is gone or it is told to stop.
+/// Runs until the last handle is dropped or a stop is requested.
 pub(crate) fn run(
     mut connector: Connector,
     requests: &Receiver<Box<dyn Job>>,
@@ -117,8 +118,8 @@ pub(crate) fn run(
     }
 }
 
-/// Does what is asked until the connection fails. A job that fails with it is tried once more with
-/// the next one; one that fails a second time is answered.
+/// Serves requests until the connection fails. An interrupted job is retried once on the next
+/// connection. After a second failure, the caller gets the error.
 fn serve(
     session: &TokenSession,
     requests: &Receiver<Box<dyn Job>>,
@@ -151,7 +152,7 @@ fn serve(
             }
             Err(error) => error,
         };
-        // A token that was taken out shows no keys either.
+        // A removed token also lists no keys, so check that the token is still present.
         if matches!(error, HsmError::KeyAbsent { .. })
             && let Err(gone) = session.probe()
         {
@@ -177,13 +178,13 @@ fn told(shared: &Shared, error: &HsmError, pause: Duration) {
     match error.remedy() {
         Remedy::RetryLater => warn!(%error, next_ms, "the HSM is not ready; trying again"),
         Remedy::NeedsPerson => {
-            warn!(%error, next_ms, "the HSM is not ready and somebody has to look; trying again");
+            warn!(%error, next_ms, "the HSM is not ready and needs an operator; trying again");
         }
     }
 }
 
-/// How long to wait before the next connection: not at all after one that worked, then longer and
-/// longer.
+/// The delay before the next connection attempt: zero after a working connection, then growing
+/// exponentially.
 struct Pause {
     timing: Timing,
     next: Duration,
@@ -198,8 +199,8 @@ impl Pause {
         self.next = (self.next * 2).clamp(self.timing.backoff_min, self.timing.backoff_max);
     }
 
-    /// Waits, answering whoever got past the handle's own look at the state; gives `false` once the
-    /// last handle is gone or it is told to stop.
+    /// Waits for the delay, and refuses requests that raced with the handle's state check. Returns
+    /// `false` if the last handle is dropped or a stop is requested.
     fn wait(&mut self, requests: &Receiver<Box<dyn Job>>, shared: &Shared) -> bool {
         let until = Instant::now() + self.next;
         self.lengthen();

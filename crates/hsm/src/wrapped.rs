@@ -1,35 +1,35 @@
-//! The bytes that [`wrap`](crate::TokenSession::wrap) makes: which key, and what it encrypted.
+//! The output format of [`wrap`](crate::TokenSession::wrap).
 //!
 //! ```text
 //! format = 1 [1] ‖ CKA_ID of the key [16] ‖ IV [12] ‖ ciphertext ‖ tag [16]
 //! ```
 //!
-//! The key's id is in front so that a lost key is told apart from altered bytes, and so that a
-//! second key under the same label cannot take the place of the first. It needs no protection of
-//! its own: another id is another key, and that one does not authenticate the rest.
+//! The key id distinguishes a lost key from altered bytes, and prevents a second key with the same
+//! label from replacing the first. The id needs no authentication: a changed id selects a different
+//! key, so the tag does not verify.
 
 use crate::error::HsmError;
 
-/// The one format there is.
 const FORMAT: u8 = 1;
-/// Length of a key's id (`CKA_ID`), bytes.
+/// The length of a key id (`CKA_ID`), in bytes.
 pub(crate) const KEY_ID_LEN: usize = 16;
-/// Length of the initialisation vector, bytes: the one GCM is made for.
+/// The length of the IV, in bytes: the native length for GCM.
 pub(crate) const IV_LEN: usize = 12;
-/// Length of the tag, bytes.
+/// The length of the tag, in bytes.
 pub(crate) const TAG_LEN: usize = 16;
-/// Longest plaintext, bytes: a wrapped value is a share or a key, not data.
+/// The maximum length of a plaintext, in bytes. A wrapped value is a share or a key, never bulk
+/// data.
 pub const PLAINTEXT_LEN_MAX: usize = 4096;
-/// Longest additional data, bytes.
+/// The maximum length of the associated data, in bytes.
 pub const AAD_LEN_MAX: usize = 4096;
-/// What wrapping adds to a plaintext, bytes.
+/// The number of bytes that wrapping adds to a plaintext.
 pub const OVERHEAD: usize = 1 + KEY_ID_LEN + IV_LEN + TAG_LEN;
 
-/// An id of a key in the token (`CKA_ID`), random and never used twice.
+/// The id of a key in the token (`CKA_ID`): random and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeyId(pub(crate) [u8; KEY_ID_LEN]);
 
-/// A wrapped value taken apart.
+/// The fields of a wrapped value.
 #[derive(Debug)]
 pub(crate) struct Parts<'a> {
     pub(crate) key_id: KeyId,

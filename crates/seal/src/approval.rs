@@ -1,7 +1,7 @@
-//! Approvals: what k operators agree to, signed with keys that derive from their shares. The shares stay with the
-//! operators.
+//! Approvals: k operators authorize an action by signing with keys derived from their shares. The
+//! shares stay with the operators.
 //!
-//! Each operator signs alone. Several approvals count together if they are for the same action.
+//! Operators sign independently. Approvals for the same action add up.
 
 use std::collections::BTreeSet;
 
@@ -18,18 +18,18 @@ use crate::operator_split::OPERATOR_SHARES_MAX;
 
 pub use conclave_proto::seal::approval::Action;
 
-/// How long an approval counts if its operator does not say otherwise, in milliseconds.
+/// The default validity of an approval, in milliseconds.
 pub const VALID_MS: u64 = 60 * 60 * 1000;
-/// How long an approval may count, in milliseconds.
+/// The maximum validity of an approval, in milliseconds.
 pub const VALID_MS_MAX: u64 = 7 * 24 * VALID_MS;
-/// How far the clock of an operator's machine may be ahead of cluster time, in milliseconds.
+/// The tolerated lead of an operator's clock over cluster time, in milliseconds.
 const CLOCK_SKEW_MS: u64 = 15 * 60 * 1000;
 
-/// Before the base64url text of an approval.
+/// The prefix of an approval's base64url text.
 const PREFIX: &str = "conclave-approval-1:";
 
-/// Signs `action` with an operator share at `now_ms`, in Unix time. The approval counts for `valid_ms`, at most
-/// [`VALID_MS_MAX`].
+/// Signs `action` with an operator share at the Unix time `now_ms`. The approval is valid for
+/// `valid_ms`, which must not exceed [`VALID_MS_MAX`].
 pub fn sign(action: &Action, share: &OperatorShare, now_ms: u64, valid_ms: u64) -> SignedApproval {
     let expires_ms = now_ms + valid_ms;
     let approval = seal::Approval { expires_ms, action: Some(action.clone()), signed_ms: now_ms };
@@ -39,19 +39,19 @@ pub fn sign(action: &Action, share: &OperatorShare, now_ms: u64, valid_ms: u64) 
     SignedApproval { approval, operator: share.share.x.into(), signature }
 }
 
-/// An approval as one line of text.
+/// Encodes an approval as a line of text.
 pub fn to_text(approval: &SignedApproval) -> String {
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(approval.encode_to_vec()))
 }
 
-/// Reads a line of text. None: it is no approval. The signature is not checked.
+/// Decodes a line of text, or returns `None` if the line is malformed. Does not verify the
+/// signature.
 pub fn from_text(text: &str) -> Option<SignedApproval> {
     let bytes = URL_SAFE_NO_PAD.decode(text.trim().strip_prefix(PREFIX)?).ok()?;
     SignedApproval::decode(&bytes[..]).ok()
 }
 
-/// The start code with which the node `name` may become a member, by the first of these approvals that says so. The
-/// signatures are not checked.
+/// The start code in the first approval that adds the node `name`. Does not verify signatures.
 pub fn start_code_of(name: &str, approvals: &[SignedApproval]) -> Option<String> {
     approvals.iter().find_map(|signed| {
         match seal::Approval::decode(&signed.approval[..]).ok()?.action? {
@@ -61,8 +61,9 @@ pub fn start_code_of(name: &str, approvals: &[SignedApproval]) -> Option<String>
     })
 }
 
-/// The numbers of the operators who approved `action` at `since_ms` or later, at least k of them. Other approvals do no harm:
-/// an operator may have approved again after the first approval expired.
+/// Checks that at least k operators approved `action` at `since_ms` or later, and returns the
+/// operators' numbers. Additional invalid approvals are ignored, because an operator may approve
+/// again after an approval expired.
 ///
 /// # Errors
 /// [`ApprovalError`].
@@ -87,7 +88,8 @@ pub fn check(
     Ok(approved_by.into_iter().collect())
 }
 
-/// The number of the operator who approved `action`. None: this is the approval of another action.
+/// Verifies an approval and returns the operator's number, or `None` if the approval is for a
+/// different action.
 fn check_one(
     action: &Action,
     signed: &SignedApproval,
@@ -115,8 +117,8 @@ fn check_one(
     Ok(Some(operator))
 }
 
-/// The Raft id of the node that k operators let go on alone, after a quorum was lost. 0: `approvals` are not theirs, or
-/// there are none. They do not expire.
+/// The Raft id of the node that k operators allowed to continue alone after a loss of quorum.
+/// Returns 0 if the approvals are missing or invalid. Recovery approvals do not expire.
 pub fn recovered(
     approvals: &[SignedApproval],
     domain: DomainId,
@@ -136,47 +138,30 @@ pub fn recovered(
     }
 }
 
-/// The most approvals of one request: each operator approves each of 8 new nodes.
+/// The maximum number of approvals in a request: every operator approves 8 new nodes.
 pub const APPROVALS_MAX: usize = 8 * OPERATOR_SHARES_MAX as usize;
 
-/// Why approvals do not count.
+/// The approvals do not authorize the action. `operator` is the number of an operator's share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum ApprovalError {
-    /// Not the message that `conclave operator approve` writes.
-    #[error("an approval cannot be read; make it again with `conclave operator approve`")]
+    #[error("an approval cannot be read; create a new approval with `conclave operator approve`")]
     Malformed,
-    /// Not signed with the share that has this number now.
     #[error(
         "the approval of operator {operator} has a wrong signature: the share belongs to another domain, or was replaced; use the newest operator shares"
     )]
-    Signature {
-        /// The number of the operator's share.
-        operator: u8,
-    },
-    /// Too old, or from a clock that is far ahead.
+    Signature { operator: u8 },
     #[error(
         "the approval of operator {operator} has expired, or the clock there is wrong; approve again"
     )]
-    Expired {
-        /// The number of the operator's share.
-        operator: u8,
-    },
-    /// From before the member came that another machine shall replace, or from before a theft.
+    Expired { operator: u8 },
+    /// The approval predates the admission of the member to be replaced, or predates a theft.
     #[error(
         "the approval of operator {operator} is older than the last change that concerns this node; approve again, or make a new join token"
     )]
-    Outdated {
-        /// The number of the operator's share.
-        operator: u8,
-    },
-    /// Fewer than k operators.
+    Outdated { operator: u8 },
     #[error(
         "{found} operators approved this, and {threshold} must: give more --share-file flags, or approvals of other operators with --approval"
     )]
-    TooFew {
-        /// How many approved.
-        found: usize,
-        /// How many must.
-        threshold: u8,
-    },
+    TooFew { found: usize, threshold: u8 },
 }

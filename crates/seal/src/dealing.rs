@@ -1,16 +1,18 @@
-//! Dealing a new root key to the members: when they change, and when an operator wants one.
+//! Deals a new root key to the members, after a membership change or at an operator's request.
 //!
-//! In this order, each step waiting for the one before:
-//! 1. [`reserve`] the next epoch number, in a txn of its own. A share is filed under its number, so
-//!    none is dealt twice.
-//! 2. [`plan`] the dealing and send every member its delivery; each stores it and only then answers.
-//! 3. When all new members and a majority of all have answered, commit [`Dealing::writes`], in the
-//!    log entry that changes the members if they change.
-//! 4. Whoever had not answered is sent its share again, by any node that has the root key, and
-//!    acknowledges with a txn of its own ([`acknowledged`]). When nobody is missing, [`completed`].
+//! The steps run strictly in order:
+//! 1. Reserve the next epoch number in a separate txn ([`reserve_epoch`]). Shares are stored by
+//!    epoch number, so a number must never be dealt twice.
+//! 2. [`plan`] the dealing, and send every member a [`Delivery`]. A member stores the share before
+//!    responding.
+//! 3. When all new members and a majority of all members have responded, commit
+//!    [`Dealing::writes`]. If the membership changes, use the log entry of the membership change.
+//! 4. Any node with the root key repeats the delivery to members that did not respond. A late
+//!    member acknowledges in a separate txn ([`acknowledge_share`]). After the last
+//!    acknowledgement, commit [`complete_pending`].
 //!
-//! A plan that is given up between 2 and 3 costs a number. Members drop its shares when they store a share of a later plan, or
-//! when another dealing is complete.
+//! Abandoning a plan between steps 2 and 3 only wastes a number. Members delete the plan's shares
+//! after storing a share of a later plan, or when a later dealing is complete.
 
 use std::collections::BTreeMap;
 
@@ -34,19 +36,19 @@ use crate::operator_share::{self, OperatorShareText, OperatorSplit};
 use crate::stored::Plan;
 use crate::wrapped::SealKind;
 
-/// The public records that a dealing rests on and changes, from one reading.
+/// The public records that a dealing reads and changes, all from a single view of the state.
 #[derive(Debug, Clone)]
 pub struct Ground {
-    /// Who holds what.
+    /// The active dealings.
     pub epochs: ShareEpochs,
-    /// The domain keys under the root keys.
+    /// The domain keys, wrapped under the root keys.
     pub domain_keys: record::DomainKeys,
-    /// The operator key, and the root keys encrypted to it.
+    /// The public operator key, with the root keys encrypted to the operators.
     pub operator: OperatorKeyRecord,
 }
 
 impl Ground {
-    /// The records it stands in: what a txn that rests on it guards.
+    /// The kinds of the input records. A txn that depends on the inputs must guard all three.
     pub const RECORDS: [Kind; 3] = [Kind::ShareEpoch, Kind::DomainKeys, Kind::OperatorKey];
 
     fn writes(self) -> Vec<Write> {
@@ -57,7 +59,8 @@ impl Ground {
         ]
     }
 
-    /// Makes `newest` the complete dealing: what belongs to older root keys and operator keys goes.
+    /// Makes `newest` the complete dealing, and drops the data of older root keys and operator
+    /// keys.
     fn complete(&mut self, newest: ShareEpoch) {
         let number = newest.number;
         let owes_rotation = self.epochs.owes_rotation;
@@ -71,32 +74,32 @@ impl Ground {
 /// A planned dealing.
 #[derive(Debug)]
 pub struct Dealing {
-    /// The dealing; nobody has acknowledged yet.
+    /// The new share epoch, without acknowledgements.
     pub epoch: ShareEpoch,
-    /// Its root key.
+    /// The new root key.
     pub root: Key,
-    /// Every member's share.
+    /// A delivery for every member.
     pub deliveries: Vec<Delivery>,
     ground: Ground,
     plan: Plan,
 }
 
-/// A new operator key, to be dealt to the operators together with a root key to the nodes.
+/// A new operator key. The nodes always get a new root key when the operators get a new key.
 #[derive(Debug)]
 pub struct NewOperators {
-    /// The key, of the next generation.
+    /// The operator key of the next generation.
     pub key: OperatorKey,
-    /// How it was split.
+    /// The threshold and the number of shares.
     pub split: OperatorSplit,
     /// The public signing key of each share.
     pub signing_keys: Vec<VerifyingKey>,
 }
 
 impl NewOperators {
-    /// A new operator key after that of `record`, and the shares to hand to the operators.
+    /// Generates the successor of the operator key in `record`, and the shares for the operators.
     ///
     /// # Errors
-    /// [`PlanError::Sharing`] says that the library is broken.
+    /// [`PlanError::Sharing`] indicates a bug in the sharing library.
     pub fn after(
         record: &OperatorKeyRecord,
         domain: DomainId,
@@ -113,10 +116,11 @@ impl NewOperators {
     }
 }
 
-/// The next epoch number, and the write that reserves it. Guard the txn on the counter as read.
+/// Returns the next epoch number, and the write that reserves the number. The txn must guard the
+/// counter.
 ///
 /// # Errors
-/// [`PlanError::Counter`] if the counter is unreadable or behind the dealings that count.
+/// [`PlanError::Counter`] if the counter is unreadable or behind the active dealings.
 pub fn reserve(counter: &[u8], current: &ShareEpochs) -> Result<(EpochNumber, Write), PlanError> {
     let last = record::ShareCounter::decode(counter).map_err(|_| PlanError::Counter)?.last_dealt;
     if last < current.newest().number.0 {
@@ -127,9 +131,8 @@ pub fn reserve(counter: &[u8], current: &ShareEpochs) -> Result<(EpochNumber, Wr
     Ok((EpochNumber(next), Write::put(RecordId::singleton(Kind::ShareCounter), blob)))
 }
 
-/// Deals a new root key to `members` as number `number`,
-/// which was reserved for this plan alone. The keyring's domain keys come under it; its own root key
-/// is not needed.
+/// Deals a new root key to `members`, and wraps the keyring's domain keys under the new key.
+/// `number` must be reserved for this plan alone. The keyring's own root key is not used.
 ///
 /// # Errors
 /// [`PlanError`].
@@ -173,7 +176,7 @@ pub fn plan_with_threshold(
     let mut ground = ground.clone();
 
     if let Some(operators) = operators {
-        // Nodes may still hold shares under the generation before the present one.
+        // Nodes may still hold shares that are wrapped for the previous generation.
         if ground.operator.previous.is_some() {
             return Err(PlanError::OperatorsPending);
         }
@@ -188,7 +191,7 @@ pub fn plan_with_threshold(
         ground.operator.previous = Some(Box::new(OperatorKeyRecord { previous: None, ..before }));
     }
     ground.operator.wrap_root(domain, number, &root, entropy)?;
-    // A pending dealing that this one supersedes goes with its root key.
+    // The new dealing supersedes a pending dealing, so drop the wraps of the pending root key.
     let complete = ground.epochs.complete.number;
     ground.operator.keep_roots(&[complete, number]);
     ground.domain_keys.wraps.retain(|wrap| wrap.share_epoch == complete.0);
@@ -199,22 +202,24 @@ pub fn plan_with_threshold(
     ground.operator.wrap_identity(domain, (number, &root), &identity, entropy);
     let plan = Plan::new(epoch.clone(), ground.operator.clone(), domain, &identity);
     let deliveries = deliver(domain, (&plan, &root), members, entropy)?;
-    // The operators before can open what is under the present domain key.
+    // The former operators can decrypt all data under the current domain key.
     ground.epochs.owes_rotation |= operators.is_some();
     Ok(Dealing { epoch, root, deliveries, ground, plan })
 }
 
 impl Dealing {
-    /// What every member stores with its share.
+    /// The signed plan that every member stores with its share.
     pub fn plan(&self) -> Plan {
         self.plan.clone()
     }
 
-    /// What to commit once the members in `acknowledged` have stored their shares. Complete if that
-    /// is all of them, or if whoever is missing is `left_out` and enrols anew; else pending.
+    /// The writes to commit once the members in `acknowledged` have stored their shares.
+    ///
+    /// The dealing is complete if all members have acknowledged, or if `exclude_missing` is set.
+    /// Excluded members must enrol again. Otherwise the dealing is pending.
     ///
     /// # Errors
-    /// [`PlanError::TooFew`] unless they reach the threshold.
+    /// [`PlanError::TooFew`] if the acknowledgements do not reach the threshold.
     pub fn writes(
         &self,
         acknowledged: &BTreeMap<RaftId, SealKind>,
@@ -227,7 +232,8 @@ impl Dealing {
             return Err(PlanError::TooFew { have, wanted });
         }
         let mut ground = self.ground.clone();
-        // Whoever leaves may know the domain key, and so may a thief of as many shares as were enough.
+        // A departing member may know the domain key, and so may a thief with enough shares for the
+        // old threshold.
         let before = &ground.epochs.complete;
         let leaves = before.holders.iter().any(|holder| epoch.holder(holder.raft_id).is_none());
         let threshold_grows = before.threshold < epoch.threshold;
@@ -244,8 +250,8 @@ impl Dealing {
     }
 }
 
-/// What `member` commits when it has stored its share of the pending dealing `number` and wrapped it
-/// with `seal`; nothing if that is known already or not wanted.
+/// The write that records that `member` has stored its share of dealing `number`, wrapped with
+/// `seal`. Returns `None` if the acknowledgement is already recorded or no longer needed.
 pub fn acknowledged(
     epochs: &ShareEpochs,
     number: EpochNumber,
@@ -262,7 +268,7 @@ pub fn acknowledged(
     Some(Write::put(RecordId::singleton(Kind::ShareEpoch), epochs.encode()))
 }
 
-/// What makes the pending dealing the complete one, once nobody is missing any more.
+/// The writes that complete the pending dealing, once all holders have acknowledged.
 pub fn completed(mut ground: Ground) -> Option<Vec<Write>> {
     let pending = ground.epochs.pending.take()?;
     if pending.missing().next().is_some() {
@@ -272,10 +278,11 @@ pub fn completed(mut ground: Ground) -> Option<Vec<Write>> {
     Some(ground.writes())
 }
 
-/// What leaves `member` out of the pending dealing: it holds no share then, and enrols anew.
+/// The write that excludes `member` from the pending dealing. The member then holds no share and
+/// must enrol again.
 ///
 /// # Errors
-/// [`PlanError::NotMissing`] if nothing is pending, or not for `member`.
+/// [`PlanError::NotMissing`] if no pending dealing waits for `member`.
 pub fn excluded(epochs: &ShareEpochs, member: RaftId) -> Result<Write, PlanError> {
     let mut epochs = epochs.clone();
     let pending = epochs.pending.as_mut().ok_or(PlanError::NotMissing { member })?;
@@ -286,7 +293,7 @@ pub fn excluded(epochs: &ShareEpochs, member: RaftId) -> Result<Write, PlanError
     Ok(Write::put(RecordId::singleton(Kind::ShareEpoch), epochs.encode()))
 }
 
-/// Encrypts to each member what it is dealt.
+/// Encrypts the root key to every member.
 pub(crate) fn deliver(
     domain: DomainId,
     (plan, root): (&Plan, &Key),
@@ -296,62 +303,42 @@ pub(crate) fn deliver(
     members.iter().map(|member| Delivery::new(member, domain, plan, root, entropy)).collect()
 }
 
-/// Why a dealing was not planned or not committed.
+/// A dealing cannot be planned or committed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum PlanError {
-    /// It cannot be read, or is behind the dealings that count.
-    #[error("the counter of share epochs is broken or behind the committed epoch")]
+    #[error("the share epoch counter is damaged or behind the committed epoch")]
     Counter,
-    /// The number was not reserved for this plan.
     #[error("share epoch {number} is not after the newest one, {newest}; reserve a new number")]
-    NumberUsed {
-        /// As given.
-        number: EpochNumber,
-        /// The newest that counts.
-        newest: EpochNumber,
-    },
-    /// The keyring lacks a domain key, or has one too many.
+    NumberUsed { number: EpochNumber, newest: EpochNumber },
+    /// The keyring's domain keys or identity key differ from the records.
     #[error("this node's keyring lags behind the domain keys; retry in a moment")]
     DomainKeys,
-    /// Each new operator key brings a new identity key.
-    #[error("this domain has had 255 operator keys, the most that there can be; use a new domain")]
+    /// Every new operator key adds an identity key, and the chain of identity keys is full.
+    #[error("this domain has reached the limit of 255 operator keys; use a new domain")]
     IdentityKeys,
-    /// Two generations of operator shares count already.
+    /// Two generations of operator shares are already active.
     #[error(
-        "operator shares were dealt anew and not all nodes have followed; wait until no share epoch is pending, or leave out who will not come back"
+        "some nodes have not switched to the latest operator shares; wait until no share epoch is pending, or exclude lost nodes with `conclave node exclude`"
     )]
     OperatorsPending,
-    /// Other operator shares were dealt since these were made.
+    /// Different operator shares were committed after the planned shares were generated.
     #[error(
-        "operator shares of generation {present} are there already; deal anew, and destroy these, which are of generation {planned}"
+        "operator shares of generation {present} already exist; destroy the shares just created (generation {planned}), and run `conclave operator deal` again"
     )]
-    OperatorsChanged {
-        /// Of the shares that were made.
-        planned: OperatorGeneration,
-        /// Of the shares that count.
-        present: OperatorGeneration,
-    },
-    /// Too few have stored their shares.
-    #[error("{have} members have stored their new shares, and {wanted} must")]
-    TooFew {
-        /// How many.
-        have: usize,
-        /// How many it takes.
-        wanted: usize,
-    },
-    /// There is nothing to leave it out of.
+    OperatorsChanged { planned: OperatorGeneration, present: OperatorGeneration },
+    #[error(
+        "only {have} members have stored their new shares, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
+    )]
+    TooFew { have: usize, wanted: usize },
     #[error("no dealing waits for the node with Raft id {member}")]
-    NotMissing {
-        /// Who.
-        member: RaftId,
-    },
-    /// An enrolment or recovery key is a weak one.
+    NotMissing { member: RaftId },
+    /// An enrolment key or the recovery key is weak.
     #[error(transparent)]
     WeakKey(#[from] HpkeError),
-    /// The dealing.
     #[error(transparent)]
     Deal(#[from] DealError),
-    /// The splitting of the operator key: a defect.
+    /// Splitting the operator key failed because of a bug.
     #[error(transparent)]
     Sharing(#[from] SharingError),
 }

@@ -1,7 +1,8 @@
-//! A new root key on its way to an open member, encrypted to the member's enrolment key.
+//! The delivery of a new root key to an open member, encrypted to the member's enrolment key.
 //!
-//! The member derives its share from the root key, and stores only the share, encrypted with the member's seal. The member
-//! needs the root key before the dealing is committed, because the old root key then proves nothing any more.
+//! The member derives its share from the root key, and stores only the share, wrapped by the
+//! member's seal. The member needs the root key before the dealing is committed, because peers then
+//! stop accepting proofs with the old root key.
 
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey};
@@ -17,17 +18,19 @@ use crate::stored::{Plan, PlanError};
 /// The root key of a dealing, encrypted to one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Delivery {
-    /// To whom.
+    /// The recipient.
     pub to: RaftId,
-    /// HPKE.
+    /// The HPKE ciphertext.
     encrypted: Vec<u8>,
 }
 
 impl Delivery {
-    /// Encrypts the root key of `plan` to a member. Nobody can send the key on with another plan.
+    /// Encrypts the root key of `plan` to a member. The ciphertext is bound to the plan, so an
+    /// attacker cannot forward the key with a different plan.
     ///
     /// # Errors
-    /// [`HpkeError::WeakPublicKey`] if the enrolment key is none that an honest node makes.
+    /// [`HpkeError::WeakPublicKey`] if the enrolment key is weak. Honest nodes never generate weak
+    /// keys.
     pub fn new(
         to: &Recipient,
         domain: DomainId,
@@ -46,7 +49,7 @@ impl Delivery {
         Ok(Self { to: to.raft_id, encrypted })
     }
 
-    /// The call that brings it.
+    /// The request that carries the delivery and the plan.
     pub fn to_request(&self, plan: &Plan) -> peer::StoreShareRequest {
         let (encrypted, operator) = (self.encrypted.clone(), plan.operator.encode());
         let (dealing, proof) = (plan.dealing.encode(), plan.proof().to_vec());
@@ -54,7 +57,7 @@ impl Delivery {
     }
 }
 
-/// The share and the plan that a call brought; the receiver's side of [`Delivery::to_request`].
+/// Extracts the share and the plan from a request. The inverse of [`Delivery::to_request`].
 ///
 /// # Errors
 /// [`DeliveryError`].
@@ -69,7 +72,7 @@ pub fn open_request(
     Ok((share, plan))
 }
 
-/// The share of `plan` that was encrypted to this node.
+/// Decrypts the root key of `plan`, and derives this node's share.
 ///
 /// # Errors
 /// [`DeliveryError`].
@@ -91,21 +94,19 @@ pub fn open_delivery(
     }
 }
 
-/// Why a delivered share was not taken.
+/// A delivery was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum DeliveryError {
-    /// It is encrypted to another key, or for another domain, epoch or Raft id.
+    /// The delivery is for a different key, domain, epoch or Raft id.
     #[error(
-        "the share was not encrypted to this node's enrolment key; take the key from the node again and deal anew"
+        "the share was not encrypted to this node's enrolment key; fetch the node's current key and deal again"
     )]
     NotForMe,
-    /// What came out is not this node's share.
     #[error(transparent)]
     Share(#[from] ShareError),
-    /// The plan is not readable.
     #[error(transparent)]
     Plan(#[from] PlanError),
-    /// The root key belongs to another dealing.
-    #[error("the root key does not belong to the share epoch it came with")]
+    #[error("the delivered root key does not match the delivered share epoch")]
     Mismatch,
 }

@@ -1,8 +1,8 @@
-//! One dealing: a root key of its own, and who holds which share of it.
+//! A share epoch: the public description of a dealing of a root key.
 //!
-//! The coefficients derive from the root key and the epoch number, so whoever has the root computes
-//! any member's share again. A number is dealt once and never again (see [`crate::dealing`]), so it
-//! names the root key, too.
+//! The Shamir coefficients derive from the root key and the epoch number, so a node with the root
+//! key can recompute any member's share. An epoch number is dealt only once (see
+//! [`crate::dealing`]), so the number also identifies the root key.
 
 use conclave_crypto::ed25519::VerifyingKey;
 use conclave_crypto::secret::Key;
@@ -15,51 +15,53 @@ use crate::labels;
 use crate::members::MEMBERS_MAX;
 use crate::wrapped::SealKind;
 
-/// What a holder gets of a dealing.
+/// The secrets that a holder gets from a dealing.
 #[derive(Debug)]
 pub struct DealtShare {
-    /// Its share of the root key.
+    /// The holder's share of the root key.
     pub share: Share,
-    /// What its disk keys are encrypted with. It derives from the root key, and no disk has it: a thief who has the share of
-    /// one node must not be able to write its disk.
+    /// The secret that encrypts the holder's disk keys. The secret derives from the root key and is
+    /// never stored, because a thief with a node's share must not be able to forge the node's disk.
     pub disk_secret: Key,
     /// The root key, which stays in memory.
     pub root: Key,
 }
 
-/// A dealing, checked: numbers are not zero, no place or member is named twice, the threshold can be
-/// reached, every verification key is a point. The record that holds it is [`crate::ShareEpochs`].
+/// A validated dealing, stored as part of [`crate::ShareEpochs`].
+///
+/// Numbers are non-zero, members and x coordinates are unique, the threshold is reachable, and
+/// every verification key is a curve point.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareEpoch {
     /// The number of this dealing.
     pub number: EpochNumber,
-    /// How many shares make the root key.
+    /// The number of shares needed to reconstruct the root key.
     pub threshold: u8,
-    /// Who holds a share, in the order of the record.
+    /// The holders, in the order of the record.
     pub holders: Vec<Holder>,
-    /// What a reconstructed root key is checked against.
+    /// The check value for a reconstructed root key.
     pub root_check: [u8; 32],
 }
 
-/// One member's place in a dealing.
+/// A member that holds a share of a dealing.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Holder {
-    /// Who.
+    /// The member's Raft id.
     pub raft_id: RaftId,
-    /// Where its share is, 1 to 255.
+    /// The x coordinate of the share, 1 to 255.
     pub x: u8,
-    /// What its share is checked against, and its signatures.
+    /// The public key that verifies the share and the holder's signatures.
     pub verification_key: VerifyingKey,
-    /// What it wrapped its share with, once it has said that it stored it durably.
+    /// The seal that wraps the share. `None` until the holder reports the share as durably stored.
     pub acknowledged: Option<SealKind>,
 }
 
 impl ShareEpoch {
-    /// Deals `root` to `members` in the order of their Raft ids, at x = 1, 2, 3 …; the threshold is
-    /// their majority. None of them has acknowledged yet.
+    /// Deals `root` to `members` at x = 1, 2, 3 …, ordered by Raft id. The threshold is a majority
+    /// of the members. The result has no acknowledgements.
     ///
     /// # Errors
-    /// [`DealError`] if there are no members or too many, one is named twice, or a number is 0.
+    /// [`DealError`] if there are no members or too many, a member appears twice, or a number is 0.
     pub fn deal(
         domain: DomainId,
         number: EpochNumber,
@@ -113,10 +115,10 @@ impl ShareEpoch {
         Ok(Self { number, threshold, holders, root_check })
     }
 
-    /// The share of `member`, computed again from the root key and checked against the record.
+    /// Recomputes the share of `member` from the root key, and verifies the share.
     ///
     /// # Errors
-    /// [`ShareError`] if it is no holder, or the record is of another root key.
+    /// [`ShareError`] if `member` is not a holder, or `root` belongs to a different dealing.
     pub fn share_of(
         &self,
         domain: DomainId,
@@ -131,10 +133,10 @@ impl ShareEpoch {
         Ok(share)
     }
 
-    /// All that `member` is dealt, as [`ShareEpoch::share_of`].
+    /// Derives the share and the disk secret of `member` from the root key.
     ///
     /// # Errors
-    /// [`ShareError`], as [`ShareEpoch::share_of`].
+    /// See [`ShareEpoch::derive_share`].
     pub fn dealt_to(
         &self,
         domain: DomainId,
@@ -149,10 +151,10 @@ impl ShareEpoch {
         })
     }
 
-    /// Whether `share` is `member`'s.
+    /// Verifies `share` against the verification key of `member`.
     ///
     /// # Errors
-    /// [`ShareError`] if `member` is no holder or this is not its share.
+    /// [`ShareError`] if `member` is not a holder, or the share is wrong.
     pub fn check_share(
         &self,
         domain: DomainId,
@@ -167,7 +169,8 @@ impl ShareEpoch {
         Ok(())
     }
 
-    /// Shows that the holder of `own` has stored it, encrypted by `seal`. Nobody else can say so.
+    /// Signs the statement that the holder has stored `own`, wrapped by `seal`. Signing needs the
+    /// share, so the statement cannot be forged.
     pub fn sign_stored(&self, domain: DomainId, own: &Share, seal: SealKind) -> Option<Vec<u8>> {
         let holder = self.holders.iter().find(|holder| holder.x == own.x)?.raft_id;
         let message = labels::stored_message(domain, self.number, holder, seal.as_str());
@@ -175,7 +178,7 @@ impl ShareEpoch {
         Some(key.sign(&message).to_vec())
     }
 
-    /// Whether `member` signed this with [`ShareEpoch::sign_stored`].
+    /// Whether `signature` is a [`ShareEpoch::sign_stored`] signature of `member`.
     pub fn has_stored(
         &self,
         domain: DomainId,
@@ -188,16 +191,16 @@ impl ShareEpoch {
         holder.is_some_and(|holder| holder.verification_key.verify(&message, signature).is_ok())
     }
 
-    /// Whether `root` is the root key that was dealt, found out in constant time.
+    /// Whether `root` is the dealt root key. Runs in constant time.
     pub fn is_root(&self, domain: DomainId, root: &Key) -> bool {
         let check = labels::root_check(root, domain, self.number);
         check.ct_eq(&Key::from_array(Box::new(self.root_check)))
     }
 
-    /// The root key that `shares` make.
+    /// Reconstructs the root key from `shares`.
     ///
     /// # Errors
-    /// [`CombineError`] if there are fewer than the threshold, or they do not make it.
+    /// [`CombineError`] if there are too few shares, or the result fails the check value.
     pub fn combine(&self, domain: DomainId, shares: &[Share]) -> Result<Key, CombineError> {
         if shares.len() < usize::from(self.threshold) {
             return Err(CombineError::TooFew { held: shares.len(), threshold: self.threshold });
@@ -206,30 +209,30 @@ impl ShareEpoch {
         if self.is_root(domain, &root) { Ok(root) } else { Err(CombineError::NotTheRoot) }
     }
 
-    /// The place of `member`, if it has one.
+    /// Finds `member` among the holders.
     pub fn holder(&self, member: RaftId) -> Option<&Holder> {
         self.holders.iter().find(|holder| holder.raft_id == member)
     }
 
-    /// How many holders have acknowledged.
+    /// The number of holders that have acknowledged.
     pub fn acknowledged(&self) -> usize {
         self.holders.iter().filter(|holder| holder.acknowledged.is_some()).count()
     }
 
-    /// Who has not acknowledged.
+    /// The holders that have not acknowledged.
     pub fn missing(&self) -> impl Iterator<Item = RaftId> {
         let missing = self.holders.iter().filter(|holder| holder.acknowledged.is_none());
         missing.map(|holder| holder.raft_id)
     }
 
-    /// Notes that `member` has stored its share, wrapped with `seal`.
+    /// Records that `member` has stored its share, wrapped with `seal`.
     pub fn acknowledge(&mut self, member: RaftId, seal: SealKind) {
         if let Some(holder) = self.holders.iter_mut().find(|holder| holder.raft_id == member) {
             holder.acknowledged = Some(seal);
         }
     }
 
-    /// As it is stored and sent.
+    /// Encodes the dealing for the disk and the wire.
     pub fn encode(&self) -> Vec<u8> {
         self.to_proto().encode_to_vec()
     }
@@ -252,10 +255,10 @@ impl ShareEpoch {
         }
     }
 
-    /// A dealing as it came, checked.
+    /// Decodes and validates a dealing.
     ///
     /// # Errors
-    /// [`ShareEpochError`] if it does not describe a dealing.
+    /// [`ShareEpochError`] if the bytes are not a valid dealing.
     pub fn parse(bytes: &[u8]) -> Result<Self, ShareEpochError> {
         let message = record::ShareEpoch::decode(bytes).map_err(|_| ShareEpochError::Encoding)?;
         Self::from_proto(message)
@@ -303,111 +306,65 @@ impl ShareEpoch {
     }
 }
 
-/// Why a root key was not dealt.
+/// A root key cannot be dealt to the given members.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum DealError {
-    /// A domain has at least one member and at most [`MEMBERS_MAX`].
     #[error("a root key is dealt to 1 to {MEMBERS_MAX} members, not to {found}")]
-    Members {
-        /// How many there were.
-        found: usize,
-    },
-    /// The same node twice.
+    Members { found: usize },
     #[error("node with Raft id {raft_id} is named twice; name each member once")]
-    MemberTwice {
-        /// Which one.
-        raft_id: RaftId,
-    },
-    /// Raft ids and epochs start at 1.
+    MemberTwice { raft_id: RaftId },
     #[error("Raft ids and share epochs start at 1")]
     NumberZero,
-    /// The sharing itself refused: a defect.
+    /// Shamir sharing failed because of a bug.
     #[error(transparent)]
     Sharing(#[from] SharingError),
 }
 
-/// Why a share is not what it should be.
+/// A share failed verification.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum ShareError {
-    /// The share epoch knows no such member.
     #[error("the node with Raft id {raft_id} holds no share of this epoch")]
-    NotAHolder {
-        /// Who.
-        raft_id: RaftId,
-    },
-    /// It does not fit its verification key.
-    #[error("the share of the node with Raft id {raft_id} does not fit its verification key")]
-    Wrong {
-        /// Whose.
-        raft_id: RaftId,
-    },
+    NotAHolder { raft_id: RaftId },
+    #[error("the share of the node with Raft id {raft_id} does not match its verification key")]
+    Wrong { raft_id: RaftId },
 }
 
-/// Why shares did not make a root key.
+/// The root key cannot be reconstructed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum CombineError {
-    /// There are not enough yet.
-    #[error("{held} shares are here, the root key takes {threshold}")]
-    TooFew {
-        /// How many are here.
-        held: usize,
-        /// How many it takes.
-        threshold: u8,
-    },
-    /// What they make fails the check value.
-    #[error("the shares do not make the root key of this epoch")]
+    #[error("the root key needs {threshold} shares, but only {held} are available")]
+    TooFew { held: usize, threshold: u8 },
+    #[error("the shares do not reconstruct the root key of this epoch")]
     NotTheRoot,
 }
 
-/// Why a blob is no share-epoch record. A replica whose state agrees with the others holds none.
+/// A share-epoch record is malformed. A replica that agrees with its peers never has a malformed
+/// record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum ShareEpochError {
-    /// Not the protobuf message.
     #[error("the share-epoch record cannot be decoded")]
     Encoding,
-    /// A number is missing.
     #[error("the share-epoch record has no epoch")]
     NumberZero,
-    /// A pending dealing where none can be, or one that does not come after the complete one.
-    #[error("the share-epoch record has a pending dealing that cannot be")]
+    /// The pending dealing is nested or out of order, or the complete dealing lacks
+    /// acknowledgements.
+    #[error("the share-epoch record has an invalid pending dealing")]
     Pending,
-    /// An acknowledgement without a known seal, or a seal without one.
-    #[error("the share-epoch record does not say what Raft id {raft_id} wrapped its share with")]
-    Seal {
-        /// Whose.
-        raft_id: RaftId,
-    },
-    /// More holders than a domain has members.
+    /// An acknowledgement has no known seal, or a seal has no acknowledgement.
+    #[error("the share-epoch record has an invalid seal for Raft id {raft_id}")]
+    Seal { raft_id: RaftId },
     #[error("the share-epoch record names {found} holders, the limit is {MEMBERS_MAX}")]
-    Holders {
-        /// How many it names.
-        found: usize,
-    },
-    /// A threshold of none, or one that cannot be reached.
+    Holders { found: usize },
     #[error("the share-epoch record has threshold {threshold} with {holders} holders")]
-    Threshold {
-        /// As written.
-        threshold: u32,
-        /// How many holders there are.
-        holders: usize,
-    },
-    /// A member or place is 0 or named twice.
-    #[error(
-        "the share-epoch record gives Raft id {raft_id} the place {x}, which is 0 or not its own"
-    )]
-    Place {
-        /// Whose.
-        raft_id: RaftId,
-        /// As written.
-        x: u32,
-    },
-    /// A verification key that is none.
-    #[error("the share-epoch record has no proper verification key for Raft id {raft_id}")]
-    VerificationKey {
-        /// Whose.
-        raft_id: RaftId,
-    },
-    /// The check value has another length than 32 bytes.
-    #[error("the share-epoch record has no proper root check value")]
+    Threshold { threshold: u32, holders: usize },
+    #[error("the share-epoch record has a zero or duplicate holder: Raft id {raft_id}, x = {x}")]
+    Place { raft_id: RaftId, x: u32 },
+    #[error("the share-epoch record has an invalid verification key for Raft id {raft_id}")]
+    VerificationKey { raft_id: RaftId },
+    #[error("the share-epoch record has an invalid root check value")]
     RootCheck,
 }

@@ -1,10 +1,11 @@
-//! The share-epoch record: the complete dealing, and the one that is to take its place.
+//! The share-epoch record with the *active* dealings: the complete dealing, and possibly a pending
+//! successor.
 //!
-//! A dealing is committed once enough of its holders have stored their shares: complete if all have,
-//! else pending beside the one before. While it is pending the root keys of both open the domain, so
-//! whoever was away opens with its old share and is given the new one. When the last holder has
-//! acknowledged, or was excluded, the pending dealing becomes the complete one, and everybody
-//! destroys its older shares.
+//! A dealing is committed once enough holders have stored their shares. The dealing is *complete*
+//! if all holders have done so, and *pending* otherwise. While a dealing is pending, both root keys
+//! open the domain, so a node that was down can open with the old share and then receive the new
+//! share. When the last holder acknowledges or is excluded, the pending dealing becomes complete,
+//! and all nodes destroy their older shares.
 
 use conclave_crypto::secret::Key;
 use conclave_proto::record;
@@ -14,32 +15,33 @@ use crate::epoch::{ShareEpoch, ShareEpochError};
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::stored::StoredShare;
 
-/// What the share-epoch record says.
+/// The validated share-epoch record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ShareEpochs {
-    /// The last dealing that all its holders acknowledged.
+    /// The last dealing that all holders acknowledged.
     pub complete: ShareEpoch,
-    /// A later one that some have yet to acknowledge.
+    /// A later dealing that still lacks acknowledgements.
     pub pending: Option<ShareEpoch>,
-    /// Whether the domain key must be replaced when no dealing is pending. A removed node, former operators or a thief of
-    /// enough old shares may know it.
+    /// Whether the domain key must be rotated as soon as no dealing is pending. A removed node,
+    /// former operators or a thief with enough old shares may know the key.
     pub owes_rotation: bool,
 }
 
-/// What one state of the domain says about dealings.
+/// The state of all dealings at a log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Dealings {
-    /// The dealings that count.
+    /// The active dealings.
     pub epochs: ShareEpochs,
-    /// The last number that was reserved. Of the dealings that are not in `epochs`, only this one can still be committed.
+    /// The last reserved epoch number. Uncommitted dealings with any other number can never be
+    /// committed.
     pub last_dealt: EpochNumber,
-    /// The last log entry of this state.
+    /// The index of the last applied log entry.
     pub log_index: u64,
 }
 
 impl Dealings {
-    /// Whether the dealing of this share can never be committed. A node that has just started may have a state from before
-    /// it got the share.
+    /// Whether the dealing of `stored` can never be committed. The log indexes are compared because
+    /// the state of a freshly started node may be older than the share.
     pub(crate) fn has_given_up(&self, number: EpochNumber, stored: &StoredShare) -> bool {
         let is_newer = number > self.epochs.newest().number;
         is_newer && number != self.last_dealt && stored.log_index <= self.log_index
@@ -47,42 +49,42 @@ impl Dealings {
 }
 
 impl ShareEpochs {
-    /// The pending dealing if there is one, else the complete one.
+    /// The pending dealing if any, otherwise the complete dealing.
     pub fn newest(&self) -> &ShareEpoch {
         self.pending.as_ref().unwrap_or(&self.complete)
     }
 
-    /// Those that count, the older one first.
+    /// The active dealings, oldest first.
     pub fn each(&self) -> impl Iterator<Item = &ShareEpoch> {
         std::iter::once(&self.complete).chain(&self.pending)
     }
 
-    /// The dealing of that number, if it counts.
+    /// The active dealing with `number`, if any.
     pub fn get(&self, number: EpochNumber) -> Option<&ShareEpoch> {
         self.each().find(|epoch| epoch.number == number)
     }
 
-    /// Whether `member` holds a share that counts.
+    /// Whether `member` holds a share of an active dealing.
     pub fn is_holder(&self, member: RaftId) -> bool {
         self.each().any(|epoch| epoch.holder(member).is_some())
     }
 
-    /// The dealing whose root key this is, if it counts.
+    /// The active dealing with the root key `root`, if any.
     pub fn of_root(&self, domain: DomainId, root: &Key) -> Option<&ShareEpoch> {
         self.each().find(|epoch| epoch.is_root(domain, root))
     }
 
-    /// The record's blob.
+    /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         let pending = self.pending.as_ref().map(|epoch| Box::new(epoch.to_proto()));
         let owes_rotation = self.owes_rotation;
         record::ShareEpoch { pending, owes_rotation, ..self.complete.to_proto() }.encode_to_vec()
     }
 
-    /// A record's blob, checked.
+    /// Decodes and validates the record.
     ///
     /// # Errors
-    /// [`ShareEpochError`] if it does not describe a dealing, or two in order.
+    /// [`ShareEpochError`] unless the blob is a complete dealing with an optional later dealing.
     pub fn parse(blob: &[u8]) -> Result<Self, ShareEpochError> {
         let mut record = record::ShareEpoch::decode(blob).map_err(|_| ShareEpochError::Encoding)?;
         let pending = record.pending.take().map(|pending| ShareEpoch::from_proto(*pending));

@@ -1,12 +1,15 @@
-//! Members give each other their shares. A request has a proof, and the answer is encrypted to a new key.
+//! The share exchange between members. A request is signed, and the response is encrypted to an
+//! ephemeral key.
 //!
-//! 1. The asker gets a nonce from the giver ([`Giver::challenge`]).
-//! 2. The asker signs the request with a key that derives from the asker's own share ([`ask`]). The signature proves that the
-//!    asker has decrypted this share.
-//! 3. The giver checks the signature against the stored dealing ([`Giver::check`]), and answers ([`Release::answer`]).
-//! 4. The asker checks the answer against the giver's verification key ([`Ask::receive`]).
+//! 1. The requester gets a nonce from the releaser ([`ShareReleaser::challenge`]).
+//! 2. The requester signs the request with a key derived from the requester's own share
+//!    ([`request_share`]). The signature proves that the requester has unwrapped the share.
+//! 3. The releaser checks the signature against the stored dealing ([`ShareReleaser::check`]), and
+//!    responds ([`Release::respond`]).
+//! 4. The requester checks the response against the releaser's verification key
+//!    ([`ShareRequest::receive`]).
 //!
-//! The exchange does not need Raft, so a domain opens after a restart of all nodes.
+//! The exchange does not need Raft, so a domain can open after a restart of all nodes.
 
 use conclave_crypto::ed25519::VerifyingKey;
 use conclave_crypto::entropy::Entropy;
@@ -21,15 +24,15 @@ use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 use crate::node::NodeSeal;
 
-/// How long a nonce is valid, in milliseconds.
+/// The validity of a nonce, in milliseconds.
 pub const NONCE_GOOD_MS: u64 = 60 * 1000;
 
 const ROLE: &[u8] = b"asker";
 
-/// The time and a message authentication code of the giver.
+/// A timestamp, followed by the releaser's MAC.
 pub type Nonce = [u8; 32];
 
-/// An asker that waits for an answer.
+/// The state of a requester that waits for a response.
 #[derive(Debug)]
 pub struct Ask {
     domain: DomainId,
@@ -39,16 +42,16 @@ pub struct Ask {
     info: Vec<u8>,
 }
 
-/// Who asks whom.
+/// The two nodes of an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parties {
-    /// Wants a share.
+    /// The node that needs a share.
     pub asker: RaftId,
-    /// Has one.
+    /// The node that sends its own share.
     pub giver: RaftId,
 }
 
-/// Asks for the giver's share of `epoch`, proving that `own` is unwrapped.
+/// Builds a request for the releaser's share of `epoch`. The request proves possession of `own`.
 pub fn ask(
     own: &Share,
     domain: DomainId,
@@ -72,10 +75,10 @@ pub fn ask(
 }
 
 impl Ask {
-    /// The giver's share out of its answer.
+    /// Decrypts and verifies the share in the releaser's response.
     ///
     /// # Errors
-    /// [`AnswerRefused`] if it is not the giver's share of the epoch that was asked for.
+    /// [`ShareResponseError`] unless the response has the releaser's share of the requested epoch.
     pub fn receive(
         self,
         response: &ReleaseShareResponse,
@@ -96,10 +99,10 @@ impl Ask {
     }
 }
 
-/// The giving side.
+/// The releasing side of the exchange.
 ///
-/// The giver stores no nonces: each nonce contains its time and a MAC. With a stored nonce, a thief of the asker's TLS key
-/// could replace it again and again.
+/// The releaser stores no nonces: a nonce contains a timestamp and a MAC. A thief of the
+/// requester's TLS key could overwrite a stored nonce again and again.
 #[derive(Debug)]
 pub struct Giver {
     domain: DomainId,
@@ -108,15 +111,17 @@ pub struct Giver {
 }
 
 impl Giver {
-    /// The giving side of the node `me`. The nonces depend on `key`, which is random, and new at each start.
+    /// Creates the releaser of the node `me`. `key` authenticates the nonces, and must be a new
+    /// random key at every start.
     pub fn new(domain: DomainId, me: RaftId, key: Key) -> Self {
         Self { domain, me, key }
     }
 
-    /// A nonce for `asker`, if it holds a share. `now_ms` is any clock that this node also uses for the check.
+    /// Issues a nonce to a requester that holds a share. `now_ms` may come from any clock, as long
+    /// as [`ShareReleaser::check`] uses the same clock.
     ///
     /// # Errors
-    /// [`Refusal::NotAHolder`].
+    /// [`ReleaseError::NotAHolder`].
     pub fn challenge(&self, asker: RaftId, seal: &NodeSeal, now_ms: u64) -> Result<Nonce, Refusal> {
         if asker == self.me || !seal.is_holder(asker) {
             return Err(Refusal::NotAHolder { raft_id: asker });
@@ -124,7 +129,6 @@ impl Giver {
         Ok(self.nonce(asker, now_ms))
     }
 
-    /// The time, then a message authentication code.
     fn nonce(&self, asker: RaftId, made_ms: u64) -> Nonce {
         let time = made_ms.to_be_bytes();
         let mut nonce = hmac_sha256(&self.key, &[&asker.bytes(), &time]);
@@ -132,10 +136,10 @@ impl Giver {
         nonce
     }
 
-    /// Judges a request by the dealings of which this node has shares.
+    /// Verifies a request against the dealings stored with this node's shares.
     ///
     /// # Errors
-    /// [`Refusal`].
+    /// [`ReleaseError`].
     pub fn check(
         &self,
         request: &ReleaseShareRequest,
@@ -180,7 +184,7 @@ impl Giver {
     }
 }
 
-/// A request that was found good.
+/// A verified request: the permission to release a share.
 #[derive(Debug)]
 pub struct Release {
     domain: DomainId,
@@ -192,21 +196,22 @@ pub struct Release {
 }
 
 impl Release {
-    /// Who asked whom: what the audit entry names.
+    /// The requester and the releaser, for the audit entry.
     pub fn parties(&self) -> Parties {
         self.parties
     }
 
-    /// Of which epoch.
+    /// The epoch of the requested share.
     pub fn epoch(&self) -> EpochNumber {
         self.epoch
     }
 
-    /// The answer, with the giver's own share.
+    /// Encrypts the releaser's share to the requester.
     ///
     /// # Errors
-    /// [`Refusal::OwnShare`] if `own` is not the giver's share of that epoch (the epoch has changed
-    /// meanwhile), [`Refusal::Malformed`] if the asker's key is a weak one.
+    /// [`ReleaseError::OwnShare`] if `own` does not belong to the requested epoch, because the
+    /// epoch has changed since the check. [`ReleaseError::Malformed`] if the requester's key is
+    /// weak.
     pub fn answer(
         self,
         own: &Share,
@@ -233,47 +238,39 @@ fn ask_message(
     labels::ask_message([ROLE, &domain.0, &epoch.bytes(), &asker, &giver, nonce, hpke_key])
 }
 
-/// Why a share is not released.
+/// The releaser refuses a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum Refusal {
-    /// Not a member with a share, or the giver itself.
+    /// The node holds no share, or the requester is the releaser itself.
     #[error(
         "the newest dealing has no share for the node with Raft id {raft_id}; if it is a member, bring it back with `conclave node replace`"
     )]
-    NotAHolder {
-        /// Who.
-        raft_id: RaftId,
-    },
-    /// The nonce is not of this process, for another asker, or too old.
-    #[error("the nonce is too old; ask for a new one")]
+    NotAHolder { raft_id: RaftId },
+    /// The nonce has expired, or was issued by a different process or to a different requester.
+    #[error("the nonce is expired or invalid; request a new nonce")]
     Nonce,
-    /// The giver has no share of that epoch.
     #[error("this node has no share of epoch {asked}")]
-    OtherEpoch {
-        /// The epoch that the asker named.
-        asked: EpochNumber,
-    },
-    /// A field is out of shape.
+    OtherEpoch { asked: EpochNumber },
     #[error("the request for a share is malformed")]
     Malformed,
-    /// Not signed with the asker's share, or over something else.
-    #[error("the asker has not shown that it has unwrapped its own share")]
+    /// The signature does not verify with the requester's verification key.
+    #[error("the requester has not proven that it has unwrapped its own share")]
     Proof,
-    /// The giver has no share of that epoch to give.
-    #[error("this node's own share is of another epoch by now; ask again")]
+    #[error("this node's share epoch changed during the request; retry")]
     OwnShare,
 }
 
-/// Why an answer is no share.
+/// A response does not contain the requested share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum AnswerRefused {
-    /// The epoch changed meanwhile.
-    #[error("the share that came is of another epoch; ask again")]
+    #[error("the received share belongs to a different epoch; retry")]
     OtherEpoch,
-    /// Not an answer to this request.
-    #[error("the answer does not belong to this request")]
+    #[error("the share response does not belong to this request")]
     NotAuthentic,
-    /// Not what was dealt to the giver.
-    #[error("the share that came is not the giver's; look at that node")]
+    #[error(
+        "the received share does not match the sender's verification key; check the sending node"
+    )]
     WrongShare,
 }

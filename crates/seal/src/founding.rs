@@ -1,10 +1,10 @@
-//! The beginning of a domain: all its keys, dealt to all founders in one go, so that no disk ever
-//! holds the whole root key.
+//! Initializes a domain: generates all keys, and deals the root key to all initial members at once,
+//! so no disk ever holds the whole root key.
 //!
-//! The caller hands every founder its delivery, waits until all have stored theirs durably, shows
-//! the operators their shares, and only then commits [`Founding::writes`] as one txn, whose guards
-//! are that all these records are absent. Until that commit nothing has happened: a founding that
-//! was given up leaves deliveries and operator shares that open nothing.
+//! The caller sends every member a delivery, waits until all shares are durable, and shows the
+//! operators their shares. Only then does the caller commit [`DomainInit::writes`], in a single txn
+//! guarded on the absence of all the records. Before the commit, the domain does not exist: the
+//! deliveries and operator shares of an abandoned attempt are useless.
 
 use std::collections::BTreeMap;
 
@@ -30,42 +30,42 @@ use crate::operator_share::{self, OperatorShareText, OperatorSplit};
 use crate::stored::Plan;
 use crate::wrapped::SealKind;
 
-/// The longest name of a domain, in bytes: it stands in ARNs as a region does.
+/// The maximum length of a domain name, in bytes. The name takes the place of the region in ARNs.
 pub const DOMAIN_NAME_LEN_MAX: usize = 32;
 
 const FIRST: u64 = 1;
 
-/// What a domain is founded with.
+/// The parameters of a new domain.
 #[derive(Debug, Clone)]
 pub struct FoundingInput {
-    /// Its name: lower-case letters, digits and hyphens.
+    /// Lower-case letters, digits and hyphens.
     pub domain_name: String,
     /// 12 digits.
     pub account: String,
     /// The SPIFFE trust domain.
     pub cluster: String,
-    /// The founders, each with its enrolment key, and what it keeps its share under.
+    /// The initial members, including their enrolment keys, with the seal of each member.
     pub members: Vec<(record::Member, SealKind)>,
-    /// How the operator key is split.
+    /// The threshold and the number of operator shares.
     pub split: OperatorSplit,
-    /// Cluster time, or the node's own before there is any; milliseconds since the Unix epoch.
+    /// Milliseconds since the Unix epoch: cluster time if available, otherwise the node's time.
     pub now_ms: u64,
-    /// Who becomes the first operator.
+    /// The principal that becomes the first operator.
     pub creator: String,
 }
 
-/// A founding, ready to be delivered and then committed.
+/// A new domain, ready to be delivered and then committed.
 #[derive(Debug)]
 pub struct Founding {
-    /// The records of the one txn.
+    /// The writes of the init txn.
     pub writes: Vec<Write>,
-    /// Each founder's share.
+    /// A delivery for every initial member.
     pub deliveries: Vec<Delivery>,
-    /// The dealing, which goes with every delivery.
+    /// The first dealing, sent with every delivery.
     pub epoch: ShareEpoch,
     /// The public record of the operator key.
     pub operator: OperatorKeyRecord,
-    /// Each operator's share. Shown once.
+    /// The operators' shares. Shown only once.
     pub operator_shares: Vec<OperatorShareText>,
     /// The public half of the audit signing key, as a C2SP verifier key.
     pub verifier_key: String,
@@ -74,22 +74,22 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// What every founder stores with its share.
+    /// The signed plan that every initial member stores with its share.
     pub fn plan(&self) -> Plan {
         let plan = self.keyring.plan(self.epoch.clone(), self.operator.clone());
         plan.expect("the keyring was made with this operator key")
     }
 
-    /// The txn's guards: none of its records may be there.
+    /// The guards of the init txn: all written records must be absent.
     pub fn guards(&self) -> BTreeMap<RecordId, Option<GuardDigest>> {
         self.writes.iter().map(|write| (write.record, None)).collect()
     }
 }
 
-/// Founds a domain.
+/// Generates the keys, shares and records of a new domain.
 ///
 /// # Errors
-/// [`FoundingError`] if the input does not describe one.
+/// [`DomainInitError`] if the input is invalid.
 pub fn found(input: &FoundingInput, entropy: &mut dyn Entropy) -> Result<Founding, FoundingError> {
     check_names(input)?;
     let founders: Vec<_> = input.members.iter().map(|(member, _)| member.clone()).collect();
@@ -98,7 +98,8 @@ pub fn found(input: &FoundingInput, entropy: &mut dyn Entropy) -> Result<Foundin
     let operator =
         OperatorKey { generation: OperatorGeneration(FIRST), key: Key::generate(entropy) };
     let identity = IdentityKey::first(operator.identity_seed());
-    // New at each attempt, because a share of an attempt that was given up has the same epoch number as this one.
+    // The id differs for every attempt, because the shares of an abandoned attempt have the same
+    // epoch number.
     let domain = identity.keys().domain();
     let number = EpochNumber(FIRST);
 
@@ -118,7 +119,7 @@ pub fn found(input: &FoundingInput, entropy: &mut dyn Entropy) -> Result<Foundin
     let mut keyring = Keyring::create(domain, root, number, identity, entropy);
     let verifier_key = verifier_key(input, &keyring)?;
 
-    // Nothing is committed before all founders have stored their shares.
+    // The txn is committed only after all members have stored their shares.
     let mut complete = epoch.clone();
     input.members.iter().for_each(|(it, seal)| complete.acknowledge(RaftId(it.raft_id), *seal));
     let epochs = ShareEpochs { complete, pending: None, owes_rotation: false };
@@ -205,32 +206,27 @@ fn verifier_key(input: &FoundingInput, keyring: &Keyring) -> Result<String, Foun
     Ok(key.to_string())
 }
 
-/// Why no domain was founded. Nothing has happened.
+/// A domain cannot be initialized. No state has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum FoundingError {
-    /// The domain's name.
     #[error(
         "a domain's name has 1 to {DOMAIN_NAME_LEN_MAX} lower-case letters, digits and hyphens, such as eu-1"
     )]
     DomainName,
-    /// The account.
     #[error("an account has 12 digits")]
     Account,
-    /// Cluster or creator.
     #[error(
         "the cluster's and the first operator's names have 1 to 255 visible ASCII characters and no \"+\""
     )]
     Name,
-    /// The founders.
     #[error(transparent)]
     Members(#[from] MembersError),
-    /// A founder's enrolment key is a weak one.
+    /// A member's enrolment key is weak.
     #[error(transparent)]
     EnrolmentKey(#[from] HpkeError),
-    /// The dealing.
     #[error(transparent)]
     Deal(#[from] DealError),
-    /// The splitting of the operator key.
     #[error(transparent)]
     Sharing(#[from] SharingError),
 }

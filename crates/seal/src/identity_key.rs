@@ -1,13 +1,15 @@
-//! The identity key of a domain, with which open nodes prove that they belong to the domain: see [`conclave_pki::domain`].
+//! The identity key of a domain. Open nodes sign with the key to prove membership: see
+//! [`conclave_pki::domain`].
 //!
-//! The key derives from the operator key. So operators recognize what open nodes signed, and new operator shares bring a new
-//! identity key. Open nodes read the key from the record of the operator key, where it is encrypted under the root key.
+//! The key derives from the operator key. So operators can verify the signatures of open nodes, and
+//! new operator shares bring a new identity key. Open nodes read the key from the operator key
+//! record, where the key is encrypted under the root key.
 
 use conclave_crypto::Key;
 use conclave_crypto::ed25519::SigningKey;
 use conclave_pki::domain::{IdentityKeys, next_key_message};
 
-/// The private identity key, and the public keys that lead to it.
+/// The private identity key, with the domain's chain of public identity keys.
 pub struct IdentityKey {
     seed: Key,
     keys: IdentityKeys,
@@ -20,13 +22,14 @@ impl IdentityKey {
         Self { seed, keys }
     }
 
-    /// The private half of the newest of these keys. None: `seed` is another key.
+    /// Pairs `seed` with the chain `keys`. Returns `None` unless `seed` belongs to the newest key
+    /// of the chain.
     pub(crate) fn of(seed: Key, keys: &IdentityKeys) -> Option<Self> {
         let is_newest = Self::first(seed.duplicate()).keys.domain() == keys.domain();
         is_newest.then(|| Self { seed, keys: keys.clone() })
     }
 
-    /// The identity key after this one. None: the domain has had the most keys that there can be.
+    /// Signs the successor key and extends the chain. Returns `None` if the chain is full.
     pub fn next(&self, seed: Key) -> Option<Self> {
         let next = SigningKey::from_seed(&seed).verifying_key();
         let signature = self.signing_key().sign(&next_key_message(next.as_bytes()));
@@ -34,12 +37,12 @@ impl IdentityKey {
         Some(Self { seed, keys })
     }
 
-    /// The public keys, this one last.
+    /// The chain of public keys, oldest first.
     pub fn keys(&self) -> &IdentityKeys {
         &self.keys
     }
 
-    /// The private half, for the record that holds it.
+    /// The private key, for wrapping in the operator key record.
     pub(crate) fn seed(&self) -> &Key {
         &self.seed
     }
@@ -49,7 +52,7 @@ impl IdentityKey {
         self.keys.proof(&self.signing_key().sign(message))
     }
 
-    /// A second copy.
+    /// Copies the key.
     #[must_use]
     pub fn duplicate(&self) -> Self {
         Self { seed: self.seed.duplicate(), keys: self.keys.clone() }

@@ -1,8 +1,9 @@
-//! Numbers and names of the seal, one type each, so that none is taken for another.
+//! Newtypes for ids and counters, so the compiler catches a mix-up.
 
 use std::fmt;
 
-/// What folders, associated data and peer calls of a domain are bound to: the hash of its first identity key.
+/// The hash of a domain's first identity key. Data directories, associated data and peer calls are
+/// bound to the id.
 pub use conclave_pki::domain::DomainId;
 
 macro_rules! number {
@@ -12,7 +13,7 @@ macro_rules! number {
         pub struct $name(pub u64);
 
         impl $name {
-            /// As derivations and associated data write it down.
+            /// The big-endian encoding for key derivations and associated data.
             pub(crate) fn bytes(self) -> [u8; 8] {
                 self.0.to_be_bytes()
             }
@@ -27,14 +28,15 @@ macro_rules! number {
 }
 
 number! {
-    /// A node's Raft id, made anew for every empty data folder. 0 means none and is never a member's.
+    /// A node's Raft id, generated for every empty data directory. 0 means "no node" and is never a
+    /// member's id.
     RaftId
 }
 number! {
-    /// The number of a share epoch, from 1; none is ever dealt twice.
+    /// The number of a share epoch, starting at 1. A number is never dealt twice.
     EpochNumber
 }
 number! {
-    /// Which operator key this is, from 1.
+    /// The version of the operator key, starting at 1.
     OperatorGeneration
 }

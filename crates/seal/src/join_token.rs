@@ -1,7 +1,7 @@
-//! Join tokens: a new node with such a file gets into a domain, and nobody has to read its start code.
+//! Join tokens: files that let a new node join a domain without a person reading the start code.
 //!
-//! The keys of the node's process derive from the token. So operators can approve the start code before the machine
-//! exists. The file has one line for the token, and one for each approval:
+//! The keys of the node's process derive from the token, so operators can approve the start code
+//! before the machine exists. The file has a line for the token, and a line per approval:
 //!
 //! ```text
 //! conclave-join-1:<base64url, unpadded, of conclave.seal.v1.JoinToken>
@@ -21,25 +21,25 @@ use crate::approval;
 use crate::ids::DomainId;
 use crate::start_code::StartKeys;
 
-/// The longest file that is parsed, in bytes: a token with 64 members, and 16 approvals.
+/// The maximum length of the file, in bytes: enough for a token with 64 members, and 16 approvals.
 pub const FILE_LEN_MAX: usize = 32 * 1024;
 
 const PREFIX: &str = "conclave-join-1:";
 
-/// Who has the token can become the node with this name, once, while the approvals count.
+/// A secret that lets the bearer join as the node `name`, once, while the approvals are valid.
 #[derive(Debug)]
 pub struct JoinToken {
     /// The name of the node, as in its certificate.
     pub name: String,
-    /// The domain that the node enters, and no other.
+    /// The only domain that the node may join.
     pub domain: DomainId,
-    /// Names and peer addresses of members, which the node asks to add it.
+    /// The names and peer addresses of the members to contact for joining.
     pub peers: Vec<JoinPeer>,
     seed: Key,
 }
 
 impl JoinToken {
-    /// A new token.
+    /// Generates a token with a random seed.
     pub fn new(
         name: String,
         domain: DomainId,
@@ -49,7 +49,7 @@ impl JoinToken {
         Self { name, domain, peers, seed: Key::generate(entropy) }
     }
 
-    /// The enrolment key of the node's data folder, and the keys of its process.
+    /// Derives the node's enrolment key and start keys.
     pub fn keys(&self) -> (HpkePrivateKey, StartKeys) {
         let mut derived = SeededEntropy::new(*self.seed.expose());
         let enrolment = HpkePrivateKey::generate(&mut derived);
@@ -58,7 +58,7 @@ impl JoinToken {
         (enrolment, start_keys)
     }
 
-    /// The first line of the file.
+    /// Encodes the token as the first line of the file.
     pub fn to_text(&self) -> Zeroizing<String> {
         let mut message = seal::JoinToken {
             name: self.name.clone(),
@@ -72,10 +72,10 @@ impl JoinToken {
         Zeroizing::new([PREFIX, &encoded].concat())
     }
 
-    /// Reads a file: the token, and the approvals in it.
+    /// Parses a file into the token and the approvals.
     ///
     /// # Errors
-    /// [`JoinTokenError`], which never repeats the text.
+    /// [`JoinTokenError`]. The error never quotes the file.
     pub fn parse(file: &str) -> Result<(Self, Vec<SignedApproval>), JoinTokenError> {
         let mut lines = file.lines().map(str::trim).filter(|line| !line.is_empty());
         let token = lines.next().and_then(|line| line.strip_prefix(PREFIX));
@@ -96,16 +96,13 @@ impl JoinToken {
     }
 }
 
-/// Why a file is no join token.
+/// A join token file is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum JoinTokenError {
-    /// The first line.
-    #[error("the first line is no join token; make a new one with `conclave node token`")]
+    #[error("the first line is not a join token; create a new token with `conclave node token`")]
     Token,
-    /// Another line.
-    #[error(
-        "a line is no approval; add only lines that `conclave operator approve` printed, each whole"
-    )]
+    #[error("a line is not an approval; add only complete lines from `conclave operator approve`")]
     Approval,
 }
 

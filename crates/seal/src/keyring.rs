@@ -1,8 +1,11 @@
-//! What an open node holds: every key of its domain, and what is done with them.
+//! The keys of a domain in the memory of an open node, and the operations that use the keys.
 //!
-//! A keyring never changes: [`Keyring::refreshed`] makes the next one when the records it was
-//! read from have changed, and the node swaps it in. The audit side is in `entries`, tokens for
-//! imports in `import_token`, reading the records in `load`, replacing the domain key in [`rotation`] and [`resealing`].
+//! A keyring is immutable. When the source records change, [`Keyring::reload_if_changed`] builds a
+//! new keyring, and the node swaps keyrings.
+//!
+//! - `load` reads a keyring from the records.
+//! - `entries` encrypts audit entries, and `import_token` encrypts import tokens.
+//! - [`rotation`] and [`reencryption`] replace the domain key.
 
 mod entries;
 mod import_token;
@@ -34,10 +37,11 @@ use crate::members::Recipient;
 use crate::operator::OperatorKeyRecord;
 use crate::stored::Plan;
 
-/// The format of sealed blobs.
+/// The format version of encrypted records.
 pub const SEALED_BLOB_FORMAT: u32 = 1;
 
-/// The longest plaintext of an answer, in bytes: sealed it has 256, the most that the store keeps.
+/// The maximum plaintext length of an idempotency record, in bytes. The ciphertext then has 256
+/// bytes, the limit of the store.
 pub const ANSWER_LEN_MAX: usize = 256 - 4 - aead::OVERHEAD;
 
 /// All keys of one domain.
@@ -49,11 +53,11 @@ pub struct Keyring {
     domain_keys: BTreeMap<u32, Key>,
     secrets: Secrets,
     token_key: Key,
-    /// What was read, to see whether anything has changed since.
+    /// The digests of the source records, to detect changes.
     read: BTreeMap<RecordId, BlobDigest>,
 }
 
-/// The keys that lie in sealed records.
+/// The keys that are stored encrypted in records.
 struct Secrets {
     index: Key,
     audit: BTreeMap<u32, Key>,
@@ -62,36 +66,36 @@ struct Secrets {
 }
 
 impl Keyring {
-    /// The domain whose keys these are.
+    /// The id of the domain.
     pub fn domain(&self) -> DomainId {
         self.domain
     }
 
-    /// The root key it was opened with. After a new one was dealt, that is an older one until the
-    /// node has put the new one together; the domain keys are the same under either.
+    /// The root key that opened the keyring. After a dealing, the key is outdated until the node
+    /// has reconstructed the new root key. Both root keys wrap the same domain keys.
     pub fn root(&self) -> &Key {
         &self.root
     }
 
-    /// The share epoch whose root key that is.
+    /// The share epoch of [`Keyring::root`].
     pub fn root_epoch(&self) -> EpochNumber {
         self.root_epoch
     }
 
-    /// Whether the record wraps exactly the domain keys that are here.
+    /// Whether the record and the keyring have exactly the same domain keys.
     pub(crate) fn has_domain_keys(&self, keys: &record::DomainKeys) -> bool {
         self.covers(keys)
             && self.domain_keys.keys().all(|key| keys.wraps.iter().any(|w| w.epoch == *key))
     }
 
-    /// Whether all domain keys that the record wraps are here.
+    /// Whether the keyring has every domain key of the record.
     fn covers(&self, keys: &record::DomainKeys) -> bool {
         keys.current == self.current
             && keys.wraps.iter().any(|wrap| wrap.epoch == keys.current)
             && keys.wraps.iter().all(|wrap| self.domain_keys.contains_key(&wrap.epoch))
     }
 
-    /// Every domain key under the root key of `epoch`.
+    /// Wraps every domain key under the root key of `epoch`.
     pub(crate) fn wrap_domain_keys(
         &self,
         root: &Key,
@@ -103,7 +107,7 @@ impl Keyring {
         keys.map(wrap).collect()
     }
 
-    /// Every key in here by what it is, for the test that looks for them in a node's memory.
+    /// All keys with descriptions, for the test that searches a node's memory for keys.
     #[doc(hidden)]
     pub fn every_key(&self) -> Vec<(&'static str, Key)> {
         let secrets = &self.secrets;
@@ -120,25 +124,26 @@ impl Keyring {
         single.into_iter().chain(numbered).collect()
     }
 
-    /// What proves that this node belongs to the domain and is open. A root key from before new operator shares opens the
-    /// identity key of that time.
+    /// The key that proves that this node is an open member of the domain. A root key that predates
+    /// new operator shares decrypts only the older identity key.
     pub fn identity_key(&self) -> &IdentityKey {
         &self.secrets.identity
     }
 
-    /// A dealing as its holders store it. None: this keyring does not have the identity key of these operators yet.
+    /// Signs a dealing for the holders to store. Returns `None` if the keyring does not have the
+    /// identity key of `operator` yet.
     pub fn plan(&self, dealing: ShareEpoch, operator: OperatorKeyRecord) -> Option<Plan> {
         let is_current = *self.identity_key().keys() == operator.identity;
         is_current.then(|| Plan::new(dealing, operator, self.domain, self.identity_key()))
     }
 
-    /// What audit checkpoints are signed with.
+    /// The key that signs audit checkpoints.
     pub fn audit_signing_key(&self) -> SigningKey {
         SigningKey::from_seed(&self.secrets.audit_signing)
     }
 
-    /// The root key of `plan`, encrypted to `member`. None if the root key here belongs to another share epoch, or
-    /// `member` is no holder.
+    /// Encrypts the root key of `plan` to `member`. Returns `None` if the keyring's root key
+    /// belongs to a different share epoch, or `member` is not a holder.
     pub fn deliver(
         &self,
         plan: &Plan,
@@ -149,7 +154,7 @@ impl Keyring {
         Delivery::new(member, self.domain, plan, &self.root, entropy).ok()
     }
 
-    /// Seals a record's plaintext under the current domain key; the blob belongs under `id` alone.
+    /// Encrypts a record under the current domain key. The ciphertext is bound to `id`.
     pub fn seal_record(
         &self,
         id: &RecordId,
@@ -160,15 +165,15 @@ impl Keyring {
         seal_blob(self.domain, self.current, key, id, plaintext, entropy)
     }
 
-    /// The plaintext of the record `id`.
+    /// Decrypts the record `id`.
     ///
     /// # Errors
-    /// [`RecordError`] if the blob is not one that a keyring of this domain sealed for `id`.
+    /// [`RecordError`] unless a keyring of this domain encrypted the blob for `id`.
     pub fn open_record(&self, id: &RecordId, blob: &[u8]) -> Result<Secret, RecordError> {
         open_blob(self.domain, &self.domain_keys, id, blob)
     }
 
-    /// The record that a name stands for, without giving the name away.
+    /// Derives a record id from a name. The id is a MAC, so the id does not reveal the name.
     pub fn name_id(&self, kind: Kind, account: &str, name: &str) -> RecordId {
         let message = labels::name_message(self.domain, account, kind.byte(), name);
         let tag = hmac_sha256(&self.secrets.index, &[&message]);
@@ -177,25 +182,25 @@ impl Keyring {
         RecordId::new(kind, id)
     }
 
-    /// By what a mutation is known again: the same for the same principal and request id.
+    /// Derives the idempotency key that identifies retries of a mutation.
     pub fn token(&self, principal: &str, request_id: &str) -> [u8; 32] {
         hmac_sha256(&self.token_key, &[&labels::token_message(principal, request_id)])
     }
 
-    /// The id of the key that the mutation behind `token` creates: shaped as a UUID of version 4.
+    /// The id of the key that a mutation creates, formatted as a version 4 UUID.
     pub fn derived_key_id(&self, token: &[u8; 32]) -> [u8; 16] {
         labels::key_id(self.domain, token)
     }
 
-    /// The id of the grant that the mutation behind `token` creates, if it has no name of its own.
+    /// The id of the grant that a mutation creates, for a grant without a name.
     pub fn derived_grant_id(&self, token: &[u8; 32]) -> [u8; 16] {
         labels::grant_id(self.domain, token)
     }
 
-    /// Seals what a retry of the mutation behind `token` gets, at most [`ANSWER_LEN_MAX`] bytes.
+    /// Encrypts the result that retries of a mutation receive.
     ///
     /// # Errors
-    /// [`AnswerError::TooLong`].
+    /// [`IdempotencyRecordError::TooLong`] beyond [`IDEMPOTENCY_RECORD_LEN_MAX`] bytes.
     pub fn seal_answer(
         &self,
         token: &[u8; 32],
@@ -212,10 +217,11 @@ impl Keyring {
         Ok(sealed)
     }
 
-    /// What [`Keyring::seal_answer`] sealed.
+    /// Decrypts the output of [`Keyring::encrypt_idempotency_record`].
     ///
     /// # Errors
-    /// [`AnswerError`] if it was not sealed for `token` in this domain.
+    /// [`IdempotencyRecordError`] unless the record was encrypted for `idempotency_key` in this
+    /// domain.
     pub fn open_answer(&self, token: &[u8; 32], sealed: &[u8]) -> Result<Secret, AnswerError> {
         let (epoch, sealed) = sealed.split_first_chunk::<4>().ok_or(AnswerError::NotAuthentic)?;
         let epoch = u32::from_be_bytes(*epoch);
@@ -231,7 +237,7 @@ impl fmt::Debug for Keyring {
     }
 }
 
-/// The domain key `number` under the root key of `epoch`.
+/// Wraps the domain key `number` under the root key of `epoch`.
 fn wrap_domain_key(
     domain: DomainId,
     root: &Key,
@@ -281,57 +287,35 @@ fn open_blob(
     aead::open(key, &aad, &blob.sealed).map_err(|_| RecordError::NotAuthentic { record })
 }
 
-/// Why a sealed record did not open. The state of a healthy replica never holds one.
+/// A record cannot be decrypted. The error never occurs on a healthy replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum RecordError {
-    /// The blob is no sealed blob.
-    #[error("record {record} is no sealed record")]
-    Encoding {
-        /// Which one.
-        record: RecordId,
-    },
-    /// A later version sealed it.
+    #[error("record {record} is not an encrypted record")]
+    Encoding { record: RecordId },
     #[error(
         "record {record} has format {found}, this version knows {SEALED_BLOB_FORMAT}; upgrade the node"
     )]
-    Format {
-        /// Which one.
-        record: RecordId,
-        /// As written.
-        found: u32,
-    },
-    /// Under a domain key that this keyring has not got.
-    #[error("record {record} is under domain key {epoch}, which is not here")]
-    UnknownEpoch {
-        /// Which one.
-        record: RecordId,
-        /// Under which domain key.
-        epoch: u32,
-    },
-    /// Another record's blob, another domain's, or a changed one.
-    #[error("record {record} was not sealed as such in this domain")]
-    NotAuthentic {
-        /// Which one.
-        record: RecordId,
-    },
+    Format { record: RecordId, found: u32 },
+    #[error("record {record} is encrypted under domain key {epoch}, which this node does not have")]
+    UnknownEpoch { record: RecordId, epoch: u32 },
+    #[error(
+        "record {record} failed authentication: the data was altered, or belongs to another record or domain"
+    )]
+    NotAuthentic { record: RecordId },
 }
 
-/// Why an answer was not sealed or not opened.
+/// An idempotency record cannot be encrypted or decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum AnswerError {
-    /// Beyond what is kept beside a token.
-    #[error("an answer has at most {ANSWER_LEN_MAX} bytes, this has {found}")]
-    TooLong {
-        /// How many bytes there were.
-        found: usize,
-    },
-    /// Another token's, another domain's, or a changed one.
-    #[error("the kept answer was not sealed for this request")]
+    #[error("the idempotency record has {found} bytes, and the limit is {}", ANSWER_LEN_MAX)]
+    TooLong { found: usize },
+    #[error("the idempotency record was altered, or belongs to another request")]
     NotAuthentic,
-    /// Under a domain key that this keyring has not got: most likely one that was retired.
-    #[error("the kept answer is under domain key {epoch}, which is not here")]
-    UnknownEpoch {
-        /// Under which domain key.
-        epoch: u32,
-    },
+    /// The domain key was most likely retired.
+    #[error(
+        "the idempotency record is encrypted under domain key {epoch}, which this node does not have"
+    )]
+    UnknownEpoch { epoch: u32 },
 }

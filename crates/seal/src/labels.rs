@@ -1,18 +1,18 @@
-//! Every key derivation and every context that encryption or a signature is bound to: the one list
-//! that `docs/formats.md` quotes. Nothing else in the crate writes a label.
+//! All key derivations, and all contexts that ciphertexts and signatures are bound to.
+//! `docs/formats.md` quotes the tables below. No other module of the crate defines a label.
 //!
-//! Keys derive by HKDF-Expand (RFC 5869, SHA-256) from keys that are uniform already. The info is
-//! the label followed by fields of fixed length: `domain` 16 bytes, `epoch`, `generation` and Raft
-//! ids 8 bytes, key numbers 4 bytes, all big-endian, `x` and `kind` 1 byte. A field of varying
-//! length, written `len·field`, has its length before it as 4 bytes. No label is a prefix of another.
+//! Keys are derived with HKDF-Expand (RFC 5869, SHA-256) from uniformly random keys. The info is the
+//! label, followed by big-endian fields of fixed length: 16 bytes for `domain`, 8 bytes for `epoch`,
+//! `generation` and Raft ids, 4 bytes for key numbers, and 1 byte for `x` and `kind`. A field of
+//! variable length, written `len·field`, has a 4-byte length prefix. No label is a prefix of another.
 //!
 //! | derived | from | info |
 //! |---|---|---|
 //! | share coefficients, 32·(t−1) bytes | root key | `conclave/share/v1` domain epoch |
 //! | share verification seed (Ed25519) | the share's y | `conclave/share-verify/v1` domain epoch x |
 //! | disk secret of a holder | root key | `conclave/disk-secret/v1` domain epoch raft-id |
-//! | key that encrypts the disk keys | the disk secret; in a recovered folder the root key | `conclave/disk-key/v1` domain epoch |
-//! | key of the code that binds a plan to a share | the share's y | `conclave/plan-code/v1` |
+//! | key that encrypts the disk keys | the disk secret; in a recovered data directory the root key | `conclave/disk-key/v1` domain epoch |
+//! | key of the MAC that binds a plan to a share | the share's y | `conclave/plan-code/v1` |
 //! | root check | root key | `conclave/root-check/v1` domain epoch |
 //! | domain wrap key | root key | `conclave/domain-wrap/v1` domain epoch |
 //! | operator check | operator key | `conclave/operator-check/v1` domain generation |
@@ -21,44 +21,46 @@
 //! | key that encrypts the identity key | root key | `conclave/identity-wrap/v1` domain epoch |
 //! | operator signing seed (Ed25519) | an operator share's y | `conclave/operator-sign/v1` domain generation x |
 //! | key of the proof of being open | root key | `conclave/open/v1` |
-//! | token key | index key | `conclave/token-key/v1` domain |
+//! | idempotency secret | index key | `conclave/token-key/v1` domain |
 //!
 //! | context (associated data, HPKE info or signed message) | content |
 //! |---|---|
 //! | record, AAD | `conclave/record/v1` domain kind id(16) format(4) |
-//! | answer of a token, AAD | `conclave/answer/v1` domain domain-key-epoch(4) token(32) |
+//! | idempotency record, AAD | `conclave/answer/v1` domain domain-key-epoch(4) idempotency-key(32) |
 //! | import token, AAD | `conclave/import-token/v1` domain domain-key-epoch(4) key-id(16) |
 //! | domain key wrap, AAD | `conclave/domain-key/v1` domain domain-key-epoch(4) epoch |
 //! | root wrap, HPKE info | `conclave/root-wrap/v1` domain generation epoch |
 //! | wrapped share, AAD | `conclave/wrapped-share/v1` domain epoch x generation len·seal len·name |
-//! | share on its way to a node, HPKE info | `conclave/share-delivery/v1` domain epoch raft-id |
-//! | the same, AAD | SHA-256 of the dealing as it is signed |
-//! | root key on its way to a new node, HPKE info | `conclave/root-key/v1` domain raft-id way(1) |
-//! | asking for a share, signed | `conclave/share-ask/v1` len·role len·domain len·epoch len·asker len·giver len·nonce len·hpke-key |
-//! | the answer, HPKE info | `conclave/share-answer/v1` SHA-256(signed message) |
+//! | delivery, HPKE info | `conclave/share-delivery/v1` domain epoch raft-id |
+//! | delivery, AAD | SHA-256 of the signed plan message |
+//! | root key for a new node, HPKE info | `conclave/root-key/v1` domain raft-id join-kind(1) |
+//! | share request, signed | `conclave/share-ask/v1` len·role len·domain len·epoch len·requester len·releaser len·nonce len·hpke-key |
+//! | share response, HPKE info | `conclave/share-answer/v1` SHA-256(signed message) |
 //! | audit entry, AAD | `conclave/audit-entry/v1` domain key-number(4) |
 //! | proof of being open, MAC | from-client(1) exporter(32) name |
 //! | proof of a member, signed by the identity key | `conclave/member/v1` from-client(1) exporter(32) name |
-//! | root key on its way to a new node, signed by the identity key | the HPKE info, then the encrypted key |
-//! | dealing as holders store it, signed by the identity key | `conclave/plan/v1` domain len·dealing len·operator-key |
+//! | root key for a new node, signed by the identity key | the HPKE info, then the encrypted key |
+//! | plan, signed by the identity key | `conclave/plan/v1` domain len·dealing len·operator-key |
 //! | salt of a start code, AAD | `conclave/start-code-salt/v1` |
-//! | disk keys, AAD | Raft id, then SHA-256 of the dealing as it is signed; in a recovered folder the Raft id, then `Recovered` without its disk keys |
+//! | disk keys, AAD | Raft id, then SHA-256 of the signed plan message; in a recovered data directory the Raft id, then `Recovered` without its disk keys |
 //! | identity key, AAD | operator generation |
-//! | next identity key, signed by the one before | `conclave/next-identity/v1` public-key(32) |
-//! | request to one process and its answer, HPKE info and AAD | `conclave/start-request/v1` |
+//! | next identity key, signed by the previous key | `conclave/next-identity/v1` public-key(32) |
+//! | response to a request to a start key, AAD | `conclave/start-request/v1` |
+//! | stored share, signed by the holder | `conclave/share-stored/v1` domain epoch raft-id seal |
 //! | approval, signed | `conclave/approval/v1` domain approval |
 //! | request to a start key, HPKE info; the associated data is one byte for the method | `conclave/start-request/v1` |
 //!
 //! | identifier | how |
 //! |---|---|
 //! | record id of a name | HMAC(index key, len·domain len·account len·kind len·name), first 16 bytes |
-//! | start code | SHA-256(`conclave/start-code/v1` start-key(32) enrolment-key(32)), first 125 bits |
-//! | token | HMAC(token key, len·principal len·request-id) |
-//! | key id from a token | SHA-256(`conclave/key-id/v1` domain token), first 16 bytes, shaped as a UUID of version 4 |
-//! | grant id from a token | SHA-256(`conclave/grant-id/v1` domain token), first 16 bytes |
+//! | start code | SHA-256(`conclave/start-code/v1` start-key(32) enrolment-key(32) salt(32)), first 125 bits |
+//! | key that encrypts the salt of a start code | SHA-256(`conclave/start-code-key/v1` code) |
+//! | idempotency key | HMAC(idempotency secret, len·principal len·request-id) |
+//! | key id | SHA-256(`conclave/key-id/v1` domain idempotency-key), first 16 bytes, shaped as a UUID of version 4 |
+//! | grant id | SHA-256(`conclave/grant-id/v1` domain idempotency-key), first 16 bytes |
 //!
-//! The name HMAC begins with four bytes 0,0,0,16, which no label does, so it shares its key with a
-//! derivation safely.
+//! The input of the name HMAC begins with the bytes 0,0,0,16, unlike any label. So the HMAC and a
+//! derivation can safely share the index key.
 
 use conclave_crypto::ed25519::SigningKey;
 use conclave_crypto::secret::{Key, Secret};
@@ -71,7 +73,7 @@ use crate::operator::OperatorKeyRecord;
 use crate::proof::Binding;
 use crate::start_code::Way;
 
-/// The coefficients of a dealing, in the layout that [`sharing::deal`] takes.
+/// The coefficients of a dealing, in the layout of [`sharing::deal`].
 pub(crate) fn share_coefficients(
     root: &Key,
     domain: DomainId,
@@ -84,7 +86,7 @@ pub(crate) fn share_coefficients(
     Secret::from_vec(bytes)
 }
 
-/// What the holder of a share signs with, and what others check the share against.
+/// The signing key of a share's holder. The public key also verifies the share.
 pub(crate) fn share_signing_key(
     y: &Key,
     domain: DomainId,
@@ -95,7 +97,8 @@ pub(crate) fn share_signing_key(
     SigningKey::from_seed(&hkdf::derive(y, &info))
 }
 
-/// What a holder needs for its disk besides its share. A thief who can use the HSM of the holder has the share.
+/// The secret that protects a holder's disk keys. The share is not enough, because a thief with
+/// access to the holder's HSM has the share.
 pub(crate) fn disk_secret(root: &Key, domain: DomainId, epoch: EpochNumber, holder: RaftId) -> Key {
     let label: &[u8] = b"conclave/disk-secret/v1";
     hkdf::derive(root, &[label, &domain.0, &epoch.bytes(), &holder.bytes()])
@@ -110,7 +113,7 @@ pub(crate) fn disk_wrap_key(secret: &Key, domain: DomainId, epoch: EpochNumber) 
     hkdf::derive(secret, &[b"conclave/disk-key/v1", &domain.0, &epoch.bytes()])
 }
 
-/// The check value of a root key, as a [`Key`] for its constant-time comparison.
+/// The check value of a root key. The type is [`Key`] to get a constant-time comparison.
 pub(crate) fn root_check(root: &Key, domain: DomainId, epoch: EpochNumber) -> Key {
     hkdf::derive(root, &[b"conclave/root-check/v1", &domain.0, &epoch.bytes()])
 }
@@ -123,14 +126,14 @@ pub(crate) fn open_proof_key(root: &Key) -> Key {
     hkdf::derive(root, &[b"conclave/open/v1"])
 }
 
-/// The name is last, so its length needs no field.
+/// The MAC input of a proof of being open. The name comes last, so no length prefix is needed.
 pub(crate) fn open_proof<'a>(binding: &'a Binding<'a>) -> [&'a [u8]; 3] {
     let from_client: &[u8] = if binding.from_client { &[1] } else { &[0] };
     let exporter = if Bug::ProofReplayed.is_active() { &[0; 32] } else { binding.exporter };
     [from_client, exporter, binding.name.as_bytes()]
 }
 
-/// What the identity key of the domain signs, for nodes without a common root key.
+/// The message that the identity key signs, for nodes without a common root key.
 pub(crate) fn member_proof(binding: &Binding<'_>) -> Vec<u8> {
     [b"conclave/member/v1", &open_proof(binding).concat()[..]].concat()
 }
@@ -139,7 +142,7 @@ pub(crate) fn operator_check(key: &Key, domain: DomainId, generation: OperatorGe
     hkdf::derive(key, &[b"conclave/operator-check/v1", &domain.0, &generation.bytes()])
 }
 
-/// The key that an operator signs approvals with.
+/// The key that signs an operator's approvals.
 pub(crate) fn operator_signing_key(
     y: &Key,
     domain: DomainId,
@@ -150,7 +153,8 @@ pub(crate) fn operator_signing_key(
     SigningKey::from_seed(&hkdf::derive(y, &[label, &domain.0, &generation.bytes(), &[x]]))
 }
 
-/// The identity key. The domain id is a hash of the first one, so the domain id cannot be in here.
+/// The seed of the identity key. The info omits the domain id, because the id is a hash of the
+/// first identity key.
 pub(crate) fn identity_key(key: &Key, generation: OperatorGeneration) -> Key {
     hkdf::derive(key, &[b"conclave/identity/v1", &generation.bytes()])
 }
@@ -222,7 +226,7 @@ pub(crate) fn root_key_info(domain: DomainId, to: RaftId, way: Way) -> Vec<u8> {
     [b"conclave/root-key/v1", &domain.0[..], &to.bytes(), &[way as u8]].concat()
 }
 
-/// What the asker of a share signs. Every field has its length before it, the fixed ones too.
+/// The message that the requester of a share signs. Even fixed-length fields have a length prefix.
 pub(crate) fn ask_message(fields: [&[u8]; 7]) -> Vec<u8> {
     let mut message = b"conclave/share-ask/v1".to_vec();
     fields.iter().for_each(|field| push_field(&mut message, field));
@@ -239,10 +243,10 @@ pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
     [label, &domain.0, &key_number.to_be_bytes()].concat()
 }
 
-/// What a request to one process, and the answer, are bound to.
+/// The context of a request to a start key, and of the response.
 pub(crate) const REQUEST_INFO: &[u8] = b"conclave/start-request/v1";
 
-/// What a holder signs when it has stored its share.
+/// The message that a holder signs after storing a share.
 pub(crate) fn stored_message(
     domain: DomainId,
     epoch: EpochNumber,
@@ -253,7 +257,7 @@ pub(crate) fn stored_message(
     [label, &domain.0, &epoch.bytes(), &holder.bytes(), seal.as_bytes()].concat()
 }
 
-/// What the identity key signs before a dealing is stored.
+/// The message that the identity key signs for a plan: the encoded dealing and operator key record.
 pub(crate) fn plan_message(
     domain: DomainId,
     dealing: &ShareEpoch,
@@ -269,15 +273,15 @@ pub(crate) fn approval_message(domain: DomainId, approval: &[u8]) -> Vec<u8> {
     [b"conclave/approval/v1", &domain.0[..], approval].concat()
 }
 
-/// What the encrypted salt of a start code is bound to.
+/// The associated data of a start code's encrypted salt.
 pub(crate) const SALT_AAD: &[u8] = b"conclave/start-code-salt/v1";
 
-/// `keys`: the start key and the enrolment key.
+/// The hash behind a start code, over the start key, the enrolment key and the salt.
 pub(crate) fn start_code_digest([start, enrolment]: [&[u8; 32]; 2], salt: &[u8]) -> [u8; 32] {
     conclave_crypto::sha256(&[b"conclave/start-code/v1", start, enrolment, salt])
 }
 
-/// What the salt of a start code is encrypted with.
+/// The key that encrypts the salt of a start code.
 pub(crate) fn start_code_key(code: &str) -> Key {
     let digest = conclave_crypto::sha256(&[b"conclave/start-code-key/v1", code.as_bytes()]);
     Key::from_slice(&digest).expect("a digest has 32 bytes")

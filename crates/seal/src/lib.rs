@@ -1,13 +1,17 @@
-//! The root key of a domain: how it comes to be, how its shares are dealt, kept, exchanged and put
-//! together again, and the [`Keyring`] that a node holds once it has it.
+//! The life cycle of a domain's root key: generation, Shamir sharing, share storage, share exchange
+//! and reconstruction. With the root key, a node loads the [`Keyring`].
 //!
-//! Pure: no disk, no network, no clock, no randomness of its own. The server keeps files, sends
-//! messages and proposes txns; this crate says what goes into them and judges what comes back.
+//! The crate is pure: no disk, no network, no clock and no randomness of its own. The server stores
+//! files, sends messages and proposes txns. The crate computes the contents and verifies the
+//! responses.
 //!
-//! Start reading at [`labels`], which lists every derivation; then [`ShareEpoch`] (a dealing) and
-//! [`ShareEpochs`] (those that count),
-//! [`founding`] and [`dealing`] (how one comes about), [`exchange`] (how members put one together)
-//! and [`NodeSeal`] (one node's way from sealed to open).
+//! Suggested reading order:
+//! 1. [`labels`]: the list of all key derivations.
+//! 2. [`shares`]: a dealing of the root key, and the shares of the nodes.
+//! 3. [`operator`]: the operator key, and the shares of people.
+//! 4. [`init`] and [`dealing`]: the first dealing, and later dealings.
+//! 5. [`exchange`] and [`node`]: the path of a node from sealed to open.
+//! 6. [`keyring`]: the keys of an open node.
 
 pub mod approval;
 pub mod dealing;

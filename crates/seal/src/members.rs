@@ -1,4 +1,4 @@
-//! Members as this crate needs them: an id, a name and the key their shares are encrypted to.
+//! The validated recipients of a dealing.
 
 use std::collections::BTreeSet;
 
@@ -7,28 +7,28 @@ use conclave_proto::record;
 
 use crate::ids::RaftId;
 
-/// The most members of a domain. Far beyond any sensible number of voters, and small enough that
-/// a dealing stays one small record.
+/// The maximum number of members of a domain. The limit far exceeds any sensible number of voters,
+/// and keeps the record of a dealing small.
 pub const MEMBERS_MAX: usize = 31;
 
-/// The longest name of a node, in bytes: what fits into a certificate's name.
+/// The maximum length of a node name, in bytes. The name must fit into a certificate.
 pub const NODE_NAME_LEN_MAX: usize = 63;
 
-/// A member to deal to.
+/// A member that receives a share.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recipient {
-    /// Its Raft id.
+    /// Non-zero, and unique among the recipients.
     pub raft_id: RaftId,
-    /// Its name, which its seal is bound to.
+    /// The node name. The wrapped share is bound to the name.
     pub name: String,
-    /// The public half of the key pair it made for its data folder.
+    /// The public key that the node generated for its data directory.
     pub enrolment_key: HpkePublicKey,
 }
 
-/// The members of a record or request, checked, in the order of their Raft ids.
+/// Validates the members of a record or request, and sorts the members by Raft id.
 ///
 /// # Errors
-/// [`MembersError`] if there are none or too many, or one lacks something or is named twice.
+/// [`MembersError`] if the list is empty or too long, or a member is incomplete or appears twice.
 pub fn recipients(members: &[record::Member]) -> Result<Vec<Recipient>, MembersError> {
     if members.is_empty() || members.len() > MEMBERS_MAX {
         return Err(MembersError::Count { found: members.len() });
@@ -56,39 +56,20 @@ pub fn recipients(members: &[record::Member]) -> Result<Vec<Recipient>, MembersE
     Ok(checked)
 }
 
-/// Why a list of members was refused.
+/// A list of members is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum MembersError {
-    /// None, or more than [`MEMBERS_MAX`].
     #[error("a domain has 1 to {MEMBERS_MAX} members, not {found}")]
-    Count {
-        /// How many there were.
-        found: usize,
-    },
-    /// No name, or one that is too long.
+    Count { found: usize },
     #[error("the node with Raft id {raft_id} needs a name of 1 to {NODE_NAME_LEN_MAX} bytes")]
-    Name {
-        /// Whose.
-        raft_id: RaftId,
-    },
-    /// It was not given a Raft id yet.
+    Name { raft_id: RaftId },
     #[error("node {name} has no Raft id yet; admit it first")]
-    NoRaftId {
-        /// Which one.
-        name: String,
-    },
-    /// The same name or Raft id again.
+    NoRaftId { name: String },
     #[error("node {name} or its Raft id {raft_id} is named twice; name each member once")]
-    Twice {
-        /// Which one.
-        name: String,
-        /// Its Raft id.
-        raft_id: RaftId,
-    },
-    /// Its enrolment key is not 32 bytes.
-    #[error("node {name} has no proper enrolment key; start it once with an empty data folder")]
-    EnrolmentKey {
-        /// Which one.
-        name: String,
-    },
+    Twice { name: String, raft_id: RaftId },
+    #[error(
+        "node {name} has no valid enrolment key; start the node once with an empty data directory"
+    )]
+    EnrolmentKey { name: String },
 }

@@ -1,17 +1,20 @@
-//! One node's way in one domain: sealed → share-ready → open.
+//! The seal state machine of a node: sealed → share-ready → open.
 //!
-//! [`NodeSeal`] never acts: what happens is told to it, and it answers with [`Effect`]s. The caller
-//! carries them out in order, [`Effect::PersistShare`] durably *before* it acknowledges anything; if it
-//! cannot, it stops the node or says so ([`NodeSeal::not_persisted`]). What a crash loses is everything but the persisted shares and
-//! the applied records, and with those [`NodeSeal::new`] begins again.
+//! [`NodeSeal`] does no I/O. The caller reports events, and executes the returned [`SealEffect`]s
+//! in order. [`SealEffect::PersistShare`] must be durable *before* the caller acknowledges
+//! anything. If the write fails, the caller stops the node or calls
+//! [`NodeSeal::on_persist_failed`]. Only the persisted shares and the applied records survive a
+//! crash, and [`NodeSeal::new`] restarts from there.
 //!
-//! Shares are kept by two rules. A share of a plan is kept until a newer dealing is committed or has begun, for
-//! nobody knows here whether the plan was. A share of an older dealing goes once a newer one is
-//! complete *and* this node has its share of that, or holds none by right.
+//! Two rules decide when a share is deleted:
+//! - The share of a plan stays until a newer dealing is committed or has begun, because the node
+//!   cannot know whether the plan was committed.
+//! - The share of an older dealing stays until a newer dealing is complete, *and* the node has its
+//!   new share or is not a holder.
 //!
-//! The records of a sealed node may be old, so a sealed node asks for the root key of every dealing of which it has a
-//! share. An open node asks for the root keys of the dealings in the records, and of later ones: when a dealing is
-//! committed, a node without its root key has no part in Raft any more.
+//! The records of a sealed node may be old, so a sealed node collects shares for every dealing on
+//! its disk. An open node collects shares for the active dealings and for later dealings: once a
+//! dealing is committed, a node without the new root key is locked out of Raft.
 
 mod errors;
 mod look;
@@ -34,19 +37,19 @@ use crate::pool::{OperatorSharePool, Progress};
 use crate::stored::{Plan, STORED_SHARE_LEN_MAX, StoredShare};
 use crate::wrapped::{UnwrapError, Wrap, WrappedShare};
 
-/// How far a node is.
+/// The progress of a node towards the root key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum SealState {
-    /// It has not unwrapped its share.
+    /// The node has not unwrapped its share.
     Sealed,
-    /// It has its own share and asks the others for theirs.
+    /// The node has unwrapped its share, and requests the shares of the peers.
     ShareReady,
-    /// It has the root key.
+    /// The node has the root key.
     Open,
 }
 
 impl SealState {
-    /// As status shows it.
+    /// The name of the state in the status output.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Sealed => "sealed",
@@ -56,64 +59,53 @@ impl SealState {
     }
 }
 
-/// What the caller has to do.
+/// An action that the caller must execute.
 #[derive(Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
 pub enum Effect {
     /// Write the file `shares/<epoch>`, durably.
-    PersistShare {
-        /// Of which epoch.
-        epoch: EpochNumber,
-        /// The file's content.
-        bytes: Vec<u8>,
-    },
-    /// Remove the file of that epoch.
-    DeleteShare {
-        /// Of which epoch.
-        epoch: EpochNumber,
-    },
-    /// A root key that counts: open the keyring with it.
-    Opened {
-        /// Of which epoch.
-        epoch: EpochNumber,
-        /// The key.
-        root: Key,
-    },
-    /// This node is no member any more: drop the keyring.
+    PersistShare { epoch: EpochNumber, bytes: Vec<u8> },
+    /// Delete the file `shares/<epoch>`.
+    DeleteShare { epoch: EpochNumber },
+    /// Open the keyring with the reconstructed root key of `epoch`.
+    Opened { epoch: EpochNumber, root: Key },
+    /// Drop the keyring, because the node is no longer a member.
     DropKeyring,
 }
 
-/// The seal of one node in one domain.
+/// The seal state of a node in a domain.
 #[derive(Debug)]
 pub struct NodeSeal {
     domain: DomainId,
     me: RaftId,
     name: String,
-    /// By epoch, as the disk holds them.
+    /// The wrapped shares on the disk.
     shares: BTreeMap<EpochNumber, StoredShare>,
     /// The committed records, as far as this node has applied them.
     epochs: Option<ShareEpochs>,
     operator: Option<OperatorKeyRecord>,
     pool: OperatorSharePool,
-    /// Sealed by order: the token is not asked until an operator says so.
+    /// Whether an operator has sealed the node. The HSM is not used until operators unseal the
+    /// node.
     held: bool,
     memory: Memory,
 }
 
-/// What is gone with a restart or a sealing.
+/// The secrets that a restart or a wipe erases.
 #[derive(Debug, Default)]
 struct Memory {
-    /// This node's own shares, of dealings that count and of plans, unwrapped and verified.
+    /// The node's own unwrapped and verified shares, of active dealings and of plans.
     own: BTreeMap<EpochNumber, Share>,
-    /// Others' shares of dealings that count, verified; gone as soon as their root key is made.
+    /// The verified shares of peers. Wiped as soon as the root key is reconstructed.
     collected: BTreeMap<EpochNumber, BTreeMap<RaftId, Share>>,
-    /// The dealings whose root keys were handed out.
+    /// The dealings whose root key the caller has.
     opened: BTreeSet<EpochNumber>,
-    /// What the disk keys beside this node's shares are encrypted with.
+    /// The secrets that encrypt the disk keys in the share files.
     disk_secrets: BTreeMap<EpochNumber, Key>,
 }
 
 impl Memory {
-    /// Wipes the shares of these dealings.
+    /// Wipes the shares and disk secrets of the matching dealings.
     fn forget(&mut self, is_gone: impl Fn(&EpochNumber) -> bool) {
         self.own.retain(|number, _| !is_gone(number));
         self.disk_secrets.retain(|number, _| !is_gone(number));
@@ -144,15 +136,16 @@ impl NodeSeal {
         }
     }
 
-    /// The operator key record was applied.
+    /// Handles an applied operator key record.
     pub fn operator_key_changed(&mut self, record: OperatorKeyRecord) {
         self.operator = Some(record);
     }
 
-    /// A share-epoch record was applied, or is found applied at a start.
+    /// Handles a share-epoch record that was just applied, or was read at startup.
     pub fn epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<Effect> {
         let mut effects = Vec::new();
-        // One that never was a holder may be open by the operators' key, to become one.
+        // Only former holders are wiped: the operator key may have opened a node that is about to
+        // become a holder.
         let was_holder = self.epochs.as_ref().is_some_and(|known| known.is_holder(self.me));
         if was_holder && !epochs.is_holder(self.me) && self.state() != SealState::Sealed {
             self.seal_now();
@@ -176,12 +169,12 @@ impl NodeSeal {
         effects
     }
 
-    /// An operator's share was entered. A node that is sealed by order goes on.
+    /// Adds an operator share, and unseals the node at the threshold. Also ends an `operator seal`.
     ///
     /// # Errors
-    /// [`UnsealError`]; what was held stays, unless it says otherwise.
+    /// [`UnsealError`]. A refused share does not discard the shares entered before.
     pub fn operator_share(&mut self, text: &str, now_ms: u64) -> Result<Vec<Effect>, UnsealError> {
-        // While two dealings count, the others may need this node's share of either.
+        // While two dealings are active, peers may need this node's share of either dealing.
         let is_wrapped = |(number, stored): (&EpochNumber, &StoredShare)| {
             stored.share.wrap != Wrap::Pkcs11 && !self.memory.own.contains_key(number)
         };
@@ -189,7 +182,7 @@ impl NodeSeal {
             return Ok(Vec::new());
         }
         let Some(operator) = self.collect(text, now_ms)? else { return Ok(Vec::new()) };
-        // The operators end what one of them ordered; a token goes on by itself then.
+        // The operators have ended the `operator seal`, so the HSM can unwrap the share.
         if std::mem::take(&mut self.held) && self.to_unwrap().is_some() {
             return Ok(Vec::new());
         }
@@ -200,10 +193,10 @@ impl NodeSeal {
         Ok(self.advance())
     }
 
-    /// Adds an operator's share to those that are here; the operator key once there are enough.
+    /// Adds an operator share to the pool. Returns the operator key at the threshold.
     ///
     /// # Errors
-    /// [`UnsealError`]; what was held stays, unless it says otherwise.
+    /// [`UnsealError`]. A refused share does not discard the shares entered before.
     pub fn collect(&mut self, text: &str, now_ms: u64) -> Result<Option<OperatorKey>, UnsealError> {
         let record = self.operator_record().ok_or(UnsealError::NotCaughtUp)?.clone();
         match self.pool.add(text, self.domain, &record, now_ms)? {
@@ -212,16 +205,17 @@ impl NodeSeal {
         }
     }
 
-    /// The token has unwrapped what [`NodeSeal::to_unwrap`] gave.
+    /// Handles the HSM's result for the share from [`NodeSeal::next_share_to_unwrap`].
     ///
     /// # Errors
-    /// [`UnwrapError`] if it is not this node's share.
+    /// [`UnwrapError`] if `y` is not this node's share.
     pub fn unwrapped(&mut self, of: EpochNumber, y: &[u8]) -> Result<Vec<Effect>, UnwrapError> {
         let Some(stored) = self.shares.get(&of).filter(|_| !self.held) else {
             return Ok(Vec::new());
         };
         let own = stored.share.unwrapped(y, &stored.plan.dealing, self.me)?;
-        // Somebody may have put another plan beside the share: with keys of their own for the other members.
+        // An attacker may have replaced the plan in the file, with the attacker's keys for the
+        // peers.
         if !stored.is_bound(&own, self.me) {
             return Err(UnwrapError::NotAuthentic);
         }
@@ -229,17 +223,17 @@ impl NodeSeal {
         Ok(self.advance())
     }
 
-    /// A member's share came, out of [`crate::exchange::Ask::receive`].
+    /// Handles a peer's share from [`crate::exchange::ShareRequest::receive`].
     ///
     /// # Errors
-    /// [`CollectError`] if it is not that member's, or the root key does not come out.
+    /// [`CollectError`] if the share does not belong to `from`, or the reconstruction fails.
     pub fn share_received(
         &mut self,
         from: RaftId,
         of: EpochNumber,
         share: Share,
     ) -> Result<Vec<Effect>, CollectError> {
-        // Answers may be late: the root key is here, or the dealing does not count any more.
+        // Ignore a late response: the node has the root key, or the dealing is no longer active.
         let Some(epoch) = self.wanted().into_iter().find(|epoch| epoch.number == of) else {
             return Ok(Vec::new());
         };
@@ -251,8 +245,8 @@ impl NodeSeal {
         self.try_open(of)
     }
 
-    /// The key that this node's disk gets next. None, while an older share is left, or if the dealing is not committed yet:
-    /// only an older root key opens the records then.
+    /// The next key for the MACs on the node's disk. Returns `None` while an older share is left or
+    /// the dealing is not committed, because the records then still need an older root key.
     pub fn next_disk_key(&self) -> Option<(EpochNumber, Key)> {
         let (number, stored) = self.shares.first_key_value().filter(|_| self.shares.len() == 1)?;
         self.epochs.as_ref()?.get(*number)?;
@@ -260,7 +254,7 @@ impl NodeSeal {
         (keys.len() > 1).then(|| (*number, keys.swap_remove(0)))
     }
 
-    /// The codes on this node's disk are all under `key`, which came with the share of `epoch`.
+    /// Records that all MACs on the disk now use `key`, the disk key of the share of `epoch`.
     pub fn disk_key_changed(
         &mut self,
         epoch: EpochNumber,
@@ -275,11 +269,11 @@ impl NodeSeal {
         vec![Effect::PersistShare { epoch, bytes: stored.encode() }]
     }
 
-    /// A share of a plan came; `stored` has the same, encrypted by this node's seal. Acknowledge it once the effects are
-    /// carried out.
+    /// Stores the delivered share `own`. `stored` contains the share wrapped by the node's seal.
+    /// Acknowledge the delivery only after executing the effects.
     ///
     /// # Errors
-    /// [`StoreShareError`]; nothing is kept.
+    /// [`StoreShareError`]. The state is then unchanged.
     pub fn store_share(
         &mut self,
         stored: StoredShare,
@@ -305,20 +299,22 @@ impl NodeSeal {
         if counts.is_some_and(|epoch| epoch.root_check != dealing.root_check) {
             return Err(StoreShareError::OtherPlan);
         }
-        // A delivery that comes again is acknowledged again and replaces nothing: a number is dealt
-        // once, and what is held may be all there is.
+        // A repeated delivery is acknowledged again but never replaces the share: an epoch is dealt
+        // only once, and the stored share may be the only copy.
         if let Some(stored) = self.shares.get(&number) {
             if stored.plan.dealing.root_check != dealing.root_check {
                 return Err(StoreShareError::OtherPlan);
             }
             return Ok(vec![Effect::PersistShare { epoch: number, bytes: stored.encode() }]);
         }
-        // Open nodes encrypt each new root key to the operators in the plan. A plan that was given up may have other ones.
+        // Open nodes encrypt every new root key to the operators in the plan. Compare with the
+        // committed plan, because an abandoned plan may have different operators.
         let committed = self.epochs.as_ref().and_then(|it| self.shares.get(&it.newest().number));
         if committed.is_some_and(|committed| !plan.has_operators_of(&committed.plan)) {
             return Err(StoreShareError::OtherOperators);
         }
-        // Not the records: a recovered domain may go on with the operators from before.
+        // Use the plan and not the records, because a recovered domain may continue with the
+        // previous operators.
         let wanted = plan.operator.generation;
         if let Wrap::Operator(found) = share.wrap
             && found != wanted
@@ -339,8 +335,9 @@ impl NodeSeal {
         Ok(effects)
     }
 
-    /// Drops the shares of plans that cannot be committed any more. A stolen member may have dealt them. The only share of a
-    /// node stays, because the disk key is with it.
+    /// Deletes the shares of plans that can no longer be committed. A compromised member may have
+    /// dealt the plans. The last shares of a node stay on disk, because the files hold the disk
+    /// key.
     pub fn drop_given_up(&mut self, state: &Dealings) -> Vec<Effect> {
         let is_given_up =
             |(number, stored): (&EpochNumber, &StoredShare)| state.has_given_up(*number, stored);
@@ -354,8 +351,8 @@ impl NodeSeal {
         given_up.into_iter().map(|epoch| Effect::DeleteShare { epoch }).collect()
     }
 
-    /// A share that is on the disk is wrapped anew, with another seal. `plan` has new signatures, because the operators may
-    /// have new shares since the old plan.
+    /// Replaces a stored share with a copy that is wrapped by a different seal. `plan` is newly
+    /// signed, because the operator shares may have changed since the old plan.
     pub fn rewrapped(
         &mut self,
         share: WrappedShare,
@@ -376,8 +373,8 @@ impl NodeSeal {
         vec![Effect::PersistShare { epoch, bytes: stored.encode() }]
     }
 
-    /// The disk refused a share of that epoch: what it had `before` ([`NodeSeal::kept_share`]) is all
-    /// there is.
+    /// Rolls back the share of `epoch` after a failed disk write. `before` is the earlier result of
+    /// [`NodeSeal::stored_share`].
     pub fn not_persisted(&mut self, epoch: EpochNumber, before: Option<StoredShare>) {
         match before {
             Some(share) => drop(self.shares.insert(epoch, share)),
@@ -390,8 +387,8 @@ impl NodeSeal {
         }
     }
 
-    /// A root key that came by another way: from the operators, or because this node dealt it. It gives this node's
-    /// share as well. False: this is not the root key of that epoch.
+    /// Accepts a root key from the operators or from the node's own dealing, and derives the node's
+    /// share. Returns `false` if `root` is not the root key of `epoch`.
     pub fn adopt(&mut self, epoch: EpochNumber, root: &Key) -> bool {
         let records = self.epochs.as_ref().and_then(|epochs| epochs.get(epoch));
         let dealing = self.dealing(epoch).or(records);
@@ -410,8 +407,10 @@ impl NodeSeal {
         true
     }
 
-    /// The epoch of the root key that was dealt after a theft, once it counts. An older root key never counts again, also if
-    /// the records say so: the thief has it, and may have kept this node from the others and written the records.
+    /// The newest active and opened epoch that was dealt after a theft, or 0.
+    ///
+    /// Older root keys must never be trusted again, even if the records list them as active. The
+    /// thief has the older key, and may have isolated this node and forged the records.
     pub fn since_theft(&self) -> EpochNumber {
         let counts = |epoch| self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
         let after_theft = self.shares.iter().filter(|(_, stored)| stored.after_theft);
@@ -422,30 +421,31 @@ impl NodeSeal {
         newest.unwrap_or(EpochNumber(0))
     }
 
-    /// Tries to open again, with the shares that are here.
+    /// Tries again to reconstruct a root key from the shares in memory.
     pub fn reopen(&mut self) -> Vec<Effect> {
         self.advance()
     }
 
-    /// Wipes every key and operator share at once. The wrapped shares stay.
+    /// Wipes all keys and operator shares from memory. The wrapped shares stay.
     pub fn seal_now(&mut self) {
         self.pool.clear();
         self.memory = Memory::default();
     }
 
-    /// As [`NodeSeal::seal_now`], by an operator's order: a token does not undo it.
+    /// Handles `operator seal`: like [`NodeSeal::wipe`], but the HSM does not unseal the node
+    /// again.
     pub fn seal_by_order(&mut self) {
         self.seal_now();
         self.held = true;
     }
 
-    /// Time has passed: operator shares are dropped when their time is over.
+    /// Wipes expired operator shares.
     pub fn tick(&mut self, now_ms: u64) {
         self.pool.drop_old(now_ms);
     }
 
-    /// Decrypts this node's shares that are encrypted to the operators. Everybody can encrypt a share to the operators, so
-    /// the plan must be signed.
+    /// Decrypts the node's shares that are encrypted to the operators. Anyone can encrypt to the
+    /// operators' public key, so the plan must be signed.
     fn unwrap_own(&mut self, operator: &OperatorKey) {
         for (number, stored) in &self.shares {
             let StoredShare { share, plan, .. } = stored;
@@ -458,7 +458,7 @@ impl NodeSeal {
         }
     }
 
-    /// Why the operators' key of that generation has unwrapped nothing.
+    /// Returns the reason why the operator key of `generation` unwrapped no share.
     fn check_unwrapped(&self, generation: OperatorGeneration) -> Result<(), UnsealError> {
         let newest = self.shares.values().next_back().ok_or(UnsealError::NoShare)?;
         match newest.share.wrap {
@@ -470,11 +470,12 @@ impl NodeSeal {
         }
     }
 
-    /// What follows from having unwrapped: the root key at threshold 1, or with shares that came before.
+    /// Reconstructs a root key if possible: at threshold 1, or with peer shares that arrived
+    /// earlier.
     fn advance(&mut self) -> Vec<Effect> {
         let wanted: Vec<EpochNumber> =
             self.wanted().into_iter().map(|epoch| epoch.number).collect();
-        // Shares that were verified make the root key or nothing does; then asking is all there is.
+        // If verified shares do not yield the root key, the only remedy is to request shares again.
         wanted
             .into_iter()
             .find_map(|of| self.try_open(of).ok().filter(|e| !e.is_empty()))

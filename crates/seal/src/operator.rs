@@ -1,8 +1,10 @@
-//! The operator key: what the operators' shares make, and what derives from it.
+//! The operator key, reconstructed from operator shares, and the keys derived from the operator
+//! key.
 //!
-//! A node needs the operator key for a moment only, and nobody writes the key down whole. The *recovery key* derives from
-//! it, an X25519 pair. Nodes under the operators' seal encrypt their shares to the public half, and open nodes encrypt
-//! every root key to it: the way back in when no node's share can be had. No node keeps the private half.
+//! A node needs the operator key only briefly, and the whole key is never stored. The *recovery
+//! key* is a derived X25519 pair. Nodes with the operator seal encrypt their shares to the public
+//! recovery key. Open nodes also encrypt every root key to the recovery key, for the case that no
+//! node share is available. No node keeps the private recovery key.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,20 +25,20 @@ use crate::operator_split::{OperatorSplit, SplitError};
 /// The operator key of one generation.
 #[derive(Debug)]
 pub struct OperatorKey {
-    /// Which one.
+    /// The version of the key.
     pub generation: OperatorGeneration,
-    /// The key.
+    /// The secret that the operator shares reconstruct.
     pub key: Key,
 }
 
 impl OperatorKey {
-    /// What tells this key from others: public.
+    /// The public check value of the key.
     pub fn check(&self, domain: DomainId) -> Key {
         labels::operator_check(&self.key, domain, self.generation)
     }
 
-    /// The public record of this key and its shares, with no root key wrapped yet. `identity`: the keys up to
-    /// [`OperatorKey::identity_seed`].
+    /// Builds the public record of the key and the shares, without wrapped root keys. `identity` is
+    /// the chain that ends with [`OperatorKey::identity_seed`].
     pub fn record(
         &self,
         domain: DomainId,
@@ -57,10 +59,11 @@ impl OperatorKey {
         }
     }
 
-    /// The root key of a share epoch out of `record`: the way in that needs no node's share.
+    /// Decrypts the root key of `epoch` from `record`. Needs no node share.
     ///
     /// # Errors
-    /// [`RecoveryError`] if the record is of another operator key, was changed, or has no such root.
+    /// [`RecoveryError`] if the record belongs to a different operator key, was altered, or lacks
+    /// the root key.
     pub fn unwrap_root(
         &self,
         domain: DomainId,
@@ -75,7 +78,7 @@ impl OperatorKey {
         Key::from_slice(root.expose()).map_err(|_| RecoveryError)
     }
 
-    /// All root keys in `record` that this operator key opens, the oldest first.
+    /// All root keys in `record` that the operator key decrypts, oldest first.
     pub fn unwrap_roots(
         &self,
         domain: DomainId,
@@ -87,12 +90,13 @@ impl OperatorKey {
         epochs.into_iter().filter_map(root).collect()
     }
 
-    /// The seed of the identity key of the domain, while these operators hold the shares.
+    /// The seed of the domain's identity key for this operator generation.
     pub fn identity_seed(&self) -> Key {
         labels::identity_key(&self.key, self.generation)
     }
 
-    /// The domain id of this identity key. Nodes that were open after these shares were made can prove to have it.
+    /// The domain id of this generation's identity key. Nodes that were open after the generation
+    /// was dealt can prove possession of the key.
     pub fn domain(&self) -> DomainId {
         IdentityKey::first(self.identity_seed()).keys().domain()
     }
@@ -104,33 +108,34 @@ impl OperatorKey {
     }
 }
 
-/// The public record of the operator key, checked.
+/// The validated public record of the operator key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperatorKeyRecord {
-    /// Which operator key.
+    /// The version of the operator key.
     pub generation: OperatorGeneration,
-    /// How many shares there are and how many it takes.
+    /// The threshold and the number of shares.
     pub split: OperatorSplit,
-    /// The public signing key of each operator share, in the order of the shares. A share that gives another
-    /// key is a wrong share.
+    /// The public signing key of every operator share, in share order. A share that derives a
+    /// different key is invalid.
     pub signing_keys: Vec<VerifyingKey>,
-    /// What a reconstructed operator key is checked against.
+    /// The check value for a reconstructed operator key.
     pub check: [u8; 32],
-    /// What root keys are encrypted to.
+    /// The public key that encrypts root keys for recovery.
     pub recovery: HpkePublicKey,
-    /// The root keys that count, by share epoch.
+    /// The active root keys, encrypted to `recovery`.
     pub root_wraps: BTreeMap<EpochNumber, Vec<u8>>,
     /// The identity keys of the domain. The newest derives from this operator key.
     pub identity: IdentityKeys,
-    /// Its private half under these root keys. So only nodes that were open after these operator shares were made have it.
+    /// The private identity key, encrypted under the root keys. So only nodes that were open after
+    /// this generation was dealt have the key.
     pub identity_wraps: BTreeMap<EpochNumber, Vec<u8>>,
-    /// The operator key before, while nodes may still hold shares that are wrapped under it.
+    /// The previous generation, kept while nodes may still have shares wrapped for that generation.
     pub previous: Option<Box<OperatorKeyRecord>>,
 }
 
 impl OperatorKeyRecord {
-    /// Whether this is the record of `key`, the recovery key included: somebody may have changed the record on the disk of
-    /// a stopped node. In constant time.
+    /// Whether the record belongs to `key`, in constant time. Also compares the recovery key,
+    /// because an attacker may have changed the record on the disk of a stopped node.
     pub fn is_key(&self, domain: DomainId, key: &OperatorKey) -> bool {
         let check = Key::from_array(Box::new(self.check));
         key.generation == self.generation
@@ -139,22 +144,23 @@ impl OperatorKeyRecord {
             && key.domain() == self.identity.domain()
     }
 
-    /// Whether both are records of one operator key. Other root keys may be encrypted to it.
+    /// Whether both records describe the same operator key. The wrapped root keys may differ.
     pub fn is_same_key(&self, other: &Self) -> bool {
         (self.generation, self.split, self.check, &self.recovery, &self.signing_keys)
             == (other.generation, other.split, other.check, &other.recovery, &other.signing_keys)
             && self.identity == other.identity
     }
 
-    /// This one and the one before, if that still counts.
+    /// The current generation, followed by the previous generation if still active.
     pub fn each(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.previous.as_deref())
     }
 
-    /// Encrypts the root key of `epoch` to the operators. Those before them open the older root key while it still counts.
+    /// Encrypts the root key of `epoch` to the current operators. The previous operators can
+    /// decrypt only the older root key.
     ///
     /// # Errors
-    /// [`HpkeError`] never happens for a record that an honest node wrote.
+    /// [`HpkeError`] never occurs for a record from an honest node.
     pub fn wrap_root(
         &mut self,
         domain: DomainId,
@@ -181,7 +187,8 @@ impl OperatorKeyRecord {
         self.identity_wraps.insert(epoch, wrapped);
     }
 
-    /// The identity key that the root key of `epoch` opens. After new operator shares, an older root key opens the older one.
+    /// Decrypts the identity key with the root key of `epoch`. A root key that predates new
+    /// operator shares yields the older identity key.
     pub(crate) fn unwrap_identity(
         &self,
         domain: DomainId,
@@ -195,7 +202,7 @@ impl OperatorKeyRecord {
         IdentityKey::of(Key::from_slice(seed.expose()).ok()?, &record.identity)
     }
 
-    /// Drops what is encrypted to the operators or under root keys, but for the root keys of `epochs`.
+    /// Drops the root key wraps and identity key wraps of all epochs except `epochs`.
     pub(crate) fn keep_roots(&mut self, epochs: &[EpochNumber]) {
         self.root_wraps.retain(|epoch, _| epochs.contains(epoch));
         self.identity_wraps.retain(|epoch, _| epochs.contains(epoch));
@@ -204,7 +211,7 @@ impl OperatorKeyRecord {
         }
     }
 
-    /// The record's blob.
+    /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         self.to_proto().encode_to_vec()
     }
@@ -228,10 +235,10 @@ impl OperatorKeyRecord {
         }
     }
 
-    /// A record's blob, checked.
+    /// Decodes and validates the record.
     ///
     /// # Errors
-    /// [`OperatorKeyRecordError`] if it is none.
+    /// [`OperatorKeyRecordError`] if the blob is malformed.
     pub fn parse(blob: &[u8]) -> Result<Self, OperatorKeyRecordError> {
         let mut record =
             record::OperatorKey::decode(blob).map_err(|_| OperatorKeyRecordError::Encoding)?;
@@ -277,35 +284,29 @@ impl OperatorKeyRecord {
     }
 }
 
-/// The operator key does not open the root key of this record.
+/// The operator key does not decrypt the root key in the record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the operator key does not open this domain's root key; use shares of the same domain and generation"
+    "the operator key does not decrypt this domain's root key; use shares of the same domain and generation"
 )]
 pub struct RecoveryError;
 
-/// Why a blob is no record of an operator key.
+/// An operator key record is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum OperatorKeyRecordError {
-    /// Not the protobuf message.
     #[error("the operator key record cannot be decoded")]
     Encoding,
-    /// Generations and share epochs start at 1.
     #[error("the operator key record lacks a generation or the number of a root key")]
     NumberZero,
-    /// The recovery key has another length than 32 bytes.
-    #[error("the operator key record has no proper recovery key")]
+    #[error("the operator key record has an invalid recovery key")]
     Recovery,
-    /// There is not exactly one public key for each operator share.
     #[error("the operator key record does not have a signing key for each operator share")]
     SigningKeys,
-    /// The identity keys cannot be read.
-    #[error("the operator key record has no proper identity keys")]
+    #[error("the operator key record has invalid identity keys")]
     IdentityKeys,
-    /// The check value has another length than 32 bytes.
-    #[error("the operator key record has no proper check value")]
+    #[error("the operator key record has an invalid check value")]
     Check,
-    /// A split that cannot be.
     #[error(transparent)]
     Split(#[from] SplitError),
 }

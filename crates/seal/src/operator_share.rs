@@ -1,11 +1,12 @@
-//! A person's share of the operator key: how it is dealt, and the line of text it is kept as.
+//! A person's share of the operator key, and the text format of the share.
 //!
 //! ```text
-//! conclave-operator-share-1:<base64url, unpadded, of conclave.seal.v1.OperatorShare>:<8 hex digits>
+//! conclave-operator-share-1:<base64url, unpadded, of conclave.seal.v1.OperatorShare>:<8 hex
+//! digits>
 //! ```
 //!
-//! The digits are the first of the SHA-256 of all text before the last colon: they find typing
-//! errors, nothing more. The coefficients are random, so the shares of two dealings never fit.
+//! The digits are a prefix of the SHA-256 of all text before the last colon, and only detect typing
+//! errors. The coefficients are random, so shares of different dealings never combine.
 
 use std::fmt;
 
@@ -24,18 +25,19 @@ use crate::labels;
 use crate::operator::OperatorKey;
 pub use crate::operator_split::{OPERATOR_SHARES_MAX, OperatorSplit, SplitError};
 
-/// The longest text of a share, in bytes; a real one has about 115, two of them have more.
+/// The maximum length of a share's text, in bytes. A share has about 115 bytes, so two shares
+/// exceed the limit.
 pub const TEXT_LEN_MAX: usize = 200;
 
 const PREFIX: &str = "conclave-operator-share-1:";
 const CHECKSUM_LEN: usize = 8;
 
-/// Splits `key` with random coefficients, one share for each operator.
+/// Splits `key` with random coefficients into a share per operator.
 ///
 /// Draws 32·(k−1) bytes of entropy.
 ///
 /// # Errors
-/// [`SharingError`] never happens for a checked split; it says that the library is broken.
+/// [`SharingError`] indicates a bug in the sharing library, because `split` is validated.
 pub fn deal(
     key: &OperatorKey,
     domain: DomainId,
@@ -54,29 +56,29 @@ pub fn deal(
         .collect())
 }
 
-/// One operator's share, out of its text.
+/// A decoded operator share.
 #[derive(Debug)]
 pub struct OperatorShare {
-    /// Of which domain.
+    /// The domain that the share belongs to.
     pub domain: DomainId,
-    /// Of which operator key.
+    /// The version of the operator key.
     pub generation: OperatorGeneration,
-    /// How many it takes.
+    /// The number of shares needed to reconstruct the operator key.
     pub threshold: u8,
-    /// The share.
+    /// The Shamir share. `x` is the operator's number.
     pub share: Share,
 }
 
-/// The public signing keys of these shares, in their order.
+/// The public signing keys of `shares`, in order.
 pub fn signing_keys(shares: &[OperatorShare]) -> Vec<VerifyingKey> {
     shares.iter().map(|share| share.signing_key().verifying_key()).collect()
 }
 
-/// The public signing keys of all shares of a dealing, as `shares` determine them. There must be as many as the threshold.
-/// Somebody may have added keys to the record.
+/// Interpolates the public signing keys of all shares of a dealing. `shares` must reach the
+/// threshold. The result exposes keys that an attacker has added to the record.
 ///
 /// # Errors
-/// [`SharingError`] if there are none, or one stands twice.
+/// [`SharingError`] if `shares` is empty or has a duplicate.
 pub fn all_signing_keys(
     shares: &[OperatorShare],
     split: OperatorSplit,
@@ -94,14 +96,14 @@ pub fn all_signing_keys(
 }
 
 impl OperatorShare {
-    /// The key that the holder of this share signs with. The public half is in the record of the operator
-    /// key, so each share can be checked alone.
+    /// The operator's signing key. The operator key record has the public key, so a single share
+    /// can be verified.
     pub fn signing_key(&self) -> SigningKey {
         let Share { x, y } = &self.share;
         labels::operator_signing_key(y, self.domain, self.generation, *x)
     }
 
-    /// The line of text to hand to the operator.
+    /// Encodes the share as a line of text for the operator.
     pub fn to_text(&self) -> OperatorShareText {
         let mut message = seal::OperatorShare {
             domain_id: self.domain.0.to_vec(),
@@ -113,7 +115,7 @@ impl OperatorShare {
         let encoded = Zeroizing::new(message.encode_to_vec());
         message.share.zeroize();
 
-        // Reserved whole, so that growing leaves no copies behind.
+        // Reserve the full length, because a growing buffer leaves copies in memory.
         let mut text = String::with_capacity(TEXT_LEN_MAX);
         text.push_str(PREFIX);
         URL_SAFE_NO_PAD.encode_string(&*encoded, &mut text);
@@ -123,10 +125,10 @@ impl OperatorShare {
         OperatorShareText(Zeroizing::new(text))
     }
 
-    /// A share out of its text; spaces around it do no harm.
+    /// Parses a share. Ignores surrounding whitespace.
     ///
     /// # Errors
-    /// [`ShareTextError`], which never repeats the text.
+    /// [`ShareTextError`]. The error never quotes the text.
     pub fn from_text(text: &str) -> Result<Self, ShareTextError> {
         let text = text.trim();
         if text.len() > TEXT_LEN_MAX {
@@ -169,11 +171,11 @@ fn checksum(covered: &str) -> String {
     digits
 }
 
-/// The text of an operator share: shown once, wiped on drop, printed by nothing by itself.
+/// The text of an operator share: shown once, wiped on drop, and hidden from `Debug`.
 pub struct OperatorShareText(Zeroizing<String>);
 
 impl OperatorShareText {
-    /// The text itself. Do not keep copies of it.
+    /// The secret text. Do not keep copies.
     pub fn expose(&self) -> &str {
         &self.0
     }
@@ -185,29 +187,23 @@ impl fmt::Debug for OperatorShareText {
     }
 }
 
-/// Why a text is no operator share.
+/// The text of an operator share is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum ShareTextError {
-    /// It does not begin as one.
-    #[error("this is no operator share; one begins with \"{PREFIX}\" and is a single line")]
+    #[error(
+        "this is not an operator share; a share is a single line that begins with \"{PREFIX}\""
+    )]
     NotAShare,
-    /// Longer than any.
     #[error(
         "an operator share has at most {TEXT_LEN_MAX} bytes, this text has {found}; give one share at a time"
     )]
-    TooLong {
-        /// How many bytes there were.
-        found: usize,
-    },
-    /// The end is missing.
+    TooLong { found: usize },
     #[error("this operator share is cut off; enter the whole line")]
     Incomplete,
-    /// It was mistyped.
-    #[error(
-        "this operator share was mistyped or cut off (its checksum does not fit); enter it again"
-    )]
+    #[error("this operator share was mistyped or cut off (checksum mismatch); enter it again")]
     Checksum,
-    /// The checksum fits, but not what it covers.
-    #[error("this operator share was not made by a version of Conclave that this node knows")]
+    /// The checksum matches, but the content is invalid.
+    #[error("this operator share has a format that this version of Conclave cannot read")]
     Encoding,
 }

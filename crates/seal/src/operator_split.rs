@@ -1,9 +1,9 @@
-//! Into how many shares the operator key is split, checked.
+//! The validated k-of-m parameters of the operator key.
 
-/// The most operator shares of one key.
+/// The maximum number of shares of an operator key.
 pub const OPERATOR_SHARES_MAX: u8 = 16;
 
-/// k of m: how many shares there are, and how many of them make the operator key.
+/// A k-of-m split: any k of the m shares reconstruct the operator key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct OperatorSplit {
     threshold: u8,
@@ -11,7 +11,7 @@ pub struct OperatorSplit {
 }
 
 impl OperatorSplit {
-    /// `threshold` of `shares`.
+    /// Validates a split.
     ///
     /// # Errors
     /// [`SplitError`] unless 1 ≤ threshold ≤ shares ≤ [`OPERATOR_SHARES_MAX`].
@@ -25,12 +25,12 @@ impl OperatorSplit {
         if fits && split.shares <= OPERATOR_SHARES_MAX { Ok(split) } else { Err(error) }
     }
 
-    /// k: how many shares make the operator key.
+    /// k: the number of shares needed to reconstruct the operator key.
     pub fn threshold(&self) -> u8 {
         self.threshold
     }
 
-    /// m: how many shares there are.
+    /// m: the total number of shares.
     pub fn shares(&self) -> u8 {
         self.shares
     }
@@ -42,14 +42,13 @@ impl std::fmt::Display for OperatorSplit {
     }
 }
 
-/// How an operator key cannot be split.
+/// The k-of-m parameters are out of range.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 #[error(
-    "{threshold} of {shares} operator shares cannot be; choose k of m with 1 ≤ k ≤ m ≤ 16, such as 3 of 5"
+    "{threshold} of {shares} operator shares is not a valid split; choose k of m with 1 ≤ k ≤ m ≤ 16, such as 3 of 5"
 )]
 pub struct SplitError {
-    /// k as given.
     pub threshold: u32,
-    /// m as given.
     pub shares: u32,
 }

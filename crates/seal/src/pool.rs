@@ -1,7 +1,7 @@
-//! Operator shares as they come in, until there are enough: in memory only, for ten minutes.
+//! Collects operator shares until the threshold is reached: in memory only, for ten minutes.
 //!
-//! The pool checks each share against its public signing key, so a wrong share is refused alone and the right
-//! shares stay.
+//! The pool verifies every share against the share's public signing key, so a wrong share is
+//! refused without losing the valid shares.
 
 use conclave_crypto::sharing::{self, Share};
 
@@ -9,11 +9,11 @@ use crate::ids::{DomainId, OperatorGeneration};
 use crate::operator::{OperatorKey, OperatorKeyRecord};
 use crate::operator_share::{OperatorShare, ShareTextError};
 
-/// How long shares are kept after the first of them came in, in milliseconds: long enough for a
-/// ceremony, short enough that none is forgotten there.
+/// The lifetime of the pool after the first share, in milliseconds: long enough for a ceremony, and
+/// short enough that forgotten shares do not linger.
 pub const POOL_KEPT_MS: u64 = 10 * 60 * 1000;
 
-/// Distinct operator shares that have come in.
+/// The distinct operator shares entered so far.
 #[derive(Debug, Default)]
 pub struct OperatorSharePool {
     held: Vec<Share>,
@@ -21,25 +21,25 @@ pub struct OperatorSharePool {
     generation: Option<OperatorGeneration>,
 }
 
-/// How far the operators are.
+/// The result of adding a valid share.
 #[derive(Debug)]
 pub enum Progress {
-    /// More are needed.
+    /// More shares are needed.
     Held {
-        /// How many distinct shares are here.
+        /// The number of distinct shares in the pool.
         held: u8,
-        /// How many it takes.
+        /// The total number of shares needed.
         threshold: u8,
     },
-    /// The operator key; the pool is empty again.
+    /// The reconstructed operator key. The pool is empty again.
     Complete(OperatorKey),
 }
 
 impl OperatorSharePool {
-    /// Takes one share. The same share again changes nothing.
+    /// Adds a share. A duplicate is ignored.
     ///
     /// # Errors
-    /// [`PoolError`]; the shares that were here stay.
+    /// [`PoolError`]. A refused share does not discard the shares entered before.
     pub fn add(
         &mut self,
         text: &str,
@@ -55,7 +55,7 @@ impl OperatorSharePool {
         if given.domain != domain {
             return Err(PoolError::OtherDomain);
         }
-        // While shares of two generations count, those of the first one given are collected.
+        // While two generations are active, the first share decides the generation.
         let wanted = self.generation.unwrap_or(given.generation);
         let Some(record) =
             record.each().find(|r| r.generation == given.generation && wanted == r.generation)
@@ -92,58 +92,48 @@ impl OperatorSharePool {
         }
     }
 
-    /// Drops the shares if their ten minutes are over.
+    /// Wipes the shares after [`POOL_LIFETIME_MS`].
     pub fn drop_old(&mut self, now_ms: u64) {
         if !self.held.is_empty() && now_ms.saturating_sub(self.first_ms) >= POOL_KEPT_MS {
             self.clear();
         }
     }
 
-    /// Drops all shares.
+    /// Wipes all shares.
     pub fn clear(&mut self) {
         self.held.clear();
         self.generation = None;
     }
 
-    /// How many distinct shares are here.
+    /// The number of distinct shares.
     pub fn len(&self) -> u8 {
         u8::try_from(self.held.len()).unwrap_or(u8::MAX)
     }
 
-    /// Whether there are none.
+    /// Whether the pool has no shares.
     pub fn is_empty(&self) -> bool {
         self.held.is_empty()
     }
 }
 
-/// Why an operator share was refused.
+/// An operator share was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum PoolError {
-    /// It is none, or was mistyped.
     #[error(transparent)]
     Text(#[from] ShareTextError),
-    /// It opens another domain.
     #[error("this operator share belongs to another domain; look for this domain's shares")]
     OtherDomain,
-    /// It was replaced, or is newer than what this node has applied.
+    /// The share was replaced, or is newer than the node's records.
     #[error(
         "this operator share is of generation {given}, the domain is at {wanted}; use the shares of generation {wanted}"
     )]
-    OtherGeneration {
-        /// The share's.
-        given: OperatorGeneration,
-        /// The domain's.
-        wanted: OperatorGeneration,
-    },
-    /// The share was not dealt to this domain's operators, or was changed.
+    OtherGeneration { given: OperatorGeneration, wanted: OperatorGeneration },
     #[error(
         "operator share {number} is wrong: it is from another dealing, or damaged; the shares given before are kept, enter another share"
     )]
-    Wrong {
-        /// The number in the share.
-        number: u8,
-    },
-    /// Shares that fit their public keys do not make the operator key of the same record.
-    #[error("the record of the operator key contradicts itself; recover from another node's disk")]
+    Wrong { number: u8 },
+    /// The shares match the record's signing keys, but do not yield the record's operator key.
+    #[error("the operator key record is inconsistent; recover from another node's disk")]
     Record,
 }

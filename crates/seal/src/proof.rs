@@ -1,9 +1,9 @@
-//! Proof of being open: two nodes show each other that they hold the same root key.
+//! Proof of being open: two nodes prove possession of a common root key.
 //!
-//! After the TLS handshake, each end of a connection between nodes sends one frame, and then proves that it belongs to the
-//! domain ([`member_proof`]). The frame has a MAC over the TLS exporter (RFC 8446, section 7.5) for each root key that the
-//! sender holds. The exporter is different for each connection, so a frame proves nothing on another connection, in the
-//! other direction or for another name.
+//! After the TLS handshake, both ends of a peer connection send a frame, and then prove membership
+//! in the domain ([`member_proof`]). The frame has a MAC over the TLS exporter (RFC 8446, section
+//! 7.5) for every root key of the sender. The exporter is unique to the connection. A frame cannot
+//! be replayed on a different connection, in the opposite direction or under a different name.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,11 @@ use conclave_crypto::{Key, hmac_sha256};
 use crate::ids::EpochNumber;
 use crate::labels;
 
-/// Root keys that may count at once: the old one and the new one while a new root key is dealt, and the one of a
-/// dealing that broke off, which a node cannot tell from a new one before the node has the current records.
+/// The maximum number of root keys at a time: the old key and the new key during a dealing, and the
+/// key of an abandoned dealing. Without current records, a node cannot tell an abandoned dealing
+/// from a new dealing.
 const ROOTS_MAX: usize = 3;
-/// An epoch and its MAC.
+/// The length of an epoch number and a MAC, in bytes.
 const SLOT_LEN: usize = 8 + 32;
 
 /// Length of a frame, in bytes.
@@ -24,12 +25,12 @@ pub const FRAME_LEN: usize = ROOTS_MAX * SLOT_LEN;
 /// The label of the TLS exporter; there is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-open";
 
-/// What a frame is bound to.
+/// The channel binding of a frame.
 #[derive(Debug, Clone, Copy)]
 pub struct Binding<'a> {
     /// 32 bytes of the connection's TLS exporter.
     pub exporter: &'a [u8; 32],
-    /// Whether the sender of the frame dialled.
+    /// Whether the sender of the frame is the TLS client.
     pub from_client: bool,
     /// The name in the sender's certificate.
     pub name: &'a str,
@@ -48,7 +49,7 @@ impl HeldRoots {
         }
     }
 
-    /// Drops the root keys whose epochs do not count any more, but never the last root key.
+    /// Drops the root keys of inactive epochs, unless no root key would remain.
     pub fn retain(&mut self, counts: impl Fn(EpochNumber) -> bool) {
         if self.0.keys().any(|epoch| counts(*epoch)) {
             self.0.retain(|epoch, _| counts(*epoch));
@@ -60,17 +61,17 @@ impl HeldRoots {
         self.0.remove(&epoch);
     }
 
-    /// Whether the root key of that epoch is here.
+    /// Whether the node holds a root key for `epoch`.
     pub fn contains(&self, epoch: EpochNumber) -> bool {
         self.0.contains_key(&epoch)
     }
 
-    /// Whether this very root key is here.
+    /// Whether the node's root key for `epoch` equals `root`.
     pub fn holds(&self, epoch: EpochNumber, root: &Key) -> bool {
         self.0.get(&epoch).is_some_and(|held| held.ct_eq(root))
     }
 
-    /// Whether no root key is here: the node is sealed.
+    /// Whether the node holds no root key, and so is sealed.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
@@ -80,7 +81,7 @@ impl HeldRoots {
         self.0.iter().rev().map(|(epoch, root)| (*epoch, root))
     }
 
-    /// What this node sends. A sealed node sends zeros.
+    /// Builds the frame to send. A sealed node sends zeros.
     pub fn frame(&self, binding: &Binding<'_>) -> [u8; FRAME_LEN] {
         let mut frame = [0; FRAME_LEN];
         for (slot, (epoch, root)) in frame.chunks_exact_mut(SLOT_LEN).zip(&self.0) {
@@ -91,7 +92,7 @@ impl HeldRoots {
         frame
     }
 
-    /// Whether the sender of `frame` holds a root key that is here, and whose epoch counts.
+    /// Whether the sender of `frame` shares an active root key with this node.
     pub fn proves_open(
         &self,
         frame: &[u8; FRAME_LEN],
@@ -112,7 +113,8 @@ impl HeldRoots {
     }
 }
 
-/// What the sender signs with the identity key of the domain. So nodes without a common root key recognize each other.
+/// The message to sign with the domain's identity key. The signature authenticates nodes without a
+/// common root key.
 pub fn member_proof(binding: &Binding<'_>) -> Vec<u8> {
     labels::member_proof(binding)
 }
@@ -134,14 +136,14 @@ mod tests {
     fn a_proof_is_good_for_one_connection() {
         let binding = Binding { exporter: &[7; 32], from_client: true, name: "n1" };
         let frame = roots(&[1, 2]).frame(&binding);
-        // Nodes with one root key in common believe each other, whatever else they hold.
+        // A single common root key is enough.
         for held in [&[1][..], &[2], &[1, 2], &[2, 3]] {
             assert!(roots(held).proves_open(&frame, &binding, |_| true), "{held:?}");
         }
         for held in [&[][..], &[3], &[3, 4], &[1, 2, 3, 4, 5]] {
             assert!(!roots(held).proves_open(&frame, &binding, |_| true), "{held:?}");
         }
-        // Relayed to another connection, sent back, or sent under another name.
+        // A frame that is relayed, reflected, or sent under a different name.
         for other in [
             Binding { exporter: &[8; 32], ..binding },
             Binding { from_client: false, ..binding },
@@ -150,7 +152,7 @@ mod tests {
             assert!(!roots(&[1, 2]).proves_open(&frame, &other, |_| true), "{other:?}");
         }
         assert!(!roots(&[1]).proves_open(&roots(&[]).frame(&binding), &binding, |_| true));
-        // Another root key under the same number.
+        // A different root key with the same epoch number.
         let mut foreign = HeldRoots::default();
         foreign.insert(EpochNumber(1), Key::from_slice(&[9; 32]).expect("32 bytes"));
         assert!(!roots(&[1]).proves_open(&foreign.frame(&binding), &binding, |_| true));

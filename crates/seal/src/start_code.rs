@@ -1,11 +1,12 @@
-//! The start code of a node: how a person recognizes one process of one machine.
+//! The start code, which lets a person authenticate a specific process on a specific machine.
 //!
-//! A node makes a *start key* (X25519) in memory at each start. The start code is a hash of the public half, of the
-//! enrolment key and of a secret salt, and only the machine itself shows the code. So data that is encrypted to a start
-//! key with the right code reaches that process only, even if an attacker has the TLS key and the disk of the node.
+//! A node generates a *start key* (X25519) in memory at every start. The start code is a hash of
+//! the public start key, the enrolment key and a secret salt, and only the machine itself shows the
+//! code. So data encrypted to a start key with the right code reaches only that process, even if an
+//! attacker has the node's TLS key and disk.
 //!
-//! The code is never sent in the clear. The node shows everybody the salt, encrypted with the code, so who knows the code
-//! can check the keys of the node, and nobody learns the code from the keys.
+//! The code is never sent in the clear. The node publishes the salt, encrypted with the code. A
+//! person with the code can then verify the node's keys, but the keys do not reveal the code.
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,21 +23,22 @@ use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 
-/// What others encrypt to one process of a node with, and the code that shows people which process this is.
+/// The start key and the start code of a process.
 #[derive(Debug)]
 pub struct StartKeys {
-    /// What is encrypted to the start key reaches this process and no other.
+    /// The private start key. Only this process can decrypt data encrypted to the key.
     pub key: HpkePrivateKey,
     /// The start code.
     pub code: StartCode,
-    /// With this, who knows the start code can check the keys of this process.
+    /// The public value that, with the start code, verifies the keys of the process.
     pub encrypted_salt: Vec<u8>,
-    /// Whether the keys derive from a join token. Others may have the token, so people must not see this start code.
+    /// Whether the keys derive from a join token. The token may have been copied, so the start code
+    /// must not be shown to people.
     pub is_of_token: bool,
 }
 
 impl StartKeys {
-    /// New keys for a node with that enrolment key.
+    /// Generates start keys for the node with the enrolment key `enrolment`.
     pub fn generate(enrolment: &HpkePublicKey, entropy: &mut dyn Entropy) -> Self {
         let key = HpkePrivateKey::generate(entropy);
         let (code, encrypted_salt) = StartCode::generate((&key.public(), enrolment), entropy);
@@ -44,7 +46,7 @@ impl StartKeys {
     }
 }
 
-/// Characters of a start code; each stands for 5 bits.
+/// The number of characters in a start code, at 5 bits per character.
 const LEN: usize = 25;
 /// Characters between two hyphens.
 const GROUP: usize = 5;
@@ -56,7 +58,8 @@ const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 pub struct StartCode(String);
 
 impl StartCode {
-    /// Makes the code of a process with these public keys, and the encrypted salt, which is public.
+    /// Generates the code for a start key and an enrolment key. Also returns the encrypted salt,
+    /// which is public.
     pub fn generate(
         keys: (&HpkePublicKey, &HpkePublicKey),
         entropy: &mut dyn Entropy,
@@ -67,7 +70,7 @@ impl StartCode {
         (code, encrypted)
     }
 
-    /// Whether this is the code of the process with that start key, enrolment key and encrypted salt.
+    /// Whether the code belongs to the given start key, enrolment key and encrypted salt.
     pub fn is_of(&self, keys: (&HpkePublicKey, &HpkePublicKey), encrypted_salt: &[u8]) -> bool {
         aead::open(&self.salt_key(), labels::SALT_AAD, encrypted_salt)
             .is_ok_and(|salt| Self::of(keys, salt.expose()).ct_eq(self))
@@ -118,27 +121,27 @@ impl FromStr for StartCode {
     }
 }
 
-/// The text is no start code.
+/// The text is not a start code.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "a start code has {LEN} letters and digits, such as K7QF2-MZD4A-…; read the code in /run/conclave/start-code or the configured start_code_file"
 )]
 pub struct StartCodeError;
 
-/// How a node gets into a domain. A root key for one way is worth nothing for the other.
+/// The way a node enters a domain. An encrypted root key is bound to the kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// As a founder.
+    /// The node is an initial member of a new domain.
     Founding = 1,
-    /// As a new node of a domain that exists.
+    /// The node joins an existing domain.
     Admission = 2,
 }
 
-/// Encrypts the root key of `epoch` to the process with that key and start code, which becomes a node of `domain` with the
-/// Raft id `to`. Compare the start code first.
+/// Encrypts the root key of `epoch` to a process that joins `domain` with the Raft id `to`. Verify
+/// `process_key` against the start code first.
 ///
 /// # Errors
-/// [`HpkeError::WeakPublicKey`] if the key is none that a node makes.
+/// [`HpkeError::WeakPublicKey`] if the key is weak. Honest nodes never generate weak keys.
 pub fn encrypt_root_key(
     (epoch, root): (EpochNumber, &Key),
     (domain, to, way): (DomainId, RaftId, Way),
@@ -156,7 +159,7 @@ pub fn encrypt_root_key(
     Ok(SignedRootKey { encrypted, proof }.encode_to_vec())
 }
 
-/// Reads a root key that was encrypted to this process, and its share epoch. `known`: any id of the domain.
+/// Verifies and decrypts the output of [`encrypt_root_key`]. `known` is any id of the domain.
 ///
 /// # Errors
 /// [`RootKeyError`].
@@ -181,19 +184,20 @@ pub fn decrypt_root_key(
     }
 }
 
-/// Why a root key does not open this process.
+/// An encrypted root key was refused.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum RootKeyError {
-    /// The sender is no open node of the domain.
+    /// The sender is not an open node of the domain.
     #[error(transparent)]
     Domain(#[from] NotProven),
-    /// The root key was encrypted to another process, for another domain or Raft id, changed, or sent by somebody who does not
-    /// know the start code.
+    /// The message was altered or is for a different process, domain or Raft id, or the sender does
+    /// not know the start code.
     #[error(transparent)]
     Hpke(#[from] HpkeError),
 }
 
-/// The method of an encrypted request. An attacker cannot pass the request to another method, and return that answer.
+/// The method that an encrypted request is bound to. An attacker cannot redirect the request to a
+/// different method and return the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "the names of gRPC methods")]
 pub enum Method {
@@ -208,14 +212,14 @@ pub enum Method {
 /// Separates the operator shares in a request for [`Method::Unseal`] or [`Method::Recover`].
 pub const SHARE_SEPARATOR: &str = "\0";
 
-/// What the answer to an encrypted request is encrypted with.
+/// The key that encrypts the response to an encrypted request.
 #[derive(Debug)]
 pub struct ReplyKey(Key);
 
-/// Encrypts a request to the process with that start key. Only this process can answer.
+/// Encrypts a request to the process with `start_key`. Only that process can respond.
 ///
 /// # Errors
-/// [`HpkeError::WeakPublicKey`] if the start key is none that a node makes.
+/// [`HpkeError::WeakPublicKey`] if the key is weak. Honest nodes never generate weak keys.
 pub fn encrypt_request(
     method: Method,
     request: &[u8],
@@ -229,10 +233,10 @@ pub fn encrypt_request(
     Ok((encrypted, ReplyKey(key)))
 }
 
-/// The request that was encrypted to this process.
+/// Decrypts a request to this process.
 ///
 /// # Errors
-/// [`HpkeError`] if the request was encrypted to another process or for another method, or changed.
+/// [`HpkeError`] if the request was altered, or is for a different process or method.
 pub fn decrypt_request(
     method: Method,
     encrypted: &[u8],
@@ -246,15 +250,15 @@ pub fn decrypt_request(
 }
 
 impl ReplyKey {
-    /// Encrypts the answer.
+    /// Encrypts the response.
     pub fn encrypt(&self, answer: &[u8], entropy: &mut dyn Entropy) -> Vec<u8> {
         aead::seal(&self.0, entropy, labels::REQUEST_INFO, answer)
     }
 
-    /// Decrypts the answer.
+    /// Decrypts the response.
     ///
     /// # Errors
-    /// [`HpkeError::NotAuthentic`] if somebody else answered.
+    /// [`HpkeError::NotAuthentic`] if the response is not from the addressed process.
     pub fn decrypt(&self, answer: &[u8]) -> Result<Secret, HpkeError> {
         aead::open(&self.0, labels::REQUEST_INFO, answer).map_err(|_| HpkeError::NotAuthentic)
     }

@@ -1,6 +1,8 @@
-//! A node's own share with everything that the node needs to open: the content of a file `shares/<epoch>`.
+//! The share file `shares/<epoch>`: a node's wrapped share, with all data that the node needs to
+//! open.
 //!
-//! A sealed node takes no part in Raft, so the records on its disk may be older than its share.
+//! The file is self-contained because a sealed node takes no part in Raft, so the node's records
+//! may be older than the share.
 
 use conclave_crypto::hmac::hmac_sha256_verify;
 use conclave_crypto::secret::KEY_LEN;
@@ -17,18 +19,18 @@ use crate::labels;
 use crate::operator::{OperatorKeyRecord, OperatorKeyRecordError};
 use crate::wrapped::{WrappedShare, WrappedShareError};
 
-/// The longest file that is parsed, in bytes. The most identity keys take 24 KiB, three times: with the present and the former
-/// operator key, and in the proof.
+/// The maximum length of a share file, in bytes. A full chain of identity keys takes 24 KiB and
+/// appears three times: in the current and the previous operator key record, and in the proof.
 pub const STORED_SHARE_LEN_MAX: usize = 96 * 1024;
 
-/// A dealing as its holders store it, before it is committed.
+/// A signed dealing, in the form that the holders store before the commit.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Plan {
-    /// The dealing. Nobody has acknowledged it.
+    /// The dealing, without acknowledgements.
     pub dealing: ShareEpoch,
     /// The operator key that belongs to the dealing.
     pub operator: OperatorKeyRecord,
-    /// Shows that an open node of the domain signed this.
+    /// The signature of an open node, made with the domain's identity key.
     proof: Vec<u8>,
 }
 
@@ -44,17 +46,17 @@ impl Plan {
         Self { dealing, operator, proof }
     }
 
-    /// Reads a plan from the records that it would make. The signature is not checked: see [`Plan::check`].
+    /// Parses a plan from the encoded records. Use [`Plan::check`] to verify the signature.
     ///
     /// # Errors
-    /// [`PlanError`] if one of the records is none.
+    /// [`PlanParseError`] if a record is malformed.
     pub fn parse(dealing: &[u8], operator: &[u8], proof: &[u8]) -> Result<Self, PlanError> {
         let (dealing, proof) = (ShareEpoch::parse(dealing)?, proof.to_vec());
         Ok(Self { dealing, operator: OperatorKeyRecord::parse(operator)?, proof })
     }
 
-    /// Checks that an open node signed this plan for `domain`. `known` is any id of this domain: who has the identity key of
-    /// that id, or of a newer one, can have signed it.
+    /// Verifies that an open node signed the plan for `domain`. `known` is any id of the domain.
+    /// The signature may come from the identity key of `known` or from a newer identity key.
     ///
     /// # Errors
     /// [`NotProven`].
@@ -63,7 +65,8 @@ impl Plan {
         known.check(&self.proof, &message)
     }
 
-    /// Whether both plans have an operator key in common, and no other one of the same generation.
+    /// Whether both plans have an operator generation in common, and agree on the key of every
+    /// common generation.
     pub(crate) fn has_operators_of(&self, other: &Self) -> bool {
         let pairs =
             self.operator.each().flat_map(|own| other.operator.each().map(move |it| (own, it)));
@@ -71,7 +74,7 @@ impl Plan {
         common.peek().is_some() && common.all(|(own, it)| own.is_same_key(it))
     }
 
-    /// A hash of what the signature covers.
+    /// The hash of the signed message.
     pub(crate) fn digest(&self, domain: DomainId) -> [u8; 32] {
         sha256(&[&labels::plan_message(domain, &self.dealing, &self.operator)])
     }
@@ -81,8 +84,8 @@ impl Plan {
     }
 }
 
-/// Encrypts the disk keys of a node under a secret of a share epoch: the disk secret, or the root key. `context` must be the
-/// same to decrypt them.
+/// Encrypts a node's disk keys under the disk secret or the root key of a share epoch. `context` is
+/// the associated data.
 pub fn encrypt_disk_keys(
     disk_keys: &[&Key],
     (secret, domain, epoch): (&Key, DomainId, EpochNumber),
@@ -94,7 +97,7 @@ pub fn encrypt_disk_keys(
     aead::seal(&key, entropy, context, &Zeroizing::new(disk_keys.concat()))
 }
 
-/// The disk keys that [`encrypt_disk_keys`] encrypted. None: somebody else made `encrypted`.
+/// Decrypts the output of [`encrypt_disk_keys`]. Returns `None` if authentication fails.
 pub fn decrypt_disk_keys(
     encrypted: &[u8],
     (secret, domain, epoch): (&Key, DomainId, EpochNumber),
@@ -105,29 +108,32 @@ pub fn decrypt_disk_keys(
     disk_keys.expose().chunks(KEY_LEN).map(|key| Key::from_slice(key).ok()).collect()
 }
 
-/// This node's share of one dealing.
+/// The content of a share file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredShare {
     /// The share, encrypted by the seal of the node.
     pub share: WrappedShare,
-    /// The dealing.
+    /// The signed dealing that the share belongs to.
     pub plan: Plan,
-    /// The last log entry that this node had applied when the share came. See [`Dealings`](crate::Dealings).
+    /// The node's last applied log index when the share arrived. See
+    /// [`DealingState`](crate::DealingState).
     pub log_index: u64,
-    /// Whether a node was stolen before this dealing. Whoever has no share of the dealing gets none later: the records that
-    /// name the others may come from the thief.
+    /// Whether the dealing follows the theft of a node. A member that missed the dealing gets no
+    /// share later, because the thief may have forged the member records.
     pub after_theft: bool,
-    /// The keys of the codes on the disk, encrypted with the disk secret.
+    /// The keys of the MACs on the disk, encrypted with the disk secret.
     disk_keys: Vec<u8>,
-    /// Binds the plan to the share. A thief who signed another plan for this share does not have the share.
+    /// A MAC that binds the plan to the share. A thief may be able to sign a different plan, but
+    /// lacks the share.
     plan_code: Vec<u8>,
 }
 
 impl StoredShare {
-    /// The share of `holder`, whose disk has its codes under the key `in_use`. `wrapped` is the share in `own`, encrypted.
+    /// Builds the share file of `holder`. `wrapped` is the wrapped form of `own`, and `in_use` is
+    /// the current key of the MACs on the disk.
     ///
-    /// Each share brings a new disk key, because somebody may know older root keys, and so the disk key in use. The disk
-    /// gets codes under the new key when the older shares are gone.
+    /// Every share brings a new disk key, because an attacker with an older root key knows the
+    /// current disk key. The disk switches to the new key after the older shares are deleted.
     pub fn new(
         (wrapped, own): (WrappedShare, &DealtShare),
         plan: Plan,
@@ -149,7 +155,7 @@ impl StoredShare {
         self.plan_code = hmac_sha256(&key, &[&self.context(holder)]).to_vec();
     }
 
-    /// Whether the plan came with the share `own` of `holder`.
+    /// Whether the plan's MAC verifies with `own`, the share of `holder`.
     pub(crate) fn is_bound(&self, own: &Share, holder: RaftId) -> bool {
         let key = labels::plan_code_key(&own.y);
         hmac_sha256_verify(&key, &[&self.context(holder)], &self.plan_code)
@@ -166,20 +172,21 @@ impl StoredShare {
         self.disk_keys = encrypt_disk_keys(disk_keys, under, &self.context(holder), entropy);
     }
 
-    /// The holder, and the plan as it is signed.
+    /// The associated data: the holder, and the digest of the plan.
     fn context(&self, holder: RaftId) -> Vec<u8> {
         [&holder.bytes()[..], &self.plan.digest(self.share.domain)].concat()
     }
 
-    /// The keys of the codes on the disk of `holder`, whose share this is: the next key, if the disk still has to get it,
-    /// and the key in use. None: the file was changed.
+    /// Decrypts the disk keys of `holder`: the next key if a switch is still due, then the current
+    /// key. Returns `None` if the file was altered.
     pub(crate) fn disk_keys(&self, disk_secret: &Key, holder: RaftId) -> Option<Vec<Key>> {
         let under = (disk_secret, self.share.domain, self.share.epoch);
         decrypt_disk_keys(&self.disk_keys, under, &self.context(holder))
     }
 
-    /// As [`StoredShare::disk_keys`], for who has the root key of this dealing. None also for another root key: somebody may
-    /// have written disk keys under a root key of their own.
+    /// Decrypts the disk keys of `holder` with the dealing's root key. Returns `None` for an
+    /// altered file, and for any other root key: an attacker may have written disk keys under a
+    /// made-up root key.
     pub fn disk_keys_by_root(&self, root: &Key, holder: RaftId) -> Option<Vec<Key>> {
         let WrappedShare { domain, epoch, .. } = self.share;
         if !self.plan.dealing.is_root(domain, root) {
@@ -188,7 +195,7 @@ impl StoredShare {
         self.disk_keys(&labels::disk_secret(root, domain, epoch, holder), holder)
     }
 
-    /// The content of the file.
+    /// Encodes the file.
     pub fn encode(&self) -> Vec<u8> {
         let Plan { dealing, operator, proof } = &self.plan;
         let (dealing, operator, proof) = (dealing.encode(), operator.encode(), proof.clone());
@@ -208,10 +215,10 @@ impl StoredShare {
         .encode_to_vec()
     }
 
-    /// Reads the content of a file.
+    /// Decodes and validates the file.
     ///
     /// # Errors
-    /// [`StoredShareError`] if the bytes are no share, no dealing, or do not belong together.
+    /// [`StoredShareError`] if the share or the plan is malformed, or the epochs differ.
     pub fn parse(bytes: &[u8]) -> Result<Self, StoredShareError> {
         if bytes.len() > STORED_SHARE_LEN_MAX {
             return Err(WrappedShareError::Encoding.into());
@@ -227,24 +234,22 @@ impl StoredShare {
     }
 }
 
-/// Why bytes are no plan of a dealing.
+/// A plan is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum PlanError {
-    /// The dealing.
     #[error(transparent)]
     Dealing(#[from] ShareEpochError),
-    /// The operator key.
     #[error(transparent)]
     Operator(#[from] OperatorKeyRecordError),
 }
 
-/// Why a file is no stored share.
+/// A share file is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum StoredShareError {
-    /// The share.
     #[error(transparent)]
     Share(#[from] WrappedShareError),
-    /// The plan of the dealing.
     #[error(transparent)]
     Plan(#[from] PlanError),
 }
@@ -256,7 +261,7 @@ mod tests {
     use super::*;
     use crate::{IdentityKey, OperatorGeneration, OperatorKey, OperatorSplit};
 
-    /// A thief who can use the HSM of a node has its share, and must not be able to write its disk.
+    /// A thief with access to a node's HSM has the share, but must not be able to forge the disk.
     #[test]
     fn a_share_alone_opens_no_disk_key() {
         let entropy = &mut SeededEntropy::from_number(1);
@@ -279,7 +284,7 @@ mod tests {
         assert!(stored.disk_keys(&own.share.y, me).is_none());
         assert!(stored.disk_keys_by_root(&root, RaftId(1)).is_none());
 
-        // Everybody can write disk keys under a root key of their own beside a genuine plan.
+        // Anyone can write disk keys under a made-up root key beside a genuine plan.
         let (mut forged, false_root) = (stored.clone(), Key::generate(entropy));
         let false_secret = labels::disk_secret(&false_root, domain, epoch, me);
         forged.set_disk_keys(&[&in_use], &false_secret, me, entropy);

@@ -1,7 +1,8 @@
-//! A node's own share as its disk holds it: wrapped by the node's seal.
+//! A node's share at rest, wrapped by the node's seal.
 //!
-//! Under the `operator` seal it is encrypted with HPKE to the operators' recovery key. Under the `pkcs11` seal it is what the token made of it. Either binds domain, epoch,
-//! place and the node's name.
+//! The `operator` seal encrypts the share with HPKE to the operators' recovery key. The `pkcs11`
+//! seal encrypts the share in the HSM token. Both seals bind the domain, the epoch, the x
+//! coordinate and the node name.
 
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError};
@@ -16,23 +17,23 @@ use crate::labels;
 use crate::operator::{OperatorKey, OperatorKeyRecord};
 
 const FORMAT: u32 = 1;
-/// As associated data has it where there is no operator key.
+/// The generation in the associated data of a share that no operator key wraps.
 const NO_GENERATION: OperatorGeneration = OperatorGeneration(0);
 
-/// The longest encoded wrapped share that is looked at, in bytes; a real one has about 120.
+/// The maximum length of an encoded wrapped share, in bytes. A typical share has about 120.
 pub const WRAPPED_SHARE_LEN_MAX: usize = 512;
 
-/// What protects a node's own share at rest.
+/// The mechanism that protects a node's share at rest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum SealKind {
-    /// The operators, who enter their shares at each start.
+    /// Operators enter their shares at every start.
     Operator,
-    /// A hardware security module, spoken to by PKCS#11.
+    /// A hardware security module, accessed through PKCS#11.
     Pkcs11,
 }
 
 impl SealKind {
-    /// As files, records and status have it.
+    /// The name of the seal in files, records and the status output.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Operator => "operator",
@@ -40,37 +41,37 @@ impl SealKind {
         }
     }
 
-    /// The seal of that name, if there is one.
+    /// The inverse of [`SealKind::as_str`].
     pub fn parse(name: &str) -> Option<Self> {
         [Self::Operator, Self::Pkcs11].into_iter().find(|kind| kind.as_str() == name)
     }
 }
 
-/// A wrapped share, checked as far as it can be without its seal.
+/// A wrapped share, validated as far as possible without unwrapping.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WrappedShare {
-    /// Of which domain.
+    /// The domain that the share belongs to.
     pub domain: DomainId,
-    /// Of which share epoch.
+    /// The dealing that the share belongs to.
     pub epoch: EpochNumber,
-    /// Its place.
+    /// The x coordinate of the share, 1 to 255.
     pub x: u8,
-    /// By what.
+    /// The key that wraps the share.
     pub wrap: Wrap,
     wrapped: Vec<u8>,
 }
 
-/// What a share is wrapped with.
+/// Identifies the key that wraps a share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Wrap {
-    /// The recovery key of that operator generation.
+    /// The recovery key of an operator generation.
     Operator(OperatorGeneration),
-    /// The token's key of the share's epoch.
+    /// The HSM key for the share's epoch.
     Pkcs11,
 }
 
 impl Wrap {
-    /// Which seal that is.
+    /// The seal that the key belongs to.
     pub fn kind(self) -> SealKind {
         match self {
             Self::Operator(_) => SealKind::Operator,
@@ -87,10 +88,10 @@ impl Wrap {
 }
 
 impl WrappedShare {
-    /// Encrypts the share of the node called `name` to the operators.
+    /// Encrypts the share of the node `name` to the operators.
     ///
     /// # Errors
-    /// [`HpkeError`] never happens for a record that an honest node wrote.
+    /// [`HpkeError`] never occurs for a record from an honest node.
     pub fn by_operators(
         operators: &OperatorKeyRecord,
         domain: DomainId,
@@ -104,22 +105,23 @@ impl WrappedShare {
         Ok(Self { domain, epoch, x: share.x, wrap, wrapped })
     }
 
-    /// What the token made of the share at `x`, given [`WrappedShare::token_aad`] with it.
+    /// Takes the HSM's ciphertext of the share at `x`, created with [`WrappedShare::hsm_aad`].
     pub fn by_token(domain: DomainId, epoch: EpochNumber, x: u8, wrapped: Vec<u8>) -> Self {
         Self { domain, epoch, x, wrap: Wrap::Pkcs11, wrapped }
     }
 
-    /// The associated data with which the token of the node called `name` wraps and unwraps.
+    /// The associated data for wrapping and unwrapping in the HSM of the node `name`.
     pub fn token_aad(domain: DomainId, epoch: EpochNumber, x: u8, name: &str) -> Vec<u8> {
         aad(domain, epoch, x, Wrap::Pkcs11, name)
     }
 
-    /// What to give to the token.
+    /// The ciphertext to pass to the HSM.
     pub fn wrapped(&self) -> &[u8] {
         &self.wrapped
     }
 
-    /// Decrypts the share of `member`, called `name`, with the operator key, and checks it against its epoch.
+    /// Decrypts the share of `member` with the operator key, and verifies the share against
+    /// `epoch`.
     ///
     /// # Errors
     /// [`UnwrapError`].
@@ -138,7 +140,7 @@ impl WrappedShare {
         self.unwrapped(y.expose(), epoch, member)
     }
 
-    /// The share of `member` out of what its seal gave back, checked against its epoch.
+    /// Verifies the unwrapped value `y` against `epoch`, and returns the share of `member`.
     ///
     /// # Errors
     /// [`UnwrapError`].
@@ -157,7 +159,7 @@ impl WrappedShare {
         Ok(share)
     }
 
-    /// What the file `shares/<epoch>` holds.
+    /// Encodes the wrapped share.
     pub fn encode(&self) -> Vec<u8> {
         self.to_proto().encode_to_vec()
     }
@@ -174,10 +176,10 @@ impl WrappedShare {
         }
     }
 
-    /// A file's content, checked.
+    /// Decodes and validates a wrapped share.
     ///
     /// # Errors
-    /// [`WrappedShareError`] if it is no wrapped share that this version knows.
+    /// [`WrappedShareError`] if the bytes are malformed or come from a newer version.
     pub fn parse(bytes: &[u8]) -> Result<Self, WrappedShareError> {
         if bytes.len() > WRAPPED_SHARE_LEN_MAX {
             return Err(WrappedShareError::Encoding);
@@ -216,41 +218,33 @@ fn aad(domain: DomainId, epoch: EpochNumber, x: u8, wrap: Wrap, name: &str) -> V
     labels::wrapped_share_aad(domain, epoch, x, wrap.generation(), seal, name)
 }
 
-/// Why bytes are no wrapped share.
+/// A wrapped share cannot be parsed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum WrappedShareError {
-    /// Not the protobuf message, or a field of it cannot be.
-    #[error("this is no wrapped share; if it is a file, the disk is damaged: enrol the node anew")]
+    #[error(
+        "the wrapped share is malformed; if the share file is damaged, empty the data directory, then run `conclave node replace`"
+    )]
     Encoding,
-    /// A format of a later version.
     #[error("the wrapped share has format {found}, this version knows {FORMAT}; upgrade the node")]
-    Format {
-        /// As written.
-        found: u32,
-    },
-    /// A seal that this version does not have.
-    #[error("the wrapped share is of a seal that this version does not know; upgrade the node")]
+    Format { found: u32 },
+    #[error("the wrapped share uses a seal that this version does not support; upgrade the node")]
     Seal,
 }
 
-/// Why a wrapped share did not open.
+/// A share cannot be unwrapped.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum UnwrapError {
-    /// It is of another epoch than it is wanted for.
-    #[error("the wrapped share is of epoch {found}, wanted is {wanted}")]
-    OtherEpoch {
-        /// The share's.
-        found: EpochNumber,
-        /// The record's.
-        wanted: EpochNumber,
-    },
-    /// It is under another operator key, or under a token's.
-    #[error("the wrapped share is under another seal than the key given")]
+    #[error("the wrapped share belongs to epoch {found}, not to epoch {wanted}")]
+    OtherEpoch { found: EpochNumber, wanted: EpochNumber },
+    #[error("the share is wrapped by a different operator key or by an HSM")]
     OtherSeal,
-    /// Key, name or content are not those it was wrapped with.
-    #[error("the wrapped share was changed, or is another node's; enrol the node anew")]
+    #[error(
+        "the wrapped share was changed, or belongs to another node; empty the data directory, then run `conclave node replace`"
+    )]
     NotAuthentic,
-    /// It opened, but is not what was dealt.
+    /// Decryption succeeded, but the result is not the dealt share.
     #[error(transparent)]
     Share(#[from] ShareError),
 }

@@ -1,4 +1,4 @@
-//! A module that is slow, fails once, fails always, hangs, and what a handle says meanwhile.
+//! The behaviour of a handle when the module is slow, fails or hangs.
 
 use std::time::{Duration, Instant};
 
@@ -16,7 +16,7 @@ const USER_NOT_LOGGED_IN: u64 = 0x101;
 const CRYPTOKI_NOT_INITIALIZED: u64 = 0x190;
 const VENDOR: u64 = 0x8000_0001;
 
-/// A handle through the faulty module, and something wrapped.
+/// A handle that uses the faulty module, and a wrapped share.
 struct Rig<'a> {
     sandbox: &'a Sandbox,
     hsm: Running,
@@ -120,7 +120,7 @@ fn errors_always_are_answered_and_named_until_they_end() {
             }
             rig.heal();
             rig.wait_ready();
-            // The last connection may have been lost to the last failure in this moment.
+            // The last injected fault may have just broken the connection.
             let began = Instant::now();
             while let Err(error) = block_on(rig.try_unwrap()) {
                 assert!(began.elapsed() < LONG, "{functions:?}: {error}");
@@ -150,7 +150,7 @@ fn a_slow_hsm_is_waited_for() {
         let wrapped =
             block_on(hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"))).unwrap();
         assert!(block_on(hsm.stop()));
-        // Connecting and unwrapping are some twenty calls, each of which takes its time.
+        // Connecting and unwrapping take about twenty calls, and every call is delayed.
         sandbox.control.set(&Faults { delay_ms: 2_000, ..Faults::default() });
         let hsm = Running::start(sandbox.faulty("n1"), Timing::default());
         let share = block_on(hsm.unwrap(label, Vec::new(), wrapped)).unwrap();
@@ -168,14 +168,15 @@ fn a_call_that_hangs_holds_up_nobody() {
             rig.wait_ready();
             rig.set(&[function], Faults { hang: true, ..Faults::default() });
             match function {
-                // Whoever asks first waits for the time limit.
+                // The first request waits for the timeout.
                 "C_Decrypt" => {
                     let error = block_on(rig.try_unwrap()).unwrap_err();
                     assert!(matches!(error, HsmError::NotAnswering { .. }), "{error}");
                 }
-                // The worker looks by itself.
+                // The worker's probe makes the call.
                 "C_GetSessionInfo" => {}
-                // A lost session is closed, the module finalised, and then there is a login.
+                // After a lost session, the worker closes the session, finalizes the module and
+                // logs in again.
                 _ => {
                     rig.sandbox.tokens.take_out();
                     wait_status(&rig.hsm, "the token to be missed", |s| s.state != HsmState::Ready);
@@ -186,7 +187,7 @@ fn a_call_that_hangs_holds_up_nobody() {
                 |s: &conclave_hsm::HsmStatus| matches!(s.state, HsmState::NotAnswering(_));
             let status = wait_status(&rig.hsm, "silence to be noticed", not_answering);
             assert!(status.to_string().contains("not answering for"), "{status}");
-            // Everybody after that hears so at once, however many they are.
+            // All later requests fail immediately.
             for _ in 0..200 {
                 let error = block_on(rig.try_unwrap()).unwrap_err();
                 assert!(matches!(error, HsmError::NotAnswering { .. }), "{function}: {error}");
@@ -195,7 +196,8 @@ fn a_call_that_hangs_holds_up_nobody() {
             rig.heal();
             rig.wait_ready();
             assert_eq!(block_on(rig.try_unwrap()), Ok(()), "{function}");
-            // Nothing had piled up: what follows is a connection and two requests, not two hundred.
+            // No backlog has built up: the calls belong to a connection and two requests, not two
+            // hundred.
             let more = rig.sandbox.control.calls().len() - calls;
             assert!(more < 120, "{function}: {more} calls");
         }
@@ -211,7 +213,8 @@ fn a_process_ends_though_a_call_hangs() {
         let error = block_on(rig.try_unwrap()).unwrap_err();
         assert!(matches!(error, HsmError::NotAnswering { .. }), "{error}");
         assert!(!block_on(rig.hsm.stop()), "it says that the call is still under way");
-        // That this process ends, and ends well, is asserted too: the call hangs before SoftHSM.
+        // `isolated` also asserts a clean exit. The exit is safe, because the call hangs before
+        // reaching SoftHSM.
     });
 }
 
@@ -264,7 +267,7 @@ fn a_token_may_choose_the_initialisation_vectors() {
     isolated("faults::a_token_may_choose_the_initialisation_vectors", |sandbox| {
         let label = label("conclave/d/n1/1");
         let with = |iv| Connector::new(Settings { iv, ..sandbox.faulty("n1") });
-        // SoftHSM itself leaves the zeros as they are. That must never be taken for an answer.
+        // SoftHSM leaves the zeros unchanged. A zero IV must never be accepted.
         let error = with(IvSource::Token).connect().unwrap().wrap(&label, b"", b"share");
         assert!(
             matches!(error, Err(HsmError::Unusable { function: "C_Encrypt", .. })),
@@ -281,7 +284,7 @@ fn a_token_may_choose_the_initialisation_vectors() {
         assert_ne!(one[17..29], [0; 12]);
         assert_eq!(session.unwrap(&label, b"", &one).unwrap().expose(), b"share");
         drop(session);
-        // Whose choice it was does not matter for opening.
+        // Unwrapping does not depend on the source of the IV.
         let session = with(IvSource::Node).connect().unwrap();
         assert_eq!(session.unwrap(&label, b"", &two).unwrap().expose(), b"share");
         let refused = session.wrap(&label, b"", b"share").unwrap_err();
@@ -290,7 +293,7 @@ fn a_token_may_choose_the_initialisation_vectors() {
     });
 }
 
-/// All of them, side by side.
+/// Runs all futures concurrently.
 async fn join_all<T>(futures: Vec<std::pin::Pin<Box<impl Future<Output = T>>>>) -> Vec<T> {
     let mut futures: Vec<_> = futures.into_iter().map(|future| (Some(future), None)).collect();
     std::future::poll_fn(|context| {

@@ -1,4 +1,4 @@
-//! What a key does, and what it cannot be made to do.
+//! Wrapping keys: round trips, destruction, and protection against extraction.
 
 use conclave_hsm::{Connector, HsmError, OVERHEAD, Remedy, Settings, TokenSelector};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
@@ -30,7 +30,7 @@ fn what_was_wrapped_unwraps_and_nothing_else_does() {
         let empty = session.wrap(&one, b"", b"").unwrap();
         assert!(session.unwrap(&one, b"", &empty).unwrap().is_empty());
 
-        // Other additional data, and any byte changed behind the key's id.
+        // Different associated data, and every changed byte after the key id.
         let not_authentic = HsmError::NotAuthentic { label: one.clone() };
         let other_aad = session.unwrap(&one, b"domain d, epoch 2", &wrapped).unwrap_err();
         assert_eq!(other_aad, not_authentic);
@@ -41,7 +41,7 @@ fn what_was_wrapped_unwraps_and_nothing_else_does() {
             let error = session.unwrap(&one, b"domain d, epoch 1", &altered).unwrap_err();
             assert_eq!(error, not_authentic, "byte {at}");
         }
-        // Another key, another id, another format, no bytes at all.
+        // A wrong key, a wrong id, a wrong format, and truncated input.
         session.wrap(&two, b"", SHARE).unwrap();
         let error = session.unwrap(&two, b"domain d, epoch 1", &wrapped).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: two });
@@ -77,7 +77,7 @@ fn a_destroyed_key_opens_nothing_and_the_others_stay() {
         assert_eq!(error, HsmError::KeyAbsent { label: labels[0].clone() });
         assert_eq!(error.remedy(), Remedy::NeedsPerson);
         assert_eq!(session.unwrap(&labels[1], b"", &wrapped[1]).unwrap().expose(), SHARE);
-        // A key made anew under the label is another key.
+        // A new key with the old label does not replace the destroyed key.
         session.wrap(&labels[0], b"", SHARE).unwrap();
         let error = session.unwrap(&labels[0], b"", &wrapped[0]).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: labels[0].clone() });
@@ -111,7 +111,7 @@ fn one_token_does_not_open_what_another_wrapped() {
         let first = sandbox.connector("n1").connect().unwrap();
         let serial = first.description().serial.clone();
         let wrapped = first.wrap(&label, b"", SHARE).unwrap();
-        // PKCS#11 has one state a process: one session at a time.
+        // PKCS#11 state is global to the process, so only one session exists at a time.
         let busy = sandbox.connector("n2").connect().err().unwrap();
         assert!(matches!(busy, HsmError::ModuleInUse { .. }), "{busy}");
         drop(first);
@@ -120,7 +120,7 @@ fn one_token_does_not_open_what_another_wrapped() {
         assert_ne!(second.description().serial, serial);
         let error = second.unwrap(&label, b"", &wrapped).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: label.clone() });
-        // Not even with a key of its own under that label.
+        // Unwrapping also fails if the second token has a key with the same label.
         second.wrap(&label, b"", SHARE).unwrap();
         let error = second.unwrap(&label, b"", &wrapped).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: label.clone() });
@@ -137,7 +137,7 @@ fn a_key_cannot_be_taken_out() {
         let label = label("conclave/d/n1/1");
         sandbox.connector("n1").connect().unwrap().wrap(&label, b"", SHARE).unwrap();
 
-        // As somebody who has the PIN and any other program.
+        // An attacker has the PIN and calls the module directly.
         let (_library, session) = logged_in("n1");
         let found = session.find_objects(&[Attribute::Label(b"conclave/d/n1/1".to_vec())]).unwrap();
         let [key] = found[..] else { panic!("{found:?}") };
@@ -247,7 +247,7 @@ fn a_key_that_somebody_else_made_is_not_used() {
         }
         let error = session.wrap(&label("twice"), b"", SHARE).unwrap_err();
         assert_eq!(error, HsmError::DuplicateKeys { label: label("twice"), found: 2 });
-        // Destroying takes all of them.
+        // `destroy` removes all keys with the label.
         assert!(session.destroy(&label("twice")).unwrap());
         session.wrap(&label("twice"), b"", SHARE).unwrap();
     });
@@ -275,7 +275,7 @@ fn a_token_that_is_not_there_is_said_so() {
     });
 }
 
-/// What a token wrapped once, every version can unwrap. Computed with Python's `cryptography`:
+/// Every version must unwrap the output of older versions. Computed with Python's `cryptography`:
 /// `AESGCM(bytes(range(32))).encrypt(bytes([9] * 12), b"golden share bytes", b"golden aad")`.
 #[test]
 fn golden_bytes_unwrap() {
@@ -308,7 +308,7 @@ fn golden_bytes_unwrap() {
     });
 }
 
-/// A session of another program. The module is finalised when the library goes.
+/// Logs in directly, as a different program would. Dropping the guard finalizes the module.
 fn logged_in(token: &str) -> (Finalised, Session) {
     let library = Pkcs11::new(conclave_hsm_faults::softhsm::module()).unwrap();
     library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();

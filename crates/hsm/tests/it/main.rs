@@ -1,9 +1,9 @@
-//! Tests against the real SoftHSM 2, some of them through a module that fails as it is told.
+//! Tests against the real SoftHSM 2, partly through a proxy that injects faults.
 //!
-//! Each runs in a process of its own: SoftHSM reads its configuration from the environment, and
-//! PKCS#11 has one state a process.
+//! Every test runs in a separate process, because SoftHSM reads its configuration from the
+//! environment, and PKCS#11 state is global to the process.
 
-#![allow(clippy::unwrap_used, reason = "a helper that fails fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod faults;
 mod keys;

@@ -1,4 +1,4 @@
-//! Where the PIN comes from, and that a wrong one is spent once.
+//! PIN sources, and the protection against locking the token.
 
 use conclave_hsm::{Connector, HsmError, PinSource, Remedy, Settings};
 use conclave_hsm_faults::control::Faults;
@@ -50,7 +50,8 @@ fn a_wrong_pin_is_tried_once() {
         }
         assert_eq!(sandbox.control.count("C_Login"), 1);
 
-        // Another PIN is another try; the right one ends the matter, and so does its return.
+        // A changed PIN gets a new attempt. A successful login clears the record of the refused
+        // PIN.
         std::fs::write(&pin, "another wrong one").unwrap();
         connector.connect().err().unwrap();
         connector.connect().err().unwrap();
@@ -74,7 +75,7 @@ fn the_last_try_is_left_to_a_person() {
         flags(COUNT_LOW | FINAL_TRY | LOCKED);
         assert_eq!(connector.connect().err().unwrap(), HsmError::PinLocked);
         assert_eq!(sandbox.control.count("C_Login"), 0);
-        // Somebody else's one mistake does not keep a node sealed.
+        // A single wrong PIN from a different program does not keep a node sealed.
         flags(COUNT_LOW);
         connector.connect().unwrap();
     });

@@ -1,4 +1,4 @@
-//! A process of its own with a folder of its own, and two tokens in it.
+//! Runs a test in a separate process, with two tokens in a temporary directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,7 +12,7 @@ use conclave_hsm_faults::control::Control;
 use conclave_hsm_faults::softhsm::{self, SoftHsm};
 
 pub(crate) const PIN: &str = "1234-5678";
-/// Generous: tests wait for conditions, this only ends a wait that would never end.
+/// A generous timeout. Tests wait for conditions, so only a failing test reaches the timeout.
 pub(crate) const LONG: Duration = Duration::from_secs(60);
 
 const FOLDER: &str = "CONCLAVE_HSM_SANDBOX";
@@ -23,8 +23,8 @@ pub(crate) struct Sandbox {
     pub(crate) control: Control,
 }
 
-/// Runs `body` in a new process, in which `SOFTHSM2_CONF` names two tokens, `n1` and `n2`. `test` is
-/// the full name of the test that calls this.
+/// Runs `body` in a new process with two tokens, `n1` and `n2`. `test` is the full name of the
+/// calling test.
 pub(crate) fn isolated(test: &str, body: impl FnOnce(&Sandbox)) {
     if let Some(folder) = std::env::var_os(FOLDER) {
         let folder = PathBuf::from(folder);
@@ -68,7 +68,7 @@ pub(crate) fn restrict(path: &Path) {
 }
 
 impl Sandbox {
-    /// Runs the same test once more, as a process after this one would, with a variable set.
+    /// Runs the test again in a new process, with `variable` set, to simulate a restart.
     pub(crate) fn again(&self, test: &str, variable: &str) {
         run_again(test, &self.folder, &[(variable, "1")]);
     }
@@ -77,7 +77,7 @@ impl Sandbox {
         self.folder.join(name)
     }
 
-    /// The token of that label, through SoftHSM itself.
+    /// Settings that reach `token` directly through SoftHSM.
     pub(crate) fn settings(&self, token: &str) -> Settings {
         Settings {
             module: softhsm::module(),
@@ -87,7 +87,7 @@ impl Sandbox {
         }
     }
 
-    /// The same through the faulty module.
+    /// Settings that reach `token` through the faulty module.
     pub(crate) fn faulty(&self, token: &str) -> Settings {
         Settings { module: conclave_hsm_faults::module_path(), ..self.settings(token) }
     }
@@ -97,8 +97,8 @@ impl Sandbox {
     }
 }
 
-/// A handle that is stopped at the end, as a node stops its own: a process that ends while a call
-/// is under way in SoftHSM may never end.
+/// A handle that stops the worker on drop, as a node does. A process may hang at exit while a call
+/// into SoftHSM is in progress.
 pub(crate) struct Running(Hsm);
 
 impl Running {
@@ -121,7 +121,7 @@ impl Drop for Running {
     }
 }
 
-/// Times for tests: the same order, shorter.
+/// Shorter timeouts and intervals, for tests.
 pub(crate) fn brisk() -> Timing {
     Timing {
         call: Duration::from_secs(1),
@@ -140,7 +140,7 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(future)
 }
 
-/// Waits until the status is as wanted.
+/// Waits until the status satisfies `wanted`.
 pub(crate) fn wait_status(hsm: &Hsm, what: &str, wanted: impl Fn(&HsmStatus) -> bool) -> HsmStatus {
     let began = Instant::now();
     loop {

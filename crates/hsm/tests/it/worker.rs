@@ -1,4 +1,4 @@
-//! The worker against SoftHSM itself: the token goes and comes back.
+//! The worker against SoftHSM, with a token that is removed and restored.
 
 use conclave_crypto::Secret;
 use conclave_hsm::{Hsm, HsmError, HsmState, Remedy, Timing};
@@ -8,7 +8,7 @@ use crate::sandbox::{PIN, Running, block_on, brisk, isolated, label, wait_status
 #[test]
 fn a_handle_wraps_and_unwraps() {
     isolated("worker::a_handle_wraps_and_unwraps", |sandbox| {
-        // At once: the first connection is waited for.
+        // An immediate request waits for the first connection.
         let hsm = Running::start(sandbox.settings("n1"), Timing::default());
         let label = label("conclave/d/n1/1");
         block_on(async {
@@ -41,7 +41,7 @@ fn a_stop_lets_go_of_the_module_and_the_next_start_takes_it() {
             assert_eq!(clone.status().state, HsmState::Waiting(HsmError::WorkerEnded));
             sandbox.connector("n1").connect().unwrap();
         }
-        // While it waits as well.
+        // A disconnected worker stops too.
         sandbox.tokens.take_out();
         let hsm = Running::start(sandbox.settings("n1"), Timing::default());
         wait_status(&hsm, "the token to be missed", |s| matches!(s.state, HsmState::Waiting(_)));
@@ -107,8 +107,8 @@ fn a_request_notices_the_token_s_absence_by_itself() {
         let wrap = || hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrap()).unwrap();
         sandbox.tokens.take_out();
-        // Never "the key is absent", which would have somebody enrol the node anew; and no second
-        // key is made.
+        // The error must not be `KeyAbsent`, which tells the operator to replace the node. And
+        // `wrap` must not generate a second key.
         let unwrapped = hsm.unwrap(label.clone(), Vec::new(), wrapped.clone());
         let error = block_on(unwrapped).unwrap_err();
         assert_eq!(error.remedy(), Remedy::RetryLater, "{error}");
@@ -142,7 +142,7 @@ fn a_corrected_pin_is_noticed_without_a_restart() {
         let hsm = Running::start(sandbox.faulty("n1"), brisk());
         let status = wait_status(&hsm, "the PIN to be refused", |s| s.state.needs_person());
         assert!(status.to_string().contains("refused the PIN"), "{status}");
-        // Long enough for several more tries, if there were any.
+        // Long enough for several more login attempts, if the worker made any.
         let calls = || sandbox.control.calls().len();
         let before = calls();
         std::thread::sleep(brisk().backoff_max * 3);

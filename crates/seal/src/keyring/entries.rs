@@ -1,4 +1,5 @@
-//! Sealing audit entries, so that the store and the disk see commitments only, and opening them.
+//! Encrypts and decrypts audit entries. The store and the disk see only commitments and
+//! ciphertexts.
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
@@ -10,19 +11,19 @@ use crate::labels;
 
 const SALT_LEN: usize = 32;
 
-/// A sealed audit entry, opened, and found to be what its commitment stands for.
+/// A decrypted audit entry that matches its commitment.
 #[derive(Debug, Clone, PartialEq)]
 pub struct OpenedEntry {
     /// The salt of the commitment.
     pub salt: [u8; SALT_LEN],
-    /// The canonical encoding that was committed to.
+    /// The canonical encoding that the commitment covers.
     pub encoded: Vec<u8>,
-    /// The entry.
+    /// The decoded form of `encoded`.
     pub entry: Entry,
 }
 
 impl Keyring {
-    /// Seals an audit entry under the newest audit key.
+    /// Encrypts an audit entry under the newest audit key.
     pub fn seal_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> SealedEntry {
         let (&number, key) =
             self.secrets.audit.last_key_value().expect("a keyring has at least one audit key");
@@ -31,7 +32,7 @@ impl Keyring {
         SealedEntry { key: number, commitment, sealed }
     }
 
-    /// Opens an audit entry, whichever key it is under, and checks its commitment.
+    /// Decrypts an audit entry under any audit key, and verifies the commitment.
     ///
     /// # Errors
     /// [`EntryError`].
@@ -59,25 +60,18 @@ fn commit(entry: &Entry, entropy: &mut dyn Entropy) -> (Vec<u8>, Vec<u8>) {
     (commitment, Opening { salt: salt.to_vec(), entry }.encode_to_vec())
 }
 
-/// Why an audit entry did not open.
+/// An audit entry cannot be decrypted or verified.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum EntryError {
-    /// Its audit key is not in this keyring.
-    #[error("the entry is under audit key {key}, which is not here")]
-    UnknownKey {
-        /// Its number.
-        key: u32,
-    },
-    /// It was changed, or is another domain's.
-    #[error("the entry was not sealed under audit key {key} of this domain")]
-    NotAuthentic {
-        /// Its number.
-        key: u32,
-    },
-    /// What came out is no entry.
-    #[error("the entry opens, but to something that this version does not know")]
+    #[error("the audit entry is encrypted under audit key {key}, which this node does not have")]
+    UnknownKey { key: u32 },
+    #[error(
+        "the audit entry failed authentication under audit key {key}: the entry was altered, or belongs to another domain"
+    )]
+    NotAuthentic { key: u32 },
+    #[error("this version cannot decode the decrypted audit entry")]
     Encoding,
-    /// It says something else than what the chain committed to.
-    #[error("the entry is not the one that the chain committed to")]
+    #[error("the audit entry does not match its commitment in the hash chain")]
     Commitment,
 }

@@ -1,8 +1,9 @@
-//! Sealing import tokens: what a caller holds between asking how to wrap key material and importing it.
+//! Encrypts import tokens: the state that a caller holds between `GetParametersForImport` and
+//! `ImportKeyMaterial`.
 //!
-//! What is in one is the caller's to say; here it is bound to the key that it is for. Nobody keeps a
-//! token, so it is never sealed again. It opens until the domain key is replaced: whoever stole the old
-//! one could read the key material that comes with an older token.
+//! The content is opaque here, and is bound to the target key. The server stores no tokens, so
+//! tokens are never re-encrypted. A rotation of the domain key invalidates all tokens, because a
+//! thief of the old domain key could read key material that is imported with an old token.
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
@@ -12,7 +13,7 @@ use super::Keyring;
 use crate::labels;
 
 impl Keyring {
-    /// Seals the content of an import token for the key `key_id` alone, under the current domain key.
+    /// Encrypts an import token under the current domain key, bound to `key_id`.
     pub fn seal_import_token(
         &self,
         key_id: &[u8; 16],
@@ -26,10 +27,11 @@ impl Keyring {
         sealed
     }
 
-    /// What [`Keyring::seal_import_token`] sealed.
+    /// Decrypts the output of [`Keyring::encrypt_import_token`].
     ///
     /// # Errors
-    /// [`ImportTokenError`] if it was not sealed for this key in this domain, or the domain key was replaced.
+    /// [`ImportTokenError`] if the token is not for `key_id` in this domain, or the domain key was
+    /// rotated.
     pub fn open_import_token(
         &self,
         key_id: &[u8; 16],
@@ -47,16 +49,13 @@ impl Keyring {
     }
 }
 
-/// Why an import token did not open.
+/// An import token cannot be decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum ImportTokenError {
-    /// Another key's, another domain's, or a changed one.
-    #[error("the import token was not sealed for this key")]
+    /// The token was altered, or belongs to a different key or domain.
+    #[error("the import token was not issued for this key")]
     NotAuthentic,
-    /// Under a domain key that was replaced.
-    #[error("the import token is under domain key {epoch}, which was replaced")]
-    Replaced {
-        /// Under which domain key.
-        epoch: u32,
-    },
+    #[error("the import token is encrypted under domain key {epoch}, which was replaced")]
+    Replaced { epoch: u32 },
 }

@@ -1,4 +1,4 @@
-//! Reading a keyring out of the applied state, and writing the records it is read from.
+//! Loads a keyring from the applied state, and creates the keyring records of a new domain.
 
 use std::collections::BTreeMap;
 
@@ -18,20 +18,21 @@ use crate::ids::{DomainId, EpochNumber};
 use crate::labels;
 use crate::operator::OperatorKeyRecord;
 
-/// How many record ids are listed at once.
+/// The number of record ids per listing.
 const PAGE: usize = 256;
 
-/// The records that a keyring is read from: those that may grow in number …
+/// The kinds of a keyring's source records that grow in number.
 const NUMBERED: [Kind; 1] = [Kind::AuditKey];
-/// … and those of which there is one.
+/// The kinds of a keyring's source records that exist once.
 const SINGLE: [Kind; 5] =
     [Kind::Domain, Kind::DomainKeys, Kind::OperatorKey, Kind::IndexKey, Kind::AuditSigningKey];
 
 impl Keyring {
-    /// The keyring of the domain of whose dealings one has the root key `root`, out of its records.
+    /// Loads the keyring from the records, with the root key of any active dealing.
     ///
     /// # Errors
-    /// [`KeyringError`] if `root` is not this domain's, or a record is missing or does not open.
+    /// [`KeyringError`] if `root` is not an active root key, or a record is missing or cannot be
+    /// decrypted.
     pub fn open(root: &Key, view: &dyn View) -> Result<Self, KeyringError> {
         let blob = public(view, Kind::Domain)?;
         let domain = record::Domain::decode(&*blob)
@@ -46,12 +47,14 @@ impl Keyring {
         Self::read(domain, root, (keys.current, domain_keys), None, view)
     }
 
-    /// The next keyring, if a record that this one was read from has changed; else `None`, for the
-    /// price of comparing digests. When a new root key was dealt, the domain keys are those that are
-    /// here, until [`Keyring::open`] has been given the new one.
+    /// Loads a new keyring if a source record has changed. Otherwise only compares digests and
+    /// returns `None`.
+    ///
+    /// After a dealing, the new keyring reuses the domain keys in memory, until the node calls
+    /// [`Keyring::open`] with the new root key.
     ///
     /// # Errors
-    /// [`KeyringError`] as [`Keyring::open`].
+    /// See [`Keyring::open`].
     pub fn refreshed(&self, view: &dyn View) -> Result<Option<Self>, KeyringError> {
         if digests(view) == self.read {
             return Ok(None);
@@ -65,8 +68,8 @@ impl Keyring {
             let kept = self.domain_keys.iter().filter(|(epoch, _)| wrapped(epoch));
             kept.map(|(&epoch, key)| (epoch, key.duplicate())).collect()
         } else {
-            // A domain key has come that takes the new root key. Until then nothing that this one
-            // seals commits, for it is guarded on the record that this one was read from.
+            // A new domain key needs the new root key. Keeping the stale keyring is safe: its txns
+            // cannot commit, because they are guarded on the old domain-keys record.
             return Ok(None);
         };
         let root = (self.root.duplicate(), self.root_epoch);
@@ -74,8 +77,10 @@ impl Keyring {
         Self::read(self.domain, root, (keys.current, domain_keys), identity, view).map(Some)
     }
 
-    /// The rest, once there are domain keys. `identity` stays if the record of the operators' key does not open it: the
-    /// record is encrypted to a newer root key, or a stolen member damaged it.
+    /// Loads the remaining keys, given the domain keys.
+    ///
+    /// `identity` is the fallback if the operator key record does not yield the identity key: the
+    /// record is encrypted under a newer root key, or a compromised member has damaged the record.
     fn read(
         domain: DomainId,
         (root, root_epoch): (Key, EpochNumber),
@@ -98,7 +103,7 @@ impl Keyring {
         Ok(Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, read))
     }
 
-    /// The one place that a keyring is put together. `current` must be among `domain_keys`.
+    /// The only constructor of a keyring. `current` must be among `domain_keys`.
     pub(super) fn assemble(
         domain: DomainId,
         root: Key,
@@ -112,7 +117,8 @@ impl Keyring {
         Self { domain, root, root_epoch, current, domain_keys, secrets, token_key, read }
     }
 
-    /// The first keyring of a new domain, all keys drawn but the root key and the identity key.
+    /// Creates the first keyring of a new domain. Generates all keys except the root key and the
+    /// identity key.
     pub(crate) fn create(
         domain: DomainId,
         root: Key,
@@ -130,12 +136,13 @@ impl Keyring {
         Self::assemble(domain, root, root_epoch, 1, domain_keys, secrets, BTreeMap::new())
     }
 
-    /// What a founding has written is as good as read: txns are guarded on it.
+    /// Uses the records of the init txn as source records, so later txns have the right guards.
     pub(crate) fn note_written(&mut self, records: &[(RecordId, Vec<u8>)]) {
         self.read = records.iter().map(|(id, blob)| (*id, BlobDigest::of(blob))).collect();
     }
 
-    /// The blobs of the records that [`Keyring::open`] reads, the domain and share epoch aside.
+    /// Encodes the records of the domain keys, the index key, the audit signing key and the audit
+    /// keys.
     pub(crate) fn records(&self, entropy: &mut dyn Entropy) -> Vec<(RecordId, Vec<u8>)> {
         let wraps = self.wrap_domain_keys(&self.root, self.root_epoch, entropy);
         let keys = record::DomainKeys { current: self.current, wraps, since_ms: 0 };
@@ -164,7 +171,7 @@ impl Keyring {
     }
 }
 
-/// The plaintext of a record that holds one key.
+/// Encodes the plaintext of a record that holds a single key.
 pub(super) fn secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
     let mut message = record::SecretKey { key: key.to_vec(), number };
     let plaintext = Zeroizing::new(message.encode_to_vec());
@@ -226,7 +233,8 @@ impl Reader<'_> {
 
     fn audit_keys(&self) -> Result<BTreeMap<u32, Key>, KeyringError> {
         let mut keys = BTreeMap::new();
-        // Numbered from 1. What comes after a gap is not ours, and the next key would have no number.
+        // Audit keys are numbered from 1 without gaps. A key after a gap was planted, and could
+        // leave no number for the next key.
         for number in 1.. {
             let id = RecordId::numbered(Kind::AuditKey, number.into());
             if self.view.digest(&id).is_none() {
@@ -268,45 +276,26 @@ fn list_all(view: &dyn View, kind: Kind) -> Vec<RecordId> {
     }
 }
 
-/// Why a keyring could not be read.
+/// A keyring cannot be loaded.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum KeyringError {
-    /// The root key does not fit the share-epoch record's check value.
-    #[error("the root key is not this domain's")]
+    /// The root key matches no check value in the share-epoch record.
+    #[error("the root key does not belong to an active share epoch of this domain")]
     OtherRoot,
-    /// The applied state lacks a record; it does not lack it once the node has caught up.
-    #[error("record {record} is not there; wait until the node has caught up")]
-    Missing {
-        /// Which one.
-        record: RecordId,
-    },
-    /// The share-epoch record is broken.
+    #[error("record {record} is missing; wait until the node has caught up")]
+    Missing { record: RecordId },
     #[error(transparent)]
     ShareEpoch(#[from] ShareEpochError),
-    /// A public record is broken.
-    #[error(
-        "the public record {kind:?} is not what this version knows; upgrade or rebuild the node"
-    )]
-    Public {
-        /// Which one.
-        kind: Kind,
-    },
-    /// A domain key does not unwrap under the root key, or the current one has no wrap.
-    #[error("domain key {epoch} does not open under the root key")]
-    DomainKey {
-        /// Which one.
-        epoch: u32,
-    },
-    /// A sealed record does not open.
+    #[error("this version cannot read the public record {kind:?}; upgrade or rebuild the node")]
+    Public { kind: Kind },
+    /// A wrap fails authentication, or the current domain key has no wrap.
+    #[error("cannot decrypt domain key {epoch} with the root key")]
+    DomainKey { epoch: u32 },
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// A sealed record opens, but holds no key.
-    #[error("record {record} holds no key that this version knows; upgrade or rebuild the node")]
-    Secret {
-        /// Which one.
-        record: RecordId,
-    },
-    /// The disk.
+    #[error("this version cannot read the key in record {record}; upgrade or rebuild the node")]
+    Secret { record: RecordId },
     #[error(transparent)]
     Read(#[from] ReadError),
 }

@@ -1,8 +1,9 @@
-//! Sealing records again under the newest domain key, page by page, and the proof that none is left.
+//! Re-encrypts records under the newest domain key, page by page, and proves that no stale record
+//! is left.
 //!
-//! What is left to do is told by the records alone, so it can be broken off anywhere and begun anew on
-//! any node. Two nodes at it at once do work for nothing, and no harm: each write is guarded on the
-//! blob that it was made from.
+//! The records alone determine the remaining work, so a scan can stop at any point and restart on
+//! any node. Concurrent scans waste work but are safe, because every write is guarded on the blob
+//! that was read.
 
 use std::sync::Arc;
 
@@ -14,17 +15,17 @@ use prost::Message;
 use super::rotation::DomainKeyEpochs;
 use super::{Keyring, RecordError};
 
-/// Records looked at in one page: the reading of a page holds up whoever applies.
+/// The maximum number of records per page. Reading a page blocks the application of log entries.
 pub const PAGE_RECORDS_MAX: usize = 32;
 
-/// A page ends early with this many bytes of blobs to be sealed again: what is written fits into a
-/// txn with room to spare.
+/// The maximum size of the stale records on a page, in bytes. The writes of a page then fit easily
+/// into a txn.
 pub const PAGE_BYTES_MAX: usize = 256 << 10;
 
-/// One walk over all sealed records, in order of kind and id.
+/// A scan over all encrypted records, ordered by kind and id.
 #[derive(Debug)]
 pub struct Walk {
-    /// Records under epochs below this one are what it looks for.
+    /// Records under a lower epoch are stale.
     newest: u32,
     after: Option<RecordId>,
     kind: Option<Kind>,
@@ -32,7 +33,7 @@ pub struct Walk {
     seen: u64,
 }
 
-/// A page of the walk, as one reading shows it.
+/// A page of a scan, read from a single view.
 #[derive(Debug)]
 pub struct Page {
     /// The records under older domain keys.
@@ -45,32 +46,33 @@ pub struct Page {
 /// A record under an older domain key.
 #[derive(Debug, Clone)]
 pub struct Older {
-    /// Which one.
+    /// The id of the record.
     pub id: RecordId,
-    /// As it was read.
+    /// The ciphertext as read.
     pub blob: Arc<[u8]>,
-    /// That it still is what was read.
+    /// The guard that fails if the record has changed since the read.
     pub guard: Option<GuardDigest>,
 }
 
-/// Says that every sealed record was seen under some epoch or a later one. Records never go back, so
-/// it stays true (see [`super::rotation`]). Only a [`Walk`] makes one.
+/// Proof that every encrypted record is under a given epoch or a later epoch. Records never return
+/// to an older epoch, so the proof stays valid (see [`super::rotation`]). Only a [`RecordScan`]
+/// creates the proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NothingOlder(u32);
 
 impl NothingOlder {
-    /// The epoch below which there is nothing.
+    /// The lowest epoch that a record can have.
     pub fn than(self) -> u32 {
         self.0
     }
 }
 
 impl Walk {
-    /// At the beginning, looking for what is under older domain keys than the current one in `view`.
+    /// Starts a scan for records under older domain keys than the current key in `view`. Returns
     /// `None` if `view` has no domain keys.
     ///
     /// # Errors
-    /// [`ReadError`] if the disk does not give the record.
+    /// [`ReadError`] if the disk read fails.
     pub fn new(view: &dyn View) -> Result<Option<Self>, ReadError> {
         let epochs = DomainKeyEpochs::read(view)?;
         let kind = sealed_kinds().next();
@@ -83,31 +85,31 @@ impl Walk {
         }))
     }
 
-    /// The epoch that it looks for older ones than.
+    /// The current domain key epoch at the start of the scan.
     pub fn newest(&self) -> u32 {
         self.newest
     }
 
-    /// How many records on the pages passed were under older domain keys when they were read.
+    /// The number of scanned records that were stale when read.
     pub fn older(&self) -> u64 {
         self.older
     }
 
-    /// How many records it has passed.
+    /// The number of scanned records.
     pub fn seen(&self) -> u64 {
         self.seen
     }
 
-    /// Whether all pages are passed.
+    /// Whether the scan has advanced past the last page.
     pub fn is_over(&self) -> bool {
         self.kind.is_none()
     }
 
-    /// The next page. Looking does not move on: a page whose txn conflicted is looked at again.
-    /// `view` must have applied at least what the readings before it had.
+    /// Reads the next page without advancing, so a page can be read again after a txn conflict.
+    /// `view` must not be older than the views of earlier pages.
     ///
     /// # Errors
-    /// [`WalkError`] if a blob cannot be had, or is no sealed record.
+    /// [`RecordScanError`] if a blob cannot be read or is not an encrypted record.
     pub fn look(&self, view: &dyn View) -> Result<Page, WalkError> {
         let mut page = Page { older: Vec::new(), seen: 0, after: self.after, kind: self.kind };
         let Some(kind) = self.kind else { return Ok(page) };
@@ -134,25 +136,25 @@ impl Walk {
         Ok(page)
     }
 
-    /// Moves on to what comes after `page`.
+    /// Advances the scan past `page`.
     pub fn pass(&mut self, page: &Page) {
         self.older += page.older.len() as u64;
         self.seen += page.seen;
         (self.after, self.kind) = (page.after, page.kind);
     }
 
-    /// The proof, if it is over and has found nothing.
+    /// Returns the proof if the scan has finished without finding a stale record.
     pub fn nothing_older(&self) -> Option<NothingOlder> {
         (self.is_over() && self.older == 0).then_some(NothingOlder(self.newest))
     }
 }
 
 impl Keyring {
-    /// These records sealed again under the current domain key. To be committed under their guards
+    /// Re-encrypts records under the current domain key. Commit the writes with the records' guards
     /// and [`Keyring::domain_keys_guard`].
     ///
     /// # Errors
-    /// [`RecordError`] if one does not open.
+    /// [`RecordError`] if a record cannot be decrypted.
     pub fn seal_again(
         &self,
         older: &[Older],
@@ -166,7 +168,7 @@ impl Keyring {
     }
 }
 
-/// The domain key epoch that a sealed record names in clear; `None` if it is no sealed record.
+/// The domain key epoch in the header of an encrypted record, or `None` for a malformed blob.
 pub fn sealed_epoch(blob: &[u8]) -> Option<u32> {
     record::SealedBlob::decode(blob).ok().map(|blob| blob.epoch)
 }
@@ -175,16 +177,12 @@ fn sealed_kinds() -> impl Iterator<Item = Kind> {
     Kind::ALL.into_iter().filter(|kind| !kind.is_public())
 }
 
-/// Why a page could not be read. The state of a healthy replica never gives a reason.
+/// A page cannot be read. The error never occurs on a healthy replica.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum WalkError {
-    /// The disk.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// Something else lies under a sealed kind's id.
-    #[error("record {record} is no sealed record")]
-    NotSealed {
-        /// Which one.
-        record: RecordId,
-    },
+    #[error("record {record} is not an encrypted record")]
+    NotSealed { record: RecordId },
 }

@@ -1,17 +1,16 @@
-//! The domain key's epochs: a new one put to use, old ones retired.
+//! Rotates the domain key, and retires old domain keys.
 //!
-//! A rotation writes the domain-keys record with one more wrap and `current` moved to it. From then
-//! on everything is sealed under the new epoch; what lies under older ones is sealed again in the
-//! background ([`super::resealing`]), and once nothing is left their wraps go.
+//! A rotation adds a wrap to the domain-keys record and makes the new epoch current. New data is
+//! then encrypted under the new epoch. Older records are re-encrypted in the background
+//! ([`super::reencryption`]). When no stale record is left, the old wraps are deleted.
 //!
-//! **Invariant: whoever seals is guarded.** Every txn that writes a sealed record, or keeps a sealed
-//! answer, is guarded on the domain-keys record that its keyring was read from
-//! ([`Keyring::domain_keys_guard`]). So no txn that takes effect after a rotation brings anything
-//! under an older epoch, however stale the node that decided it, and a record that was seen under
-//! the newest epoch never goes back. That is why one walk over all records, page by page, proves that an
-//! epoch is out of use.
+//! **Invariant: every encrypting txn is guarded.** A txn that writes an encrypted record or an
+//! idempotency record is guarded on the domain-keys record of its keyring
+//! ([`Keyring::domain_keys_guard`]). So after a rotation, even a stale node cannot commit data
+//! under an older epoch, and a record never returns to an older epoch. Therefore a single paged
+//! scan over all records proves that an epoch is unused.
 //!
-//! Not here: replacing the root key, which wraps the same epochs anew.
+//! For the replacement of the root key, which rewraps the existing epochs, see [`crate::dealing`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,46 +26,48 @@ use super::{Keyring, seal_blob, wrap_domain_key};
 
 use crate::epochs::ShareEpochs;
 
-/// Epochs of the domain key that are kept at once. More than two are there only while rotations come
-/// faster than records are sealed again.
+/// The maximum number of domain key epochs at a time. More than two exist only while rotations
+/// outpace re-encryption.
 pub const DOMAIN_KEYS_MAX: usize = 16;
 
-/// An old epoch is not retired before the newest has been in use for this long, in milliseconds of
-/// cluster time. The answers kept for retries are not sealed again. None is under an old epoch that
-/// committed after the rotation; clients retry for 30 s, a node works on one for 8 s, and the
-/// rotation was decided at most 5 s before its stamp.
+/// The minimum age of the newest epoch before older epochs are retired, in milliseconds of cluster
+/// time.
+///
+/// Idempotency records are not re-encrypted, so the old key must outlive all retries of mutations
+/// that committed before the rotation. Clients retry for 30 s, a node works on a request for 8 s,
+/// and the rotation was decided at most 5 s before its timestamp.
 pub const RETIRE_AFTER_MS: u64 = 45_000;
 
 const RECORD: RecordId = RecordId::singleton(Kind::DomainKeys);
 const SHARE_EPOCH: RecordId = RecordId::singleton(Kind::ShareEpoch);
 
-/// The public side of the domain keys: which epochs there are.
+/// The public part of the domain-keys record.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainKeyEpochs {
-    /// What is sealed is sealed under this one.
+    /// The epoch that encrypts new data.
     pub current: u32,
-    /// The others, which still open what was sealed under them; ascending.
+    /// The epochs that only decrypt, in ascending order.
     pub older: Vec<u32>,
-    /// Since when the current one is in use, in milliseconds of cluster time; 0: since the founding.
+    /// The start of the current epoch, in milliseconds of cluster time. 0 for the first epoch.
     pub since_ms: u64,
 }
 
-/// What a rotation or a retirement commits.
+/// The txn of a rotation or a retirement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainKeyChange {
-    /// What it was worked out from.
+    /// The guards on the records that the change depends on.
     pub guards: BTreeMap<RecordId, Option<GuardDigest>>,
-    /// The record that takes the place of the old one.
+    /// The new domain-keys record, and the related writes of a rotation.
     pub writes: Vec<Write>,
-    /// The epochs once it has committed.
+    /// The epochs after the commit.
     pub epochs: DomainKeyEpochs,
 }
 
 impl DomainKeyEpochs {
-    /// Those of the record as it stands in `view`; `None` if there is none that this version knows.
+    /// Reads the epochs from `view`. Returns `None` if the record is missing or cannot be decoded.
     ///
     /// # Errors
-    /// [`ReadError`] if the disk does not give the record.
+    /// [`ReadError`] if the disk read fails.
     pub fn read(view: &dyn View) -> Result<Option<Self>, ReadError> {
         let record = view.blob(&RECORD)?.map(|blob| record::DomainKeys::decode(&*blob));
         Ok(record.and_then(Result::ok).map(|record| Self::of(&record)))
@@ -81,26 +82,26 @@ impl DomainKeyEpochs {
 }
 
 impl Keyring {
-    /// The epoch that this keyring seals under.
+    /// The epoch under which the keyring encrypts.
     pub fn domain_key_epoch(&self) -> u32 {
         self.current
     }
 
-    /// What a txn must be guarded on that writes what this keyring sealed.
+    /// The guard that every txn with ciphertext from this keyring must have.
     pub fn domain_keys_guard(&self) -> (RecordId, Option<GuardDigest>) {
         (RECORD, self.read.get(&RECORD).map(|digest| digest.guard()))
     }
 
-    /// Whether it holds the domain keys as they stand in `view`: else it may not open what it finds
-    /// there, and what it seals does not commit. [`Keyring::refreshed`] helps.
+    /// Whether the keyring was loaded from the domain-keys record in `view`. A stale keyring may
+    /// fail to decrypt records, and cannot commit ciphertext. See [`Keyring::reload_if_changed`].
     pub fn knows_domain_keys_of(&self, view: &dyn View) -> bool {
         self.read.get(&RECORD) == view.digest(&RECORD).as_ref()
     }
 
-    /// A new domain key and a new audit key, put to use.
+    /// Generates a domain key and an audit key, and returns the txn that activates both.
     ///
     /// # Errors
-    /// [`DomainKeyError`]; nothing is to be committed then.
+    /// [`DomainKeyError`].
     pub fn rotate_domain_key(
         &self,
         view: &dyn View,
@@ -108,7 +109,7 @@ impl Keyring {
         entropy: &mut dyn Entropy,
     ) -> Result<DomainKeyChange, DomainKeyError> {
         let mut record = self.domain_keys_record(view)?;
-        // Nobody uses later ones: a member that was stolen has planted them.
+        // Later epochs are never in use: only a compromised member can have planted them.
         let current = record.current;
         record.wraps.retain(|wrap| wrap.epoch <= current);
         let epochs = DomainKeyEpochs::of(&record);
@@ -130,7 +131,8 @@ impl Keyring {
         record.current = epoch;
         record.since_ms = now_ms;
         let mut change = self.change(view, &record);
-        // Who knows the old domain key knows the audit keys too. All later entries are under the newest one.
+        // The old domain key reveals the audit keys too, so later audit entries need a new audit
+        // key.
         let newest = self.secrets.audit.last_key_value().map_or(0, |(number, _)| *number);
         let number = newest.checked_add(1).ok_or(DomainKeyError::Unreadable)?;
         let audit = RecordId::numbered(Kind::AuditKey, number.into());
@@ -141,7 +143,8 @@ impl Keyring {
         let sealed = seal_blob(domain, epoch, &key, &audit, &plaintext, entropy);
         change.guards.insert(audit, None);
         change.writes.push(Write::put(audit, sealed));
-        // A stolen member may have planted the key after it, which would become the newest one.
+        // A compromised member may have planted the next number, and the planted key would become
+        // the newest.
         let planted = RecordId::numbered(Kind::AuditKey, u64::from(number) + 1);
         change.guards.insert(planted, view.guard(&planted));
         change.writes.push(Write::delete(planted));
@@ -152,10 +155,10 @@ impl Keyring {
         Ok(change)
     }
 
-    /// Old domain keys taken away: all below the one under which `proof` found every record.
+    /// Returns the txn that deletes all domain keys below the epoch of `proof`.
     ///
     /// # Errors
-    /// [`DomainKeyError`]; nothing is to be committed then.
+    /// [`DomainKeyError`].
     pub fn retire_domain_keys(
         &self,
         view: &dyn View,
@@ -171,7 +174,7 @@ impl Keyring {
         Ok(self.change(view, &record))
     }
 
-    /// The record as it stands, if this keyring was read from that very one.
+    /// Reads the domain-keys record. Fails if the record has changed since the keyring was loaded.
     fn domain_keys_record(&self, view: &dyn View) -> Result<record::DomainKeys, DomainKeyError> {
         if !self.knows_domain_keys_of(view) {
             return Err(DomainKeyError::Stale);
@@ -197,35 +200,27 @@ fn share_epochs(view: &dyn View) -> Result<ShareEpochs, DomainKeyError> {
     ShareEpochs::parse(&blob).map_err(|_| DomainKeyError::Unreadable)
 }
 
-/// Why the domain keys are not changed now.
+/// The domain keys cannot be changed now.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum DomainKeyError {
-    /// The keyring was read from another record than the one that stands: refresh it.
-    #[error("the domain keys changed meanwhile; retry")]
+    /// The keyring is older than the records, and must be reloaded.
+    #[error("the domain keys changed concurrently; retry")]
     Stale,
-    /// Each domain key has a wrap under either root key then, and this node has one of them.
+    /// A new domain key would need a wrap under both active root keys, but a keyring has only one.
     #[error(
-        "a share epoch is pending; wait until all nodes have their shares, or exclude those that will not come back (`conclave node exclude`)"
+        "a share epoch is pending; wait until all nodes have their shares, or exclude lost nodes with `conclave node exclude`"
     )]
     Pending,
-    /// The record is not one that this version knows.
-    #[error("the record of the domain keys is not what this version knows; upgrade the node")]
+    #[error("this version cannot read the domain-keys record; upgrade the node")]
     Unreadable,
-    /// The records have to catch up first.
     #[error(
-        "{older} older domain keys are still in use, and {DOMAIN_KEYS_MAX} are kept at most; wait until records are sealed again, see `conclave status`"
+        "{older} older domain keys are still in use, and the limit is {DOMAIN_KEYS_MAX} keys; wait until the records are re-encrypted, see `conclave status`"
     )]
-    TooMany {
-        /// How many there are beside the current one.
-        older: usize,
-    },
-    /// Answers under the old one may yet be asked for.
+    TooMany { older: usize },
+    /// Retries may still need idempotency records under the old key. `left_ms` is cluster time.
     #[error("the newest domain key has not been in use for long enough; {left_ms} ms are left")]
-    TooSoon {
-        /// Until when, in milliseconds of cluster time.
-        left_ms: u64,
-    },
-    /// The disk.
+    TooSoon { left_ms: u64 },
     #[error(transparent)]
     Read(#[from] ReadError),
 }

@@ -1,4 +1,4 @@
-//! What a node's seal says of itself, and what it wants next. Nothing changes here.
+//! Read-only queries: the state of the seal, and the next work for the caller.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use crate::stored::StoredShare;
 use crate::wrapped::{SealKind, Wrap, WrappedShare};
 
 impl NodeSeal {
-    /// How far the node is.
+    /// The current state.
     pub fn state(&self) -> SealState {
         if !self.memory.opened.is_empty() {
             SealState::Open
@@ -24,30 +24,32 @@ impl NodeSeal {
         }
     }
 
-    /// How many distinct operator shares are here.
+    /// The number of distinct operator shares entered so far.
     pub fn operator_shares_held(&self) -> u8 {
         self.pool.len()
     }
 
-    /// This node's own share of a dealing: what it proves with, and what it gives.
+    /// The node's unwrapped share of a dealing. The share signs requests and is released to peers.
     pub fn own_share(&self, of: EpochNumber) -> Option<&Share> {
         self.memory.own.get(&of)
     }
 
-    /// The newest operator key that this node knows of. The records of a sealed node may be older than its shares.
+    /// The newest known operator key record. The records of a sealed node may be older than the
+    /// share files.
     pub fn operator_record(&self) -> Option<&OperatorKeyRecord> {
         let applied = self.epochs.as_ref().map(|epochs| epochs.newest().number);
         let newer = self.shares.last_key_value().filter(|(number, _)| Some(**number) > applied);
         newer.map(|(_, stored)| &stored.plan.operator).or(self.operator.as_ref())
     }
 
-    /// The record of the operator key as the signed dealing of the newest share epoch has it. None: this node has no share of
-    /// that epoch, and cannot tell.
+    /// The operator key record in the signed plan of the epoch `newest`. Returns `None` if the node
+    /// has no share of the epoch.
     pub fn signed_operator(&self, newest: EpochNumber) -> Option<&OperatorKeyRecord> {
         Some(&self.shares.get(&newest)?.plan.operator)
     }
 
-    /// Whether `record` is what [`NodeSeal::signed_operator`] says.
+    /// Whether `record` matches [`NodeSeal::signed_operator`]. Returns `None` without a signed
+    /// record.
     pub fn confirms(&self, newest: EpochNumber, record: &OperatorKeyRecord) -> Option<bool> {
         let signed = self.signed_operator(newest)?;
         let is_previous = match (&record.previous, &signed.previous) {
@@ -58,26 +60,27 @@ impl NodeSeal {
         Some(is_previous && record.is_same_key(signed))
     }
 
-    /// The dealing of that number, if this node has a share of it.
+    /// The dealing `number`, if the node stores a share of the dealing.
     pub fn dealing(&self, number: EpochNumber) -> Option<&ShareEpoch> {
         self.shares.get(&number).map(|stored| &stored.plan.dealing)
     }
 
-    /// Whether `member` has a share of a dealing of which this node has one.
+    /// Whether `member` is a holder in the dealing of any stored share.
     pub fn is_holder(&self, member: RaftId) -> bool {
         self.shares.values().any(|stored| stored.plan.dealing.holder(member).is_some())
     }
 
-    /// Whether the records have a newer dealing than `asked`, without `member`. A removed node gets no share of an older
-    /// dealing.
+    /// Whether the records have a dealing after `requested` that omits `member`. A removed node
+    /// gets no share of an older dealing.
     pub fn is_left_out(&self, member: RaftId, asked: EpochNumber) -> bool {
         let newest = self.epochs.as_ref().map(ShareEpochs::newest);
         newest.is_some_and(|newest| newest.number > asked && newest.holder(member).is_none())
     }
 
-    /// The dealings to ask the other holders' shares of, the newest first. While two dealings count, a node wants both
-    /// root keys, because another node may hold only one of them, and open nodes prove that they are open with a common
-    /// root key.
+    /// The dealings for which the node needs peer shares, newest first.
+    ///
+    /// While two dealings are active, a node needs both root keys. A peer may hold only one of the
+    /// keys, and the proof of being open needs a common root key.
     pub fn wanted(&self) -> Vec<&ShareEpoch> {
         let Memory { own, opened, .. } = &self.memory;
         let counts = |number: EpochNumber| {
@@ -91,7 +94,7 @@ impl NodeSeal {
         self.shares.values().rev().map(|stored| &stored.plan.dealing).filter(is_wanted).collect()
     }
 
-    /// The share to give to this node's token next; none while the node is sealed by order.
+    /// The next share for the HSM to unwrap. Returns `None` after an `operator seal`.
     pub fn to_unwrap(&self) -> Option<&WrappedShare> {
         let locked = |share: &&WrappedShare| {
             share.wrap == Wrap::Pkcs11 && !self.memory.own.contains_key(&share.epoch)
@@ -99,7 +102,8 @@ impl NodeSeal {
         self.shares.values().map(|stored| &stored.share).rfind(locked).filter(|_| !self.held)
     }
 
-    /// A share to wrap anew, because it is not under `kind`; once the node is open.
+    /// The next share to rewrap because its seal is not `kind`. Returns `None` unless the node is
+    /// open.
     pub fn to_rewrap(&self, kind: SealKind) -> Option<(EpochNumber, &Share)> {
         let other = |share: &&WrappedShare| share.wrap.kind() != kind;
         let epoch = self.shares.values().map(|stored| &stored.share).rfind(other)?.epoch;
@@ -107,17 +111,17 @@ impl NodeSeal {
         Some((epoch, own))
     }
 
-    /// What this node's share of that dealing is wrapped with, if it is on its disk.
+    /// The seal of the stored share of `epoch`, if any.
     pub fn sealed_with(&self, epoch: EpochNumber) -> Option<SealKind> {
         self.shares.get(&epoch).map(|stored| stored.share.wrap.kind())
     }
 
-    /// This node's share of that dealing as it is on its disk.
+    /// The stored share of `epoch`, if any.
     pub fn kept_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
         self.shares.get(&epoch)
     }
 
-    /// The shares on the disk, each with its seal.
+    /// The epoch and the seal of every stored share.
     pub fn kept(&self) -> Vec<(EpochNumber, SealKind)> {
         self.shares.iter().map(|(epoch, stored)| (*epoch, stored.share.wrap.kind())).collect()
     }
@@ -127,8 +131,8 @@ impl NodeSeal {
         self.epochs.as_ref().map(|epochs| epochs.newest().number)
     }
 
-    /// Whether the token's key of that epoch wraps nothing any more. That of a dealing still to be
-    /// committed may be about to.
+    /// Whether the HSM key of `epoch` is no longer needed. The key of an uncommitted dealing may
+    /// still be about to wrap a share.
     pub fn is_token_key_gone(&self, epoch: EpochNumber) -> bool {
         match self.shares.get(&epoch) {
             Some(stored) => stored.share.wrap != Wrap::Pkcs11,
@@ -139,7 +143,7 @@ impl NodeSeal {
         }
     }
 
-    /// Why the node is not open, for status; empty if it is.
+    /// The reason why the node is not open, for the status output. Empty for an open node.
     pub fn waits_for(&self) -> String {
         match (self.state(), self.shares.values().next_back()) {
             (SealState::Open, _) => String::new(),
@@ -159,11 +163,11 @@ impl NodeSeal {
                 }
                 Some(epochs) => {
                     let newest = epochs.newest().number;
-                    format!("lacks its share of epoch {newest}: enrol the node anew")
+                    format!("lacks its share of epoch {newest}: replace the node")
                 }
             },
             (SealState::Sealed, Some(_)) if self.held => {
-                "sealed by order: restart it, or enter operator shares, to end that".to_owned()
+                "sealed by an operator: restart the node, or enter operator shares".to_owned()
             }
             (SealState::Sealed, Some(stored)) => match stored.share.wrap.kind() {
                 SealKind::Operator => "waiting for operator shares".to_owned(),

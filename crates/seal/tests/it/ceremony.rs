@@ -1,4 +1,4 @@
-//! From founding to an open node, and what an open node's keyring does.
+//! The path from init to an open node, and the operations of the keyring.
 
 use conclave_audit::VerifierKey;
 use conclave_crypto::entropy::SeededEntropy;
@@ -39,7 +39,7 @@ fn unseal(stage: &Stage, node: &mut NodeSeal) -> Vec<Effect> {
     (0..threshold).flat_map(|at| node.operator_share(stage.share_text(at), 0).unwrap()).collect()
 }
 
-/// Three nodes, each with its operators, and the shares passed on: all open, none below two.
+/// Operators unseal three nodes. A node opens with two shares, and not with fewer.
 #[test]
 fn a_founded_domain_opens_at_its_threshold_and_not_below() {
     let stage = Stage::new(3, 2, 3);
@@ -77,8 +77,8 @@ fn a_single_node_opens_with_its_operators_alone() {
     assert!(root.ct_eq(stage.founding.keyring.root()));
 }
 
-/// A change of members passes an open node by: it stays open, has its new share at once, and wants
-/// the new root key. The one that was removed is told to drop its keyring, and has no share left.
+/// An open node stays open, has the new share immediately, and collects the new root key. A removed
+/// node drops the keyring and deletes the share.
 #[test]
 fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_not() {
     let mut stage = Stage::new(1, 1, 1);
@@ -89,7 +89,7 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
 
     let three = deal(&stage, 2, 1..=3);
     let (own, plan) = open(&three, 1, 1).unwrap();
-    // Only the holder can say that it has the share.
+    // Only the holder can sign the acknowledgement.
     let signed = plan.dealing.sign_stored(DOMAIN, &own.share, SealKind::Operator).unwrap();
     let has_stored = |id| three.epoch.has_stored(DOMAIN, RaftId(id), SealKind::Operator, &signed);
     assert!(has_stored(1) && !has_stored(2));
@@ -115,7 +115,7 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     assert!(node.own_share(EpochNumber(3)).is_none());
 }
 
-/// The thief of the old root key may keep a node from the others, and write the records there.
+/// The thief of the old root key may isolate a node and forge the node's records.
 #[test]
 fn after_a_theft_older_root_keys_do_not_count_once_the_new_one_came() {
     let mut stage = Stage::new(3, 1, 1);
@@ -129,14 +129,14 @@ fn after_a_theft_older_root_keys_do_not_count_once_the_new_one_came() {
     node.epochs_changed(stage.epochs());
     assert!(node.adopt(EpochNumber(2), &dealing.root));
     assert_eq!(node.since_theft(), EpochNumber(0), "the removal may still fail");
-    // With the old root key beside it, as no honest node writes after a theft.
+    // The old root key stays active. No honest node writes this state after a theft.
     commit(&mut stage, &dealing, 1..=2);
     node.epochs_changed(stage.epochs());
     assert!(stage.epochs().pending.is_some());
     assert_eq!(node.since_theft(), EpochNumber(2));
 }
 
-/// The records a dealing changes, with a keyring that is the founding's: its domain keys do not change.
+/// Plans a dealing with the initial keyring. The domain keys never change in these tests.
 fn deal(stage: &Stage, number: u64, members: impl IntoIterator<Item = u64>) -> Dealing {
     let (keyring, members) = (&stage.founding.keyring, recipients(members));
     let ground = ground(&stage.store);
@@ -155,7 +155,7 @@ fn commit(stage: &mut Stage, dealing: &Dealing, acknowledged: impl IntoIterator<
     stage.store.write(dealing.writes(&all, false).unwrap());
 }
 
-/// While some have yet to acknowledge, either root key opens the domain; afterwards the new one does.
+/// Members that have not acknowledged yet still need the old root key.
 #[test]
 fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_new_one() {
     let mut stage = Stage::new(3, 1, 1);
@@ -182,7 +182,7 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
         assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(epoch)).unwrap().ct_eq(root));
     }
 
-    // Whoever has the new root key can give the third its share, and that acknowledges it.
+    // A node with the new root key delivers the share to node 3, and node 3 acknowledges.
     let keyring = Keyring::open(&dealing.root, &stage.store).unwrap();
     let third = recipients([3]).remove(0);
     let pending = stage.epochs().pending.unwrap();
@@ -205,14 +205,14 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
     let record = stage.operator_record();
     assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(1)).is_err());
     assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(2)).is_ok());
-    // A keyring that was opened before reads on with its domain keys.
+    // An older keyring continues with the domain keys in memory.
     let older = stage.founding.keyring.refreshed(&stage.store).unwrap().unwrap();
     assert!(older.open_record(&id, &blob).is_ok());
     assert_eq!(older.root_epoch(), EpochNumber(1));
 }
 
-/// A later dealing takes a pending one's place, never the complete one's; an excluded member is not
-/// waited for, nor is anybody in a hurry.
+/// A later dealing replaces a pending dealing, never the complete dealing. No dealing waits for an
+/// excluded member.
 #[test]
 fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
     let mut stage = Stage::new(3, 1, 1);
@@ -240,7 +240,7 @@ fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
     assert_eq!((complete.threshold, complete.holders.len()), (2, 2));
 }
 
-/// What a joiner does not take: a share that is another's, of another plan, or that comes too late.
+/// A joining node refuses a share for a different node or plan, and a late share.
 #[test]
 fn a_share_that_is_not_this_nodes_is_not_stored() {
     let mut stage = Stage::new(3, 1, 1);
@@ -273,7 +273,7 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
     let [Effect::PersistShare { bytes: first, .. }] = effects.as_slice() else {
         panic!("{effects:?}")
     };
-    // Again, after a lost acknowledgement: what was stored is stored again.
+    // A repeated delivery after a lost acknowledgement persists the original bytes.
     let effects = store(&mut joiner, share(), second.plan()).unwrap();
     let [Effect::PersistShare { bytes, .. }] = effects.as_slice() else { panic!("{effects:?}") };
     assert_eq!(bytes, first);
@@ -286,8 +286,7 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
     assert_eq!(refused, StoreShareError::Superseded { plan, newest });
 }
 
-/// A node under an HSM gets its share bare, wraps it, and needs nobody to open; a sealing by order
-/// holds until an operator ends it.
+/// A node with an HSM opens without operators, except after an `operator seal`.
 #[test]
 fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
     let founders = vec![(member(1), SealKind::Pkcs11)];
@@ -297,7 +296,7 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
     store.write(founding.writes.clone());
     let request = founding.deliveries[0].to_request(&founding.plan());
     let (share, plan) = delivery::open_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
-    // The token: it turns every byte round.
+    // The simulated HSM inverts every byte.
     let turned: Vec<u8> = share.share.y.expose().iter().map(|byte| !byte).collect();
     let by_token = conclave_seal::WrappedShare::by_token(
         DOMAIN,
@@ -311,7 +310,7 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
     let read = StoredShare::parse(&stored.encode()).unwrap();
     assert_eq!(read, stored);
 
-    // Somebody put another plan beside the share, with operators of their own.
+    // An attacker replaces the operators in the stored plan.
     let mut changed = seal::StoredShare::decode(&stored.encode()[..]).unwrap();
     changed.operator = found(&input, entropy).unwrap().operator.encode();
     let changed = StoredShare::parse(&changed.encode_to_vec()).unwrap();
@@ -345,7 +344,7 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
         node.seal_by_order();
         assert!(node.to_unwrap().is_none());
         assert!(node.unwrapped(plan.dealing.number, &y).unwrap().is_empty());
-        assert!(node.waits_for().contains("sealed by order"));
+        assert!(node.waits_for().contains("sealed by an operator"));
         assert!(!node.is_token_key_gone(plan.dealing.number));
         assert!(node.is_token_key_gone(EpochNumber(0)));
         let by_operators = node.operator_share(founding.operator_shares[0].expose(), 0).unwrap();
@@ -353,7 +352,7 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
     }
 }
 
-/// A share that was dealt to another member, or of another epoch, opens nothing.
+/// A share from the wrong sender must not open the node.
 #[test]
 fn a_node_takes_only_the_senders_own_share() {
     let stage = Stage::new(3, 1, 1);
@@ -368,7 +367,7 @@ fn a_node_takes_only_the_senders_own_share() {
     assert_eq!(node.state(), SealState::ShareReady);
 }
 
-/// Operators at a node that has not caught up: it says so and goes on by itself later.
+/// Operators enter shares before the node has caught up.
 #[test]
 fn a_node_unsealed_too_early_says_what_it_waits_for() {
     let stage = Stage::new(1, 1, 1);
@@ -378,7 +377,7 @@ fn a_node_unsealed_too_early_says_what_it_waits_for() {
     node.epochs_changed(stage.epochs());
     let refused = node.operator_share(stage.share_text(0), 0).unwrap_err();
     assert_eq!(refused, UnsealError::NoShare);
-    assert!(node.waits_for().contains("enrol the node anew"));
+    assert!(node.waits_for().contains("replace the node"));
 }
 
 #[test]
@@ -406,7 +405,7 @@ fn the_keyring_read_from_the_records_is_the_one_that_was_founded() {
     assert!(matches!(Keyring::open(&wrong, &stage.store), Err(KeyringError::OtherRoot)));
 }
 
-/// Every record of the founding stands where the store expects it, and is sealed unless public.
+/// Every record of the init txn is public, or is encrypted for the right record id.
 #[test]
 fn the_founding_txn_writes_each_record_once_and_nothing_secret_in_clear() {
     let stage = Stage::new(3, 2, 3);

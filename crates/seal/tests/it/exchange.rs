@@ -1,4 +1,4 @@
-//! Asking for a share: the one request that is good, and every change of it that is not.
+//! The share exchange: a valid request, and every way to tamper with the request.
 
 use conclave_crypto::Key;
 use conclave_crypto::entropy::SeededEntropy;
@@ -92,7 +92,7 @@ fn a_nonce_is_good_for_a_minute_and_for_its_asker_alone() {
     assert_eq!(play.check(&short), Err(Refusal::Nonce));
 }
 
-/// The signature covers everything that decides what is released, and to whom.
+/// The signature covers every field that selects the share or the recipient.
 #[test]
 fn a_proof_over_anything_else_is_refused() {
     type Change = fn(&mut Play, &Nonce) -> ReleaseShareRequest;
@@ -151,7 +151,7 @@ fn who_holds_no_share_gets_neither_nonce_nor_share() {
         let refused = play.giver.challenge(nobody, &play.seal, 0);
         assert_eq!(refused.unwrap_err(), Refusal::NotAHolder { raft_id: nobody });
     }
-    // Removed between challenge and request: the newest dealing in the records does not have the asker.
+    // The requester is removed between the challenge and the request.
     let others = [RaftId(2), RaftId(3)];
     let next = ShareEpoch::deal(DOMAIN, EpochNumber(2), &play.root, &others).unwrap();
     let nonce = play.challenge();
@@ -160,7 +160,7 @@ fn who_holds_no_share_gets_neither_nonce_nor_share() {
     play.seal.epochs_changed(pending);
     assert_eq!(play.check(&request), Err(Refusal::NotAHolder { raft_id: ASKER }));
 
-    // This node has no share of the dealing that the asker wants.
+    // The releaser has no share of the requested dealing.
     let nonce = play.challenge();
     let (_, request) = play.ask(&nonce);
     let third = ReleaseShareRequest { epoch: 3, ..request };
@@ -176,7 +176,7 @@ fn a_giver_answers_with_its_own_share_of_that_epoch_and_the_asker_takes_nothing_
     let other = play.share(RaftId(3));
     assert_eq!(release.answer(&other, &mut play.entropy).map(drop), Err(Refusal::OwnShare));
 
-    // A recorded answer to another request of the same asker does not open.
+    // A replayed response to an earlier request cannot be decrypted.
     let nonce = play.challenge();
     let (_, request) = play.ask(&nonce);
     let release = play.giver.check(&request, &play.seal, 0).unwrap();

@@ -1,5 +1,5 @@
-//! Golden bytes of what is stored, replicated or written on paper. If one of these changes, nodes
-//! stop opening what older ones wrote.
+//! Golden bytes of all formats that are stored, replicated or written on paper. After a change,
+//! nodes could not read the data of older versions.
 
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::secret::{Key, Secret};
@@ -50,7 +50,7 @@ fn a_dealing_of_two_of_three() {
     assert_eq!(hex::encode(epochs.encode()), PENDING_RECORD);
     assert_eq!(ShareEpochs::parse(&hex::decode(PENDING_RECORD).unwrap()).unwrap(), epochs);
 
-    // Neither order nor nesting nor a complete dealing that is not is taken.
+    // Parsing refuses a wrong order, missing acknowledgements, and a nested dealing.
     let swapped = ShareEpochs {
         complete: epochs.pending.clone().unwrap(),
         pending: Some(epochs.complete.clone()),
@@ -61,7 +61,7 @@ fn a_dealing_of_two_of_three() {
     assert!(ShareEpoch::parse(&epochs.encode()).is_err());
 }
 
-/// What leads back to the root key from k operator shares alone.
+/// With the record, k operator shares are enough to recover the root key.
 #[test]
 fn an_operator_key_record() {
     let operator = OperatorKey { generation: OperatorGeneration(1), key: key(0x0e) };
@@ -122,7 +122,7 @@ fn a_wrapped_share() {
     let opened = read.unwrap(&operator, &epoch, (RaftId(20), "node-a")).unwrap();
     assert!(opened.y.ct_eq(&shares[1].1.y));
 
-    // It is bound to the name of the node and to its place, and takes the operator key.
+    // Unwrapping needs the right node name, x coordinate and operator key.
     assert!(read.unwrap(&operator, &epoch, (RaftId(20), "node-b")).is_err());
     assert!(read.unwrap(&operator, &epoch, (RaftId(30), "node-a")).is_err());
     let other = OperatorKey { generation: OperatorGeneration(1), key: key(0x0f) };
@@ -166,7 +166,7 @@ fn a_sealed_record_and_the_ids_that_derive() {
 }
 
 proptest! {
-    /// Whatever bytes come from a disk, a peer or a person: an answer, never a panic.
+    /// Bytes from a disk, a peer or a person must never cause a panic.
     #[test]
     fn no_bytes_make_a_parser_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), at in 0..120usize) {
         let _ = ShareEpochs::parse(&bytes);

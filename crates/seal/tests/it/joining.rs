@@ -1,10 +1,9 @@
-//! Members come and go while nodes crash and messages are lost or come twice.
+//! Membership changes while nodes crash and messages are lost or duplicated.
 //!
-//! The model: a log of committed records, nodes that apply it at their own pace, one planner that
-//! may give up a plan for another at any time, and commits with whoever has answered as soon as a
-//! majority has. Whoever has not is given its share later, or is excluded. A crash takes a node's
-//! memory and throws its applied state back to the beginning of the log; its disk keeps what was
-//! persisted.
+//! The model has a log of committed records, nodes that apply the log at different speeds, and a
+//! planner. The planner may abandon a plan at any time, and may commit once a majority has
+//! acknowledged. The remaining members get their shares later, or are excluded. A crash erases a
+//! node's memory and resets the applied state to the start of the log. Persisted shares survive.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,30 +24,30 @@ const NODES: u64 = 5;
 
 #[derive(Debug, Clone)]
 enum Step {
-    /// Give up the plan there is, if any, and deal to the nodes whose bits are set.
+    /// Abandon the current plan, if any, and deal to the nodes in the bit mask.
     Plan {
         members: u8,
     },
-    /// A message arrives: it may be kept to arrive again, and the acknowledgement may be lost.
+    /// A message arrives. The message may be duplicated, and the acknowledgement may be lost.
     Deliver {
         message: usize,
         again: bool,
         ack_lost: bool,
     },
-    /// A message arrives, and the node crashes before it has stored anything.
+    /// A message arrives, and the node crashes before the disk write.
     DeliverAndCrash {
         message: usize,
     },
     Lose {
         message: usize,
     },
-    /// The planner commits, if a majority has answered.
+    /// The planner commits, if a majority has acknowledged.
     Commit,
-    /// Somebody with the newest root key sends a node its share of the pending dealing again.
+    /// A node with the newest root key repeats a delivery of the pending dealing.
     DeliverPending {
         node: u64,
     },
-    /// A node that has stored its share of the pending dealing says so in a txn.
+    /// A node acknowledges a stored share of the pending dealing in a txn.
     Acknowledge {
         node: u64,
     },
@@ -90,12 +89,12 @@ fn step() -> impl Strategy<Value = Step> {
 struct Node {
     seal: NodeSeal,
     disk: BTreeMap<EpochNumber, Vec<u8>>,
-    /// How much of the log it has applied since its start.
+    /// The number of log entries applied since the start.
     applied: usize,
     unsealed: bool,
 }
 
-/// A dealing that is planned, what it was planned on, and who has answered.
+/// A planned dealing, with the input records and the acknowledgements.
 struct Planned {
     dealing: Dealing,
     rests_on: ShareEpochs,
@@ -114,7 +113,7 @@ struct World {
 }
 
 impl World {
-    /// Three founders of five nodes; the founding is committed, nobody has applied it yet.
+    /// Five nodes, with three initial members. The init txn is committed.
     fn new() -> Self {
         let stage = Stage::new(3, 1, 1);
         let root = stage.founding.keyring.root().duplicate();
@@ -224,12 +223,13 @@ impl World {
         self.plan = Some(Planned { dealing, rests_on, acks: BTreeSet::new() });
     }
 
-    /// Whether the node stored it, and so would acknowledge.
+    /// Returns whether the node stored the share, and so would acknowledge.
     fn deliver(&mut self, to: u64, request: &peer::StoreShareRequest) -> bool {
         let (share, plan) =
             delivery::open_request(request, &enrolment(to), DOMAIN, RaftId(to)).unwrap();
         let number = plan.dealing.number;
-        // A node stores a share once it has applied the reservation of the number, and not after a later one.
+        // A node stores a share only after applying the epoch's reservation, and before a later
+        // reservation.
         let counts = |it: &Dealings| it.last_dealt == number || it.epochs.get(number).is_some();
         while !self.nodes[&to].applied.checked_sub(1).is_some_and(|last| counts(&self.log[last])) {
             if self.nodes[&to].applied == self.log.len() {
@@ -271,7 +271,7 @@ impl World {
         }
     }
 
-    /// A plan rests on the records as they were: whatever was committed since makes it void.
+    /// Commits the plan, unless the input records have changed.
     fn commit(&mut self) {
         let Some(plan) = self.plan.take() else { return };
         let Planned { dealing, rests_on, acks } = &plan;
@@ -331,7 +331,7 @@ impl World {
             }
         }
         for (id, node) in &self.nodes {
-            // One that was excluded may not have heard of it yet.
+            // An excluded node may not have applied the exclusion yet.
             for epoch in committed.each().filter(|epoch| epoch.holder(RaftId(*id)).is_some()) {
                 if let Some(own) = node.seal.own_share(epoch.number) {
                     epoch.check_share(DOMAIN, RaftId(*id), own).unwrap();
@@ -344,8 +344,8 @@ impl World {
         }
     }
 
-    /// A cold start of everyone. The nodes whose bits are set get their operators, and then ask each other for the
-    /// shares of every dealing that may count. Says who has a root key that counts.
+    /// Restarts all nodes. The nodes in the bit mask are unsealed, and exchange shares of all
+    /// possibly active dealings. Returns the nodes with an active root key.
     fn cold_start(&mut self, bits: u8) -> BTreeSet<u64> {
         for id in 1..=NODES {
             self.crash(id);
@@ -356,7 +356,7 @@ impl World {
 
         let mut open = BTreeSet::new();
         for asker in (1..=NODES).map(RaftId) {
-            // A node that has the root key of a plan that was given up goes on asking.
+            // A node with the root key of an abandoned plan continues to request shares.
             for _ in 0..2 {
                 let wanted: Vec<ShareEpoch> =
                     self.nodes[&asker.0].seal.wanted().into_iter().cloned().collect();
@@ -382,7 +382,7 @@ impl World {
         open
     }
 
-    /// The nodes that need nobody: they hold the only share of a dealing that counts.
+    /// The nodes that open without peers, because an active dealing has threshold 1.
     fn opened_alone(&self) -> impl Iterator<Item = u64> {
         let alone = self.epochs().each().filter(|epoch| epoch.threshold == 1);
         let holders =
@@ -408,8 +408,8 @@ impl World {
         Some(ask.receive(&response, dealing).unwrap())
     }
 
-    /// Who opens if the nodes whose bits are set are unsealed: whoever holds a share of a dealing
-    /// of which enough are. A node that the newest dealing leaves out gets no share from others.
+    /// The nodes that must open if the nodes in the bit mask are unsealed: the holders of a dealing
+    /// that reaches the threshold. A node outside the newest dealing gets no peer shares.
     fn able(&self, bits: u8) -> BTreeSet<u64> {
         let mut able = BTreeSet::new();
         for epoch in self.epochs().each() {
@@ -444,8 +444,8 @@ impl Node {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever happens on the way: whoever acknowledged a dealing that counts has its share on disk,
-    /// and a cold start opens the domain exactly when enough holders of one such dealing are unsealed.
+    /// In every history, an acknowledged share of an active dealing is on disk. A cold start opens
+    /// the domain exactly if enough holders of an active dealing are unsealed.
     #[test]
     fn no_change_of_members_loses_a_share(
         steps in prop::collection::vec(step(), 0..160),
@@ -459,13 +459,13 @@ proptest! {
         let able = world.able(unsealed);
         let open = world.cold_start(unsealed);
         prop_assert_eq!(open, able, "epochs {:?}", world.epochs());
-        // All of them together always open the domain, for those who are still to hold a share.
+        // Unsealing all nodes always opens the domain for the remaining holders.
         let threshold = usize::from(world.epochs().newest().threshold);
         prop_assert!(world.cold_start(0b11111).len() >= threshold);
     }
 }
 
-/// The way it goes when nothing goes wrong, so that the property above is known to reach it.
+/// A history without failures, to show that the model can commit dealings.
 #[test]
 fn a_domain_grows_from_three_to_five_and_shrinks_to_one() {
     let mut world = World::new();

@@ -1,6 +1,6 @@
-//! The seal from outside: ceremonies as scripts, golden bytes, and joining under crashes.
+//! Tests of the public API: scripted ceremonies, golden bytes, and joining under crashes.
 #![allow(missing_docs, reason = "tests are named after what they prove")]
-#![allow(clippy::unwrap_used, reason = "a helper that fails fails its test")]
+#![allow(clippy::unwrap_used, reason = "a panic in a helper fails the test")]
 
 mod ceremony;
 mod exchange;

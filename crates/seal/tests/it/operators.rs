@@ -1,4 +1,4 @@
-//! Operator shares: which make the operator key, and which are refused, and how.
+//! Operator shares: reconstruction of the operator key, and refusal of invalid shares.
 
 use conclave_crypto::HpkePrivateKey;
 use conclave_crypto::entropy::SeededEntropy;
@@ -15,7 +15,7 @@ fn held(progress: &Progress) -> Option<(u8, u8)> {
     }
 }
 
-/// Somebody changed the record on the disk of a stopped node, to get the next root key encrypted to their own key.
+/// An attacker changes the record on a stopped node's disk, to receive the next root key.
 #[test]
 fn a_changed_recovery_key_is_found() {
     let stage = Stage::new(1, 1, 1);
@@ -25,7 +25,7 @@ fn a_changed_recovery_key_is_found() {
     assert!(pool.add(stage.share_text(0), DOMAIN, &record, 0).is_err());
 }
 
-/// Somebody added keys of their own to the record, to sign approvals with.
+/// An attacker could add keys to the record, to sign approvals.
 #[test]
 fn three_of_five_shares_tell_all_signing_keys() {
     let stage = Stage::new(3, 3, 5);
@@ -37,7 +37,7 @@ fn three_of_five_shares_tell_all_signing_keys() {
     }
 }
 
-/// Any 3 of 5 open, in any order, and 2 never do; what comes out opens the recovery wrap.
+/// Any 3 of 5 shares recover the root key, in any order. Two shares are never enough.
 #[test]
 fn every_subset_of_three_of_five_makes_the_operator_key_and_no_two_do() {
     let stage = Stage::new(3, 3, 5);
@@ -51,7 +51,7 @@ fn every_subset_of_three_of_five_makes_the_operator_key_and_no_two_do() {
                     let text = stage.share_text(operator);
                     let expected = Some((u8::try_from(at + 1).unwrap(), 3));
                     assert_eq!(held(&pool.add(text, DOMAIN, &record, 0).unwrap()), expected);
-                    // The same share again counts once.
+                    // A duplicate counts once.
                     assert_eq!(held(&pool.add(text, DOMAIN, &record, 0).unwrap()), expected);
                 }
                 let Progress::Complete(key) =
@@ -114,7 +114,7 @@ fn shares_of_another_domain_generation_or_split_are_refused_and_the_pool_keeps_w
     assert!(held(&pool.add(stage.share_text(2), DOMAIN, &record, 0).unwrap()).is_none());
 }
 
-/// The shares of another domain that claim to be of this one.
+/// Shares of a different domain, with a forged domain id.
 #[test]
 fn one_wrong_share_is_refused_alone() {
     let stage = Stage::new(3, 2, 3);
@@ -146,7 +146,7 @@ fn operator_shares_are_forgotten_ten_minutes_after_the_first() {
     assert!(pool.is_empty());
 }
 
-/// One mistyped character anywhere is found, and no error or Debug repeats the text.
+/// Every single mistyped character is detected, and neither errors nor `Debug` quote the text.
 #[test]
 fn a_mistyped_share_is_refused_without_being_repeated() {
     let stage = Stage::new(1, 2, 3);

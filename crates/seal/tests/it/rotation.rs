@@ -1,5 +1,5 @@
-//! The domain key rotated, everything sealed again, and the old one gone: by one node, and by several
-//! that know no better.
+//! Rotation of the domain key, re-encryption and retirement: on a single node, and on several nodes
+//! with stale state.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ use crate::stage::{Stage, ground, recipients};
 
 const NOW_MS: u64 = 1_000_000;
 const PLAYS: u64 = 30;
-/// Turns of a play: long enough for several walks, which look at each kind of record in a turn of its own.
+/// The steps per simulation. Enough for several scans, at a step per record kind.
 const TURNS: u64 = 600;
 
 type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
@@ -44,7 +44,7 @@ fn epoch_of(store: &MemoryStore, id: &RecordId) -> u32 {
     sealed_epoch(&store.blob(id).unwrap().unwrap()).unwrap()
 }
 
-/// A founded domain with `count` keys of the service, and its keyring.
+/// A new domain with `count` key records, and the keyring.
 fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
     let Stage { founding, mut store } = Stage::new(1, 1, 1);
     let keyring = Keyring::open(founding.keyring.root(), &store).unwrap();
@@ -57,7 +57,7 @@ fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
     (store, keyring, entropy)
 }
 
-/// One whole walk that seals again what it finds; how many that were.
+/// Runs a full scan, and returns the number of re-encrypted records.
 fn seal_all_again(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
     let mut walk = Walk::new(store).unwrap().unwrap();
     while !walk.is_over() {
@@ -105,7 +105,7 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
         DomainKeyEpochs::read(&store).unwrap().unwrap(),
         DomainKeyEpochs { current: 2, older: vec![1], since_ms: NOW_MS }
     );
-    // Both open what was, the newest seals.
+    // Both domain keys decrypt, and the newest key encrypts.
     let id = RecordId::numbered(Kind::Key, 0);
     let blob = store.blob(&id).unwrap().unwrap();
     assert!(rotated.open_record(&id, &blob).unwrap().ct_eq(&0_u64.to_be_bytes()));
@@ -117,7 +117,7 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
     assert_eq!(seal_all_again(&mut store, &rotated, &mut entropy), 0);
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
     let nothing_older = proof(&store).unwrap();
-    // The keyring's own records were sealed again too.
+    // The keyring's own records were re-encrypted too.
     let rotated = rotated.refreshed(&store).unwrap().unwrap();
 
     let early = NOW_MS + RETIRE_AFTER_MS - 1;
@@ -133,12 +133,12 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
         let opened = after.open_record(&id, &store.blob(&id).unwrap().unwrap()).unwrap();
         assert!(opened.ct_eq(&number.to_be_bytes()));
     }
-    // A retry that comes after all: nobody is told anything wrong.
+    // A late retry gets an error, never a wrong result.
     let unknown = after.open_answer(&token, &answer).unwrap_err();
     assert_eq!(unknown, AnswerError::UnknownEpoch { epoch: 1 });
 
-    // Who has the disk as it was, and the root key as well, opens nothing of what is there now; and the
-    // keys that are there now open nothing of that image.
+    // The old disk image and the root key decrypt no current record. The current keys decrypt no
+    // record of the image.
     let theirs = Keyring::open(keyring.root(), &image).unwrap();
     for record in &sealed_records(&image) {
         let now = store.blob(record).unwrap().unwrap();
@@ -150,7 +150,7 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
     }
 }
 
-/// A stored format: without its time it is one from before there were rotations.
+/// A stored format. A record without a time predates all rotations.
 #[test]
 fn golden_domain_keys() {
     let wrap = |epoch| record::DomainKeyWrap { epoch, wrapped: vec![0xaa], ..Default::default() };
@@ -194,7 +194,7 @@ fn rotations_may_overtake_the_sealing_but_not_without_end() {
     assert!(sealed_records(&store).iter().all(opens));
 }
 
-/// The largest records there may be: a page of them still is a txn.
+/// A page of records with the maximum size must still fit into a txn.
 #[test]
 fn pages_fit_into_txns_and_miss_nothing() {
     let (mut store, keyring, mut entropy) = domain(0);
@@ -212,9 +212,9 @@ fn pages_fit_into_txns_and_miss_nothing() {
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
 }
 
-/// Several nodes that write, refresh, rotate, seal again and retire as they please, on what they knew
-/// when they looked, their txns committing in any order or never. What holds: once a walk has found
-/// nothing, nothing comes back; nothing is lost; everything opens.
+/// Several nodes write, reload, rotate, re-encrypt and retire at random, with stale state. Txns
+/// commit in any order, or never. After a clean scan, no stale record may appear, and every record
+/// must stay readable.
 #[test]
 fn however_stale_the_nodes_are_nothing_comes_back_under_a_retired_key() {
     let (store, keyring, _) = domain(PAGE_RECORDS_MAX as u64);
@@ -223,7 +223,7 @@ fn however_stale_the_nodes_are_nothing_comes_back_under_a_retired_key() {
         retirements += play(&store, keyring.root(), seed, true).unwrap();
     }
     assert!(retirements > PLAYS / 4, "{retirements}");
-    // The guard is what does it: without it the same play goes wrong.
+    // Without the guard, the simulation must fail.
     assert!((0..PLAYS).any(|seed| play(&store, keyring.root(), seed, false).is_err()));
 }
 
@@ -231,18 +231,18 @@ struct Node {
     keyring: Keyring,
     walk: Option<Walk>,
     proof: Option<NothingOlder>,
-    /// Decided, and not proposed yet.
+    /// Txns that are decided but not yet proposed.
     decided: Vec<Decided>,
 }
 
 struct Decided {
     body: TxnBody,
-    /// What the record holds once it is committed.
+    /// The expected content of the record after the commit.
     meant: Option<(RecordId, u64)>,
     retires: bool,
 }
 
-/// How many retirements there were, or what went wrong.
+/// Returns the number of retirements, or the violated property.
 fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u64, String> {
     let mut store = founded.clone();
     let mut contents: BTreeMap<RecordId, u64> =
@@ -267,7 +267,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
             guards.clear();
         }
         match what % 16 {
-            // A service's write, of a key that is there or a new one.
+            // A client writes an existing or a new key.
             0..=2 => {
                 let id = RecordId::numbered(Kind::Key, which);
                 guards.insert(id, store.guard(&id));
@@ -281,7 +281,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                     node.keyring = next;
                 }
             }
-            // Not at every turn, or nobody would ever be done.
+            // Rotations are rare, or no scan would ever be clean.
             4 if which < 24 => {
                 let change = node.keyring.rotate_domain_key(&store, now_ms, &mut entropy);
                 if let Ok(DomainKeyChange { guards, writes, .. }) = change {
@@ -289,9 +289,9 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                     node.decided.push(Decided { body, meant: None, retires: false });
                 }
             }
-            // A page of a walk, sealed again where it must be.
+            // Scan a page, and re-encrypt the stale records.
             4..=8 => {
-                // The sealer is quick; what the service decides may lie about for long.
+                // Re-encryption commits immediately, while client txns may be delayed.
                 let walk = match &mut node.walk {
                     Some(walk) if !walk.is_over() => walk,
                     walk => walk.insert(Walk::new(&store).unwrap().unwrap()),
@@ -300,7 +300,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                 walk.pass(&page);
                 node.proof = walk.nothing_older().or(node.proof);
                 guards.extend(page.older.iter().map(|it| (it.id, it.guard)));
-                // A stale keyring may not open what newer ones sealed: then nothing is proposed.
+                // A stale keyring may fail to decrypt newer records, and then proposes no txn.
                 if let Ok(writes) = node.keyring.seal_again(&page.older, &mut entropy) {
                     let outcome = store.commit(txn(guards, writes, now_ms), now_ms);
                     committed = matches!(outcome, Outcome::Committed(_));
@@ -319,7 +319,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
             _ if node.decided.is_empty() => {}
             _ => {
                 let decided = node.decided.remove(which as usize % node.decided.len());
-                // Cluster time goes with it: what is old by time is not the point here.
+                // Update the timestamp, because the test is not about expired txns.
                 let mut body = decided.body;
                 body.now_ms = now_ms;
                 if matches!(store.commit(body, now_ms), Outcome::Committed(_)) {
@@ -353,8 +353,8 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
     Ok(retirements)
 }
 
-/// A new domain key is wrapped under one root key, so not while there are two. And a node that still
-/// has an old root key knows when the domain keys are no longer those that it has.
+/// A new domain key is wrapped under a single root key, so a rotation waits while two are active. A
+/// node with an old root key must detect new domain keys.
 #[test]
 fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     let Stage { founding, mut store } = Stage::new(2, 1, 1);
@@ -374,7 +374,7 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     assert!(matches!(refused, DomainKeyError::Pending));
 
     store.write(dealing.writes(&both.into(), false).unwrap());
-    // The domain keys are the same, so it reads on; but new ones come under the new root key.
+    // The old keyring still has all domain keys, but a rotation needs the new root key.
     let old = old.refreshed(&store).unwrap().unwrap();
     assert!(old.knows_domain_keys_of(&store));
     let refused = old.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap_err();
@@ -383,11 +383,11 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     let change = new.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
 
-    // From now on what it seals must not commit: its guard stays the one of the keys that it has.
+    // The old keyring keeps the outdated guard, so its ciphertexts cannot commit.
     assert!(old.refreshed(&store).unwrap().is_none());
     assert!(!old.knows_domain_keys_of(&store));
     assert_ne!(old.domain_keys_guard().1, store.guard(&RecordId::singleton(Kind::DomainKeys)));
-    // Nor may it deal: it would leave the new domain key out.
+    // The old keyring must not deal, because the dealing would omit the new domain key.
     let third = EpochNumber(3);
     assert!(dealing::plan(&old, &ground(&store), third, &members, None, &mut entropy).is_err());
     assert_eq!(new.refreshed(&store).unwrap().unwrap().domain_key_epoch(), 2);

@@ -1,4 +1,4 @@
-//! What the tests play on: a domain founded from a seed, and nodes with their enrolment keys.
+//! The test fixture: a domain initialized from a seed, and nodes with enrolment keys.
 
 use conclave_crypto::Key;
 use conclave_crypto::entropy::SeededEntropy;
@@ -13,7 +13,7 @@ use conclave_seal::{
 use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
 
-/// The domain that is founded from [`SEED`].
+/// The id of the domain initialized from [`SEED`].
 pub(crate) const DOMAIN: DomainId =
     DomainId(0x9fe7_41d3_6fcd_b186_f608_c9b0_d221_8f15_u128.to_be_bytes());
 pub(crate) const SEED: u64 = 1;
@@ -45,7 +45,7 @@ pub(crate) fn recipients(ids: impl IntoIterator<Item = u64>) -> Vec<Recipient> {
     conclave_seal::members::recipients(&members).unwrap()
 }
 
-/// Stores a share that came, as a node under the operators' seal does.
+/// Stores a delivered share with the operator seal.
 pub(crate) fn store(
     node: &mut NodeSeal,
     share: (&str, DealtShare),
@@ -54,7 +54,7 @@ pub(crate) fn store(
     store_at(node, share, plan, 0)
 }
 
-/// The same, when the node has applied the log entry `log_index`.
+/// Like [`store`], on a node that has applied the log up to `log_index`.
 pub(crate) fn store_at(
     node: &mut NodeSeal,
     (name, own): (&str, DealtShare),
@@ -76,7 +76,7 @@ pub(crate) fn public<T>(store: &MemoryStore, kind: Kind, parse: impl Fn(&[u8]) -
     parse(&store.blob(&RecordId::singleton(kind)).unwrap().unwrap())
 }
 
-/// The records that a dealing rests on.
+/// Reads the input records of a dealing.
 pub(crate) fn ground(store: &MemoryStore) -> Ground {
     Ground {
         epochs: public(store, Kind::ShareEpoch, |blob| ShareEpochs::parse(blob).unwrap()),
@@ -97,7 +97,7 @@ pub(crate) fn input(founders: u64, k: u32, m: u32) -> FoundingInput {
     }
 }
 
-/// A founded domain, its records applied.
+/// A domain with the init txn applied.
 pub(crate) struct Stage {
     pub(crate) founding: Founding,
     pub(crate) store: MemoryStore,
@@ -121,7 +121,7 @@ impl Stage {
         ground(&self.store).epochs
     }
 
-    /// The node as it is after it has applied the founding: sealed, its share on disk.
+    /// A sealed node with a share on disk and the init txn applied.
     pub(crate) fn node(&self, raft_id: u64) -> NodeSeal {
         let delivery = self.founding.deliveries.iter().find(|d| d.to == RaftId(raft_id)).unwrap();
         let request = delivery.to_request(&self.founding.plan());

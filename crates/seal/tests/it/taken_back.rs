@@ -1,5 +1,4 @@
-//! What does not come to count: a share that the disk refused, and operator shares that others were
-//! faster with.
+//! Dealings that fail: a disk write error, and a race between two sets of operator shares.
 
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_seal::dealing::{self, NewOperators, PlanError};
@@ -10,7 +9,8 @@ use conclave_seal::{
 
 use crate::stage::{DOMAIN, Stage, enrolment, ground, name, recipients, store};
 
-/// Nothing may be acknowledged, nor the token's key destroyed, for what is not on the disk.
+/// A share that is not on disk must not be acknowledged, and must not cause the destruction of an
+/// HSM key.
 #[test]
 fn a_share_that_the_disk_refused_is_not_kept() {
     let stage = Stage::new(1, 1, 1);
@@ -36,13 +36,13 @@ fn a_share_that_the_disk_refused_is_not_kept() {
     assert_eq!(node.sealed_with(second), Some(SealKind::Operator));
     node.not_persisted(second, None);
     assert_eq!(node.sealed_with(second), None);
-    // It comes again, and the disk takes it.
+    // The delivery is repeated, and the write succeeds.
     store(&mut node, (&name(1), open().0), plan).unwrap();
     assert_eq!(node.sealed_with(second), Some(SealKind::Operator));
 }
 
-/// Two sets of operator shares of one generation must never count one after the other: whoever has the
-/// first could not tell that they open nothing any more.
+/// A generation must never have two sets of operator shares. The holders of the first set could not
+/// tell that their shares were replaced.
 #[test]
 fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
     let mut stage = Stage::new(1, 1, 1);

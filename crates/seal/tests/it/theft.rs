@@ -1,4 +1,4 @@
-//! What a thief can make of shares, disks and keys that belong to different times.
+//! Attacks that combine stolen shares, disks and keys from different times.
 
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::sharing::{Share, combine};
@@ -31,7 +31,7 @@ fn commit(store: &mut MemoryStore, dealing: &Dealing) {
     store.write(dealing.writes(&all, false).unwrap());
 }
 
-/// Every set of at least two of these shares, in the order given.
+/// All subsets with at least two shares, in the given order.
 fn subsets(shares: &[Share]) -> Vec<Vec<Share>> {
     let copy = |share: &Share| Share { x: share.x, y: share.y.duplicate() };
     let chosen = |bits: u32| {
@@ -41,8 +41,8 @@ fn subsets(shares: &[Share]) -> Vec<Vec<Share>> {
     (0..1_u32 << shares.len()).map(chosen).filter(|set| set.len() >= 2).collect()
 }
 
-/// The removed node's share, its disk and every share that the others hold now, in any mixture: the root key
-/// of its time does not come out, and the one that does opens nothing of its disk.
+/// No combination of the removed node's share with current shares yields the old root key. The
+/// current root key does not decrypt the removed node's disk.
 #[test]
 fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothing() {
     let mut stage = Stage::new(5, 1, 1);
@@ -61,15 +61,15 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     let image_epochs = ground(&image).epochs;
     let mut right = 0;
     for set in subsets(&shares) {
-        // Two shares at the same place do not even combine.
+        // Two shares with the same x coordinate cannot be combined.
         let Ok(made) = combine(&set) else { continue };
         assert!(image_epochs.of_root(DOMAIN, &made).is_none(), "the old root key came out");
         assert!(matches!(Keyring::open(&made, &image), Err(KeyringError::OtherRoot)));
         right += usize::from(made.ct_eq(&without.root));
     }
-    // Three or four of the four current shares make the current root key, and no other set does.
+    // Only three or four of the four current shares yield the current root key.
     assert_eq!(right, 5);
-    // What stands in the records now is not under the old one.
+    // The old root key does not decrypt the current records.
     assert!(matches!(Keyring::open(&old_root, &stage.store), Err(KeyringError::OtherRoot)));
 }
 
@@ -104,7 +104,8 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     }
 }
 
-/// The thief has the operator key from before `operator deal`, all that it opens, and each later disk.
+/// The thief has the operator key from before `operator deal`, all keys under that key, and every
+/// later disk.
 #[test]
 fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let stage = Stage::new(3, 1, 1);
@@ -158,7 +159,7 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let refused = stage::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
     assert_eq!(refused, StoreShareError::OtherOperators);
 
-    // There is no number after this one.
+    // A planted audit key with the highest possible number.
     let planted = RecordId::numbered(Kind::AuditKey, u32::MAX.into());
     let message = record::SecretKey { key: vec![7; 32], number: u32::MAX.into() };
     let blob = keyring.seal_record(&planted, &message.encode_to_vec(), entropy);
@@ -168,7 +169,7 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let next = RecordId::numbered(Kind::AuditKey, 2);
     assert!(writes.iter().any(|write| write.record == next));
 
-    // This one would follow the next key.
+    // A planted audit key that would follow the next key.
     let planted = RecordId::numbered(Kind::AuditKey, 3);
     let message = record::SecretKey { key: vec![7; 32], number: 3 };
     let blob = keyring.seal_record(&planted, &message.encode_to_vec(), entropy);
@@ -179,7 +180,7 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     assert_eq!(keyring.seal_entry(&Entry::default(), entropy).key, 2);
 }
 
-/// Brings all sealed records under the newest domain key.
+/// Re-encrypts all records under the newest domain key.
 fn seal_again(store: &mut MemoryStore, keyring: &Keyring) -> Vec<RecordId> {
     let kinds = Kind::ALL.into_iter().filter(|kind| !kind.is_public());
     let sealed: Vec<RecordId> = kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect();
@@ -207,8 +208,8 @@ fn a_domain_without_one_of_its_nodes_owes_a_new_domain_key() {
     assert!(ground(&store).epochs.owes_rotation);
 }
 
-/// A lone node's share is the root key, and opens all that it had. Once three nodes have rotated the domain
-/// key and sealed everything again, nothing that it had opens anything that is there.
+/// The share of a single node is the root key. After growth to three nodes, a rotation and
+/// re-encryption, the old keys must decrypt no current record.
 #[test]
 fn an_image_of_a_lone_node_opens_nothing_that_was_sealed_since_it_had_company() {
     let stage = Stage::new(1, 1, 1);
@@ -228,13 +229,13 @@ fn an_image_of_a_lone_node_opens_nothing_that_was_sealed_since_it_had_company() 
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let sealed = seal_again(&mut store, &keyring);
 
-    // All that the image gives: its root key, which opens its records, and with them every key of the time.
+    // The image reveals the old root key, and so all keys of the time.
     let theirs = Keyring::open(lone.root(), &image).unwrap();
     assert!(theirs.open_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
     assert!(matches!(Keyring::open(lone.root(), &store), Err(KeyringError::OtherRoot)));
     for record in &sealed {
         assert!(theirs.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
-    // Nor does the old root key come near the new one: each is drawn by itself.
+    // The root keys are generated independently.
     assert!(!Key::ct_eq(lone.root(), &three.root));
 }
