@@ -25,13 +25,13 @@ pub struct Faults {
 #[derive(Debug)]
 pub struct Control {
     path: PathBuf,
-    writes: std::cell::Cell<u64>,
+    version: std::cell::Cell<u64>,
 }
 
 impl Control {
     /// Creates a control file without faults.
     pub fn new(path: &Path) -> Self {
-        let control = Self { path: path.to_owned(), writes: std::cell::Cell::new(0) };
+        let control = Self { path: path.to_owned(), version: std::cell::Cell::new(0) };
         control.set(&Faults::default());
         control
     }
@@ -46,12 +46,12 @@ impl Control {
     /// # Panics
     /// If the file cannot be written.
     pub fn set(&self, faults: &Faults) {
-        self.writes.set(self.writes.get() + 1);
+        self.version.set(self.version.get() + 1);
         let hex = |code: Option<u64>| code.map_or("none".to_owned(), |code| format!("{code:#x}"));
         let text = format!(
             "write = {}\nfunctions = {}\ndelay_ms = {}\nfail_always = {}\nfail_once = {}\nhang = {}\n\
              token_flags = {:#x}\niv_by_token = {}\n",
-            self.writes.get(),
+            self.version.get(),
             faults.functions.join(","),
             faults.delay_ms,
             hex(faults.fail_always),
@@ -86,12 +86,12 @@ pub(crate) fn calls_path(control: &Path) -> PathBuf {
 pub(crate) fn read(path: &Path) -> (u64, Faults) {
     let text = std::fs::read_to_string(path).unwrap_or_default();
     let mut faults = Faults::default();
-    let mut write = 0;
+    let mut version = 0;
     for (key, value) in text.lines().filter_map(|line| line.split_once('=')) {
         let value = value.trim();
         let code = value.strip_prefix("0x").and_then(|hex| u64::from_str_radix(hex, 16).ok());
         match key.trim() {
-            "write" => write = value.parse().unwrap_or(0),
+            "write" => version = value.parse().unwrap_or(0),
             "functions" => {
                 faults.functions =
                     value.split(',').filter(|name| !name.is_empty()).map(str::to_owned).collect();
@@ -105,5 +105,5 @@ pub(crate) fn read(path: &Path) -> (u64, Faults) {
             _ => {}
         }
     }
-    (write, faults)
+    (version, faults)
 }

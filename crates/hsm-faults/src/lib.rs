@@ -19,8 +19,8 @@ pub const CONTROL_VARIABLE: &str = "CONCLAVE_HSM_FAULTS";
 /// If the module was not built.
 pub fn module_path() -> PathBuf {
     let test = std::env::current_exe().expect("the test binary has a path");
-    let folder = test.parent().expect("the test binary is in a directory");
-    let path = folder.join("libconclave_hsm_faults.so");
+    let dir = test.parent().expect("the test binary is in a directory");
+    let path = dir.join("libconclave_hsm_faults.so");
     assert!(path.exists(), "{} was not built; depend on conclave-hsm-faults", path.display());
     path
 }

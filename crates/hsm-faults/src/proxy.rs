@@ -16,23 +16,23 @@ use crate::control::{self, Faults};
 use crate::{CONTROL_VARIABLE, softhsm};
 
 /// The function lists of SoftHSM and of the proxy. Both live as long as the process.
-struct Lists {
+struct FunctionLists {
     /// Keeps the library loaded.
     _library: Pkcs11,
     real: CK_FUNCTION_LIST,
-    ours: Mutex<CK_FUNCTION_LIST>,
+    proxy: Mutex<CK_FUNCTION_LIST>,
 }
 
 // SAFETY: function pointers into a library that stays loaded.
-unsafe impl Send for Lists {}
+unsafe impl Send for FunctionLists {}
 // SAFETY: as above; `proxy` is handed out by address and never changed.
-unsafe impl Sync for Lists {}
+unsafe impl Sync for FunctionLists {}
 
-static LISTS: OnceLock<Option<Lists>> = OnceLock::new();
+static LISTS: OnceLock<Option<FunctionLists>> = OnceLock::new();
 /// The last version of the control file whose `fail_once` was injected.
-static FAILED_AT: AtomicU64 = AtomicU64::new(0);
+static FAILED_VERSION: AtomicU64 = AtomicU64::new(0);
 
-fn lists() -> Option<&'static Lists> {
+fn lists() -> Option<&'static FunctionLists> {
     LISTS.get_or_init(load).as_ref()
 }
 
@@ -45,40 +45,40 @@ fn control_file() -> PathBuf {
 }
 
 /// Logs a call to `function`. Returns the version of the control file and the faults for the call.
-fn told(function: &str) -> (u64, Faults) {
+fn log_call(function: &str) -> (u64, Faults) {
     let path = control_file();
     let calls = control::calls_path(&path);
     if let Ok(mut file) = std::fs::OpenOptions::new().create(true).append(true).open(calls) {
         let _ = file.write_all(format!("{function}\n").as_bytes());
     }
-    let (write, mut faults) = control::read(&path);
+    let (version, mut faults) = control::read(&path);
     if !faults.functions.is_empty() && !faults.functions.iter().any(|name| name == function) {
         let Faults { token_flags, iv_by_token, .. } = faults;
         faults = Faults { token_flags, iv_by_token, ..Faults::default() };
     }
-    (write, faults)
+    (version, faults)
 }
 
 /// Injects delays and hangs. Returns an error code if the call must fail without reaching SoftHSM.
-fn before(function: &str) -> Option<CK_RV> {
-    let (mut write, mut faults) = told(function);
+fn inject_faults(function: &str) -> Option<CK_RV> {
+    let (mut version, mut faults) = log_call(function);
     std::thread::sleep(Duration::from_millis(faults.delay_ms));
     while faults.hang {
         std::thread::sleep(Duration::from_millis(20));
-        (write, faults) = control::read(&control_file());
+        (version, faults) = control::read(&control_file());
     }
     if let Some(code) = faults.fail_always {
         return Some(code as CK_RV);
     }
     let code = faults.fail_once?;
-    (FAILED_AT.swap(write, Ordering::SeqCst) != write).then_some(code as CK_RV)
+    (FAILED_VERSION.swap(version, Ordering::SeqCst) != version).then_some(code as CK_RV)
 }
 
 macro_rules! forwarded {
     ($($name:ident($($arg:ident: $kind:ty),* $(,)?);)*) => {
         $(
             unsafe extern "C" fn $name($($arg: $kind),*) -> CK_RV {
-                if let Some(code) = before(stringify!($name)) {
+                if let Some(code) = inject_faults(stringify!($name)) {
                     return code;
                 }
                 match real().$name {
@@ -89,7 +89,7 @@ macro_rules! forwarded {
             }
         )*
 
-        fn replaced(mut list: CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
+        fn install_wrappers(mut list: CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
             $(list.$name = Some($name);)*
             list
         }
@@ -125,7 +125,7 @@ forwarded! {
 
 /// Reports PIN flags that SoftHSM never sets.
 unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: CK_TOKEN_INFO_PTR) -> CK_RV {
-    if let Some(code) = before("C_GetTokenInfo") {
+    if let Some(code) = inject_faults("C_GetTokenInfo") {
         return code;
     }
     let Some(function) = real().C_GetTokenInfo else { return CKR_FUNCTION_NOT_SUPPORTED };
@@ -146,7 +146,7 @@ unsafe extern "C" fn C_EncryptInit(
     mechanism: CK_MECHANISM_PTR,
     key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    if let Some(code) = before("C_EncryptInit") {
+    if let Some(code) = inject_faults("C_EncryptInit") {
         return code;
     }
     let Some(function) = real().C_EncryptInit else { return CKR_FUNCTION_NOT_SUPPORTED };
@@ -173,7 +173,7 @@ unsafe extern "C" fn C_EncryptInit(
     unsafe { function(session, mechanism, key) }
 }
 
-fn load() -> Option<Lists> {
+fn load() -> Option<FunctionLists> {
     // SAFETY: loading runs only SoftHSM's own initializers.
     let library = unsafe { Pkcs11::new(softhsm::module()) }.ok()?;
     let mut list = std::ptr::null_mut();
@@ -184,10 +184,10 @@ fn load() -> Option<Lists> {
     }
     // SAFETY: the call succeeded, so `list` points to a function list.
     let real = unsafe { *list };
-    let mut ours = replaced(real);
-    ours.C_GetTokenInfo = Some(C_GetTokenInfo);
-    ours.C_EncryptInit = Some(C_EncryptInit);
-    Some(Lists { _library: library, real, ours: Mutex::new(ours) })
+    let mut proxy = install_wrappers(real);
+    proxy.C_GetTokenInfo = Some(C_GetTokenInfo);
+    proxy.C_EncryptInit = Some(C_EncryptInit);
+    Some(FunctionLists { _library: library, real, proxy: Mutex::new(proxy) })
 }
 
 /// The entry point of a PKCS#11 module.
@@ -201,10 +201,12 @@ pub unsafe extern "C" fn C_GetFunctionList(list: CK_FUNCTION_LIST_PTR_PTR) -> CK
         return CKR_ARGUMENTS_BAD;
     }
     let Some(lists) = lists() else { return CKR_GENERAL_ERROR };
-    let ours =
-        lists.ours.lock().map_or(std::ptr::null_mut(), |mut ours| std::ptr::from_mut(&mut *ours));
+    let proxy = lists
+        .proxy
+        .lock()
+        .map_or(std::ptr::null_mut(), |mut proxy| std::ptr::from_mut(&mut *proxy));
     // SAFETY: `list` is not null, so it has room for a pointer. The function list lives in a
     // static.
-    unsafe { *list = ours };
+    unsafe { *list = proxy };
     CKR_OK
 }

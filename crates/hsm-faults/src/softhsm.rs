@@ -27,7 +27,7 @@ pub fn module() -> PathBuf {
 /// A token store: a configuration file for `SOFTHSM2_CONF`, and a token directory.
 #[derive(Debug)]
 pub struct SoftHsm {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl SoftHsm {
@@ -35,8 +35,8 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the directory cannot be written.
-    pub fn create(folder: &Path) -> Self {
-        let hsm = Self { folder: folder.to_owned() };
+    pub fn create(dir: &Path) -> Self {
+        let hsm = Self { dir: dir.to_owned() };
         std::fs::create_dir_all(hsm.tokens()).expect("the folder can be written");
         let text = format!(
             "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\nslots.removable = false\n",
@@ -47,13 +47,13 @@ impl SoftHsm {
     }
 
     /// Opens an existing store.
-    pub fn open(folder: &Path) -> Self {
-        Self { folder: folder.to_owned() }
+    pub fn open(dir: &Path) -> Self {
+        Self { dir: dir.to_owned() }
     }
 
     /// The value of `SOFTHSM2_CONF` for processes that use the store.
     pub fn configuration(&self) -> PathBuf {
-        self.folder.join("softhsm2.conf")
+        self.dir.join("softhsm2.conf")
     }
 
     /// Creates a token.
@@ -82,40 +82,44 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the tokens cannot be moved.
+    //> take_out remove_tokens
     pub fn take_out(&self) {
-        move_all(&self.tokens(), &self.taken_out());
+        move_all(&self.tokens(), &self.removed_tokens());
     }
 
     /// Restores the removed tokens.
     ///
     /// # Panics
     /// If the tokens cannot be moved.
+    //> put_back restore_tokens
     pub fn put_back(&self) {
-        move_all(&self.taken_out(), &self.tokens());
+        move_all(&self.removed_tokens(), &self.tokens());
     }
 
     /// Simulates the loss of the whole HSM: even `C_Initialize` fails.
     ///
     /// # Panics
     /// If the HSM is already disconnected.
+    //> go_away disconnect
     pub fn go_away(&self) {
-        std::fs::rename(self.tokens(), self.folder.join("away")).expect("the HSM is connected");
+        std::fs::rename(self.tokens(), self.dir.join("away")).expect("the HSM is connected");
     }
 
     /// Undoes [`SoftHsm::disconnect`].
     ///
     /// # Panics
     /// If the HSM is not disconnected.
+    //> come_back reconnect
     pub fn come_back(&self) {
-        std::fs::rename(self.folder.join("away"), self.tokens()).expect("the HSM is disconnected");
+        std::fs::rename(self.dir.join("away"), self.tokens()).expect("the HSM is disconnected");
     }
 
     fn tokens(&self) -> PathBuf {
-        self.folder.join("tokens")
+        self.dir.join("tokens")
     }
 
-    fn taken_out(&self) -> PathBuf {
-        self.folder.join("tokens-taken-out")
+    fn removed_tokens(&self) -> PathBuf {
+        self.dir.join("tokens-taken-out")
     }
 }
 

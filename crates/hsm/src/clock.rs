@@ -5,34 +5,34 @@ use std::time::{Duration, Instant};
 
 use cryptoki::error::Error;
 
-use crate::error::{HsmError, from_call};
+use crate::error::{HsmError, classify_error};
 
 /// The start time of the call in progress, if any.
 #[derive(Debug, Default)]
 pub(crate) struct CallClock {
-    began: Mutex<Option<Instant>>,
+    started: Mutex<Option<Instant>>,
 }
 
 impl CallClock {
     /// Runs a timed call, and converts a failure to an [`HsmError`].
     pub(crate) fn call<T>(&self, call: impl FnOnce() -> Result<T, Error>) -> Result<T, HsmError> {
-        self.watch(call).map_err(|error| from_call(&error))
+        self.time(call).map_err(|error| classify_error(&error))
     }
 
     /// Runs a timed call, and returns the result unchanged.
-    pub(crate) fn watch<T>(&self, call: impl FnOnce() -> T) -> T {
+    pub(crate) fn time<T>(&self, call: impl FnOnce() -> T) -> T {
         self.set(Some(Instant::now()));
-        let answer = call();
+        let result = call();
         self.set(None);
-        answer
+        result
     }
 
     /// The duration so far of the call in progress.
-    pub(crate) fn under_way(&self) -> Option<Duration> {
-        self.began.lock().unwrap_or_else(PoisonError::into_inner).map(|began| began.elapsed())
+    pub(crate) fn elapsed(&self) -> Option<Duration> {
+        self.started.lock().unwrap_or_else(PoisonError::into_inner).map(|started| started.elapsed())
     }
 
-    fn set(&self, began: Option<Instant>) {
-        *self.began.lock().unwrap_or_else(PoisonError::into_inner) = began;
+    fn set(&self, started: Option<Instant>) {
+        *self.started.lock().unwrap_or_else(PoisonError::into_inner) = started;
     }
 }

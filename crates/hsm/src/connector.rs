@@ -13,7 +13,7 @@ use cryptoki::types::RawAuthPin;
 use tracing::warn;
 
 use crate::clock::CallClock;
-use crate::error::{HsmError, from_call};
+use crate::error::{HsmError, classify_error};
 use crate::module::Module;
 use crate::session::TokenSession;
 use crate::settings::Settings;
@@ -93,7 +93,7 @@ impl Connector {
             return Err(HsmError::PinNotReady);
         }
         if info.user_pin_final_try() {
-            return Err(HsmError::PinLastTry { source_of_pin: self.settings.pin.clone() });
+            return Err(HsmError::PinLastTry { pin_source: self.settings.pin.clone() });
         }
         if info.user_pin_count_low() {
             warn!(token = %description, "the HSM reports a wrong PIN since the last login; attempting a single login");
@@ -121,17 +121,17 @@ impl Connector {
         kind: MechanismType,
         name: &'static str,
     ) -> Result<MechanismInfo, HsmError> {
-        match self.clock.watch(|| module.library().get_mechanism_info(slot, kind)) {
+        match self.clock.time(|| module.library().get_mechanism_info(slot, kind)) {
             Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => {
                 Err(HsmError::MechanismMissing { mechanism: name })
             }
-            other => other.map_err(|error| from_call(&error)),
+            other => other.map_err(|error| classify_error(&error)),
         }
     }
 
     fn log_in(&mut self, session: &Session, pin: Secret) -> Result<(), HsmError> {
         let raw = RawAuthPin::new(Box::new(pin.expose().to_vec()));
-        match self.clock.watch(|| session.login_with_raw(UserType::User, &raw)) {
+        match self.clock.time(|| session.login_with_raw(UserType::User, &raw)) {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
                 self.refused = None;
                 Ok(())
@@ -143,12 +143,12 @@ impl Connector {
                 self.refused = Some(pin);
                 Err(self.pin_refused())
             }
-            Err(error) => Err(from_call(&error)),
+            Err(error) => Err(classify_error(&error)),
         }
     }
 
     fn pin_refused(&self) -> HsmError {
-        HsmError::PinRefused { source_of_pin: self.settings.pin.clone() }
+        HsmError::PinRefused { pin_source: self.settings.pin.clone() }
     }
 }
 

@@ -18,7 +18,7 @@ pub enum Remedy {
     /// The error may be transient, so a retry is enough.
     RetryLater,
     /// The error persists until an operator changes the configuration, the token or the PIN.
-    NeedsPerson,
+    NeedsOperator,
 }
 
 /// A failure of the token or the module. No message contains a PIN or a key.
@@ -42,13 +42,13 @@ pub enum HsmError {
     #[error(transparent)]
     Pin(#[from] PinError),
     #[error(
-        "the token refused the PIN in {source_of_pin}; the node does not retry this PIN, to avoid locking the token. Correct the PIN there, and the node reads it again. If you change the token's PIN instead, restart the node"
+        "the token refused the PIN in {pin_source}; the node does not retry this PIN, to avoid locking the token. Correct the PIN there, and the node reads it again. If you change the token's PIN instead, restart the node"
     )]
-    PinRefused { source_of_pin: PinSource },
+    PinRefused { pin_source: PinSource },
     #[error(
-        "one more wrong PIN locks the token, so the node does not log in; reset the counter with a manual login (`pkcs11-tool --module … --login --list-objects`), and check {source_of_pin}"
+        "one more wrong PIN locks the token, so the node does not log in; reset the counter with a manual login (`pkcs11-tool --module … --login --list-objects`), and check {pin_source}"
     )]
-    PinLastTry { source_of_pin: PinSource },
+    PinLastTry { pin_source: PinSource },
     #[error("the token's user PIN is locked; unlock it with the security officer's PIN")]
     PinLocked,
     #[error(
@@ -64,9 +64,9 @@ pub enum HsmError {
     )]
     KeyAbsent { label: KeyLabel },
     #[error(
-        "the key {label} in the token must not be used: {why}; remove the key if no other application needs it, and check the token's policy"
+        "the key {label} in the token must not be used: {cause}; remove the key if no other application needs it, and check the token's policy"
     )]
-    KeyUnfit { label: KeyLabel, why: &'static str },
+    KeyUnfit { label: KeyLabel, cause: &'static str },
     #[error(
         "the token still lists the key {label} after destroying it; remove the key with the vendor's tool"
     )]
@@ -84,9 +84,9 @@ pub enum HsmError {
     )]
     TooLong { bytes: usize },
     #[error(
-        "the token returned an unusable result from {function}: {what}; check seal.pkcs11.iv and the vendor's release notes"
+        "the token returned an unusable result from {function}: {reason}; check seal.pkcs11.iv and the vendor's release notes"
     )]
-    Unusable { function: &'static str, what: &'static str },
+    Unusable { function: &'static str, reason: &'static str },
     /// A call failed permanently. `code` is the module's `CKR_…` code.
     #[error(
         "the token refuses {function}: {code}; check the token's policy and the permissions of the HSM user"
@@ -98,13 +98,13 @@ pub enum HsmError {
     )]
     Failed { function: String, code: String },
     /// The worker is disconnected. `cause` is the last error.
-    #[error("the HSM is not ready: {why}")]
-    NotReady { why: Arc<HsmError> },
+    #[error("the HSM is not ready: {cause}")]
+    NotReady { cause: Arc<HsmError> },
     #[error("still connecting to the HSM")]
     Connecting,
     /// A single call hangs.
-    #[error("the HSM has not answered for {} s; check the HSM and the connection, and restart the node if other programs reach the HSM", for_.as_secs())]
-    NotAnswering { for_: Duration },
+    #[error("the HSM has not answered for {} s; check the HSM and the connection, and restart the node if other programs reach the HSM", elapsed.as_secs())]
+    NotAnswering { elapsed: Duration },
     /// The calls return, but the whole request timed out.
     #[error("the HSM request timed out after {} s; the node retries automatically, check the HSM's load if the error persists", limit.as_secs())]
     TooSlow { limit: Duration },
@@ -124,7 +124,7 @@ impl HsmError {
             | Self::NotAnswering { .. }
             | Self::TooSlow { .. }
             | Self::Busy { .. } => Remedy::RetryLater,
-            Self::NotReady { why } => why.remedy(),
+            Self::NotReady { cause } => cause.remedy(),
             Self::Module { .. }
             | Self::ModuleInUse { .. }
             | Self::TokenAmbiguous { .. }
@@ -143,18 +143,18 @@ impl HsmError {
             | Self::TooLong { .. }
             | Self::Unusable { .. }
             | Self::Refused { .. }
-            | Self::WorkerEnded => Remedy::NeedsPerson,
+            | Self::WorkerEnded => Remedy::NeedsOperator,
         }
     }
 
     /// Whether the operation may succeed on a new connection.
-    pub(crate) fn wants_new_connection(&self) -> bool {
+    pub(crate) fn needs_reconnect(&self) -> bool {
         matches!(self, Self::Failed { .. } | Self::TokenAbsent { .. })
     }
 }
 
 /// The default classification of a failed call. Callers with more context match on the code first.
-pub(crate) fn from_call(error: &Error) -> HsmError {
+pub(crate) fn classify_error(error: &Error) -> HsmError {
     let Error::Pkcs11(code, function) = error else {
         return match error {
             Error::NullFunctionPointer => HsmError::Refused {
@@ -168,7 +168,7 @@ pub(crate) fn from_call(error: &Error) -> HsmError {
     match code {
         RvError::PinLocked => HsmError::PinLocked,
         RvError::PinExpired | RvError::UserPinNotInitialized => HsmError::PinNotReady,
-        code if passes(*code) => {
+        code if is_transient(*code) => {
             HsmError::Failed { function: function_name(*function), code: code_name(*code) }
         }
         code => HsmError::Refused { function: function_name(*function), code: code_name(*code) },
@@ -200,7 +200,7 @@ fn code_name(code: RvError) -> String {
 
 /// Whether a failure may end with a new session, or when the HSM is back. Unknown codes count as
 /// transient, because vendor codes mostly concern the connection.
-fn passes(code: RvError) -> bool {
+fn is_transient(code: RvError) -> bool {
     !matches!(
         code,
         RvError::ActionProhibited
@@ -233,14 +233,14 @@ mod tests {
 
     #[test]
     fn codes_are_named_as_the_standard_names_them() {
-        let failed = |code| from_call(&Error::Pkcs11(code, Function::EncryptInit)).to_string();
+        let failed = |code| classify_error(&Error::Pkcs11(code, Function::EncryptInit)).to_string();
         assert!(failed(RvError::DeviceRemoved).contains("C_EncryptInit: CKR_DEVICE_REMOVED"));
         assert!(failed(RvError::VendorDefined(0x8000_0102)).contains("0x80000102"));
     }
 
     #[test]
-    fn what_passes_is_told_from_what_stays() {
-        let remedy = |code| from_call(&Error::Pkcs11(code, Function::Decrypt)).remedy();
+    fn transient_errors_are_distinguished_from_permanent_errors() {
+        let remedy = |code| classify_error(&Error::Pkcs11(code, Function::Decrypt)).remedy();
         for code in [
             RvError::DeviceError,
             RvError::DeviceRemoved,
@@ -264,9 +264,9 @@ mod tests {
             RvError::KeyFunctionNotPermitted,
             RvError::TokenWriteProtected,
         ] {
-            assert_eq!(remedy(code), Remedy::NeedsPerson, "{code:?}");
+            assert_eq!(remedy(code), Remedy::NeedsOperator, "{code:?}");
         }
-        let waiting = HsmError::NotReady { why: Arc::new(HsmError::PinLocked) };
-        assert_eq!(waiting.remedy(), Remedy::NeedsPerson);
+        let waiting = HsmError::NotReady { cause: Arc::new(HsmError::PinLocked) };
+        assert_eq!(waiting.remedy(), Remedy::NeedsOperator);
     }
 }

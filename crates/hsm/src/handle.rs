@@ -13,16 +13,16 @@ use crate::error::HsmError;
 use crate::label::KeyLabel;
 use crate::session::TokenSession;
 use crate::settings::Settings;
-use crate::status::{HsmState, HsmStatus, Shared};
-use crate::worker::{self, Job, Request, Wake};
+use crate::status::{HsmState, HsmStatus, WorkerState};
+use crate::worker::{self, Job, Request, WakeUp};
 
 /// The maximum number of queued requests. A node has only a few shares, so a longer queue means
 /// that a caller retries without waiting for the response.
-const QUEUE: usize = 8;
+const QUEUE_LEN_MAX: usize = 8;
 /// The interval at which a waiting request checks for a call that hangs.
-const LOOK: Duration = Duration::from_millis(100);
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that [`Hsm::stop`] waits for the session to close.
-const STOP_LIMIT: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Timeouts and intervals. Nodes use [`Timing::default`].
 #[derive(Clone, Copy, Debug)]
@@ -37,7 +37,7 @@ pub struct Timing {
     /// The longest delay between connection attempts.
     pub backoff_max: Duration,
     /// The interval between health checks of an idle token.
-    pub probe_every: Duration,
+    pub probe_interval: Duration,
 }
 
 impl Default for Timing {
@@ -47,7 +47,7 @@ impl Default for Timing {
             request: Duration::from_secs(60),
             backoff_min: Duration::from_millis(500),
             backoff_max: Duration::from_secs(10),
-            probe_every: Duration::from_secs(5),
+            probe_interval: Duration::from_secs(5),
         }
     }
 }
@@ -57,7 +57,7 @@ impl Default for Timing {
 #[derive(Clone)]
 pub struct Hsm {
     requests: SyncSender<Box<dyn Job>>,
-    shared: Arc<Shared>,
+    shared: Arc<WorkerState>,
     timing: Timing,
 }
 
@@ -69,13 +69,13 @@ impl Hsm {
 
     /// Like [`Hsm::start`], with custom timing for tests.
     pub fn start_with(settings: Settings, timing: Timing) -> Self {
-        let (requests, received) = sync_channel(QUEUE);
-        let shared = Arc::new(Shared::new());
-        let theirs = Arc::clone(&shared);
+        let (requests, received) = sync_channel(QUEUE_LEN_MAX);
+        let shared = Arc::new(WorkerState::new());
+        let worker_shared = Arc::clone(&shared);
         let spawned = std::thread::Builder::new().name("hsm".to_owned()).spawn(move || {
-            let _ended = Ended(Arc::clone(&theirs));
-            let connector = Connector::with_clock(settings, Arc::clone(&theirs.clock));
-            worker::run(connector, &received, &theirs, timing);
+            let _exit_guard = ExitGuard(Arc::clone(&worker_shared));
+            let connector = Connector::with_clock(settings, Arc::clone(&worker_shared.clock));
+            worker::run(connector, &received, &worker_shared, timing);
         });
         if let Err(error) = spawned {
             // The receiver was dropped with the closure, so every request fails with `WorkerEnded`.
@@ -99,7 +99,7 @@ impl Hsm {
         aad: Vec<u8>,
         plaintext: Secret,
     ) -> Result<Vec<u8>, HsmError> {
-        self.ask(move |session| session.wrap(&label, &aad, plaintext.expose())).await
+        self.submit(move |session| session.wrap(&label, &aad, plaintext.expose())).await
     }
 
     /// Runs [`TokenSession::unwrap`] on the worker.
@@ -112,7 +112,7 @@ impl Hsm {
         aad: Vec<u8>,
         wrapped: Vec<u8>,
     ) -> Result<Secret, HsmError> {
-        self.ask(move |session| session.unwrap(&label, &aad, &wrapped)).await
+        self.submit(move |session| session.unwrap(&label, &aad, &wrapped)).await
     }
 
     /// Runs [`TokenSession::destroy`] on the worker.
@@ -120,7 +120,7 @@ impl Hsm {
     /// # Errors
     /// [`HsmError`].
     pub async fn destroy(&self, label: KeyLabel) -> Result<bool, HsmError> {
-        self.ask(move |session| session.destroy(&label)).await
+        self.submit(move |session| session.destroy(&label)).await
     }
 
     /// Runs [`TokenSession::list`] on the worker.
@@ -128,7 +128,7 @@ impl Hsm {
     /// # Errors
     /// [`HsmError`].
     pub async fn list(&self, prefix: String) -> Result<Vec<KeyLabel>, HsmError> {
-        self.ask(move |session| session.list(&prefix)).await
+        self.submit(move |session| session.list(&prefix)).await
     }
 
     /// Closes the session and finalizes the module, for all clones of the handle. Returns whether
@@ -140,59 +140,59 @@ impl Hsm {
     pub async fn stop(&self) -> bool {
         self.shared.stop();
         // If the queue is full, the worker wakes anyway.
-        let _ = self.requests.try_send(Box::new(Wake));
+        let _ = self.requests.try_send(Box::new(WakeUp));
         let mut ended = self.shared.ended.subscribe();
         let ended = ended.wait_for(|ended| *ended);
-        matches!(tokio::time::timeout(STOP_LIMIT, ended).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(STOP_TIMEOUT, ended).await, Ok(Ok(_)))
     }
 
     /// Sends a request to the worker. Fails immediately if the HSM is known to be disconnected or
     /// unresponsive. Otherwise waits, up to the timeout, for the first connection and for earlier
     /// requests.
-    async fn ask<T: Send + 'static>(
+    async fn submit<T: Send + 'static>(
         &self,
         run: impl Fn(&TokenSession) -> Result<T, HsmError> + Send + 'static,
     ) -> Result<T, HsmError> {
-        self.admit()?;
-        let (reply, mut answer) = oneshot::channel();
+        self.check_available()?;
+        let (reply, mut response) = oneshot::channel();
         let request = Request { run, reply: Some(reply) };
         self.requests.try_send(Box::new(request)).map_err(|refused| match refused {
-            TrySendError::Full(_) => HsmError::Busy { waiting: QUEUE },
+            TrySendError::Full(_) => HsmError::Busy { waiting: QUEUE_LEN_MAX },
             TrySendError::Disconnected(_) => HsmError::WorkerEnded,
         })?;
-        let began = Instant::now();
+        let started = Instant::now();
         // An early return drops `response`, and the worker skips requests without a receiver.
         loop {
-            match tokio::time::timeout(LOOK, &mut answer).await {
-                Ok(Ok(answer)) => return answer,
+            match tokio::time::timeout(HANG_CHECK_INTERVAL, &mut response).await {
+                Ok(Ok(response)) => return response,
                 Ok(Err(_)) => return Err(HsmError::WorkerEnded),
                 Err(_) => {}
             }
-            if let Some(for_) = self.shared.not_answering(self.timing.call) {
-                return Err(HsmError::NotAnswering { for_ });
+            if let Some(elapsed) = self.shared.hanging_for(self.timing.call) {
+                return Err(HsmError::NotAnswering { elapsed });
             }
-            if began.elapsed() >= self.timing.request {
+            if started.elapsed() >= self.timing.request {
                 return Err(HsmError::TooSlow { limit: self.timing.request });
             }
         }
     }
 
-    fn admit(&self) -> Result<(), HsmError> {
+    fn check_available(&self) -> Result<(), HsmError> {
         match self.status().state {
             HsmState::Connecting | HsmState::Ready => Ok(()),
             HsmState::Waiting(HsmError::WorkerEnded) => Err(HsmError::WorkerEnded),
-            HsmState::Waiting(why) => Err(HsmError::NotReady { why: Arc::new(why) }),
-            HsmState::NotAnswering(for_) => Err(HsmError::NotAnswering { for_ }),
+            HsmState::Waiting(cause) => Err(HsmError::NotReady { cause: Arc::new(cause) }),
+            HsmState::NotAnswering(elapsed) => Err(HsmError::NotAnswering { elapsed }),
         }
     }
 }
 
 /// Reports the end of the worker when dropped, even after a panic.
-struct Ended(Arc<Shared>);
+struct ExitGuard(Arc<WorkerState>);
 
-impl Drop for Ended {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
-        self.0.waiting(HsmError::WorkerEnded);
+        self.0.set_waiting(HsmError::WorkerEnded);
         self.0.ended.send_replace(true);
     }
 }

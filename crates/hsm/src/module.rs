@@ -13,18 +13,18 @@ use cryptoki::slot::{Slot, TokenInfo};
 use tracing::debug;
 
 use crate::clock::CallClock;
-use crate::error::{HsmError, from_call};
+use crate::error::{HsmError, classify_error};
 use crate::settings::TokenSelector;
 
-struct Loaded {
+struct LoadedLibrary {
     path: PathBuf,
     library: Pkcs11,
     in_use: bool,
 }
 
-static LOADED: Mutex<Vec<Loaded>> = Mutex::new(Vec::new());
+static LOADED: Mutex<Vec<LoadedLibrary>> = Mutex::new(Vec::new());
 
-fn loaded() -> MutexGuard<'static, Vec<Loaded>> {
+fn loaded() -> MutexGuard<'static, Vec<LoadedLibrary>> {
     LOADED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -37,13 +37,13 @@ pub(crate) struct Module {
 
 impl Module {
     pub(crate) fn open(path: &Path, clock: &Arc<CallClock>) -> Result<Self, HsmError> {
-        let library = clock.watch(|| take(path))?;
+        let library = clock.time(|| acquire_library(path))?;
         let module = Self { path: path.to_owned(), library, clock: Arc::clone(clock) };
         let args = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
-        match clock.watch(|| module.library.initialize(args)) {
+        match clock.time(|| module.library.initialize(args)) {
             // The module is still initialized if an earlier connection failed to finalize.
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => Ok(module),
-            Err(error) => Err(from_call(&error)),
+            Err(error) => Err(classify_error(&error)),
         }
     }
 
@@ -57,7 +57,7 @@ impl Module {
                 continue;
             }
             match self.token_info(slot) {
-                Ok(info) if is_meant(selector, &info) => found.push((slot, info)),
+                Ok(info) if is_selected(selector, &info) => found.push((slot, info)),
                 Ok(_) => {}
                 // An error in a slot matters only if no other slot has the token.
                 Err(error) => failed = Some(error),
@@ -82,9 +82,9 @@ impl Module {
 
 impl Drop for Module {
     fn drop(&mut self) {
-        if let Err(error) = self.clock.watch(|| self.library.clone().finalize()) {
+        if let Err(error) = self.clock.time(|| self.library.clone().finalize()) {
             // Harmless: the next connection accepts an initialized module.
-            debug!(error = %from_call(&error), "cannot finalize the PKCS#11 module");
+            debug!(error = %classify_error(&error), "cannot finalize the PKCS#11 module");
         }
         for entry in loaded().iter_mut().filter(|entry| entry.path == self.path) {
             entry.in_use = false;
@@ -93,7 +93,7 @@ impl Drop for Module {
 }
 
 /// Loads or reuses a library, and marks the library as in use.
-fn take(path: &Path) -> Result<Pkcs11, HsmError> {
+fn acquire_library(path: &Path) -> Result<Pkcs11, HsmError> {
     let mut loaded = loaded();
     if let Some(entry) = loaded.iter_mut().find(|entry| entry.path == path) {
         if entry.in_use {
@@ -103,14 +103,16 @@ fn take(path: &Path) -> Result<Pkcs11, HsmError> {
         return Ok(entry.library.clone());
     }
     let library = Pkcs11::new(path).map_err(|error| match error {
-        Error::Pkcs11(_, Function::GetFunctionList | Function::GetInterface) => from_call(&error),
+        Error::Pkcs11(_, Function::GetFunctionList | Function::GetInterface) => {
+            classify_error(&error)
+        }
         other => HsmError::Module { path: path.to_owned(), reason: other.to_string() },
     })?;
-    loaded.push(Loaded { path: path.to_owned(), library: library.clone(), in_use: true });
+    loaded.push(LoadedLibrary { path: path.to_owned(), library: library.clone(), in_use: true });
     Ok(library)
 }
 
-fn is_meant(selector: &TokenSelector, info: &TokenInfo) -> bool {
+fn is_selected(selector: &TokenSelector, info: &TokenInfo) -> bool {
     match selector {
         TokenSelector::Label(label) => info.label() == label,
         TokenSelector::Serial(serial) => info.serial_number() == serial,

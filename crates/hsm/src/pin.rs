@@ -35,7 +35,7 @@ pub enum PinError {
     #[error("cannot read the PIN from {path}: {reason}; check seal.pkcs11.pin_file or pin_credential, and the file's permissions", path = path.display())]
     Read { path: PathBuf, reason: String },
     #[error("the PIN file {path} is open to every user (mode {mode:03o}); run `chmod 600` on it", path = path.display())]
-    OpenToAll { path: PathBuf, mode: u32 },
+    WorldAccessible { path: PathBuf, mode: u32 },
     #[error(
         "the environment variable {name} is not set or not text; it should hold the token's PIN (seal.pkcs11.pin_env)"
     )]
@@ -65,10 +65,10 @@ impl PinSource {
             Self::Env(name) => {
                 let text = std::env::var(name).map(Zeroizing::new);
                 let text = text.map_err(|_| PinError::NotInEnvironment { name: name.clone() })?;
-                checked(text.as_bytes())
+                validate(text.as_bytes())
             }
             Self::Credential(name) => match std::env::var_os(CREDENTIALS_DIRECTORY) {
-                Some(folder) => from_file(&Path::new(&folder).join(name)),
+                Some(dir) => from_file(&Path::new(&dir).join(name)),
                 None => Err(PinError::NoCredentials { name: name.clone() }),
             },
         }
@@ -91,7 +91,7 @@ fn from_file(path: &Path) -> Result<Secret, PinError> {
     let file = File::open(path).map_err(failed)?;
     let mode = file.metadata().map_err(failed)?.mode() & 0o777;
     if mode & 0o007 != 0 {
-        return Err(PinError::OpenToAll { path: path.to_owned(), mode });
+        return Err(PinError::WorldAccessible { path: path.to_owned(), mode });
     }
     // Reserve room for the longest PIN, a line break and an excess byte, because a growing buffer
     // leaves copies in memory.
@@ -99,10 +99,10 @@ fn from_file(path: &Path) -> Result<Secret, PinError> {
     let mut bytes = Zeroizing::new(Vec::with_capacity(limit));
     file.take(limit as u64).read_to_end(&mut bytes).map_err(failed)?;
     let line = bytes.strip_suffix(b"\n").unwrap_or(&bytes);
-    checked(line.strip_suffix(b"\r").unwrap_or(line))
+    validate(line.strip_suffix(b"\r").unwrap_or(line))
 }
 
-fn checked(bytes: &[u8]) -> Result<Secret, PinError> {
+fn validate(bytes: &[u8]) -> Result<Secret, PinError> {
     if bytes.is_empty() || bytes.len() > PIN_LEN_MAX {
         return Err(PinError::Length { found: bytes.len() });
     }
@@ -140,12 +140,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pin_is_refused() {
+    fn an_invalid_pin_is_refused() {
         assert!(matches!(read(b"\n", 0o600), Err(PinError::Length { found: 0 })));
         assert!(matches!(read(&[b'7'; 9000], 0o600), Err(PinError::Length { .. })));
         assert!(matches!(read(&[b'7'; PIN_LEN_MAX + 1], 0o600), Err(PinError::Length { .. })));
         assert!(matches!(read(&[0xff; 4], 0o600), Err(PinError::NotText)));
-        assert!(matches!(read(b"1234", 0o644), Err(PinError::OpenToAll { mode: 0o644, .. })));
+        assert!(matches!(read(b"1234", 0o644), Err(PinError::WorldAccessible { mode: 0o644, .. })));
         let absent = PinSource::File("/nonexistent/pin".into()).read();
         assert!(matches!(absent, Err(PinError::Read { .. })));
         let unset = PinSource::Env("CONCLAVE_TEST_NEVER_SET".to_owned()).read();

@@ -15,8 +15,8 @@ use cryptoki::types::Ulong;
 
 use crate::clock::CallClock;
 use crate::connector::{TokenDescription, describe};
-use crate::error::{HsmError, from_call};
-use crate::keys::{Found, Keys};
+use crate::error::{HsmError, classify_error};
+use crate::keys::{Keys, TokenKey};
 use crate::label::KeyLabel;
 use crate::module::Module;
 use crate::settings::{IvSource, TokenSelector};
@@ -67,16 +67,17 @@ impl TokenSession {
         if plaintext.len() > PLAINTEXT_LEN_MAX || aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: plaintext.len().max(aad.len()) });
         }
-        let key = self.keys().find_or_make(label)?;
-        let (iv, sealed) = self.encrypt(&key, aad, plaintext)?;
-        let opened = self.decrypt(&key, &iv, aad, &sealed).map_err(|error| from_call(&error))?;
-        if !opened.ct_eq(plaintext) {
+        let key = self.keys().find_or_generate(label)?;
+        let (iv, ciphertext) = self.encrypt(&key, aad, plaintext)?;
+        let decrypted =
+            self.decrypt(&key, &iv, aad, &ciphertext).map_err(|error| classify_error(&error))?;
+        if !decrypted.ct_eq(plaintext) {
             return Err(HsmError::Unusable {
                 function: "C_Decrypt",
-                what: "the decrypted data differs from the plaintext",
+                reason: "the decrypted data differs from the plaintext",
             });
         }
-        Ok(wrapped::join(&key.id, &iv, &sealed))
+        Ok(wrapped::join(&key.id, &iv, &ciphertext))
     }
 
     /// Decrypts the output of [`TokenSession::wrap`] for `label` and `aad`.
@@ -89,26 +90,26 @@ impl TokenSession {
             return Err(HsmError::TooLong { bytes: aad.len() });
         }
         let parts = wrapped::split(wrapped)?;
-        let key = self.keys().find_exactly(label, parts.key_id)?;
-        let open = || self.decrypt(&key, &parts.iv, aad, parts.sealed);
-        let error = match open() {
+        let key = self.keys().find_by_id(label, parts.key_id)?;
+        let decrypt = || self.decrypt(&key, &parts.iv, aad, parts.ciphertext);
+        let error = match decrypt() {
             Ok(secret) => return Ok(secret),
             Err(error) => error,
         };
         let not_authentic = HsmError::NotAuthentic { label: label.clone() };
-        if says_not_authentic(&error) {
+        if means_not_authentic(&error) {
             return Err(not_authentic);
         }
         if !may_mean_not_authentic(&error) {
-            return Err(from_call(&error));
+            return Err(classify_error(&error));
         }
         // SoftHSM and other tokens return a single code for a wrong tag and for a device failure.
         // If the key works for test data and still fails for the input, the input is wrong.
-        if self.check_works(&key).is_err() {
-            return Err(from_call(&error));
+        if self.self_test(&key).is_err() {
+            return Err(classify_error(&error));
         }
-        open().map_err(|again| {
-            if may_mean_not_authentic(&again) { not_authentic } else { from_call(&again) }
+        decrypt().map_err(|again| {
+            if may_mean_not_authentic(&again) { not_authentic } else { classify_error(&again) }
         })
     }
 
@@ -152,7 +153,7 @@ impl TokenSession {
 
     fn encrypt(
         &self,
-        key: &Found,
+        key: &TokenKey,
         aad: &[u8],
         plaintext: &[u8],
     ) -> Result<([u8; IV_LEN], Vec<u8>), HsmError> {
@@ -161,45 +162,45 @@ impl TokenSession {
             SystemEntropy.fill(&mut iv);
         }
         let chosen = iv;
-        let sealed = self.clock.call(|| {
+        let ciphertext = self.clock.call(|| {
             let params = GcmParams::new(&mut iv, aad, TAG_BITS)?;
             self.session().encrypt(&Mechanism::AesGcm(params), key.handle, plaintext)
         })?;
-        let unusable = |what| Err(HsmError::Unusable { function: "C_Encrypt", what });
+        let unusable = |reason| Err(HsmError::Unusable { function: "C_Encrypt", reason });
         match self.iv {
             IvSource::Token if iv == [0; IV_LEN] => unusable("the token did not generate the IV"),
             IvSource::Node if iv != chosen => {
                 unusable("the token generated its own IV (set seal.pkcs11.iv = \"token\")")
             }
-            _ if sealed.len() != plaintext.len() + TAG_LEN => {
+            _ if ciphertext.len() != plaintext.len() + TAG_LEN => {
                 unusable("the ciphertext has the wrong length for AES-GCM with a 16-byte tag")
             }
-            _ => Ok((iv, sealed)),
+            _ => Ok((iv, ciphertext)),
         }
     }
 
     fn decrypt(
         &self,
-        key: &Found,
+        key: &TokenKey,
         iv: &[u8; IV_LEN],
         aad: &[u8],
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<Secret, Error> {
         let mut iv = *iv;
-        self.clock.watch(|| {
+        self.clock.time(|| {
             let params = GcmParams::new(&mut iv, aad, TAG_BITS)?;
             let plaintext =
-                self.session().decrypt(&Mechanism::AesGcm(params), key.handle, sealed)?;
+                self.session().decrypt(&Mechanism::AesGcm(params), key.handle, ciphertext)?;
             Ok(Secret::from_vec(plaintext))
         })
     }
 
     /// Encrypts and decrypts test data.
-    fn check_works(&self, key: &Found) -> Result<(), HsmError> {
-        let (iv, sealed) = self.encrypt(key, b"conclave/probe", &[0; 16])?;
-        self.decrypt(key, &iv, b"conclave/probe", &sealed)
+    fn self_test(&self, key: &TokenKey) -> Result<(), HsmError> {
+        let (iv, ciphertext) = self.encrypt(key, b"conclave/probe", &[0; 16])?;
+        self.decrypt(key, &iv, b"conclave/probe", &ciphertext)
             .map(drop)
-            .map_err(|error| from_call(&error))
+            .map_err(|error| classify_error(&error))
     }
 }
 
@@ -207,14 +208,14 @@ impl Drop for TokenSession {
     fn drop(&mut self) {
         // Closing the session may hang like any call, so the clock must run.
         let session = self.session.take();
-        self.clock.watch(|| drop(session));
+        self.clock.time(|| drop(session));
     }
 }
 
 /// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0. `cryptoki` has no name for the code.
 const AEAD_DECRYPT_FAILED: u64 = 0x35;
 
-fn says_not_authentic(error: &Error) -> bool {
+fn means_not_authentic(error: &Error) -> bool {
     matches!(
         error,
         Error::Pkcs11(
@@ -227,7 +228,7 @@ fn says_not_authentic(error: &Error) -> bool {
 }
 
 fn may_mean_not_authentic(error: &Error) -> bool {
-    says_not_authentic(error)
+    means_not_authentic(error)
         || matches!(
             error,
             Error::Pkcs11(

@@ -35,8 +35,9 @@ pub enum HsmState {
 
 impl HsmState {
     /// Whether the state persists until an operator intervenes.
+    //> needs_person needs_operator
     pub fn needs_person(&self) -> bool {
-        matches!(self, Self::Waiting(why) if why.remedy() == Remedy::NeedsPerson)
+        matches!(self, Self::Waiting(cause) if cause.remedy() == Remedy::NeedsOperator)
     }
 }
 
@@ -45,8 +46,8 @@ impl fmt::Display for HsmState {
         match self {
             Self::Connecting => f.write_str("connecting"),
             Self::Ready => f.write_str("ready"),
-            Self::Waiting(why) => write!(f, "waiting: {why}"),
-            Self::NotAnswering(for_) => write!(f, "not answering for {} s", for_.as_secs()),
+            Self::Waiting(cause) => write!(f, "waiting: {cause}"),
+            Self::NotAnswering(elapsed) => write!(f, "not answering for {} s", elapsed.as_secs()),
         }
     }
 }
@@ -62,7 +63,7 @@ impl fmt::Display for HsmStatus {
 
 /// The state that the worker shares with the handles.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct WorkerState {
     pub(crate) clock: Arc<CallClock>,
     /// Whether the worker has ended. The session and the module are then closed.
     pub(crate) ended: watch::Sender<bool>,
@@ -70,7 +71,7 @@ pub(crate) struct Shared {
     is_stopping: AtomicBool,
 }
 
-impl Shared {
+impl WorkerState {
     pub(crate) fn new() -> Self {
         let status = HsmStatus { token: None, state: HsmState::Connecting };
         Self {
@@ -91,36 +92,36 @@ impl Shared {
     }
 
     /// The current status. A call that has reached `call_timeout` makes the HSM unresponsive.
-    pub(crate) fn status(&self, call_limit: Duration) -> HsmStatus {
+    pub(crate) fn status(&self, call_timeout: Duration) -> HsmStatus {
         let mut status = self.lock().clone();
-        if let Some(for_) = self.not_answering(call_limit) {
-            status.state = HsmState::NotAnswering(for_);
+        if let Some(elapsed) = self.hanging_for(call_timeout) {
+            status.state = HsmState::NotAnswering(elapsed);
         }
         status
     }
 
     /// The duration of the call in progress, if the call has reached `call_timeout`.
-    pub(crate) fn not_answering(&self, call_limit: Duration) -> Option<Duration> {
-        self.clock.under_way().filter(|for_| *for_ >= call_limit)
+    pub(crate) fn hanging_for(&self, call_timeout: Duration) -> Option<Duration> {
+        self.clock.elapsed().filter(|elapsed| *elapsed >= call_timeout)
     }
 
-    pub(crate) fn ready(&self, token: TokenDescription) {
+    pub(crate) fn set_ready(&self, token: TokenDescription) {
         *self.lock() = HsmStatus { token: Some(token), state: HsmState::Ready };
     }
 
     /// Records a disconnect. Returns whether the state changed.
-    pub(crate) fn waiting(&self, why: HsmError) -> bool {
+    pub(crate) fn set_waiting(&self, cause: HsmError) -> bool {
         let mut status = self.lock();
-        let state = HsmState::Waiting(why);
-        let is_news = status.state != state;
+        let state = HsmState::Waiting(cause);
+        let has_changed = status.state != state;
         status.state = state;
-        is_news
+        has_changed
     }
 
     /// The error for requests that arrive while the worker is disconnected.
-    pub(crate) fn why_not(&self) -> Option<HsmError> {
+    pub(crate) fn not_ready_error(&self) -> Option<HsmError> {
         match &self.lock().state {
-            HsmState::Waiting(why) => Some(HsmError::NotReady { why: Arc::new(why.clone()) }),
+            HsmState::Waiting(cause) => Some(HsmError::NotReady { cause: Arc::new(cause.clone()) }),
             _ => None,
         }
     }

@@ -14,12 +14,12 @@ use crate::connector::Connector;
 use crate::error::{HsmError, Remedy};
 use crate::handle::Timing;
 use crate::session::TokenSession;
-use crate::status::Shared;
+use crate::status::WorkerState;
 
 /// A request with the response type erased.
 pub(crate) trait Job: Send {
     /// Whether the caller still waits for the response.
-    fn is_wanted(&self) -> bool;
+    fn has_receiver(&self) -> bool;
     /// Runs the request, and responds on success. After a failure, the request can be retried.
     fn attempt(&mut self, session: &TokenSession) -> Result<(), HsmError>;
     /// Responds with an error.
@@ -33,33 +33,33 @@ pub(crate) struct Request<T, F> {
 }
 
 impl<T: Send, F: Fn(&TokenSession) -> Result<T, HsmError> + Send> Job for Request<T, F> {
-    fn is_wanted(&self) -> bool {
+    fn has_receiver(&self) -> bool {
         self.reply.as_ref().is_some_and(|reply| !reply.is_closed())
     }
 
     fn attempt(&mut self, session: &TokenSession) -> Result<(), HsmError> {
         let done = (self.run)(session)?;
-        self.answer(Ok(done));
+        self.respond(Ok(done));
         Ok(())
     }
 
     fn refuse(&mut self, error: HsmError) {
-        self.answer(Err(error));
+        self.respond(Err(error));
     }
 }
 
 impl<T, F> Request<T, F> {
-    fn answer(&mut self, answer: Result<T, HsmError>) {
+    fn respond(&mut self, response: Result<T, HsmError>) {
         // The caller may have timed out.
-        self.reply.take().map(|reply| reply.send(answer));
+        self.reply.take().map(|reply| reply.send(response));
     }
 }
 
 /// An empty job that wakes the worker to check the stop flag.
-pub(crate) struct Wake;
+pub(crate) struct WakeUp;
 
-impl Job for Wake {
-    fn is_wanted(&self) -> bool {
+impl Job for WakeUp {
+    fn has_receiver(&self) -> bool {
         false
     }
 
@@ -71,9 +71,9 @@ impl Job for Wake {
 }
 
 /// The reason for the end of a connection.
-enum End {
+enum Disconnect {
     /// The last handle was dropped, or a stop was requested.
-    Unwanted,
+    Stopped,
     /// The connection failed. An interrupted job gets a second attempt.
     Lost(HsmError, Option<Box<dyn Job>>),
 }
@@ -82,37 +82,37 @@ enum End {
 pub(crate) fn run(
     mut connector: Connector,
     requests: &Receiver<Box<dyn Job>>,
-    shared: &Arc<Shared>,
+    shared: &Arc<WorkerState>,
     timing: Timing,
 ) {
-    let mut pause = Pause { timing, next: Duration::ZERO };
-    let mut second = None;
+    let mut backoff = Backoff { timing, next: Duration::ZERO };
+    let mut retry = None;
     loop {
         match connector.connect() {
             Ok(session) => {
                 let token = session.description().clone();
                 info!(%token, "the HSM is ready");
-                shared.ready(token);
-                match serve(&session, requests, shared, second.take(), &mut pause) {
-                    End::Unwanted => return,
-                    End::Lost(error, job) => {
-                        second = job;
-                        told(shared, &error, pause.next);
+                shared.set_ready(token);
+                match serve(&session, requests, shared, retry.take(), &mut backoff) {
+                    Disconnect::Stopped => return,
+                    Disconnect::Lost(error, job) => {
+                        retry = job;
+                        report_disconnect(shared, &error, backoff.next);
                     }
                 }
             }
             Err(error) => {
-                if let Some(job) = &mut second {
+                if let Some(job) = &mut retry {
                     job.refuse(error.clone());
                 }
-                second = None;
-                if pause.next.is_zero() {
-                    pause.lengthen();
+                retry = None;
+                if backoff.next.is_zero() {
+                    backoff.increase();
                 }
-                told(shared, &error, pause.next);
+                report_disconnect(shared, &error, backoff.next);
             }
         }
-        if !pause.wait(requests, shared) {
+        if !backoff.wait(requests, shared) {
             return;
         }
     }
@@ -123,31 +123,31 @@ pub(crate) fn run(
 fn serve(
     session: &TokenSession,
     requests: &Receiver<Box<dyn Job>>,
-    shared: &Shared,
-    mut second: Option<Box<dyn Job>>,
-    pause: &mut Pause,
-) -> End {
+    shared: &WorkerState,
+    mut retry: Option<Box<dyn Job>>,
+    backoff: &mut Backoff,
+) -> Disconnect {
     while !shared.is_stopping() {
-        let is_second = second.is_some();
-        let received = match second.take() {
+        let is_retry = retry.is_some();
+        let received = match retry.take() {
             Some(job) => Ok(job),
-            None => requests.recv_timeout(pause.timing.probe_every),
+            None => requests.recv_timeout(backoff.timing.probe_interval),
         };
         let mut job = match received {
-            Ok(job) if job.is_wanted() => job,
+            Ok(job) if job.has_receiver() => job,
             Ok(_) => continue,
             Err(RecvTimeoutError::Timeout) => match session.probe() {
                 Ok(()) => {
-                    pause.reset();
+                    backoff.reset();
                     continue;
                 }
-                Err(error) => return End::Lost(error, None),
+                Err(error) => return Disconnect::Lost(error, None),
             },
-            Err(RecvTimeoutError::Disconnected) => return End::Unwanted,
+            Err(RecvTimeoutError::Disconnected) => return Disconnect::Stopped,
         };
         let mut error = match job.attempt(session) {
             Ok(()) => {
-                pause.reset();
+                backoff.reset();
                 continue;
             }
             Err(error) => error,
@@ -158,26 +158,26 @@ fn serve(
         {
             error = gone;
         }
-        if error.wants_new_connection() && !is_second {
-            return End::Lost(error, Some(job));
+        if error.needs_reconnect() && !is_retry {
+            return Disconnect::Lost(error, Some(job));
         }
         job.refuse(error.clone());
-        if error.wants_new_connection() {
-            pause.lengthen();
-            return End::Lost(error, None);
+        if error.needs_reconnect() {
+            backoff.increase();
+            return Disconnect::Lost(error, None);
         }
     }
-    End::Unwanted
+    Disconnect::Stopped
 }
 
-fn told(shared: &Shared, error: &HsmError, pause: Duration) {
-    if !shared.waiting(error.clone()) {
+fn report_disconnect(shared: &WorkerState, error: &HsmError, backoff: Duration) {
+    if !shared.set_waiting(error.clone()) {
         return;
     }
-    let next_ms = pause.as_millis();
+    let next_ms = backoff.as_millis();
     match error.remedy() {
         Remedy::RetryLater => warn!(%error, next_ms, "the HSM is not ready; trying again"),
-        Remedy::NeedsPerson => {
+        Remedy::NeedsOperator => {
             warn!(%error, next_ms, "the HSM is not ready and needs an operator; trying again");
         }
     }
@@ -185,30 +185,30 @@ fn told(shared: &Shared, error: &HsmError, pause: Duration) {
 
 /// The delay before the next connection attempt: zero after a working connection, then growing
 /// exponentially.
-struct Pause {
+struct Backoff {
     timing: Timing,
     next: Duration,
 }
 
-impl Pause {
+impl Backoff {
     fn reset(&mut self) {
         self.next = Duration::ZERO;
     }
 
-    fn lengthen(&mut self) {
+    fn increase(&mut self) {
         self.next = (self.next * 2).clamp(self.timing.backoff_min, self.timing.backoff_max);
     }
 
     /// Waits for the delay, and refuses requests that raced with the handle's state check. Returns
     /// `false` if the last handle is dropped or a stop is requested.
-    fn wait(&mut self, requests: &Receiver<Box<dyn Job>>, shared: &Shared) -> bool {
+    fn wait(&mut self, requests: &Receiver<Box<dyn Job>>, shared: &WorkerState) -> bool {
         let until = Instant::now() + self.next;
-        self.lengthen();
+        self.increase();
         while !shared.is_stopping() {
             match requests.recv_timeout(until.saturating_duration_since(Instant::now())) {
                 Ok(mut job) => {
-                    let why = shared.why_not().unwrap_or(HsmError::Connecting);
-                    job.refuse(why);
+                    let cause = shared.not_ready_error().unwrap_or(HsmError::Connecting);
+                    job.refuse(cause);
                 }
                 Err(RecvTimeoutError::Timeout) => return true,
                 Err(RecvTimeoutError::Disconnected) => return false,

@@ -31,26 +31,26 @@ pub(crate) struct KeyId(pub(crate) [u8; KEY_ID_LEN]);
 
 /// The fields of a wrapped value.
 #[derive(Debug)]
-pub(crate) struct Parts<'a> {
+pub(crate) struct WrappedParts<'a> {
     pub(crate) key_id: KeyId,
     pub(crate) iv: [u8; IV_LEN],
     /// Ciphertext ‖ tag.
-    pub(crate) sealed: &'a [u8],
+    pub(crate) ciphertext: &'a [u8],
 }
 
-pub(crate) fn join(key_id: &KeyId, iv: &[u8; IV_LEN], sealed: &[u8]) -> Vec<u8> {
-    [&[FORMAT], key_id.0.as_slice(), iv.as_slice(), sealed].concat()
+pub(crate) fn join(key_id: &KeyId, iv: &[u8; IV_LEN], ciphertext: &[u8]) -> Vec<u8> {
+    [&[FORMAT], key_id.0.as_slice(), iv.as_slice(), ciphertext].concat()
 }
 
-pub(crate) fn split(bytes: &[u8]) -> Result<Parts<'_>, HsmError> {
+pub(crate) fn split(bytes: &[u8]) -> Result<WrappedParts<'_>, HsmError> {
     let malformed = HsmError::Malformed { bytes: bytes.len() };
     if !(OVERHEAD..=OVERHEAD + PLAINTEXT_LEN_MAX).contains(&bytes.len()) {
         return Err(malformed);
     }
     let Some((&[FORMAT], rest)) = bytes.split_first_chunk() else { return Err(malformed) };
     let Some((key_id, rest)) = rest.split_first_chunk() else { return Err(malformed) };
-    let Some((iv, sealed)) = rest.split_first_chunk() else { return Err(malformed) };
-    Ok(Parts { key_id: KeyId(*key_id), iv: *iv, sealed })
+    let Some((iv, ciphertext)) = rest.split_first_chunk() else { return Err(malformed) };
+    Ok(WrappedParts { key_id: KeyId(*key_id), iv: *iv, ciphertext })
 }
 
 #[cfg(test)]
@@ -63,14 +63,17 @@ mod tests {
         assert_eq!(bytes.len(), 32 + OVERHEAD);
         assert_eq!((bytes[0], bytes[1], bytes[17], bytes[29]), (1, 7, 9, 1));
         let parts = split(&bytes).unwrap();
-        assert_eq!((parts.key_id, parts.iv, parts.sealed), (KeyId([7; 16]), [9; 12], &[1; 48][..]));
+        assert_eq!(
+            (parts.key_id, parts.iv, parts.ciphertext),
+            (KeyId([7; 16]), [9; 12], &[1; 48][..])
+        );
     }
 
     proptest::proptest! {
         #[test]
-        fn whatever_comes_apart_is_whole(bytes in proptest::collection::vec(0..3_u8, 0..200)) {
+        fn join_reverses_split(bytes in proptest::collection::vec(0..3_u8, 0..200)) {
             if let Ok(parts) = split(&bytes) {
-                proptest::prop_assert_eq!(join(&parts.key_id, &parts.iv, parts.sealed), bytes);
+                proptest::prop_assert_eq!(join(&parts.key_id, &parts.iv, parts.ciphertext), bytes);
             }
         }
     }

@@ -19,6 +19,7 @@ use crate::operator_split::OPERATOR_SHARES_MAX;
 pub use conclave_proto::seal::approval::Action;
 
 /// The default validity of an approval, in milliseconds.
+//> VALID_MS VALID_MS_DEFAULT
 pub const VALID_MS: u64 = 60 * 60 * 1000;
 /// The maximum validity of an approval, in milliseconds.
 pub const VALID_MS_MAX: u64 = 7 * 24 * VALID_MS;
@@ -52,6 +53,7 @@ pub fn from_text(text: &str) -> Option<SignedApproval> {
 }
 
 /// The start code in the first approval that adds the node `name`. Does not verify signatures.
+//> start_code_of find_start_code
 pub fn start_code_of(name: &str, approvals: &[SignedApproval]) -> Option<String> {
     approvals.iter().find_map(|signed| {
         match seal::Approval::decode(&signed.approval[..]).ok()?.action? {
@@ -74,16 +76,16 @@ pub fn check(
     record: &OperatorKeyRecord,
     (since_ms, now_ms): (u64, u64),
 ) -> Result<Vec<u8>, ApprovalError> {
-    let (mut approved_by, mut wrong) = (BTreeSet::new(), None);
+    let (mut approved_by, mut first_error) = (BTreeSet::new(), None);
     for signed in approvals {
         match check_one(action, signed, domain, record, (since_ms, now_ms)) {
             Ok(operator) => approved_by.extend(operator),
-            Err(error) => wrong = wrong.or(Some(error)),
+            Err(error) => first_error = first_error.or(Some(error)),
         }
     }
     let (found, threshold) = (approved_by.len(), record.split.threshold());
     if found < usize::from(threshold) {
-        return Err(wrong.unwrap_or(ApprovalError::TooFew { found, threshold }));
+        return Err(first_error.unwrap_or(ApprovalError::TooFew { found, threshold }));
     }
     Ok(approved_by.into_iter().collect())
 }
@@ -119,6 +121,7 @@ fn check_one(
 
 /// The Raft id of the node that k operators allowed to continue alone after a loss of quorum.
 /// Returns 0 if the approvals are missing or invalid. Recovery approvals do not expire.
+//> recovered recovered_raft_id
 pub fn recovered(
     approvals: &[SignedApproval],
     domain: DomainId,

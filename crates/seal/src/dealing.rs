@@ -38,6 +38,7 @@ use crate::wrapped::SealKind;
 
 /// The public records that a dealing reads and changes, all from a single view of the state.
 #[derive(Debug, Clone)]
+//> Ground DealingInputs
 pub struct Ground {
     /// The active dealings.
     pub epochs: ShareEpochs,
@@ -66,7 +67,7 @@ impl Ground {
         let owes_rotation = self.epochs.owes_rotation;
         self.epochs = ShareEpochs { complete: newest, pending: None, owes_rotation };
         self.domain_keys.wraps.retain(|wrap| wrap.share_epoch == number.0);
-        self.operator.keep_roots(&[number]);
+        self.operator.retain_roots(&[number]);
         self.operator.previous = None;
     }
 }
@@ -80,7 +81,7 @@ pub struct Dealing {
     pub root: Key,
     /// A delivery for every member.
     pub deliveries: Vec<Delivery>,
-    ground: Ground,
+    inputs: Ground,
     plan: Plan,
 }
 
@@ -100,6 +101,7 @@ impl NewOperators {
     ///
     /// # Errors
     /// [`PlanError::Sharing`] indicates a bug in the sharing library.
+    //> after generate_next
     pub fn after(
         record: &OperatorKeyRecord,
         domain: DomainId,
@@ -121,6 +123,7 @@ impl NewOperators {
 ///
 /// # Errors
 /// [`PlanError::Counter`] if the counter is unreadable or behind the active dealings.
+//> reserve reserve_epoch
 pub fn reserve(counter: &[u8], current: &ShareEpochs) -> Result<(EpochNumber, Write), PlanError> {
     let last = record::ShareCounter::decode(counter).map_err(|_| PlanError::Counter)?.last_dealt;
     if last < current.newest().number.0 {
@@ -138,13 +141,13 @@ pub fn reserve(counter: &[u8], current: &ShareEpochs) -> Result<(EpochNumber, Wr
 /// [`PlanError`].
 pub fn plan(
     keyring: &Keyring,
-    ground: &Ground,
+    inputs: &Ground,
     number: EpochNumber,
     members: &[Recipient],
     operators: Option<&NewOperators>,
     entropy: &mut dyn Entropy,
 ) -> Result<Dealing, PlanError> {
-    plan_with_threshold(keyring, ground, number, members, 1, operators, entropy)
+    plan_with_threshold(keyring, inputs, number, members, 1, operators, entropy)
 }
 
 /// Like [`plan`], with a threshold of at least `threshold_min` shares.
@@ -153,58 +156,58 @@ pub fn plan(
 /// [`PlanError`], also if there are fewer members than `threshold_min`.
 pub fn plan_with_threshold(
     keyring: &Keyring,
-    ground: &Ground,
+    inputs: &Ground,
     number: EpochNumber,
     members: &[Recipient],
     threshold_min: u8,
     operators: Option<&NewOperators>,
     entropy: &mut dyn Entropy,
 ) -> Result<Dealing, PlanError> {
-    let newest = ground.epochs.newest().number;
+    let newest = inputs.epochs.newest().number;
     if number <= newest {
         return Err(PlanError::NumberUsed { number, newest });
     }
-    if !keyring.has_domain_keys(&ground.domain_keys) {
+    if !keyring.has_domain_keys(&inputs.domain_keys) {
         return Err(PlanError::DomainKeys);
     }
     let mut identity = keyring.identity_key().duplicate();
-    if *identity.keys() != ground.operator.identity {
+    if *identity.keys() != inputs.operator.identity {
         return Err(PlanError::DomainKeys);
     }
     let domain = keyring.domain();
     let root = Key::generate(entropy);
-    let mut ground = ground.clone();
+    let mut inputs = inputs.clone();
 
     if let Some(operators) = operators {
         // Nodes may still hold shares that are wrapped for the previous generation.
-        if ground.operator.previous.is_some() {
+        if inputs.operator.previous.is_some() {
             return Err(PlanError::OperatorsPending);
         }
-        let (planned, present) = (operators.key.generation, ground.operator.generation);
+        let (planned, present) = (operators.key.generation, inputs.operator.generation);
         if present.0.checked_add(1) != Some(planned.0) {
             return Err(PlanError::OperatorsChanged { planned, present });
         }
         identity = identity.next(operators.key.identity_seed()).ok_or(PlanError::IdentityKeys)?;
         let (signing_keys, keys) = (operators.signing_keys.clone(), identity.keys().clone());
         let record = operators.key.record(domain, operators.split, signing_keys, keys);
-        let before = std::mem::replace(&mut ground.operator, record);
-        ground.operator.previous = Some(Box::new(OperatorKeyRecord { previous: None, ..before }));
+        let before = std::mem::replace(&mut inputs.operator, record);
+        inputs.operator.previous = Some(Box::new(OperatorKeyRecord { previous: None, ..before }));
     }
-    ground.operator.wrap_root(domain, number, &root, entropy)?;
+    inputs.operator.wrap_root(domain, number, &root, entropy)?;
     // The new dealing supersedes a pending dealing, so drop the wraps of the pending root key.
-    let complete = ground.epochs.complete.number;
-    ground.operator.keep_roots(&[complete, number]);
-    ground.domain_keys.wraps.retain(|wrap| wrap.share_epoch == complete.0);
-    ground.domain_keys.wraps.extend(keyring.wrap_domain_keys(&root, number, entropy));
+    let complete = inputs.epochs.complete.number;
+    inputs.operator.retain_roots(&[complete, number]);
+    inputs.domain_keys.wraps.retain(|wrap| wrap.share_epoch == complete.0);
+    inputs.domain_keys.wraps.extend(keyring.wrap_domain_keys(&root, number, entropy));
 
     let ids: Vec<RaftId> = members.iter().map(|member| member.raft_id).collect();
     let epoch = ShareEpoch::deal_with_threshold(domain, number, &root, &ids, threshold_min)?;
-    ground.operator.wrap_identity(domain, (number, &root), &identity, entropy);
-    let plan = Plan::new(epoch.clone(), ground.operator.clone(), domain, &identity);
+    inputs.operator.wrap_identity(domain, (number, &root), &identity, entropy);
+    let plan = Plan::new(epoch.clone(), inputs.operator.clone(), domain, &identity);
     let deliveries = deliver(domain, (&plan, &root), members, entropy)?;
     // The former operators can decrypt all data under the current domain key.
-    ground.epochs.owes_rotation |= operators.is_some();
-    Ok(Dealing { epoch, root, deliveries, ground, plan })
+    inputs.epochs.owes_rotation |= operators.is_some();
+    Ok(Dealing { epoch, root, deliveries, inputs, plan })
 }
 
 impl Dealing {
@@ -223,7 +226,7 @@ impl Dealing {
     pub fn writes(
         &self,
         acknowledged: &BTreeMap<RaftId, SealKind>,
-        left_out: bool,
+        exclude_missing: bool,
     ) -> Result<Vec<Write>, PlanError> {
         let mut epoch = self.epoch.clone();
         acknowledged.iter().for_each(|(member, seal)| epoch.acknowledge(*member, *seal));
@@ -231,27 +234,28 @@ impl Dealing {
         if have < wanted {
             return Err(PlanError::TooFew { have, wanted });
         }
-        let mut ground = self.ground.clone();
+        let mut inputs = self.inputs.clone();
         // A departing member may know the domain key, and so may a thief with enough shares for the
         // old threshold.
-        let before = &ground.epochs.complete;
+        let before = &inputs.epochs.complete;
         let leaves = before.holders.iter().any(|holder| epoch.holder(holder.raft_id).is_none());
         let threshold_grows = before.threshold < epoch.threshold;
-        ground.epochs.owes_rotation |= left_out || leaves || threshold_grows;
-        if left_out {
+        inputs.epochs.owes_rotation |= exclude_missing || leaves || threshold_grows;
+        if exclude_missing {
             epoch.holders.retain(|holder| holder.acknowledged.is_some());
         }
         if epoch.missing().next().is_none() {
-            ground.complete(epoch);
+            inputs.complete(epoch);
         } else {
-            ground.epochs.pending = Some(epoch);
+            inputs.epochs.pending = Some(epoch);
         }
-        Ok(ground.writes())
+        Ok(inputs.writes())
     }
 }
 
 /// The write that records that `member` has stored its share of dealing `number`, wrapped with
 /// `seal`. Returns `None` if the acknowledgement is already recorded or no longer needed.
+//> acknowledged acknowledge_share
 pub fn acknowledged(
     epochs: &ShareEpochs,
     number: EpochNumber,
@@ -259,8 +263,8 @@ pub fn acknowledged(
     seal: SealKind,
 ) -> Option<Write> {
     let mut epochs = epochs.clone();
-    let counting = [&mut epochs.complete].into_iter().chain(&mut epochs.pending);
-    let epoch = counting.into_iter().find(|epoch| epoch.number == number)?;
+    let active = [&mut epochs.complete].into_iter().chain(&mut epochs.pending);
+    let epoch = active.into_iter().find(|epoch| epoch.number == number)?;
     if epoch.holder(member)?.acknowledged == Some(seal) {
         return None;
     }
@@ -269,13 +273,14 @@ pub fn acknowledged(
 }
 
 /// The writes that complete the pending dealing, once all holders have acknowledged.
-pub fn completed(mut ground: Ground) -> Option<Vec<Write>> {
-    let pending = ground.epochs.pending.take()?;
+//> completed complete_pending
+pub fn completed(mut inputs: Ground) -> Option<Vec<Write>> {
+    let pending = inputs.epochs.pending.take()?;
     if pending.missing().next().is_some() {
         return None;
     }
-    ground.complete(pending);
-    Some(ground.writes())
+    inputs.complete(pending);
+    Some(inputs.writes())
 }
 
 /// The write that excludes `member` from the pending dealing. The member then holds no share and
@@ -283,6 +288,7 @@ pub fn completed(mut ground: Ground) -> Option<Vec<Write>> {
 ///
 /// # Errors
 /// [`PlanError::NotMissing`] if no pending dealing waits for `member`.
+//> excluded exclude_member
 pub fn excluded(epochs: &ShareEpochs, member: RaftId) -> Result<Write, PlanError> {
     let mut epochs = epochs.clone();
     let pending = epochs.pending.as_mut().ok_or(PlanError::NotMissing { member })?;

@@ -13,7 +13,7 @@ use crate::epoch::{DealtShare, ShareError};
 use crate::ids::{DomainId, RaftId};
 use crate::labels;
 use crate::members::Recipient;
-use crate::stored::{Plan, PlanError};
+use crate::stored::{Plan, PlanParseError};
 
 /// The root key of a dealing, encrypted to one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,6 +61,7 @@ impl Delivery {
 ///
 /// # Errors
 /// [`DeliveryError`].
+//> open_request decrypt_store_request
 pub fn open_request(
     request: &peer::StoreShareRequest,
     own_key: &HpkePrivateKey,
@@ -76,6 +77,7 @@ pub fn open_request(
 ///
 /// # Errors
 /// [`DeliveryError`].
+//> open_delivery decrypt_delivery
 pub fn open_delivery(
     enrolment: &HpkePrivateKey,
     domain: DomainId,
@@ -85,7 +87,7 @@ pub fn open_delivery(
 ) -> Result<DealtShare, DeliveryError> {
     let info = labels::delivery_info(domain, plan.dealing.number, me);
     let opened = hpke::hpke_open(enrolment, &info, &plan.digest(domain), encrypted)
-        .map_err(|_| DeliveryError::NotForMe)?;
+        .map_err(|_| DeliveryError::WrongRecipient)?;
     match Key::from_slice(opened.expose()) {
         Ok(root) if plan.dealing.is_root(domain, &root) => {
             Ok(plan.dealing.dealt_to(domain, &root, me)?)
@@ -102,11 +104,11 @@ pub enum DeliveryError {
     #[error(
         "the share was not encrypted to this node's enrolment key; fetch the node's current key and deal again"
     )]
-    NotForMe,
+    WrongRecipient,
     #[error(transparent)]
     Share(#[from] ShareError),
     #[error(transparent)]
-    Plan(#[from] PlanError),
+    Plan(#[from] PlanParseError),
     #[error("the delivered root key does not match the delivered share epoch")]
     Mismatch,
 }

@@ -94,9 +94,9 @@ impl ShareEpoch {
             return Err(DealError::MemberTwice { raft_id: pair[0] });
         }
 
-        let places = u8::try_from(members.len()).map_err(|_| DealError::NumberZero)?;
-        let threshold = threshold_min.max(places / 2 + 1);
-        let xs: Vec<u8> = (1..=places).collect();
+        let count = u8::try_from(members.len()).map_err(|_| DealError::NumberZero)?;
+        let threshold = threshold_min.max(count / 2 + 1);
+        let xs: Vec<u8> = (1..=count).collect();
         let coefficients = labels::share_coefficients(root, domain, number, threshold);
         let shares = sharing::deal(root, threshold, &xs, &coefficients)?;
 
@@ -119,6 +119,7 @@ impl ShareEpoch {
     ///
     /// # Errors
     /// [`ShareError`] if `member` is not a holder, or `root` belongs to a different dealing.
+    //> share_of derive_share
     pub fn share_of(
         &self,
         domain: DomainId,
@@ -137,6 +138,7 @@ impl ShareEpoch {
     ///
     /// # Errors
     /// See [`ShareEpoch::derive_share`].
+    //> dealt_to derive_dealt_share
     pub fn dealt_to(
         &self,
         domain: DomainId,
@@ -179,6 +181,7 @@ impl ShareEpoch {
     }
 
     /// Whether `signature` is a [`ShareEpoch::sign_stored`] signature of `member`.
+    //> has_stored verify_stored
     pub fn has_stored(
         &self,
         domain: DomainId,
@@ -205,8 +208,8 @@ impl ShareEpoch {
         if shares.len() < usize::from(self.threshold) {
             return Err(CombineError::TooFew { held: shares.len(), threshold: self.threshold });
         }
-        let root = sharing::combine(shares).map_err(|_| CombineError::NotTheRoot)?;
-        if self.is_root(domain, &root) { Ok(root) } else { Err(CombineError::NotTheRoot) }
+        let root = sharing::combine(shares).map_err(|_| CombineError::WrongRoot)?;
+        if self.is_root(domain, &root) { Ok(root) } else { Err(CombineError::WrongRoot) }
     }
 
     /// Finds `member` among the holders.
@@ -215,11 +218,13 @@ impl ShareEpoch {
     }
 
     /// The number of holders that have acknowledged.
+    //> acknowledged acknowledged_count
     pub fn acknowledged(&self) -> usize {
         self.holders.iter().filter(|holder| holder.acknowledged.is_some()).count()
     }
 
     /// The holders that have not acknowledged.
+    //> missing unacknowledged
     pub fn missing(&self) -> impl Iterator<Item = RaftId> {
         let missing = self.holders.iter().filter(|holder| holder.acknowledged.is_none());
         missing.map(|holder| holder.raft_id)
@@ -290,7 +295,7 @@ impl ShareEpoch {
             let x = u8::try_from(holder.x).unwrap_or(0);
             let taken = holders.iter().any(|other| other.raft_id == raft_id || other.x == x);
             if raft_id.0 == 0 || x == 0 || taken {
-                return Err(ShareEpochError::Place { raft_id, x: holder.x });
+                return Err(ShareEpochError::InvalidHolder { raft_id, x: holder.x });
             }
             let verification_key = VerifyingKey::from_bytes(&holder.verification_key)
                 .map_err(|_| ShareEpochError::VerificationKey { raft_id })?;
@@ -338,7 +343,7 @@ pub enum CombineError {
     #[error("the root key needs {threshold} shares, but only {held} are available")]
     TooFew { held: usize, threshold: u8 },
     #[error("the shares do not reconstruct the root key of this epoch")]
-    NotTheRoot,
+    WrongRoot,
 }
 
 /// A share-epoch record is malformed. A replica that agrees with its peers never has a malformed
@@ -362,7 +367,7 @@ pub enum ShareEpochError {
     #[error("the share-epoch record has threshold {threshold} with {holders} holders")]
     Threshold { threshold: u32, holders: usize },
     #[error("the share-epoch record has a zero or duplicate holder: Raft id {raft_id}, x = {x}")]
-    Place { raft_id: RaftId, x: u32 },
+    InvalidHolder { raft_id: RaftId, x: u32 },
     #[error("the share-epoch record has an invalid verification key for Raft id {raft_id}")]
     VerificationKey { raft_id: RaftId },
     #[error("the share-epoch record has an invalid root check value")]

@@ -29,6 +29,7 @@ pub struct ShareEpochs {
 
 /// The state of all dealings at a log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
+//> Dealings DealingState
 pub struct Dealings {
     /// The active dealings.
     pub epochs: ShareEpochs,
@@ -42,7 +43,7 @@ pub struct Dealings {
 impl Dealings {
     /// Whether the dealing of `stored` can never be committed. The log indexes are compared because
     /// the state of a freshly started node may be older than the share.
-    pub(crate) fn has_given_up(&self, number: EpochNumber, stored: &StoredShare) -> bool {
+    pub(crate) fn is_abandoned(&self, number: EpochNumber, stored: &StoredShare) -> bool {
         let is_newer = number > self.epochs.newest().number;
         is_newer && number != self.last_dealt && stored.log_index <= self.log_index
     }
@@ -55,6 +56,7 @@ impl ShareEpochs {
     }
 
     /// The active dealings, oldest first.
+    //> each active
     pub fn each(&self) -> impl Iterator<Item = &ShareEpoch> {
         std::iter::once(&self.complete).chain(&self.pending)
     }
@@ -70,6 +72,7 @@ impl ShareEpochs {
     }
 
     /// The active dealing with the root key `root`, if any.
+    //> of_root find_by_root
     pub fn of_root(&self, domain: DomainId, root: &Key) -> Option<&ShareEpoch> {
         self.each().find(|epoch| epoch.is_root(domain, root))
     }

@@ -25,7 +25,7 @@ use crate::labels;
 use crate::node::NodeSeal;
 
 /// The validity of a nonce, in milliseconds.
-pub const NONCE_GOOD_MS: u64 = 60 * 1000;
+pub const NONCE_VALID_MS: u64 = 60 * 1000;
 
 const ROLE: &[u8] = b"asker";
 
@@ -34,47 +34,52 @@ pub type Nonce = [u8; 32];
 
 /// The state of a requester that waits for a response.
 #[derive(Debug)]
-pub struct Ask {
+pub struct ShareRequest {
     domain: DomainId,
     epoch: EpochNumber,
-    giver: RaftId,
+    releaser: RaftId,
     hpke: HpkePrivateKey,
     info: Vec<u8>,
 }
 
 /// The two nodes of an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Parties Participants
 pub struct Parties {
     /// The node that needs a share.
+    //> asker requester
     pub asker: RaftId,
     /// The node that sends its own share.
+    //> giver releaser
     pub giver: RaftId,
 }
 
 /// Builds a request for the releaser's share of `epoch`. The request proves possession of `own`.
+//> ask request_share
 pub fn ask(
     own: &Share,
     domain: DomainId,
     epoch: EpochNumber,
-    parties: Parties,
+    participants: Parties,
     nonce: &Nonce,
     entropy: &mut dyn Entropy,
-) -> (Ask, ReleaseShareRequest) {
+) -> (ShareRequest, ReleaseShareRequest) {
     let hpke = HpkePrivateKey::generate(entropy);
-    let message = ask_message(domain, epoch, parties, nonce, hpke.public().as_bytes());
+    let message =
+        share_request_message(domain, epoch, participants, nonce, hpke.public().as_bytes());
     let signature = labels::share_signing_key(&own.y, domain, epoch, own.x).sign(&message);
     let request = ReleaseShareRequest {
-        asker: parties.asker.0,
+        asker: participants.asker.0,
         epoch: epoch.0,
         nonce: nonce.to_vec(),
         hpke_key: hpke.public().as_bytes().to_vec(),
         signature: signature.to_vec(),
     };
-    let info = labels::answer_info(&message);
-    (Ask { domain, epoch, giver: parties.giver, hpke, info }, request)
+    let info = labels::share_response_info(&message);
+    (ShareRequest { domain, epoch, releaser: participants.giver, hpke, info }, request)
 }
 
-impl Ask {
+impl ShareRequest {
     /// Decrypts and verifies the share in the releaser's response.
     ///
     /// # Errors
@@ -83,18 +88,18 @@ impl Ask {
         self,
         response: &ReleaseShareResponse,
         epoch: &ShareEpoch,
-    ) -> Result<Share, AnswerRefused> {
+    ) -> Result<Share, ShareResponseError> {
         if response.epoch != self.epoch.0 || epoch.number != self.epoch {
-            return Err(AnswerRefused::OtherEpoch);
+            return Err(ShareResponseError::OtherEpoch);
         }
         let y = hpke::hpke_open(&self.hpke, &self.info, &[], &response.encrypted)
-            .map_err(|_| AnswerRefused::NotAuthentic)?;
-        let y = Key::from_slice(y.expose()).map_err(|_| AnswerRefused::NotAuthentic)?;
-        let holder = epoch.holder(self.giver).ok_or(AnswerRefused::WrongShare)?;
+            .map_err(|_| ShareResponseError::NotAuthentic)?;
+        let y = Key::from_slice(y.expose()).map_err(|_| ShareResponseError::NotAuthentic)?;
+        let holder = epoch.holder(self.releaser).ok_or(ShareResponseError::WrongShare)?;
         let share = Share { x: holder.x, y };
         epoch
-            .check_share(self.domain, self.giver, &share)
-            .map_err(|_| AnswerRefused::WrongShare)?;
+            .check_share(self.domain, self.releaser, &share)
+            .map_err(|_| ShareResponseError::WrongShare)?;
         Ok(share)
     }
 }
@@ -104,6 +109,7 @@ impl Ask {
 /// The releaser stores no nonces: a nonce contains a timestamp and a MAC. A thief of the
 /// requester's TLS key could overwrite a stored nonce again and again.
 #[derive(Debug)]
+//> Giver ShareReleaser
 pub struct Giver {
     domain: DomainId,
     me: RaftId,
@@ -122,16 +128,21 @@ impl Giver {
     ///
     /// # Errors
     /// [`ReleaseError::NotAHolder`].
-    pub fn challenge(&self, asker: RaftId, seal: &NodeSeal, now_ms: u64) -> Result<Nonce, Refusal> {
-        if asker == self.me || !seal.is_holder(asker) {
-            return Err(Refusal::NotAHolder { raft_id: asker });
+    pub fn challenge(
+        &self,
+        requester: RaftId,
+        seal: &NodeSeal,
+        now_ms: u64,
+    ) -> Result<Nonce, Refusal> {
+        if requester == self.me || !seal.is_holder(requester) {
+            return Err(Refusal::NotAHolder { raft_id: requester });
         }
-        Ok(self.nonce(asker, now_ms))
+        Ok(self.nonce(requester, now_ms))
     }
 
-    fn nonce(&self, asker: RaftId, made_ms: u64) -> Nonce {
-        let time = made_ms.to_be_bytes();
-        let mut nonce = hmac_sha256(&self.key, &[&asker.bytes(), &time]);
+    fn nonce(&self, requester: RaftId, issued_ms: u64) -> Nonce {
+        let time = issued_ms.to_be_bytes();
+        let mut nonce = hmac_sha256(&self.key, &[&requester.bytes(), &time]);
         nonce[..time.len()].copy_from_slice(&time);
         nonce
     }
@@ -146,41 +157,42 @@ impl Giver {
         seal: &NodeSeal,
         now_ms: u64,
     ) -> Result<Release, Refusal> {
-        let asker = RaftId(request.asker);
-        let nonce = self.check_nonce(asker, &request.nonce, now_ms)?;
-        let asked = EpochNumber(request.epoch);
-        if seal.is_left_out(asker, asked) {
-            return Err(Refusal::NotAHolder { raft_id: asker });
+        let requester = RaftId(request.asker);
+        let nonce = self.check_nonce(requester, &request.nonce, now_ms)?;
+        let requested = EpochNumber(request.epoch);
+        if seal.is_excluded(requester, requested) {
+            return Err(Refusal::NotAHolder { raft_id: requester });
         }
-        let epoch = seal.dealing(asked).ok_or(Refusal::OtherEpoch { asked })?;
-        let verification_key = self.other_holder(asker, epoch)?;
+        let epoch = seal.dealing(requested).ok_or(Refusal::OtherEpoch { requested })?;
+        let verification_key = self.other_holder(requester, epoch)?;
         let own = epoch.holder(self.me).ok_or(Refusal::NotAHolder { raft_id: self.me })?;
         let hpke = HpkePublicKey::from_bytes(&request.hpke_key).map_err(|_| Refusal::Malformed)?;
-        let parties = Parties { asker, giver: self.me };
-        let message = ask_message(self.domain, epoch.number, parties, &nonce, hpke.as_bytes());
+        let participants = Parties { asker: requester, giver: self.me };
+        let message =
+            share_request_message(self.domain, epoch.number, participants, &nonce, hpke.as_bytes());
         verification_key.verify(&message, &request.signature).map_err(|_| Refusal::Proof)?;
         Ok(Release {
             domain: self.domain,
             epoch: epoch.number,
-            parties,
+            participants,
             hpke,
-            info: labels::answer_info(&message),
+            info: labels::share_response_info(&message),
             own_key: own.verification_key,
         })
     }
 
-    fn check_nonce(&self, asker: RaftId, nonce: &[u8], now_ms: u64) -> Result<Nonce, Refusal> {
+    fn check_nonce(&self, requester: RaftId, nonce: &[u8], now_ms: u64) -> Result<Nonce, Refusal> {
         let (time, _) = nonce.split_first_chunk().ok_or(Refusal::Nonce)?;
-        let made_ms = u64::from_be_bytes(*time);
-        let expected = self.nonce(asker, made_ms);
+        let issued_ms = u64::from_be_bytes(*time);
+        let expected = self.nonce(requester, issued_ms);
         let is_own = Secret::copy_from(&expected).ct_eq(nonce);
-        let is_good = is_own && now_ms.saturating_sub(made_ms) < NONCE_GOOD_MS;
-        if is_good { Ok(expected) } else { Err(Refusal::Nonce) }
+        let is_valid = is_own && now_ms.saturating_sub(issued_ms) < NONCE_VALID_MS;
+        if is_valid { Ok(expected) } else { Err(Refusal::Nonce) }
     }
 
-    fn other_holder(&self, asker: RaftId, epoch: &ShareEpoch) -> Result<VerifyingKey, Refusal> {
-        let holder = epoch.holder(asker).filter(|_| asker != self.me);
-        Ok(holder.ok_or(Refusal::NotAHolder { raft_id: asker })?.verification_key)
+    fn other_holder(&self, requester: RaftId, epoch: &ShareEpoch) -> Result<VerifyingKey, Refusal> {
+        let holder = epoch.holder(requester).filter(|_| requester != self.me);
+        Ok(holder.ok_or(Refusal::NotAHolder { raft_id: requester })?.verification_key)
     }
 }
 
@@ -189,7 +201,7 @@ impl Giver {
 pub struct Release {
     domain: DomainId,
     epoch: EpochNumber,
-    parties: Parties,
+    participants: Parties,
     hpke: HpkePublicKey,
     info: Vec<u8>,
     own_key: VerifyingKey,
@@ -197,8 +209,9 @@ pub struct Release {
 
 impl Release {
     /// The requester and the releaser, for the audit entry.
+    //> parties participants
     pub fn parties(&self) -> Parties {
-        self.parties
+        self.participants
     }
 
     /// The epoch of the requested share.
@@ -212,6 +225,7 @@ impl Release {
     /// [`ReleaseError::OwnShare`] if `own` does not belong to the requested epoch, because the
     /// epoch has changed since the check. [`ReleaseError::Malformed`] if the requester's key is
     /// weak.
+    //> answer respond
     pub fn answer(
         self,
         own: &Share,
@@ -227,20 +241,29 @@ impl Release {
     }
 }
 
-fn ask_message(
+fn share_request_message(
     domain: DomainId,
     epoch: EpochNumber,
-    parties: Parties,
+    participants: Parties,
     nonce: &Nonce,
     hpke_key: &[u8; 32],
 ) -> Vec<u8> {
-    let (asker, giver) = (parties.asker.bytes(), parties.giver.bytes());
-    labels::ask_message([ROLE, &domain.0, &epoch.bytes(), &asker, &giver, nonce, hpke_key])
+    let (requester, releaser) = (participants.asker.bytes(), participants.giver.bytes());
+    labels::share_request_message([
+        ROLE,
+        &domain.0,
+        &epoch.bytes(),
+        &requester,
+        &releaser,
+        nonce,
+        hpke_key,
+    ])
 }
 
 /// The releaser refuses a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
+//> Refusal ReleaseError
 pub enum Refusal {
     /// The node holds no share, or the requester is the releaser itself.
     #[error(
@@ -250,8 +273,8 @@ pub enum Refusal {
     /// The nonce has expired, or was issued by a different process or to a different requester.
     #[error("the nonce is expired or invalid; request a new nonce")]
     Nonce,
-    #[error("this node has no share of epoch {asked}")]
-    OtherEpoch { asked: EpochNumber },
+    #[error("this node has no share of epoch {requested}")]
+    OtherEpoch { requested: EpochNumber },
     #[error("the request for a share is malformed")]
     Malformed,
     /// The signature does not verify with the requester's verification key.
@@ -264,7 +287,7 @@ pub enum Refusal {
 /// A response does not contain the requested share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
-pub enum AnswerRefused {
+pub enum ShareResponseError {
     #[error("the received share belongs to a different epoch; retry")]
     OtherEpoch,
     #[error("the share response does not belong to this request")]

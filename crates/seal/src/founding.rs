@@ -37,6 +37,7 @@ const FIRST: u64 = 1;
 
 /// The parameters of a new domain.
 #[derive(Debug, Clone)]
+//> FoundingInput DomainInitInput
 pub struct FoundingInput {
     /// Lower-case letters, digits and hyphens.
     pub domain_name: String,
@@ -56,6 +57,7 @@ pub struct FoundingInput {
 
 /// A new domain, ready to be delivered and then committed.
 #[derive(Debug)]
+//> Founding DomainInit
 pub struct Founding {
     /// The writes of the init txn.
     pub writes: Vec<Write>,
@@ -90,10 +92,14 @@ impl Founding {
 ///
 /// # Errors
 /// [`DomainInitError`] if the input is invalid.
-pub fn found(input: &FoundingInput, entropy: &mut dyn Entropy) -> Result<Founding, FoundingError> {
+//> found init_domain
+pub fn found(
+    input: &FoundingInput,
+    entropy: &mut dyn Entropy,
+) -> Result<Founding, DomainInitError> {
     check_names(input)?;
-    let founders: Vec<_> = input.members.iter().map(|(member, _)| member.clone()).collect();
-    let members = recipients(&founders)?;
+    let initial_members: Vec<_> = input.members.iter().map(|(member, _)| member.clone()).collect();
+    let members = recipients(&initial_members)?;
     let root = Key::generate(entropy);
     let operator =
         OperatorKey { generation: OperatorGeneration(FIRST), key: Key::generate(entropy) };
@@ -125,7 +131,7 @@ pub fn found(input: &FoundingInput, entropy: &mut dyn Entropy) -> Result<Foundin
     let epochs = ShareEpochs { complete, pending: None, owes_rotation: false };
     let mut records = public_records(input, domain, &epochs, &operator_record, &verifier_key);
     let keys = keyring.records(entropy);
-    keyring.note_written(&keys);
+    keyring.set_source_records(&keys);
     records.extend(keys);
     records.push(first_operator(input, &keyring, entropy));
     let writes = records.into_iter().map(|(id, blob)| Write::put(id, blob)).collect();
@@ -180,36 +186,36 @@ fn first_operator(
     (id, keyring.seal_record(&id, &principal.encode_to_vec(), entropy))
 }
 
-fn check_names(input: &FoundingInput) -> Result<(), FoundingError> {
+fn check_names(input: &FoundingInput) -> Result<(), DomainInitError> {
     let name = input.domain_name.as_bytes();
     let fits = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || *byte == b'-';
     if name.is_empty() || name.len() > DOMAIN_NAME_LEN_MAX || !name.iter().all(fits) {
-        return Err(FoundingError::DomainName);
+        return Err(DomainInitError::DomainName);
     }
     if input.account.len() != 12 || !input.account.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Err(FoundingError::Account);
+        return Err(DomainInitError::Account);
     }
     let printable = |text: &str| {
         !text.is_empty() && text.len() <= 255 && text.bytes().all(|byte| byte.is_ascii_graphic())
     };
     if !printable(&input.cluster) || !printable(&input.creator) {
-        return Err(FoundingError::Name);
+        return Err(DomainInitError::Name);
     }
     Ok(())
 }
 
-fn verifier_key(input: &FoundingInput, keyring: &Keyring) -> Result<String, FoundingError> {
+fn verifier_key(input: &FoundingInput, keyring: &Keyring) -> Result<String, DomainInitError> {
     let origin =
-        Origin::new(&input.cluster, &input.domain_name).map_err(|_| FoundingError::Name)?;
+        Origin::new(&input.cluster, &input.domain_name).map_err(|_| DomainInitError::Name)?;
     let key = keyring.audit_signing_key().verifying_key();
-    let key = VerifierKey::new(origin.as_str(), key).map_err(|_| FoundingError::Name)?;
+    let key = VerifierKey::new(origin.as_str(), key).map_err(|_| DomainInitError::Name)?;
     Ok(key.to_string())
 }
 
 /// A domain cannot be initialized. No state has changed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
-pub enum FoundingError {
+pub enum DomainInitError {
     #[error(
         "a domain's name has 1 to {DOMAIN_NAME_LEN_MAX} lower-case letters, digits and hyphens, such as eu-1"
     )]

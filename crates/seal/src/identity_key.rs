@@ -24,7 +24,7 @@ impl IdentityKey {
 
     /// Pairs `seed` with the chain `keys`. Returns `None` unless `seed` belongs to the newest key
     /// of the chain.
-    pub(crate) fn of(seed: Key, keys: &IdentityKeys) -> Option<Self> {
+    pub(crate) fn from_seed(seed: Key, keys: &IdentityKeys) -> Option<Self> {
         let is_newest = Self::first(seed.duplicate()).keys.domain() == keys.domain();
         is_newest.then(|| Self { seed, keys: keys.clone() })
     }

@@ -38,10 +38,11 @@ use crate::operator::OperatorKeyRecord;
 use crate::stored::Plan;
 
 /// The format version of encrypted records.
-pub const SEALED_BLOB_FORMAT: u32 = 1;
+pub const ENCRYPTED_RECORD_FORMAT: u32 = 1;
 
 /// The maximum plaintext length of an idempotency record, in bytes. The ciphertext then has 256
 /// bytes, the limit of the store.
+//> ANSWER_LEN_MAX IDEMPOTENCY_RECORD_LEN_MAX
 pub const ANSWER_LEN_MAX: usize = 256 - 4 - aead::OVERHEAD;
 
 /// All keys of one domain.
@@ -52,9 +53,9 @@ pub struct Keyring {
     current: u32,
     domain_keys: BTreeMap<u32, Key>,
     secrets: Secrets,
-    token_key: Key,
+    idempotency_secret: Key,
     /// The digests of the source records, to detect changes.
-    read: BTreeMap<RecordId, BlobDigest>,
+    source_digests: BTreeMap<RecordId, BlobDigest>,
 }
 
 /// The keys that are stored encrypted in records.
@@ -116,11 +117,11 @@ impl Keyring {
             ("index key", secrets.index.duplicate()),
             ("audit signing key", secrets.audit_signing.duplicate()),
             ("identity key", secrets.identity.seed().duplicate()),
-            ("token key", self.token_key.duplicate()),
+            ("idempotency secret", self.idempotency_secret.duplicate()),
         ];
         let numbered = (self.domain_keys.values().map(|key| ("domain key", key)))
             .chain(secrets.audit.values().map(|key| ("audit key", key)));
-        let numbered = numbered.map(|(what, key)| (what, key.duplicate()));
+        let numbered = numbered.map(|(name, key)| (name, key.duplicate()));
         single.into_iter().chain(numbered).collect()
     }
 
@@ -132,6 +133,7 @@ impl Keyring {
 
     /// Signs a dealing for the holders to store. Returns `None` if the keyring does not have the
     /// identity key of `operator` yet.
+    //> plan sign_plan
     pub fn plan(&self, dealing: ShareEpoch, operator: OperatorKeyRecord) -> Option<Plan> {
         let is_current = *self.identity_key().keys() == operator.identity;
         is_current.then(|| Plan::new(dealing, operator, self.domain, self.identity_key()))
@@ -155,22 +157,25 @@ impl Keyring {
     }
 
     /// Encrypts a record under the current domain key. The ciphertext is bound to `id`.
+    //> seal_record encrypt_record
     pub fn seal_record(
         &self,
         id: &RecordId,
         plaintext: &[u8],
         entropy: &mut dyn Entropy,
     ) -> Vec<u8> {
-        let key = self.domain_keys.get(&self.current).expect("checked when the keyring was made");
-        seal_blob(self.domain, self.current, key, id, plaintext, entropy)
+        let key =
+            self.domain_keys.get(&self.current).expect("checked when the keyring was created");
+        encrypt_blob(self.domain, self.current, key, id, plaintext, entropy)
     }
 
     /// Decrypts the record `id`.
     ///
     /// # Errors
     /// [`RecordError`] unless a keyring of this domain encrypted the blob for `id`.
+    //> open_record decrypt_record
     pub fn open_record(&self, id: &RecordId, blob: &[u8]) -> Result<Secret, RecordError> {
-        open_blob(self.domain, &self.domain_keys, id, blob)
+        decrypt_blob(self.domain, &self.domain_keys, id, blob)
     }
 
     /// Derives a record id from a name. The id is a MAC, so the id does not reveal the name.
@@ -183,37 +188,43 @@ impl Keyring {
     }
 
     /// Derives the idempotency key that identifies retries of a mutation.
+    //> token idempotency_key
     pub fn token(&self, principal: &str, request_id: &str) -> [u8; 32] {
-        hmac_sha256(&self.token_key, &[&labels::token_message(principal, request_id)])
+        hmac_sha256(
+            &self.idempotency_secret,
+            &[&labels::idempotency_key_message(principal, request_id)],
+        )
     }
 
     /// The id of the key that a mutation creates, formatted as a version 4 UUID.
-    pub fn derived_key_id(&self, token: &[u8; 32]) -> [u8; 16] {
-        labels::key_id(self.domain, token)
+    pub fn derived_key_id(&self, idempotency_key: &[u8; 32]) -> [u8; 16] {
+        labels::key_id(self.domain, idempotency_key)
     }
 
     /// The id of the grant that a mutation creates, for a grant without a name.
-    pub fn derived_grant_id(&self, token: &[u8; 32]) -> [u8; 16] {
-        labels::grant_id(self.domain, token)
+    pub fn derived_grant_id(&self, idempotency_key: &[u8; 32]) -> [u8; 16] {
+        labels::grant_id(self.domain, idempotency_key)
     }
 
     /// Encrypts the result that retries of a mutation receive.
     ///
     /// # Errors
     /// [`IdempotencyRecordError::TooLong`] beyond [`IDEMPOTENCY_RECORD_LEN_MAX`] bytes.
+    //> seal_answer encrypt_idempotency_record
     pub fn seal_answer(
         &self,
-        token: &[u8; 32],
-        answer: &[u8],
+        idempotency_key: &[u8; 32],
+        plaintext: &[u8],
         entropy: &mut dyn Entropy,
     ) -> Result<Vec<u8>, AnswerError> {
-        if answer.len() > ANSWER_LEN_MAX {
-            return Err(AnswerError::TooLong { found: answer.len() });
+        if plaintext.len() > ANSWER_LEN_MAX {
+            return Err(AnswerError::TooLong { found: plaintext.len() });
         }
-        let aad = labels::answer_aad(self.domain, self.current, token);
-        let key = self.domain_keys.get(&self.current).expect("checked when the keyring was made");
+        let aad = labels::idempotency_record_aad(self.domain, self.current, idempotency_key);
+        let key =
+            self.domain_keys.get(&self.current).expect("checked when the keyring was created");
         let mut sealed = self.current.to_be_bytes().to_vec();
-        sealed.extend_from_slice(&aead::seal(key, entropy, &aad, answer));
+        sealed.extend_from_slice(&aead::seal(key, entropy, &aad, plaintext));
         Ok(sealed)
     }
 
@@ -222,11 +233,16 @@ impl Keyring {
     /// # Errors
     /// [`IdempotencyRecordError`] unless the record was encrypted for `idempotency_key` in this
     /// domain.
-    pub fn open_answer(&self, token: &[u8; 32], sealed: &[u8]) -> Result<Secret, AnswerError> {
+    //> open_answer decrypt_idempotency_record
+    pub fn open_answer(
+        &self,
+        idempotency_key: &[u8; 32],
+        sealed: &[u8],
+    ) -> Result<Secret, AnswerError> {
         let (epoch, sealed) = sealed.split_first_chunk::<4>().ok_or(AnswerError::NotAuthentic)?;
         let epoch = u32::from_be_bytes(*epoch);
         let key = self.domain_keys.get(&epoch).ok_or(AnswerError::UnknownEpoch { epoch })?;
-        let aad = labels::answer_aad(self.domain, epoch, token);
+        let aad = labels::idempotency_record_aad(self.domain, epoch, idempotency_key);
         aead::open(key, &aad, sealed).map_err(|_| AnswerError::NotAuthentic)
     }
 }
@@ -256,7 +272,7 @@ fn record_aad(domain: DomainId, id: &RecordId, format: u32) -> Vec<u8> {
     labels::record_aad(domain, id.kind().byte(), id.id(), format)
 }
 
-fn seal_blob(
+fn encrypt_blob(
     domain: DomainId,
     epoch: u32,
     key: &Key,
@@ -264,12 +280,12 @@ fn seal_blob(
     plaintext: &[u8],
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
-    let aad = record_aad(domain, id, SEALED_BLOB_FORMAT);
+    let aad = record_aad(domain, id, ENCRYPTED_RECORD_FORMAT);
     let sealed = aead::seal(key, entropy, &aad, plaintext);
-    record::SealedBlob { format: SEALED_BLOB_FORMAT, epoch, sealed }.encode_to_vec()
+    record::SealedBlob { format: ENCRYPTED_RECORD_FORMAT, epoch, sealed }.encode_to_vec()
 }
 
-fn open_blob(
+fn decrypt_blob(
     domain: DomainId,
     domain_keys: &BTreeMap<u32, Key>,
     id: &RecordId,
@@ -277,7 +293,7 @@ fn open_blob(
 ) -> Result<Secret, RecordError> {
     let record = *id;
     let blob = record::SealedBlob::decode(blob).map_err(|_| RecordError::Encoding { record })?;
-    if blob.format != SEALED_BLOB_FORMAT {
+    if blob.format != ENCRYPTED_RECORD_FORMAT {
         return Err(RecordError::Format { record, found: blob.format });
     }
     let key = domain_keys
@@ -294,7 +310,7 @@ pub enum RecordError {
     #[error("record {record} is not an encrypted record")]
     Encoding { record: RecordId },
     #[error(
-        "record {record} has format {found}, this version knows {SEALED_BLOB_FORMAT}; upgrade the node"
+        "record {record} has format {found}, this version knows {ENCRYPTED_RECORD_FORMAT}; upgrade the node"
     )]
     Format { record: RecordId, found: u32 },
     #[error("record {record} is encrypted under domain key {epoch}, which this node does not have")]
@@ -308,6 +324,7 @@ pub enum RecordError {
 /// An idempotency record cannot be encrypted or decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
+//> AnswerError IdempotencyRecordError
 pub enum AnswerError {
     #[error("the idempotency record has {found} bytes, and the limit is {}", ANSWER_LEN_MAX)]
     TooLong { found: usize },

@@ -104,7 +104,7 @@ pub(crate) fn disk_secret(root: &Key, domain: DomainId, epoch: EpochNumber, hold
     hkdf::derive(root, &[label, &domain.0, &epoch.bytes(), &holder.bytes()])
 }
 
-pub(crate) fn plan_code_key(y: &Key) -> Key {
+pub(crate) fn plan_mac_key(y: &Key) -> Key {
     hkdf::derive(y, &[b"conclave/plan-code/v1"])
 }
 
@@ -168,7 +168,7 @@ pub(crate) fn recovery_key(key: &Key, domain: DomainId, generation: OperatorGene
     hkdf::derive(key, &[b"conclave/recovery/v1", &domain.0, &generation.bytes()])
 }
 
-pub(crate) fn token_key(index_key: &Key, domain: DomainId) -> Key {
+pub(crate) fn idempotency_secret(index_key: &Key, domain: DomainId) -> Key {
     hkdf::derive(index_key, &[b"conclave/token-key/v1", &domain.0])
 }
 
@@ -176,8 +176,12 @@ pub(crate) fn record_aad(domain: DomainId, kind: u8, id: &[u8; 16], format: u32)
     [b"conclave/record/v1", &domain.0[..], &[kind], id, &format.to_be_bytes()].concat()
 }
 
-pub(crate) fn answer_aad(domain: DomainId, key_epoch: u32, token: &[u8; 32]) -> Vec<u8> {
-    [b"conclave/answer/v1", &domain.0[..], &key_epoch.to_be_bytes(), token].concat()
+pub(crate) fn idempotency_record_aad(
+    domain: DomainId,
+    key_epoch: u32,
+    idempotency_key: &[u8; 32],
+) -> Vec<u8> {
+    [b"conclave/answer/v1", &domain.0[..], &key_epoch.to_be_bytes(), idempotency_key].concat()
 }
 
 pub(crate) fn import_token_aad(domain: DomainId, key_epoch: u32, key_id: &[u8; 16]) -> Vec<u8> {
@@ -222,20 +226,20 @@ pub(crate) fn delivery_info(domain: DomainId, epoch: EpochNumber, to: RaftId) ->
     [label, &domain.0, &epoch.bytes(), &to.bytes()].concat()
 }
 
-pub(crate) fn root_key_info(domain: DomainId, to: RaftId, way: Way) -> Vec<u8> {
-    [b"conclave/root-key/v1", &domain.0[..], &to.bytes(), &[way as u8]].concat()
+pub(crate) fn root_key_info(domain: DomainId, to: RaftId, kind: Way) -> Vec<u8> {
+    [b"conclave/root-key/v1", &domain.0[..], &to.bytes(), &[kind as u8]].concat()
 }
 
 /// The message that the requester of a share signs. Even fixed-length fields have a length prefix.
-pub(crate) fn ask_message(fields: [&[u8]; 7]) -> Vec<u8> {
+pub(crate) fn share_request_message(fields: [&[u8]; 7]) -> Vec<u8> {
     let mut message = b"conclave/share-ask/v1".to_vec();
     fields.iter().for_each(|field| push_field(&mut message, field));
     message
 }
 
-pub(crate) fn answer_info(ask_message: &[u8]) -> Vec<u8> {
+pub(crate) fn share_response_info(share_request_message: &[u8]) -> Vec<u8> {
     let label: &[u8] = b"conclave/share-answer/v1";
-    [label, &conclave_crypto::sha256(&[ask_message])].concat()
+    [label, &conclave_crypto::sha256(&[share_request_message])].concat()
 }
 
 pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
@@ -296,15 +300,15 @@ pub(crate) fn name_message(domain: DomainId, account: &str, kind: u8, name: &str
     message
 }
 
-pub(crate) fn token_message(principal: &str, request_id: &str) -> Vec<u8> {
+pub(crate) fn idempotency_key_message(principal: &str, request_id: &str) -> Vec<u8> {
     let mut message = Vec::new();
     push_field(&mut message, principal.as_bytes());
     push_field(&mut message, request_id.as_bytes());
     message
 }
 
-pub(crate) fn key_id(domain: DomainId, token: &[u8; 32]) -> [u8; 16] {
-    let digest = conclave_crypto::sha256(&[b"conclave/key-id/v1", &domain.0, token]);
+pub(crate) fn key_id(domain: DomainId, idempotency_key: &[u8; 32]) -> [u8; 16] {
+    let digest = conclave_crypto::sha256(&[b"conclave/key-id/v1", &domain.0, idempotency_key]);
     let mut id = [0; 16];
     id.copy_from_slice(&digest[..16]);
     id[6] = (id[6] & 0x0f) | 0x40;
@@ -312,8 +316,8 @@ pub(crate) fn key_id(domain: DomainId, token: &[u8; 32]) -> [u8; 16] {
     id
 }
 
-pub(crate) fn grant_id(domain: DomainId, token: &[u8; 32]) -> [u8; 16] {
-    let digest = conclave_crypto::sha256(&[b"conclave/grant-id/v1", &domain.0, token]);
+pub(crate) fn grant_id(domain: DomainId, idempotency_key: &[u8; 32]) -> [u8; 16] {
+    let digest = conclave_crypto::sha256(&[b"conclave/grant-id/v1", &domain.0, idempotency_key]);
     let mut id = [0; 16];
     id.copy_from_slice(&digest[..16]);
     id

@@ -62,6 +62,7 @@ impl SealState {
 /// An action that the caller must execute.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
+//> Effect SealEffect
 pub enum Effect {
     /// Write the file `shares/<epoch>`, durably.
     PersistShare { epoch: EpochNumber, bytes: Vec<u8> },
@@ -87,13 +88,13 @@ pub struct NodeSeal {
     pool: OperatorSharePool,
     /// Whether an operator has sealed the node. The HSM is not used until operators unseal the
     /// node.
-    held: bool,
-    memory: Memory,
+    operator_sealed: bool,
+    secrets: Secrets,
 }
 
 /// The secrets that a restart or a wipe erases.
 #[derive(Debug, Default)]
-struct Memory {
+struct Secrets {
     /// The node's own unwrapped and verified shares, of active dealings and of plans.
     own: BTreeMap<EpochNumber, Share>,
     /// The verified shares of peers. Wiped as soon as the root key is reconstructed.
@@ -104,9 +105,9 @@ struct Memory {
     disk_secrets: BTreeMap<EpochNumber, Key>,
 }
 
-impl Memory {
+impl Secrets {
     /// Wipes the shares and disk secrets of the matching dealings.
-    fn forget(&mut self, is_gone: impl Fn(&EpochNumber) -> bool) {
+    fn wipe_epochs(&mut self, is_gone: impl Fn(&EpochNumber) -> bool) {
         self.own.retain(|number, _| !is_gone(number));
         self.disk_secrets.retain(|number, _| !is_gone(number));
         self.collected.retain(|number, _| !is_gone(number));
@@ -131,17 +132,19 @@ impl NodeSeal {
             epochs: None,
             operator: None,
             pool: OperatorSharePool::default(),
-            held: false,
-            memory: Memory::default(),
+            operator_sealed: false,
+            secrets: Secrets::default(),
         }
     }
 
     /// Handles an applied operator key record.
+    //> operator_key_changed on_operator_key_changed
     pub fn operator_key_changed(&mut self, record: OperatorKeyRecord) {
         self.operator = Some(record);
     }
 
     /// Handles a share-epoch record that was just applied, or was read at startup.
+    //> epochs_changed on_epochs_changed
     pub fn epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<Effect> {
         let mut effects = Vec::new();
         // Only former holders are wiped: the operator key may have opened a node that is about to
@@ -153,17 +156,17 @@ impl NodeSeal {
         }
 
         let (complete, newest) = (epochs.complete.number, epochs.newest().number);
-        let mine = |number: EpochNumber| {
+        let is_own = |number: EpochNumber| {
             epochs.get(number).is_some_and(|epoch| epoch.holder(self.me).is_some())
         };
-        let goes = |number: &EpochNumber| {
-            *number <= newest && !mine(*number) && !Bug::OldShareAccepted.is_active()
+        let is_obsolete = |number: &EpochNumber| {
+            *number <= newest && !is_own(*number) && !Bug::OldShareAccepted.is_active()
         };
         let is_safe =
             self.shares.contains_key(&complete) || epochs.complete.holder(self.me).is_none();
-        let gone = self.shares.extract_if(.., |number, _| goes(number) && is_safe);
+        let gone = self.shares.extract_if(.., |number, _| is_obsolete(number) && is_safe);
         effects.extend(gone.map(|(epoch, _)| Effect::DeleteShare { epoch }));
-        self.memory.forget(goes);
+        self.secrets.wipe_epochs(is_obsolete);
         self.epochs = Some(epochs);
         effects.extend(self.advance());
         effects
@@ -173,22 +176,23 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`UnsealError`]. A refused share does not discard the shares entered before.
+    //> operator_share unseal_with_share
     pub fn operator_share(&mut self, text: &str, now_ms: u64) -> Result<Vec<Effect>, UnsealError> {
         // While two dealings are active, peers may need this node's share of either dealing.
         let is_wrapped = |(number, stored): (&EpochNumber, &StoredShare)| {
-            stored.share.wrap != Wrap::Pkcs11 && !self.memory.own.contains_key(number)
+            stored.share.wrap != Wrap::Pkcs11 && !self.secrets.own.contains_key(number)
         };
         if self.state() != SealState::Sealed && !self.shares.iter().any(is_wrapped) {
             return Ok(Vec::new());
         }
         let Some(operator) = self.collect(text, now_ms)? else { return Ok(Vec::new()) };
         // The operators have ended the `operator seal`, so the HSM can unwrap the share.
-        if std::mem::take(&mut self.held) && self.to_unwrap().is_some() {
+        if std::mem::take(&mut self.operator_sealed) && self.to_unwrap().is_some() {
             return Ok(Vec::new());
         }
         self.unwrap_own(&operator);
         if self.state() == SealState::Sealed {
-            self.check_unwrapped(operator.generation)?;
+            self.explain_unwrap_failure(operator.generation)?;
         }
         Ok(self.advance())
     }
@@ -197,6 +201,7 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`UnsealError`]. A refused share does not discard the shares entered before.
+    //> collect collect_operator_share
     pub fn collect(&mut self, text: &str, now_ms: u64) -> Result<Option<OperatorKey>, UnsealError> {
         let record = self.operator_record().ok_or(UnsealError::NotCaughtUp)?.clone();
         match self.pool.add(text, self.domain, &record, now_ms)? {
@@ -209,8 +214,9 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`UnwrapError`] if `y` is not this node's share.
-    pub fn unwrapped(&mut self, of: EpochNumber, y: &[u8]) -> Result<Vec<Effect>, UnwrapError> {
-        let Some(stored) = self.shares.get(&of).filter(|_| !self.held) else {
+    //> unwrapped on_hsm_unwrapped
+    pub fn unwrapped(&mut self, number: EpochNumber, y: &[u8]) -> Result<Vec<Effect>, UnwrapError> {
+        let Some(stored) = self.shares.get(&number).filter(|_| !self.operator_sealed) else {
             return Ok(Vec::new());
         };
         let own = stored.share.unwrapped(y, &stored.plan.dealing, self.me)?;
@@ -219,7 +225,7 @@ impl NodeSeal {
         if !stored.is_bound(&own, self.me) {
             return Err(UnwrapError::NotAuthentic);
         }
-        self.memory.own.insert(of, own);
+        self.secrets.own.insert(number, own);
         Ok(self.advance())
     }
 
@@ -227,22 +233,23 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`CollectError`] if the share does not belong to `from`, or the reconstruction fails.
+    //> share_received on_share_received
     pub fn share_received(
         &mut self,
         from: RaftId,
-        of: EpochNumber,
+        number: EpochNumber,
         share: Share,
     ) -> Result<Vec<Effect>, CollectError> {
         // Ignore a late response: the node has the root key, or the dealing is no longer active.
-        let Some(epoch) = self.wanted().into_iter().find(|epoch| epoch.number == of) else {
+        let Some(epoch) = self.wanted().into_iter().find(|epoch| epoch.number == number) else {
             return Ok(Vec::new());
         };
         if from == self.me {
             return Ok(Vec::new());
         }
         epoch.check_share(self.domain, from, &share)?;
-        self.memory.collected.entry(of).or_default().insert(from, share);
-        self.try_open(of)
+        self.secrets.collected.entry(number).or_default().insert(from, share);
+        self.try_open(number)
     }
 
     /// The next key for the MACs on the node's disk. Returns `None` while an older share is left or
@@ -250,18 +257,19 @@ impl NodeSeal {
     pub fn next_disk_key(&self) -> Option<(EpochNumber, Key)> {
         let (number, stored) = self.shares.first_key_value().filter(|_| self.shares.len() == 1)?;
         self.epochs.as_ref()?.get(*number)?;
-        let mut keys = stored.disk_keys(self.memory.disk_secrets.get(number)?, self.me)?;
+        let mut keys = stored.disk_keys(self.secrets.disk_secrets.get(number)?, self.me)?;
         (keys.len() > 1).then(|| (*number, keys.swap_remove(0)))
     }
 
     /// Records that all MACs on the disk now use `key`, the disk key of the share of `epoch`.
+    //> disk_key_changed on_disk_key_changed
     pub fn disk_key_changed(
         &mut self,
         epoch: EpochNumber,
         key: &Key,
         entropy: &mut dyn Entropy,
     ) -> Vec<Effect> {
-        let secret = self.memory.disk_secrets.get(&epoch);
+        let secret = self.secrets.disk_secrets.get(&epoch);
         let Some((stored, secret)) = self.shares.get_mut(&epoch).zip(secret) else {
             return Vec::new();
         };
@@ -285,18 +293,18 @@ impl NodeSeal {
         if share.domain != self.domain || share.epoch != number {
             return Err(StoreShareError::OtherPlan);
         }
-        let place = dealing.holder(self.me).map(|holder| holder.x);
-        if place != Some(share.x) {
-            return Err(StoreShareError::NotMyPlace { me: self.me });
+        let x = dealing.holder(self.me).map(|holder| holder.x);
+        if x != Some(share.x) {
+            return Err(StoreShareError::WrongCoordinate { me: self.me });
         }
-        let counts = self.epochs.as_ref().and_then(|epochs| epochs.get(number));
+        let active = self.epochs.as_ref().and_then(|epochs| epochs.get(number));
         if let Some(newest) = self.epochs.as_ref().map(|epochs| epochs.newest().number)
             && number <= newest
-            && counts.is_none()
+            && active.is_none()
         {
             return Err(StoreShareError::Superseded { plan: number, newest });
         }
-        if counts.is_some_and(|epoch| epoch.root_check != dealing.root_check) {
+        if active.is_some_and(|epoch| epoch.root_check != dealing.root_check) {
             return Err(StoreShareError::OtherPlan);
         }
         // A repeated delivery is acknowledged again but never replaces the share: an epoch is dealt
@@ -327,8 +335,8 @@ impl NodeSeal {
         }
         let DealtShare { share: own, disk_secret, .. } = own;
         dealing.check_share(self.domain, self.me, &own).map_err(UnwrapError::from)?;
-        self.memory.own.insert(number, own);
-        self.memory.disk_secrets.insert(number, disk_secret);
+        self.secrets.own.insert(number, own);
+        self.secrets.disk_secrets.insert(number, disk_secret);
         let mut effects = vec![Effect::PersistShare { epoch: number, bytes }];
         self.shares.insert(number, stored);
         effects.extend(self.advance());
@@ -338,21 +346,23 @@ impl NodeSeal {
     /// Deletes the shares of plans that can no longer be committed. A compromised member may have
     /// dealt the plans. The last shares of a node stay on disk, because the files hold the disk
     /// key.
+    //> drop_given_up drop_abandoned_shares
     pub fn drop_given_up(&mut self, state: &Dealings) -> Vec<Effect> {
         let is_given_up =
-            |(number, stored): (&EpochNumber, &StoredShare)| state.has_given_up(*number, stored);
-        let given_up: BTreeSet<EpochNumber> =
+            |(number, stored): (&EpochNumber, &StoredShare)| state.is_abandoned(*number, stored);
+        let abandoned: BTreeSet<EpochNumber> =
             self.shares.iter().filter(|it| is_given_up(*it)).map(|(number, _)| *number).collect();
-        self.memory.forget(|number| given_up.contains(number));
-        if given_up.len() == self.shares.len() {
+        self.secrets.wipe_epochs(|number| abandoned.contains(number));
+        if abandoned.len() == self.shares.len() {
             return Vec::new();
         }
-        self.shares.retain(|number, _| !given_up.contains(number));
-        given_up.into_iter().map(|epoch| Effect::DeleteShare { epoch }).collect()
+        self.shares.retain(|number, _| !abandoned.contains(number));
+        abandoned.into_iter().map(|epoch| Effect::DeleteShare { epoch }).collect()
     }
 
     /// Replaces a stored share with a copy that is wrapped by a different seal. `plan` is newly
     /// signed, because the operator shares may have changed since the old plan.
+    //> rewrapped on_rewrapped
     pub fn rewrapped(
         &mut self,
         share: WrappedShare,
@@ -360,7 +370,7 @@ impl NodeSeal {
         entropy: &mut dyn Entropy,
     ) -> Vec<Effect> {
         let epoch = share.epoch;
-        let Memory { own, disk_secrets, .. } = &self.memory;
+        let Secrets { own, disk_secrets, .. } = &self.secrets;
         let (Some(stored), Some(own), Some(secret)) =
             (self.shares.get_mut(&epoch), own.get(&epoch), disk_secrets.get(&epoch))
         else {
@@ -375,20 +385,22 @@ impl NodeSeal {
 
     /// Rolls back the share of `epoch` after a failed disk write. `before` is the earlier result of
     /// [`NodeSeal::stored_share`].
+    //> not_persisted on_persist_failed
     pub fn not_persisted(&mut self, epoch: EpochNumber, before: Option<StoredShare>) {
         match before {
             Some(share) => drop(self.shares.insert(epoch, share)),
             None => {
                 self.shares.remove(&epoch);
-                self.memory.own.remove(&epoch);
-                self.memory.disk_secrets.remove(&epoch);
-                self.memory.opened.remove(&epoch);
+                self.secrets.own.remove(&epoch);
+                self.secrets.disk_secrets.remove(&epoch);
+                self.secrets.opened.remove(&epoch);
             }
         }
     }
 
     /// Accepts a root key from the operators or from the node's own dealing, and derives the node's
     /// share. Returns `false` if `root` is not the root key of `epoch`.
+    //> adopt adopt_root
     pub fn adopt(&mut self, epoch: EpochNumber, root: &Key) -> bool {
         let records = self.epochs.as_ref().and_then(|epochs| epochs.get(epoch));
         let dealing = self.dealing(epoch).or(records);
@@ -399,11 +411,11 @@ impl NodeSeal {
             && let Ok(own) = stored.plan.dealing.dealt_to(self.domain, root, self.me)
             && stored.is_bound(&own.share, self.me)
         {
-            self.memory.own.insert(epoch, own.share);
-            self.memory.disk_secrets.insert(epoch, own.disk_secret);
+            self.secrets.own.insert(epoch, own.share);
+            self.secrets.disk_secrets.insert(epoch, own.disk_secret);
         }
-        self.memory.opened.insert(epoch);
-        self.memory.collected.remove(&epoch);
+        self.secrets.opened.insert(epoch);
+        self.secrets.collected.remove(&epoch);
         true
     }
 
@@ -411,12 +423,13 @@ impl NodeSeal {
     ///
     /// Older root keys must never be trusted again, even if the records list them as active. The
     /// thief has the older key, and may have isolated this node and forged the records.
+    //> since_theft trusted_epoch_min
     pub fn since_theft(&self) -> EpochNumber {
-        let counts = |epoch| self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
+        let active = |epoch| self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
         let after_theft = self.shares.iter().filter(|(_, stored)| stored.after_theft);
         let newest = after_theft
             .map(|(epoch, _)| *epoch)
-            .filter(|epoch| self.memory.opened.contains(epoch) && counts(*epoch))
+            .filter(|epoch| self.secrets.opened.contains(epoch) && active(*epoch))
             .max();
         newest.unwrap_or(EpochNumber(0))
     }
@@ -427,21 +440,23 @@ impl NodeSeal {
     }
 
     /// Wipes all keys and operator shares from memory. The wrapped shares stay.
+    //> seal_now wipe
     pub fn seal_now(&mut self) {
         self.pool.clear();
-        self.memory = Memory::default();
+        self.secrets = Secrets::default();
     }
 
     /// Handles `operator seal`: like [`NodeSeal::wipe`], but the HSM does not unseal the node
     /// again.
+    //> seal_by_order seal_by_operator
     pub fn seal_by_order(&mut self) {
         self.seal_now();
-        self.held = true;
+        self.operator_sealed = true;
     }
 
     /// Wipes expired operator shares.
     pub fn tick(&mut self, now_ms: u64) {
-        self.pool.drop_old(now_ms);
+        self.pool.drop_expired(now_ms);
     }
 
     /// Decrypts the node's shares that are encrypted to the operators. Anyone can encrypt to the
@@ -453,16 +468,16 @@ impl NodeSeal {
                 && plan.check(self.domain, operator.domain()).is_ok()
                 && stored.is_bound(&own, self.me)
             {
-                self.memory.own.insert(*number, own);
+                self.secrets.own.insert(*number, own);
             }
         }
     }
 
     /// Returns the reason why the operator key of `generation` unwrapped no share.
-    fn check_unwrapped(&self, generation: OperatorGeneration) -> Result<(), UnsealError> {
+    fn explain_unwrap_failure(&self, generation: OperatorGeneration) -> Result<(), UnsealError> {
         let newest = self.shares.values().next_back().ok_or(UnsealError::NoShare)?;
         match newest.share.wrap {
-            Wrap::Pkcs11 => Err(UnsealError::NeedsItsToken),
+            Wrap::Pkcs11 => Err(UnsealError::NeedsHsm),
             Wrap::Operator(wanted) if wanted != generation => {
                 Err(UnsealError::OtherGeneration { given: generation, wanted })
             }
@@ -478,17 +493,19 @@ impl NodeSeal {
         // If verified shares do not yield the root key, the only remedy is to request shares again.
         wanted
             .into_iter()
-            .find_map(|of| self.try_open(of).ok().filter(|e| !e.is_empty()))
+            .find_map(|number| self.try_open(number).ok().filter(|e| !e.is_empty()))
             .unwrap_or_default()
     }
 
-    fn try_open(&mut self, of: EpochNumber) -> Result<Vec<Effect>, CollectError> {
-        let Some(StoredShare { plan, .. }) = self.shares.get(&of) else { return Ok(Vec::new()) };
+    fn try_open(&mut self, number: EpochNumber) -> Result<Vec<Effect>, CollectError> {
+        let Some(StoredShare { plan, .. }) = self.shares.get(&number) else {
+            return Ok(Vec::new());
+        };
         let dealing = &plan.dealing;
-        let Memory { own, collected, opened, disk_secrets } = &mut self.memory;
+        let Secrets { own, collected, opened, disk_secrets } = &mut self.secrets;
         let threshold = usize::from(dealing.threshold);
-        let others = collected.get(&of);
-        let Some(own) = own.get(&of).filter(|_| !opened.contains(&of)) else {
+        let others = collected.get(&number);
+        let Some(own) = own.get(&number).filter(|_| !opened.contains(&number)) else {
             return Ok(Vec::new());
         };
         if others.map_or(0, BTreeMap::len) + 1 < threshold {
@@ -498,10 +515,10 @@ impl NodeSeal {
         let others = others.into_iter().flat_map(BTreeMap::values);
         let shares: Vec<Share> =
             std::iter::once(own).chain(others).take(threshold).map(copy).collect();
-        collected.remove(&of);
+        collected.remove(&number);
         let root = dealing.combine(self.domain, &shares)?;
-        opened.insert(of);
-        disk_secrets.insert(of, labels::disk_secret(&root, self.domain, of, self.me));
-        Ok(vec![Effect::Opened { epoch: of, root }])
+        opened.insert(number);
+        disk_secrets.insert(number, labels::disk_secret(&root, self.domain, number, self.me));
+        Ok(vec![Effect::Opened { epoch: number, root }])
     }
 }

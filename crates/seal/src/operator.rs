@@ -152,6 +152,7 @@ impl OperatorKeyRecord {
     }
 
     /// The current generation, followed by the previous generation if still active.
+    //> each generations
     pub fn each(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.previous.as_deref())
     }
@@ -199,15 +200,15 @@ impl OperatorKeyRecord {
         let key = labels::identity_wrap_key(root, domain, epoch);
         let aad = record.generation.bytes();
         let seed = aead::open(&key, &aad, record.identity_wraps.get(&epoch)?).ok()?;
-        IdentityKey::of(Key::from_slice(seed.expose()).ok()?, &record.identity)
+        IdentityKey::from_seed(Key::from_slice(seed.expose()).ok()?, &record.identity)
     }
 
     /// Drops the root key wraps and identity key wraps of all epochs except `epochs`.
-    pub(crate) fn keep_roots(&mut self, epochs: &[EpochNumber]) {
+    pub(crate) fn retain_roots(&mut self, epochs: &[EpochNumber]) {
         self.root_wraps.retain(|epoch, _| epochs.contains(epoch));
         self.identity_wraps.retain(|epoch, _| epochs.contains(epoch));
         if let Some(previous) = &mut self.previous {
-            previous.keep_roots(epochs);
+            previous.retain_roots(epochs);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::operator_share::{OperatorShare, ShareTextError};
 
 /// The lifetime of the pool after the first share, in milliseconds: long enough for a ceremony, and
 /// short enough that forgotten shares do not linger.
-pub const POOL_KEPT_MS: u64 = 10 * 60 * 1000;
+pub const POOL_LIFETIME_MS: u64 = 10 * 60 * 1000;
 
 /// The distinct operator shares entered so far.
 #[derive(Debug, Default)]
@@ -23,8 +23,10 @@ pub struct OperatorSharePool {
 
 /// The result of adding a valid share.
 #[derive(Debug)]
+//> Progress PoolProgress
 pub enum Progress {
     /// More shares are needed.
+    //> Held Incomplete
     Held {
         /// The number of distinct shares in the pool.
         held: u8,
@@ -47,7 +49,7 @@ impl OperatorSharePool {
         record: &OperatorKeyRecord,
         now_ms: u64,
     ) -> Result<Progress, PoolError> {
-        self.drop_old(now_ms);
+        self.drop_expired(now_ms);
         if self.generation.is_some_and(|held| record.each().all(|r| r.generation != held)) {
             self.clear();
         }
@@ -93,8 +95,8 @@ impl OperatorSharePool {
     }
 
     /// Wipes the shares after [`POOL_LIFETIME_MS`].
-    pub fn drop_old(&mut self, now_ms: u64) {
-        if !self.held.is_empty() && now_ms.saturating_sub(self.first_ms) >= POOL_KEPT_MS {
+    pub fn drop_expired(&mut self, now_ms: u64) {
+        if !self.held.is_empty() && now_ms.saturating_sub(self.first_ms) >= POOL_LIFETIME_MS {
             self.clear();
         }
     }

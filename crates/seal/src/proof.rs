@@ -50,9 +50,9 @@ impl HeldRoots {
     }
 
     /// Drops the root keys of inactive epochs, unless no root key would remain.
-    pub fn retain(&mut self, counts: impl Fn(EpochNumber) -> bool) {
-        if self.0.keys().any(|epoch| counts(*epoch)) {
-            self.0.retain(|epoch, _| counts(*epoch));
+    pub fn retain(&mut self, is_active: impl Fn(EpochNumber) -> bool) {
+        if self.0.keys().any(|epoch| is_active(*epoch)) {
+            self.0.retain(|epoch, _| is_active(*epoch));
         }
     }
 
@@ -97,11 +97,11 @@ impl HeldRoots {
         &self,
         frame: &[u8; FRAME_LEN],
         binding: &Binding<'_>,
-        counts: impl Fn(EpochNumber) -> bool,
+        is_active: impl Fn(EpochNumber) -> bool,
     ) -> bool {
         frame.chunks_exact(SLOT_LEN).any(|slot| {
             let (epoch, tag) = slot.split_at(8);
-            self.0.iter().filter(|(held, _)| counts(**held)).any(|(held, root)| {
+            self.0.iter().filter(|(held, _)| is_active(**held)).any(|(held, root)| {
                 held.bytes() == epoch
                     && hmac_sha256_verify(
                         &labels::open_proof_key(root),

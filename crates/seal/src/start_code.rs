@@ -34,6 +34,7 @@ pub struct StartKeys {
     pub encrypted_salt: Vec<u8>,
     /// Whether the keys derive from a join token. The token may have been copied, so the start code
     /// must not be shown to people.
+    //> is_of_token is_from_join_token
     pub is_of_token: bool,
 }
 
@@ -65,22 +66,23 @@ impl StartCode {
         entropy: &mut dyn Entropy,
     ) -> (Self, Vec<u8>) {
         let salt = Key::generate(entropy);
-        let code = Self::of(keys, salt.expose());
+        let code = Self::compute(keys, salt.expose());
         let encrypted = aead::seal(&code.salt_key(), entropy, labels::SALT_AAD, salt.expose());
         (code, encrypted)
     }
 
     /// Whether the code belongs to the given start key, enrolment key and encrypted salt.
+    //> is_of matches_keys
     pub fn is_of(&self, keys: (&HpkePublicKey, &HpkePublicKey), encrypted_salt: &[u8]) -> bool {
         aead::open(&self.salt_key(), labels::SALT_AAD, encrypted_salt)
-            .is_ok_and(|salt| Self::of(keys, salt.expose()).ct_eq(self))
+            .is_ok_and(|salt| Self::compute(keys, salt.expose()).ct_eq(self))
     }
 
     fn salt_key(&self) -> Key {
         labels::start_code_key(&self.0)
     }
 
-    fn of((start_key, enrolment_key): (&HpkePublicKey, &HpkePublicKey), salt: &[u8]) -> Self {
+    fn compute((start_key, enrolment_key): (&HpkePublicKey, &HpkePublicKey), salt: &[u8]) -> Self {
         let keys = [start_key, enrolment_key].map(HpkePublicKey::as_bytes);
         let digest = labels::start_code_digest(keys, salt);
         let character = |at: usize| {
@@ -130,8 +132,10 @@ pub struct StartCodeError;
 
 /// The way a node enters a domain. An encrypted root key is bound to the kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Way JoinKind
 pub enum Way {
     /// The node is an initial member of a new domain.
+    //> Founding Init
     Founding = 1,
     /// The node joins an existing domain.
     Admission = 2,
@@ -144,7 +148,7 @@ pub enum Way {
 /// [`HpkeError::WeakPublicKey`] if the key is weak. Honest nodes never generate weak keys.
 pub fn encrypt_root_key(
     (epoch, root): (EpochNumber, &Key),
-    (domain, to, way): (DomainId, RaftId, Way),
+    (domain, to, kind): (DomainId, RaftId, Way),
     (process_key, start_code): (&HpkePublicKey, &str),
     identity: &IdentityKey,
     entropy: &mut dyn Entropy,
@@ -153,7 +157,7 @@ pub fn encrypt_root_key(
     let mut message = RootKey { epoch: epoch.0, key, start_code };
     let plaintext = Zeroizing::new(message.encode_to_vec());
     message.key.zeroize();
-    let info = labels::root_key_info(domain, to, way);
+    let info = labels::root_key_info(domain, to, kind);
     let encrypted = hpke::hpke_seal(process_key, &info, &[], &plaintext, entropy)?;
     let proof = identity.sign(&[&info[..], &encrypted].concat());
     Ok(SignedRootKey { encrypted, proof }.encode_to_vec())
@@ -165,13 +169,13 @@ pub fn encrypt_root_key(
 /// [`RootKeyError`].
 pub fn decrypt_root_key(
     signed: &[u8],
-    (domain, to, way): (DomainId, RaftId, Way),
+    (domain, to, kind): (DomainId, RaftId, Way),
     (process_key, start_code): (&HpkePrivateKey, &StartCode),
     known: DomainId,
 ) -> Result<(EpochNumber, Key), RootKeyError> {
     let refused = RootKeyError::Hpke(HpkeError::NotAuthentic);
     let signed = SignedRootKey::decode(signed).map_err(|_| refused)?;
-    let info = labels::root_key_info(domain, to, way);
+    let info = labels::root_key_info(domain, to, kind);
     known.check(&signed.proof, &[&info[..], &signed.encrypted].concat())?;
     let plaintext = hpke::hpke_open(process_key, &info, &[], &signed.encrypted)?;
     let mut message = RootKey::decode(plaintext.expose()).map_err(|_| refused)?;
@@ -251,16 +255,16 @@ pub fn decrypt_request(
 
 impl ReplyKey {
     /// Encrypts the response.
-    pub fn encrypt(&self, answer: &[u8], entropy: &mut dyn Entropy) -> Vec<u8> {
-        aead::seal(&self.0, entropy, labels::REQUEST_INFO, answer)
+    pub fn encrypt(&self, response: &[u8], entropy: &mut dyn Entropy) -> Vec<u8> {
+        aead::seal(&self.0, entropy, labels::REQUEST_INFO, response)
     }
 
     /// Decrypts the response.
     ///
     /// # Errors
     /// [`HpkeError::NotAuthentic`] if the response is not from the addressed process.
-    pub fn decrypt(&self, answer: &[u8]) -> Result<Secret, HpkeError> {
-        aead::open(&self.0, labels::REQUEST_INFO, answer).map_err(|_| HpkeError::NotAuthentic)
+    pub fn decrypt(&self, response: &[u8]) -> Result<Secret, HpkeError> {
+        aead::open(&self.0, labels::REQUEST_INFO, response).map_err(|_| HpkeError::NotAuthentic)
     }
 }
 

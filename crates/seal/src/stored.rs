@@ -50,7 +50,7 @@ impl Plan {
     ///
     /// # Errors
     /// [`PlanParseError`] if a record is malformed.
-    pub fn parse(dealing: &[u8], operator: &[u8], proof: &[u8]) -> Result<Self, PlanError> {
+    pub fn parse(dealing: &[u8], operator: &[u8], proof: &[u8]) -> Result<Self, PlanParseError> {
         let (dealing, proof) = (ShareEpoch::parse(dealing)?, proof.to_vec());
         Ok(Self { dealing, operator: OperatorKeyRecord::parse(operator)?, proof })
     }
@@ -129,7 +129,7 @@ pub struct StoredShare {
 }
 
 impl StoredShare {
-    /// Builds the share file of `holder`. `wrapped` is the wrapped form of `own`, and `in_use` is
+    /// Builds the share file of `holder`. `wrapped` is the wrapped form of `own`, and `current_key` is
     /// the current key of the MACs on the disk.
     ///
     /// Every share brings a new disk key, because an attacker with an older root key knows the
@@ -138,7 +138,7 @@ impl StoredShare {
         (wrapped, own): (WrappedShare, &DealtShare),
         plan: Plan,
         holder: RaftId,
-        in_use: &Key,
+        current_key: &Key,
         entropy: &mut dyn Entropy,
     ) -> Self {
         let (log_index, disk_keys, plan_code) = (0, Vec::new(), Vec::new());
@@ -146,18 +146,18 @@ impl StoredShare {
             Self { share: wrapped, plan, log_index, after_theft: false, disk_keys, plan_code };
         stored.bind_plan(&own.share, holder);
         let next = Key::generate(entropy);
-        stored.set_disk_keys(&[&next, in_use], &own.disk_secret, holder, entropy);
+        stored.set_disk_keys(&[&next, current_key], &own.disk_secret, holder, entropy);
         stored
     }
 
     pub(crate) fn bind_plan(&mut self, own: &Share, holder: RaftId) {
-        let key = labels::plan_code_key(&own.y);
+        let key = labels::plan_mac_key(&own.y);
         self.plan_code = hmac_sha256(&key, &[&self.context(holder)]).to_vec();
     }
 
     /// Whether the plan's MAC verifies with `own`, the share of `holder`.
     pub(crate) fn is_bound(&self, own: &Share, holder: RaftId) -> bool {
-        let key = labels::plan_code_key(&own.y);
+        let key = labels::plan_mac_key(&own.y);
         hmac_sha256_verify(&key, &[&self.context(holder)], &self.plan_code)
     }
 
@@ -168,8 +168,8 @@ impl StoredShare {
         holder: RaftId,
         entropy: &mut dyn Entropy,
     ) {
-        let under = (disk_secret, self.share.domain, self.share.epoch);
-        self.disk_keys = encrypt_disk_keys(disk_keys, under, &self.context(holder), entropy);
+        let secret = (disk_secret, self.share.domain, self.share.epoch);
+        self.disk_keys = encrypt_disk_keys(disk_keys, secret, &self.context(holder), entropy);
     }
 
     /// The associated data: the holder, and the digest of the plan.
@@ -180,8 +180,8 @@ impl StoredShare {
     /// Decrypts the disk keys of `holder`: the next key if a switch is still due, then the current
     /// key. Returns `None` if the file was altered.
     pub(crate) fn disk_keys(&self, disk_secret: &Key, holder: RaftId) -> Option<Vec<Key>> {
-        let under = (disk_secret, self.share.domain, self.share.epoch);
-        decrypt_disk_keys(&self.disk_keys, under, &self.context(holder))
+        let secret = (disk_secret, self.share.domain, self.share.epoch);
+        decrypt_disk_keys(&self.disk_keys, secret, &self.context(holder))
     }
 
     /// Decrypts the disk keys of `holder` with the dealing's root key. Returns `None` for an
@@ -237,7 +237,7 @@ impl StoredShare {
 /// A plan is malformed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
-pub enum PlanError {
+pub enum PlanParseError {
     #[error(transparent)]
     Dealing(#[from] ShareEpochError),
     #[error(transparent)]
@@ -251,7 +251,7 @@ pub enum StoredShareError {
     #[error(transparent)]
     Share(#[from] WrappedShareError),
     #[error(transparent)]
-    Plan(#[from] PlanError),
+    Plan(#[from] PlanParseError),
 }
 
 #[cfg(test)]
@@ -266,7 +266,7 @@ mod tests {
     fn a_share_alone_opens_no_disk_key() {
         let entropy = &mut SeededEntropy::from_number(1);
         let (domain, epoch, me) = (DomainId([7; 16]), EpochNumber(3), RaftId(2));
-        let (root, in_use) = (Key::generate(entropy), Key::generate(entropy));
+        let (root, current_key) = (Key::generate(entropy), Key::generate(entropy));
         let dealing = ShareEpoch::deal(domain, epoch, &root, &[RaftId(1), me]).unwrap();
         let own = dealing.dealt_to(domain, &root, me).unwrap();
         let operator =
@@ -276,10 +276,10 @@ mod tests {
         let record = operator.record(domain, split, Vec::new(), identity.keys().clone());
         let plan = Plan::new(dealing, record, domain, &identity);
         let wrapped = WrappedShare::by_token(domain, epoch, own.share.x, vec![1; 64]);
-        let stored = StoredShare::new((wrapped, &own), plan, me, &in_use, entropy);
+        let stored = StoredShare::new((wrapped, &own), plan, me, &current_key, entropy);
 
         let keys = stored.disk_keys_by_root(&root, me).unwrap();
-        assert!(keys[1].ct_eq(&in_use));
+        assert!(keys[1].ct_eq(&current_key));
         assert!(stored.disk_keys_by_root(&own.share.y, me).is_none());
         assert!(stored.disk_keys(&own.share.y, me).is_none());
         assert!(stored.disk_keys_by_root(&root, RaftId(1)).is_none());
@@ -287,7 +287,7 @@ mod tests {
         // Anyone can write disk keys under a made-up root key beside a genuine plan.
         let (mut forged, false_root) = (stored.clone(), Key::generate(entropy));
         let false_secret = labels::disk_secret(&false_root, domain, epoch, me);
-        forged.set_disk_keys(&[&in_use], &false_secret, me, entropy);
+        forged.set_disk_keys(&[&current_key], &false_secret, me, entropy);
         assert!(forged.disk_keys_by_root(&false_root, me).is_none());
     }
 }

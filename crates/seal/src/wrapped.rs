@@ -63,6 +63,7 @@ pub struct WrappedShare {
 
 /// Identifies the key that wraps a share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Wrap WrappingKey
 pub enum Wrap {
     /// The recovery key of an operator generation.
     Operator(OperatorGeneration),
@@ -92,6 +93,7 @@ impl WrappedShare {
     ///
     /// # Errors
     /// [`HpkeError`] never occurs for a record from an honest node.
+    //> by_operators wrap_for_operators
     pub fn by_operators(
         operators: &OperatorKeyRecord,
         domain: DomainId,
@@ -106,11 +108,13 @@ impl WrappedShare {
     }
 
     /// Takes the HSM's ciphertext of the share at `x`, created with [`WrappedShare::hsm_aad`].
+    //> by_token from_hsm
     pub fn by_token(domain: DomainId, epoch: EpochNumber, x: u8, wrapped: Vec<u8>) -> Self {
         Self { domain, epoch, x, wrap: Wrap::Pkcs11, wrapped }
     }
 
     /// The associated data for wrapping and unwrapping in the HSM of the node `name`.
+    //> token_aad hsm_aad
     pub fn token_aad(domain: DomainId, epoch: EpochNumber, x: u8, name: &str) -> Vec<u8> {
         aad(domain, epoch, x, Wrap::Pkcs11, name)
     }
@@ -144,6 +148,7 @@ impl WrappedShare {
     ///
     /// # Errors
     /// [`UnwrapError`].
+    //> unwrapped verify_unwrapped
     pub fn unwrapped(
         &self,
         y: &[u8],

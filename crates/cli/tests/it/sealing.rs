@@ -97,7 +97,7 @@ fn exactly_k_operator_shares_make_a_node_share_ready() {
     let (body, checksum) = share.rsplit_once(':').unwrap();
     refused(&cluster, "n1", &format!("{}:{checksum}", flip_last(body)), "mistyped");
     refused(&cluster, "n1", &share[..share.len() - 3], "mistyped");
-    refused(&cluster, "n1", "a word", "no operator share");
+    refused(&cluster, "n1", "a word", "not an operator share");
     let of_another_split = altered(body, |share| share.threshold = 2);
     refused(&cluster, "n1", &of_another_split, "another dealing");
     assert_eq!(cluster.own_status("n1").unwrap()["unseal_progress"], 2);

@@ -6,7 +6,9 @@ use conclave_crypto::Secret;
 use conclave_hsm::{Connector, HsmError, HsmState, IvSource, KeyLabel, Remedy, Settings, Timing};
 use conclave_hsm_faults::control::Faults;
 
-use crate::sandbox::{LONG, Running, Sandbox, block_on, brisk, isolated, label, wait_status};
+use crate::sandbox::{
+    RunningHsm, Sandbox, TIMEOUT, block_on, fast_timing, isolated, label, wait_status,
+};
 
 const DEVICE_ERROR: u64 = 0x30;
 const DEVICE_REMOVED: u64 = 0x32;
@@ -17,16 +19,16 @@ const CRYPTOKI_NOT_INITIALIZED: u64 = 0x190;
 const VENDOR: u64 = 0x8000_0001;
 
 /// A handle that uses the faulty module, and a wrapped share.
-struct Rig<'a> {
+struct Fixture<'a> {
     sandbox: &'a Sandbox,
-    hsm: Running,
+    hsm: RunningHsm,
     label: KeyLabel,
     wrapped: Vec<u8>,
 }
 
-impl<'a> Rig<'a> {
+impl<'a> Fixture<'a> {
     fn new(sandbox: &'a Sandbox) -> Self {
-        let hsm = Running::start(sandbox.faulty("n1"), brisk());
+        let hsm = RunningHsm::start(sandbox.faulty("n1"), fast_timing());
         let label = label("conclave/d/n1/1");
         let share = Secret::copy_from(b"share");
         let wrapped = block_on(hsm.wrap(label.clone(), Vec::new(), share)).unwrap();
@@ -56,7 +58,7 @@ impl<'a> Rig<'a> {
 #[test]
 fn an_error_once_costs_nothing_but_time() {
     isolated("faults::an_error_once_costs_nothing_but_time", |sandbox| {
-        let rig = Rig::new(sandbox);
+        let fixture = Fixture::new(sandbox);
         for code in [
             DEVICE_ERROR,
             DEVICE_REMOVED,
@@ -67,10 +69,10 @@ fn an_error_once_costs_nothing_but_time() {
             VENDOR,
         ] {
             for function in ["C_FindObjectsInit", "C_FindObjects", "C_DecryptInit", "C_Decrypt"] {
-                rig.wait_ready();
+                fixture.wait_ready();
                 let fail_once = Some(code);
-                rig.set(&[function], Faults { fail_once, ..Faults::default() });
-                let outcome = block_on(rig.try_unwrap());
+                fixture.set(&[function], Faults { fail_once, ..Faults::default() });
+                let outcome = block_on(fixture.try_unwrap());
                 assert_eq!(outcome, Ok(()), "{code:#x} in {function}");
             }
         }
@@ -91,7 +93,7 @@ fn an_error_while_connecting_is_tried_again() {
             let functions = vec![function.to_owned()];
             let fail_once = Some(DEVICE_ERROR);
             sandbox.control.set(&Faults { functions, fail_once, ..Faults::default() });
-            let hsm = Running::start(sandbox.faulty("n1"), brisk());
+            let hsm = RunningHsm::start(sandbox.faulty("n1"), fast_timing());
             wait_status(&hsm, function, |status| status.state == HsmState::Ready);
             assert!(block_on(hsm.stop()));
         }
@@ -99,31 +101,31 @@ fn an_error_while_connecting_is_tried_again() {
 }
 
 #[test]
-fn errors_always_are_answered_and_named_until_they_end() {
-    isolated("faults::errors_always_are_answered_and_named_until_they_end", |sandbox| {
-        let rig = Rig::new(sandbox);
+fn persistent_errors_are_reported_until_they_end() {
+    isolated("faults::persistent_errors_are_reported_until_they_end", |sandbox| {
+        let fixture = Fixture::new(sandbox);
         let fail_always = Some(DEVICE_ERROR);
         for functions in
             [&["C_Decrypt"][..], &["C_DecryptInit", "C_EncryptInit"], &["C_FindObjects"], &[]]
         {
-            rig.wait_ready();
-            rig.set(functions, Faults { fail_always, ..Faults::default() });
+            fixture.wait_ready();
+            fixture.set(functions, Faults { fail_always, ..Faults::default() });
             for _ in 0..3 {
-                let error = block_on(rig.try_unwrap()).unwrap_err();
+                let error = block_on(fixture.try_unwrap()).unwrap_err();
                 assert_eq!(error.remedy(), Remedy::RetryLater, "{functions:?}: {error}");
                 assert!(error.to_string().contains("CKR_DEVICE_ERROR"), "{functions:?}: {error}");
             }
             if functions.is_empty() {
                 let waiting = |s: &conclave_hsm::HsmStatus| matches!(s.state, HsmState::Waiting(_));
-                let status = wait_status(&rig.hsm, "the failure to be shown", waiting);
+                let status = wait_status(&fixture.hsm, "the failure to be shown", waiting);
                 assert!(status.to_string().contains("CKR_DEVICE_ERROR"), "{status}");
             }
-            rig.heal();
-            rig.wait_ready();
+            fixture.heal();
+            fixture.wait_ready();
             // The last injected fault may have just broken the connection.
-            let began = Instant::now();
-            while let Err(error) = block_on(rig.try_unwrap()) {
-                assert!(began.elapsed() < LONG, "{functions:?}: {error}");
+            let started = Instant::now();
+            while let Err(error) = block_on(fixture.try_unwrap()) {
+                assert!(started.elapsed() < TIMEOUT, "{functions:?}: {error}");
             }
         }
     });
@@ -137,7 +139,7 @@ fn a_token_without_the_mechanism_is_refused() {
         sandbox.control.set(&Faults { functions, fail_always: Some(0x70), ..Faults::default() });
         let error = Connector::new(sandbox.faulty("n1")).connect().err().unwrap();
         assert_eq!(error, HsmError::MechanismMissing { mechanism: "CKM_AES_KEY_GEN" });
-        assert_eq!(error.remedy(), Remedy::NeedsPerson);
+        assert_eq!(error.remedy(), Remedy::NeedsOperator);
         assert_eq!(sandbox.control.count("C_Login"), 0);
     });
 }
@@ -145,14 +147,14 @@ fn a_token_without_the_mechanism_is_refused() {
 #[test]
 fn a_slow_hsm_is_waited_for() {
     isolated("faults::a_slow_hsm_is_waited_for", |sandbox| {
-        let hsm = Running::start(sandbox.faulty("n1"), Timing::default());
+        let hsm = RunningHsm::start(sandbox.faulty("n1"), Timing::default());
         let label = label("conclave/d/n1/1");
         let wrapped =
             block_on(hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"))).unwrap();
         assert!(block_on(hsm.stop()));
         // Connecting and unwrapping take about twenty calls, and every call is delayed.
         sandbox.control.set(&Faults { delay_ms: 2_000, ..Faults::default() });
-        let hsm = Running::start(sandbox.faulty("n1"), Timing::default());
+        let hsm = RunningHsm::start(sandbox.faulty("n1"), Timing::default());
         let share = block_on(hsm.unwrap(label, Vec::new(), wrapped)).unwrap();
         assert_eq!(share.expose(), b"share");
         assert_eq!(hsm.status().state, HsmState::Ready);
@@ -162,15 +164,15 @@ fn a_slow_hsm_is_waited_for() {
 #[test]
 fn a_call_that_hangs_holds_up_nobody() {
     isolated("faults::a_call_that_hangs_holds_up_nobody", |sandbox| {
-        let rig = Rig::new(sandbox);
+        let fixture = Fixture::new(sandbox);
         for function in ["C_Decrypt", "C_GetSessionInfo", "C_CloseSession", "C_Finalize", "C_Login"]
         {
-            rig.wait_ready();
-            rig.set(&[function], Faults { hang: true, ..Faults::default() });
+            fixture.wait_ready();
+            fixture.set(&[function], Faults { hang: true, ..Faults::default() });
             match function {
                 // The first request waits for the timeout.
                 "C_Decrypt" => {
-                    let error = block_on(rig.try_unwrap()).unwrap_err();
+                    let error = block_on(fixture.try_unwrap()).unwrap_err();
                     assert!(matches!(error, HsmError::NotAnswering { .. }), "{error}");
                 }
                 // The worker's probe makes the call.
@@ -178,27 +180,29 @@ fn a_call_that_hangs_holds_up_nobody() {
                 // After a lost session, the worker closes the session, finalizes the module and
                 // logs in again.
                 _ => {
-                    rig.sandbox.tokens.take_out();
-                    wait_status(&rig.hsm, "the token to be missed", |s| s.state != HsmState::Ready);
-                    rig.sandbox.tokens.put_back();
+                    fixture.sandbox.tokens.take_out();
+                    wait_status(&fixture.hsm, "the token to be missed", |s| {
+                        s.state != HsmState::Ready
+                    });
+                    fixture.sandbox.tokens.put_back();
                 }
             }
             let not_answering =
                 |s: &conclave_hsm::HsmStatus| matches!(s.state, HsmState::NotAnswering(_));
-            let status = wait_status(&rig.hsm, "silence to be noticed", not_answering);
+            let status = wait_status(&fixture.hsm, "silence to be noticed", not_answering);
             assert!(status.to_string().contains("not answering for"), "{status}");
             // All later requests fail immediately.
             for _ in 0..200 {
-                let error = block_on(rig.try_unwrap()).unwrap_err();
+                let error = block_on(fixture.try_unwrap()).unwrap_err();
                 assert!(matches!(error, HsmError::NotAnswering { .. }), "{function}: {error}");
             }
-            let calls = rig.sandbox.control.calls().len();
-            rig.heal();
-            rig.wait_ready();
-            assert_eq!(block_on(rig.try_unwrap()), Ok(()), "{function}");
+            let calls = fixture.sandbox.control.calls().len();
+            fixture.heal();
+            fixture.wait_ready();
+            assert_eq!(block_on(fixture.try_unwrap()), Ok(()), "{function}");
             // No backlog has built up: the calls belong to a connection and two requests, not two
             // hundred.
-            let more = rig.sandbox.control.calls().len() - calls;
+            let more = fixture.sandbox.control.calls().len() - calls;
             assert!(more < 120, "{function}: {more} calls");
         }
     });
@@ -207,12 +211,12 @@ fn a_call_that_hangs_holds_up_nobody() {
 #[test]
 fn a_process_ends_though_a_call_hangs() {
     isolated("faults::a_process_ends_though_a_call_hangs", |sandbox| {
-        let rig = Rig::new(sandbox);
-        rig.wait_ready();
-        rig.set(&["C_Decrypt"], Faults { hang: true, ..Faults::default() });
-        let error = block_on(rig.try_unwrap()).unwrap_err();
+        let fixture = Fixture::new(sandbox);
+        fixture.wait_ready();
+        fixture.set(&["C_Decrypt"], Faults { hang: true, ..Faults::default() });
+        let error = block_on(fixture.try_unwrap()).unwrap_err();
         assert!(matches!(error, HsmError::NotAnswering { .. }), "{error}");
-        assert!(!block_on(rig.hsm.stop()), "it says that the call is still under way");
+        assert!(!block_on(fixture.hsm.stop()), "it says that the call is still under way");
         // `isolated` also asserts a clean exit. The exit is safe, because the call hangs before
         // reaching SoftHSM.
     });
@@ -221,14 +225,14 @@ fn a_process_ends_though_a_call_hangs() {
 #[test]
 fn many_requests_wait_in_a_short_queue() {
     isolated("faults::many_requests_wait_in_a_short_queue", |sandbox| {
-        let rig = Rig::new(sandbox);
-        rig.wait_ready();
-        rig.set(&["C_DecryptInit"], Faults { delay_ms: 300, ..Faults::default() });
+        let fixture = Fixture::new(sandbox);
+        fixture.wait_ready();
+        fixture.set(&["C_DecryptInit"], Faults { delay_ms: 300, ..Faults::default() });
         let outcomes = block_on(async {
             let all: Vec<_> = (0..40)
                 .map(|_| {
-                    let hsm = rig.hsm.clone();
-                    let (label, wrapped) = (rig.label.clone(), rig.wrapped.clone());
+                    let hsm = fixture.hsm.clone();
+                    let (label, wrapped) = (fixture.label.clone(), fixture.wrapped.clone());
                     async move { hsm.unwrap(label, Vec::new(), wrapped).await.map(drop) }
                 })
                 .map(Box::pin)
@@ -246,18 +250,18 @@ fn many_requests_wait_in_a_short_queue() {
 #[test]
 fn requests_that_nobody_waits_for_are_left_out() {
     isolated("faults::requests_that_nobody_waits_for_are_left_out", |sandbox| {
-        let rig = Rig::new(sandbox);
-        rig.wait_ready();
-        rig.set(&["C_FindObjectsInit"], Faults { delay_ms: 500, ..Faults::default() });
+        let fixture = Fixture::new(sandbox);
+        fixture.wait_ready();
+        fixture.set(&["C_FindObjectsInit"], Faults { delay_ms: 500, ..Faults::default() });
         block_on(async {
             for _ in 0..6 {
-                let unwrapped = rig.try_unwrap();
+                let unwrapped = fixture.try_unwrap();
                 assert!(tokio::time::timeout(Duration::from_millis(10), unwrapped).await.is_err());
             }
         });
-        let before = rig.sandbox.control.count("C_DecryptInit");
-        assert_eq!(block_on(rig.try_unwrap()), Ok(()));
-        let more = rig.sandbox.control.count("C_DecryptInit") - before;
+        let before = fixture.sandbox.control.count("C_DecryptInit");
+        assert_eq!(block_on(fixture.try_unwrap()), Ok(()));
+        let more = fixture.sandbox.control.count("C_DecryptInit") - before;
         assert!(more <= 2, "{more}");
     });
 }
@@ -289,7 +293,7 @@ fn a_token_may_choose_the_initialisation_vectors() {
         assert_eq!(session.unwrap(&label, b"", &two).unwrap().expose(), b"share");
         let refused = session.wrap(&label, b"", b"share").unwrap_err();
         assert!(refused.to_string().contains("CKR_MECHANISM_PARAM_INVALID"), "{refused}");
-        assert_eq!(refused.remedy(), Remedy::NeedsPerson);
+        assert_eq!(refused.remedy(), Remedy::NeedsOperator);
     });
 }
 

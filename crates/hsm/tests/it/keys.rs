@@ -75,7 +75,7 @@ fn a_destroyed_key_opens_nothing_and_the_others_stay() {
         assert_eq!(session.list("conclave/").unwrap(), labels[1..2]);
         let error = session.unwrap(&labels[0], b"", &wrapped[0]).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: labels[0].clone() });
-        assert_eq!(error.remedy(), Remedy::NeedsPerson);
+        assert_eq!(error.remedy(), Remedy::NeedsOperator);
         assert_eq!(session.unwrap(&labels[1], b"", &wrapped[1]).unwrap().expose(), SHARE);
         // A new key with the old label does not replace the destroyed key.
         session.wrap(&labels[0], b"", SHARE).unwrap();
@@ -95,7 +95,7 @@ fn a_key_outlives_the_process() {
             let session = sandbox.connector("n1").connect().unwrap();
             std::fs::write(&file, session.wrap(&label, b"aad", SHARE).unwrap()).unwrap();
             drop(session);
-            sandbox.again(NAME, SECOND);
+            sandbox.rerun(NAME, SECOND);
         } else {
             let wrapped = std::fs::read(&file).unwrap();
             let session = sandbox.connector("n1").connect().unwrap();
@@ -157,7 +157,7 @@ fn a_key_cannot_be_taken_out() {
         let out = session.wrap_key(&Mechanism::AesKeyWrap, wrapper, key).unwrap_err();
         let unextractable = matches!(out, Error::Pkcs11(RvError::KeyUnextractable, _));
         assert!(unextractable, "{out}");
-        let said = session
+        let reported = session
             .get_attributes(
                 key,
                 &[
@@ -182,7 +182,7 @@ fn a_key_cannot_be_taken_out() {
             Attribute::Wrap(false),
             Attribute::Unwrap(false),
         ];
-        assert_eq!(said, wanted);
+        assert_eq!(reported, wanted);
     });
 }
 
@@ -243,7 +243,7 @@ fn a_key_that_somebody_else_made_is_not_used() {
         for name in ["readable", "extractable", "short", "wraps", "id", "known"] {
             let error = session.wrap(&label(name), b"", SHARE).unwrap_err();
             assert!(matches!(error, HsmError::KeyUnfit { .. }), "{name}: {error}");
-            assert_eq!(error.remedy(), Remedy::NeedsPerson);
+            assert_eq!(error.remedy(), Remedy::NeedsOperator);
         }
         let error = session.wrap(&label("twice"), b"", SHARE).unwrap_err();
         assert_eq!(error, HsmError::DuplicateKeys { label: label("twice"), found: 2 });
@@ -254,8 +254,8 @@ fn a_key_that_somebody_else_made_is_not_used() {
 }
 
 #[test]
-fn a_token_that_is_not_there_is_said_so() {
-    isolated("keys::a_token_that_is_not_there_is_said_so", |sandbox| {
+fn a_missing_token_is_reported() {
+    isolated("keys::a_missing_token_is_reported", |sandbox| {
         let with = |settings| Connector::new(settings).connect().err().unwrap();
         let absent = with(sandbox.settings("n3"));
         assert!(matches!(absent, HsmError::TokenAbsent { .. }), "{absent}");
@@ -268,7 +268,7 @@ fn a_token_that_is_not_there_is_said_so() {
         let module = Settings { module: "/nonexistent.so".into(), ..sandbox.settings("n1") };
         let error = with(module);
         assert!(matches!(error, HsmError::Module { .. }), "{error}");
-        assert_eq!(error.remedy(), Remedy::NeedsPerson);
+        assert_eq!(error.remedy(), Remedy::NeedsOperator);
         let no_module =
             Settings { module: "/lib/x86_64-linux-gnu/libm.so.6".into(), ..sandbox.settings("n1") };
         assert!(matches!(with(no_module), HsmError::Module { .. }));
@@ -280,14 +280,14 @@ fn a_token_that_is_not_there_is_said_so() {
 #[test]
 fn golden_bytes_unwrap() {
     isolated("keys::golden_bytes_unwrap", |sandbox| {
-        let sealed = "d477645fe2f163d7b968429c8bf4c2bb5c612d92b9b32de87de8f057c661fd056174";
+        let ciphertext = "d477645fe2f163d7b968429c8bf4c2bb5c612d92b9b32de87de8f057c661fd056174";
         let mut golden = vec![1];
         golden.extend([7; 16]);
         golden.extend([9; 12]);
         golden.extend(
-            (0..sealed.len())
+            (0..ciphertext.len())
                 .step_by(2)
-                .map(|at| u8::from_str_radix(&sealed[at..at + 2], 16).unwrap()),
+                .map(|at| u8::from_str_radix(&ciphertext[at..at + 2], 16).unwrap()),
         );
         {
             let (_library, session) = logged_in("n1");
@@ -303,13 +303,13 @@ fn golden_bytes_unwrap() {
             session.create_object(&known).unwrap();
         }
         let session = sandbox.connector("n1").connect().unwrap();
-        let opened = session.unwrap(&label("golden"), b"golden aad", &golden).unwrap();
-        assert_eq!(opened.expose(), b"golden share bytes");
+        let decrypted = session.unwrap(&label("golden"), b"golden aad", &golden).unwrap();
+        assert_eq!(decrypted.expose(), b"golden share bytes");
     });
 }
 
 /// Logs in directly, as a different program would. Dropping the guard finalizes the module.
-fn logged_in(token: &str) -> (Finalised, Session) {
+fn logged_in(token: &str) -> (ModuleGuard, Session) {
     let library = Pkcs11::new(conclave_hsm_faults::softhsm::module()).unwrap();
     library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
     let slots = library.get_slots_with_token().unwrap();
@@ -319,12 +319,12 @@ fn logged_in(token: &str) -> (Finalised, Session) {
         .unwrap();
     let session = library.open_rw_session(slot).unwrap();
     session.login(UserType::User, Some(&AuthPin::new(PIN.into()))).unwrap();
-    (Finalised(library), session)
+    (ModuleGuard(library), session)
 }
 
-struct Finalised(Pkcs11);
+struct ModuleGuard(Pkcs11);
 
-impl Drop for Finalised {
+impl Drop for ModuleGuard {
     fn drop(&mut self) {
         self.0.clone().finalize().unwrap();
     }

@@ -30,7 +30,7 @@ fn a_pin_is_found_in_a_file_a_variable_or_a_credential() {
             let settings = Settings { pin, ..sandbox.settings("n1") };
             let error = Connector::new(settings).connect().err().unwrap();
             assert!(matches!(error, HsmError::Pin(_)), "{error}");
-            assert_eq!(error.remedy(), Remedy::NeedsPerson);
+            assert_eq!(error.remedy(), Remedy::NeedsOperator);
         }
     });
 }
@@ -43,8 +43,8 @@ fn a_wrong_pin_is_tried_once() {
         let mut connector = Connector::new(sandbox.faulty("n1"));
         for _ in 0..5 {
             let error = connector.connect().err().unwrap();
-            assert_eq!(error, HsmError::PinRefused { source_of_pin: PinSource::File(pin.clone()) });
-            assert_eq!(error.remedy(), Remedy::NeedsPerson);
+            assert_eq!(error, HsmError::PinRefused { pin_source: PinSource::File(pin.clone()) });
+            assert_eq!(error.remedy(), Remedy::NeedsOperator);
             assert!(!error.to_string().contains("not the PIN"));
             assert!(!format!("{error:?}").contains("not the PIN"));
         }

@@ -13,12 +13,12 @@ use conclave_hsm_faults::softhsm::{self, SoftHsm};
 
 pub(crate) const PIN: &str = "1234-5678";
 /// A generous timeout. Tests wait for conditions, so only a failing test reaches the timeout.
-pub(crate) const LONG: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-const FOLDER: &str = "CONCLAVE_HSM_SANDBOX";
+const DIR_VARIABLE: &str = "CONCLAVE_HSM_SANDBOX";
 
 pub(crate) struct Sandbox {
-    folder: PathBuf,
+    dir: PathBuf,
     pub(crate) tokens: SoftHsm,
     pub(crate) control: Control,
 }
@@ -26,40 +26,40 @@ pub(crate) struct Sandbox {
 /// Runs `body` in a new process with two tokens, `n1` and `n2`. `test` is the full name of the
 /// calling test.
 pub(crate) fn isolated(test: &str, body: impl FnOnce(&Sandbox)) {
-    if let Some(folder) = std::env::var_os(FOLDER) {
-        let folder = PathBuf::from(folder);
+    if let Some(dir) = std::env::var_os(DIR_VARIABLE) {
+        let dir = PathBuf::from(dir);
         let sandbox = Sandbox {
-            tokens: SoftHsm::open(&folder),
-            control: Control::new(&folder.join("faults")),
-            folder,
+            tokens: SoftHsm::open(&dir),
+            control: Control::new(&dir.join("faults")),
+            dir,
         };
         body(&sandbox);
-        std::fs::write(sandbox.folder.join("done"), "").unwrap();
+        std::fs::write(sandbox.dir.join("done"), "").unwrap();
         return;
     }
-    let folder = tempfile::Builder::new().prefix("conclave-hsm-").tempdir().unwrap();
-    let tokens = SoftHsm::create(folder.path());
+    let dir = tempfile::Builder::new().prefix("conclave-hsm-").tempdir().unwrap();
+    let tokens = SoftHsm::create(dir.path());
     tokens.add_token("n1", PIN);
     tokens.add_token("n2", PIN);
-    std::fs::write(folder.path().join("pin"), PIN).unwrap();
-    restrict(&folder.path().join("pin"));
-    run_again(test, folder.path(), &[]);
+    std::fs::write(dir.path().join("pin"), PIN).unwrap();
+    restrict(&dir.path().join("pin"));
+    run_again(test, dir.path(), &[]);
 }
 
-fn run_again(test: &str, folder: &Path, env: &[(&str, &str)]) {
-    let _ = std::fs::remove_file(folder.join("done"));
+fn run_again(test: &str, dir: &Path, env: &[(&str, &str)]) {
+    let _ = std::fs::remove_file(dir.join("done"));
     let status = Command::new(std::env::current_exe().unwrap())
         .args([test, "--exact", "--nocapture", "--include-ignored"])
-        .env(FOLDER, folder)
-        .env("SOFTHSM2_CONF", folder.join("softhsm2.conf"))
-        .env(CONTROL_VARIABLE, folder.join("faults"))
+        .env(DIR_VARIABLE, dir)
+        .env("SOFTHSM2_CONF", dir.join("softhsm2.conf"))
+        .env(CONTROL_VARIABLE, dir.join("faults"))
         .env("CONCLAVE_HSM_PIN", PIN)
-        .env("CREDENTIALS_DIRECTORY", folder)
+        .env("CREDENTIALS_DIRECTORY", dir)
         .envs(env.iter().copied())
         .status()
         .unwrap();
     assert!(status.success(), "{test} failed in its own process: {status}");
-    assert!(folder.join("done").exists(), "{test} is not the name of the test");
+    assert!(dir.join("done").exists(), "{test} is not the name of the test");
 }
 
 pub(crate) fn restrict(path: &Path) {
@@ -69,12 +69,12 @@ pub(crate) fn restrict(path: &Path) {
 
 impl Sandbox {
     /// Runs the test again in a new process, with `variable` set, to simulate a restart.
-    pub(crate) fn again(&self, test: &str, variable: &str) {
-        run_again(test, &self.folder, &[(variable, "1")]);
+    pub(crate) fn rerun(&self, test: &str, variable: &str) {
+        run_again(test, &self.dir, &[(variable, "1")]);
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
     /// Settings that reach `token` directly through SoftHSM.
@@ -99,15 +99,15 @@ impl Sandbox {
 
 /// A handle that stops the worker on drop, as a node does. A process may hang at exit while a call
 /// into SoftHSM is in progress.
-pub(crate) struct Running(Hsm);
+pub(crate) struct RunningHsm(Hsm);
 
-impl Running {
+impl RunningHsm {
     pub(crate) fn start(settings: Settings, timing: Timing) -> Self {
         Self(Hsm::start_with(settings, timing))
     }
 }
 
-impl std::ops::Deref for Running {
+impl std::ops::Deref for RunningHsm {
     type Target = Hsm;
 
     fn deref(&self) -> &Hsm {
@@ -115,19 +115,19 @@ impl std::ops::Deref for Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningHsm {
     fn drop(&mut self) {
         block_on(self.0.stop());
     }
 }
 
 /// Shorter timeouts and intervals, for tests.
-pub(crate) fn brisk() -> Timing {
+pub(crate) fn fast_timing() -> Timing {
     Timing {
         call: Duration::from_secs(1),
         backoff_min: Duration::from_millis(50),
         backoff_max: Duration::from_millis(200),
-        probe_every: Duration::from_millis(100),
+        probe_interval: Duration::from_millis(100),
         ..Timing::default()
     }
 }
@@ -142,13 +142,13 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
 
 /// Waits until the status satisfies `wanted`.
 pub(crate) fn wait_status(hsm: &Hsm, what: &str, wanted: impl Fn(&HsmStatus) -> bool) -> HsmStatus {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let status = hsm.status();
         if wanted(&status) {
             return status;
         }
-        assert!(began.elapsed() < LONG, "waited for {what}, it is {status}");
+        assert!(started.elapsed() < TIMEOUT, "waited for {what}, it is {status}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

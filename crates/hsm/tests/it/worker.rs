@@ -3,13 +3,13 @@
 use conclave_crypto::Secret;
 use conclave_hsm::{Hsm, HsmError, HsmState, Remedy, Timing};
 
-use crate::sandbox::{PIN, Running, block_on, brisk, isolated, label, wait_status};
+use crate::sandbox::{PIN, RunningHsm, block_on, fast_timing, isolated, label, wait_status};
 
 #[test]
 fn a_handle_wraps_and_unwraps() {
     isolated("worker::a_handle_wraps_and_unwraps", |sandbox| {
         // An immediate request waits for the first connection.
-        let hsm = Running::start(sandbox.settings("n1"), Timing::default());
+        let hsm = RunningHsm::start(sandbox.settings("n1"), Timing::default());
         let label = label("conclave/d/n1/1");
         block_on(async {
             let share = Secret::copy_from(b"share");
@@ -33,7 +33,7 @@ fn a_handle_wraps_and_unwraps() {
 fn a_stop_lets_go_of_the_module_and_the_next_start_takes_it() {
     isolated("worker::a_stop_lets_go_of_the_module_and_the_next_start_takes_it", |sandbox| {
         for _ in 0..20 {
-            let hsm = Running::start(sandbox.settings("n1"), Timing::default());
+            let hsm = RunningHsm::start(sandbox.settings("n1"), Timing::default());
             let clone: Hsm = hsm.clone();
             block_on(hsm.list(String::new())).unwrap();
             assert!(block_on(hsm.stop()));
@@ -43,7 +43,7 @@ fn a_stop_lets_go_of_the_module_and_the_next_start_takes_it() {
         }
         // A disconnected worker stops too.
         sandbox.tokens.take_out();
-        let hsm = Running::start(sandbox.settings("n1"), Timing::default());
+        let hsm = RunningHsm::start(sandbox.settings("n1"), Timing::default());
         wait_status(&hsm, "the token to be missed", |s| matches!(s.state, HsmState::Waiting(_)));
         assert!(block_on(hsm.stop()));
         sandbox.tokens.put_back();
@@ -54,7 +54,7 @@ fn a_stop_lets_go_of_the_module_and_the_next_start_takes_it() {
 #[test]
 fn a_token_taken_out_and_put_back_is_used_again() {
     isolated("worker::a_token_taken_out_and_put_back_is_used_again", |sandbox| {
-        let hsm = Running::start(sandbox.settings("n1"), brisk());
+        let hsm = RunningHsm::start(sandbox.settings("n1"), fast_timing());
         let label = label("conclave/d/n1/1");
         let wrap = || hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrap()).unwrap();
@@ -79,7 +79,7 @@ fn a_token_taken_out_and_put_back_is_used_again() {
 #[test]
 fn an_hsm_that_went_away_and_came_back_is_used_again() {
     isolated("worker::an_hsm_that_went_away_and_came_back_is_used_again", |sandbox| {
-        let hsm = Running::start(sandbox.settings("n1"), brisk());
+        let hsm = RunningHsm::start(sandbox.settings("n1"), fast_timing());
         let label = label("conclave/d/n1/1");
         let wrapped = hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrapped).unwrap();
@@ -100,9 +100,9 @@ fn an_hsm_that_went_away_and_came_back_is_used_again() {
 #[test]
 fn a_request_notices_the_token_s_absence_by_itself() {
     isolated("worker::a_request_notices_the_token_s_absence_by_itself", |sandbox| {
-        let mut timing = brisk();
-        timing.probe_every = crate::sandbox::LONG * 10;
-        let hsm = Running::start(sandbox.settings("n1"), timing);
+        let mut timing = fast_timing();
+        timing.probe_interval = crate::sandbox::TIMEOUT * 10;
+        let hsm = RunningHsm::start(sandbox.settings("n1"), timing);
         let label = label("conclave/d/n1/1");
         let wrap = || hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrap()).unwrap();
@@ -126,7 +126,7 @@ fn a_request_notices_the_token_s_absence_by_itself() {
 fn a_token_absent_at_the_start_is_waited_for() {
     isolated("worker::a_token_absent_at_the_start_is_waited_for", |sandbox| {
         sandbox.tokens.take_out();
-        let hsm = Running::start(sandbox.settings("n1"), brisk());
+        let hsm = RunningHsm::start(sandbox.settings("n1"), fast_timing());
         wait_status(&hsm, "the token to be missed", |status| {
             matches!(status.state, HsmState::Waiting(_)) && !status.state.needs_person()
         });
@@ -139,13 +139,13 @@ fn a_token_absent_at_the_start_is_waited_for() {
 fn a_corrected_pin_is_noticed_without_a_restart() {
     isolated("worker::a_corrected_pin_is_noticed_without_a_restart", |sandbox| {
         std::fs::write(sandbox.path("pin"), "wrong").unwrap();
-        let hsm = Running::start(sandbox.faulty("n1"), brisk());
+        let hsm = RunningHsm::start(sandbox.faulty("n1"), fast_timing());
         let status = wait_status(&hsm, "the PIN to be refused", |s| s.state.needs_person());
         assert!(status.to_string().contains("refused the PIN"), "{status}");
         // Long enough for several more login attempts, if the worker made any.
         let calls = || sandbox.control.calls().len();
         let before = calls();
-        std::thread::sleep(brisk().backoff_max * 3);
+        std::thread::sleep(fast_timing().backoff_max * 3);
         assert_eq!((calls(), sandbox.control.count("C_Login")), (before, 1));
         std::fs::write(sandbox.path("pin"), PIN).unwrap();
         wait_status(&hsm, "the corrected PIN to be used", |s| s.state == HsmState::Ready);

@@ -13,6 +13,7 @@ const SALT_LEN: usize = 32;
 
 /// A decrypted audit entry that matches its commitment.
 #[derive(Debug, Clone, PartialEq)]
+//> OpenedEntry DecryptedEntry
 pub struct OpenedEntry {
     /// The salt of the commitment.
     pub salt: [u8; SALT_LEN],
@@ -24,6 +25,7 @@ pub struct OpenedEntry {
 
 impl Keyring {
     /// Encrypts an audit entry under the newest audit key.
+    //> seal_entry encrypt_entry
     pub fn seal_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> SealedEntry {
         let (&number, key) =
             self.secrets.audit.last_key_value().expect("a keyring has at least one audit key");
@@ -36,6 +38,7 @@ impl Keyring {
     ///
     /// # Errors
     /// [`EntryError`].
+    //> open_entry decrypt_entry
     pub fn open_entry(&self, sealed: &SealedEntry) -> Result<OpenedEntry, EntryError> {
         let number = sealed.key;
         let key = self.secrets.audit.get(&number).ok_or(EntryError::UnknownKey { key: number })?;

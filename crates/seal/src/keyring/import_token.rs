@@ -14,17 +14,19 @@ use crate::labels;
 
 impl Keyring {
     /// Encrypts an import token under the current domain key, bound to `key_id`.
+    //> seal_import_token encrypt_import_token
     pub fn seal_import_token(
         &self,
         key_id: &[u8; 16],
         content: &Secret,
         entropy: &mut dyn Entropy,
     ) -> Vec<u8> {
-        let key = self.domain_keys.get(&self.current).expect("checked when the keyring was made");
+        let key =
+            self.domain_keys.get(&self.current).expect("checked when the keyring was created");
         let aad = labels::import_token_aad(self.domain, self.current, key_id);
-        let mut sealed = self.current.to_be_bytes().to_vec();
-        sealed.extend_from_slice(&aead::seal(key, entropy, &aad, content.expose()));
-        sealed
+        let mut encrypted = self.current.to_be_bytes().to_vec();
+        encrypted.extend_from_slice(&aead::seal(key, entropy, &aad, content.expose()));
+        encrypted
     }
 
     /// Decrypts the output of [`Keyring::encrypt_import_token`].
@@ -32,20 +34,21 @@ impl Keyring {
     /// # Errors
     /// [`ImportTokenError`] if the token is not for `key_id` in this domain, or the domain key was
     /// rotated.
+    //> open_import_token decrypt_import_token
     pub fn open_import_token(
         &self,
         key_id: &[u8; 16],
-        sealed: &[u8],
+        encrypted: &[u8],
     ) -> Result<Secret, ImportTokenError> {
-        let (epoch, sealed) =
-            sealed.split_first_chunk::<4>().ok_or(ImportTokenError::NotAuthentic)?;
+        let (epoch, encrypted) =
+            encrypted.split_first_chunk::<4>().ok_or(ImportTokenError::NotAuthentic)?;
         let epoch = u32::from_be_bytes(*epoch);
         if (1..self.current).contains(&epoch) {
             return Err(ImportTokenError::Replaced { epoch });
         }
         let key = self.domain_keys.get(&epoch).ok_or(ImportTokenError::NotAuthentic)?;
         let aad = labels::import_token_aad(self.domain, epoch, key_id);
-        aead::open(key, &aad, sealed).map_err(|_| ImportTokenError::NotAuthentic)
+        aead::open(key, &aad, encrypted).map_err(|_| ImportTokenError::NotAuthentic)
     }
 }
 

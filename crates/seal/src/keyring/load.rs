@@ -10,7 +10,7 @@ use conclave_store::{BlobDigest, Kind, ReadError, RecordId, View};
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
 
-use super::{Keyring, RecordError, Secrets, open_blob};
+use super::{Keyring, RecordError, Secrets, decrypt_blob};
 use crate::epoch::ShareEpochError;
 use crate::epochs::ShareEpochs;
 use crate::identity_key::IdentityKey;
@@ -19,12 +19,12 @@ use crate::labels;
 use crate::operator::OperatorKeyRecord;
 
 /// The number of record ids per listing.
-const PAGE: usize = 256;
+const PAGE_LEN: usize = 256;
 
 /// The kinds of a keyring's source records that grow in number.
-const NUMBERED: [Kind; 1] = [Kind::AuditKey];
+const NUMBERED_KINDS: [Kind; 1] = [Kind::AuditKey];
 /// The kinds of a keyring's source records that exist once.
-const SINGLE: [Kind; 5] =
+const SINGLETON_KINDS: [Kind; 5] =
     [Kind::Domain, Kind::DomainKeys, Kind::OperatorKey, Kind::IndexKey, Kind::AuditSigningKey];
 
 impl Keyring {
@@ -34,12 +34,12 @@ impl Keyring {
     /// [`KeyringError`] if `root` is not an active root key, or a record is missing or cannot be
     /// decrypted.
     pub fn open(root: &Key, view: &dyn View) -> Result<Self, KeyringError> {
-        let blob = public(view, Kind::Domain)?;
+        let blob = read_public_record(view, Kind::Domain)?;
         let domain = record::Domain::decode(&*blob)
             .ok()
             .and_then(|record| record.id.try_into().map(DomainId).ok())
             .ok_or(KeyringError::Public { kind: Kind::Domain })?;
-        let epochs = ShareEpochs::parse(&public(view, Kind::ShareEpoch)?)?;
+        let epochs = ShareEpochs::parse(&read_public_record(view, Kind::ShareEpoch)?)?;
         let epoch = epochs.of_root(domain, root).ok_or(KeyringError::OtherRoot)?.number;
         let keys = domain_keys_record(view)?;
         let domain_keys = unwrap_domain_keys(root, domain, epoch, &keys)?;
@@ -55,13 +55,14 @@ impl Keyring {
     ///
     /// # Errors
     /// See [`Keyring::open`].
+    //> refreshed reload_if_changed
     pub fn refreshed(&self, view: &dyn View) -> Result<Option<Self>, KeyringError> {
-        if digests(view) == self.read {
+        if digests(view) == self.source_digests {
             return Ok(None);
         }
         let keys = domain_keys_record(view)?;
-        let counts = keys.wraps.iter().any(|wrap| wrap.share_epoch == self.root_epoch.0);
-        let domain_keys = if counts {
+        let is_root_active = keys.wraps.iter().any(|wrap| wrap.share_epoch == self.root_epoch.0);
+        let domain_keys = if is_root_active {
             unwrap_domain_keys(&self.root, self.domain, self.root_epoch, &keys)?
         } else if self.covers(&keys) {
             let wrapped = |epoch: &u32| keys.wraps.iter().any(|wrap| wrap.epoch == *epoch);
@@ -88,9 +89,9 @@ impl Keyring {
         identity: Option<&IdentityKey>,
         view: &dyn View,
     ) -> Result<Self, KeyringError> {
-        let reader = Reader { domain, domain_keys: &domain_keys, view };
+        let reader = SecretReader { domain, domain_keys: &domain_keys, view };
         let unknown = KeyringError::Public { kind: Kind::OperatorKey };
-        let operator = OperatorKeyRecord::parse(&public(view, Kind::OperatorKey)?);
+        let operator = OperatorKeyRecord::parse(&read_public_record(view, Kind::OperatorKey)?);
         let unwrapped = operator.map(|it| it.unwrap_identity(domain, root_epoch, &root));
         let unwrapped = unwrapped.ok().flatten();
         let secrets = Secrets {
@@ -99,8 +100,8 @@ impl Keyring {
             audit: reader.audit_keys()?,
             audit_signing: reader.secret(&RecordId::singleton(Kind::AuditSigningKey))?.key,
         };
-        let read = digests(view);
-        Ok(Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, read))
+        let source_digests = digests(view);
+        Ok(Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, source_digests))
     }
 
     /// The only constructor of a keyring. `current` must be among `domain_keys`.
@@ -111,10 +112,19 @@ impl Keyring {
         current: u32,
         domain_keys: BTreeMap<u32, Key>,
         secrets: Secrets,
-        read: BTreeMap<RecordId, BlobDigest>,
+        source_digests: BTreeMap<RecordId, BlobDigest>,
     ) -> Self {
-        let token_key = labels::token_key(&secrets.index, domain);
-        Self { domain, root, root_epoch, current, domain_keys, secrets, token_key, read }
+        let idempotency_secret = labels::idempotency_secret(&secrets.index, domain);
+        Self {
+            domain,
+            root,
+            root_epoch,
+            current,
+            domain_keys,
+            secrets,
+            idempotency_secret,
+            source_digests,
+        }
     }
 
     /// Creates the first keyring of a new domain. Generates all keys except the root key and the
@@ -137,8 +147,9 @@ impl Keyring {
     }
 
     /// Uses the records of the init txn as source records, so later txns have the right guards.
-    pub(crate) fn note_written(&mut self, records: &[(RecordId, Vec<u8>)]) {
-        self.read = records.iter().map(|(id, blob)| (*id, BlobDigest::of(blob))).collect();
+    pub(crate) fn set_source_records(&mut self, records: &[(RecordId, Vec<u8>)]) {
+        self.source_digests =
+            records.iter().map(|(id, blob)| (*id, BlobDigest::of(blob))).collect();
     }
 
     /// Encodes the records of the domain keys, the index key, the audit signing key and the audit
@@ -149,7 +160,7 @@ impl Keyring {
         let mut records = vec![(RecordId::singleton(Kind::DomainKeys), keys.encode_to_vec())];
 
         let mut seal = |id: RecordId, key: &[u8], number: u64| {
-            records.push((id, self.seal_secret(&id, key, number, entropy)));
+            records.push((id, self.encrypt_secret(&id, key, number, entropy)));
         };
         let secrets = &self.secrets;
         seal(RecordId::singleton(Kind::IndexKey), secrets.index.expose(), 0);
@@ -160,19 +171,19 @@ impl Keyring {
         records
     }
 
-    fn seal_secret(
+    fn encrypt_secret(
         &self,
         id: &RecordId,
         key: &[u8],
         number: u64,
         entropy: &mut dyn Entropy,
     ) -> Vec<u8> {
-        self.seal_record(id, &secret_key(key, number), entropy)
+        self.seal_record(id, &encode_secret_key(key, number), entropy)
     }
 }
 
 /// Encodes the plaintext of a record that holds a single key.
-pub(super) fn secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
+pub(super) fn encode_secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
     let mut message = record::SecretKey { key: key.to_vec(), number };
     let plaintext = Zeroizing::new(message.encode_to_vec());
     message.key.zeroize();
@@ -180,7 +191,7 @@ pub(super) fn secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
 }
 
 fn domain_keys_record(view: &dyn View) -> Result<record::DomainKeys, KeyringError> {
-    record::DomainKeys::decode(&*public(view, Kind::DomainKeys)?)
+    record::DomainKeys::decode(&*read_public_record(view, Kind::DomainKeys)?)
         .map_err(|_| KeyringError::Public { kind: Kind::DomainKeys })
 }
 
@@ -207,7 +218,7 @@ fn unwrap_domain_keys(
     }
 }
 
-struct Reader<'a> {
+struct SecretReader<'a> {
     domain: DomainId,
     domain_keys: &'a BTreeMap<u32, Key>,
     view: &'a dyn View,
@@ -218,10 +229,10 @@ struct SecretRecord {
     number: u64,
 }
 
-impl Reader<'_> {
+impl SecretReader<'_> {
     fn secret(&self, id: &RecordId) -> Result<SecretRecord, KeyringError> {
         let blob = self.view.blob(id)?.ok_or(KeyringError::Missing { record: *id })?;
-        let plaintext = open_blob(self.domain, self.domain_keys, id, &blob)?;
+        let plaintext = decrypt_blob(self.domain, self.domain_keys, id, &blob)?;
         let broken = KeyringError::Secret { record: *id };
         let Ok(mut message) = record::SecretKey::decode(plaintext.expose()) else {
             return Err(broken);
@@ -253,22 +264,22 @@ impl Reader<'_> {
     }
 }
 
-fn public(view: &dyn View, kind: Kind) -> Result<std::sync::Arc<[u8]>, KeyringError> {
+fn read_public_record(view: &dyn View, kind: Kind) -> Result<std::sync::Arc<[u8]>, KeyringError> {
     let record = RecordId::singleton(kind);
     view.blob(&record)?.ok_or(KeyringError::Missing { record })
 }
 
 fn digests(view: &dyn View) -> BTreeMap<RecordId, BlobDigest> {
-    let single = SINGLE.into_iter().map(RecordId::singleton);
-    let numbered = NUMBERED.into_iter().flat_map(|kind| list_all(view, kind));
+    let single = SINGLETON_KINDS.into_iter().map(RecordId::singleton);
+    let numbered = NUMBERED_KINDS.into_iter().flat_map(|kind| list_all(view, kind));
     single.chain(numbered).filter_map(|id| Some((id, view.digest(&id)?))).collect()
 }
 
 fn list_all(view: &dyn View, kind: Kind) -> Vec<RecordId> {
     let mut all = Vec::new();
     loop {
-        let page = view.list(kind, all.last(), PAGE);
-        let last = page.len() < PAGE;
+        let page = view.list(kind, all.last(), PAGE_LEN);
+        let last = page.len() < PAGE_LEN;
         all.extend(page);
         if last {
             return all;

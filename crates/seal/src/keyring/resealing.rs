@@ -24,27 +24,32 @@ pub const PAGE_BYTES_MAX: usize = 256 << 10;
 
 /// A scan over all encrypted records, ordered by kind and id.
 #[derive(Debug)]
+//> Walk RecordScan
 pub struct Walk {
     /// Records under a lower epoch are stale.
     newest: u32,
     after: Option<RecordId>,
     kind: Option<Kind>,
+    //> older stale
     older: u64,
-    seen: u64,
+    scanned: u64,
 }
 
 /// A page of a scan, read from a single view.
 #[derive(Debug)]
+//> Page ScanPage
 pub struct Page {
     /// The records under older domain keys.
+    //> older stale
     pub older: Vec<Older>,
-    seen: u64,
+    scanned: u64,
     after: Option<RecordId>,
     kind: Option<Kind>,
 }
 
 /// A record under an older domain key.
 #[derive(Debug, Clone)]
+//> Older StaleRecord
 pub struct Older {
     /// The id of the record.
     pub id: RecordId,
@@ -58,10 +63,12 @@ pub struct Older {
 /// to an older epoch, so the proof stays valid (see [`super::rotation`]). Only a [`RecordScan`]
 /// creates the proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> NothingOlder NoStaleRecords
 pub struct NothingOlder(u32);
 
 impl NothingOlder {
     /// The lowest epoch that a record can have.
+    //> than epoch_min
     pub fn than(self) -> u32 {
         self.0
     }
@@ -75,13 +82,13 @@ impl Walk {
     /// [`ReadError`] if the disk read fails.
     pub fn new(view: &dyn View) -> Result<Option<Self>, ReadError> {
         let epochs = DomainKeyEpochs::read(view)?;
-        let kind = sealed_kinds().next();
+        let kind = encrypted_kinds().next();
         Ok(epochs.map(|epochs| Self {
             newest: epochs.current,
             after: None,
             kind,
             older: 0,
-            seen: 0,
+            scanned: 0,
         }))
     }
 
@@ -91,16 +98,19 @@ impl Walk {
     }
 
     /// The number of scanned records that were stale when read.
+    //> older stale
     pub fn older(&self) -> u64 {
         self.older
     }
 
     /// The number of scanned records.
+    //> seen scanned
     pub fn seen(&self) -> u64 {
-        self.seen
+        self.scanned
     }
 
     /// Whether the scan has advanced past the last page.
+    //> is_over is_finished
     pub fn is_over(&self) -> bool {
         self.kind.is_none()
     }
@@ -110,15 +120,16 @@ impl Walk {
     ///
     /// # Errors
     /// [`RecordScanError`] if a blob cannot be read or is not an encrypted record.
-    pub fn look(&self, view: &dyn View) -> Result<Page, WalkError> {
-        let mut page = Page { older: Vec::new(), seen: 0, after: self.after, kind: self.kind };
+    //> look read_page
+    pub fn look(&self, view: &dyn View) -> Result<Page, RecordScanError> {
+        let mut page = Page { older: Vec::new(), scanned: 0, after: self.after, kind: self.kind };
         let Some(kind) = self.kind else { return Ok(page) };
         let ids = view.list(kind, self.after.as_ref(), PAGE_RECORDS_MAX);
         let is_last = ids.len() < PAGE_RECORDS_MAX;
         let mut bytes = 0;
         for id in ids {
             let Some(blob) = view.blob(&id)? else { continue };
-            let epoch = sealed_epoch(&blob).ok_or(WalkError::NotSealed { record: id })?;
+            let epoch = sealed_epoch(&blob).ok_or(RecordScanError::NotEncrypted { record: id })?;
             if epoch < self.newest {
                 if bytes + blob.len() > PAGE_BYTES_MAX && !page.older.is_empty() {
                     return Ok(page);
@@ -126,24 +137,26 @@ impl Walk {
                 bytes += blob.len();
                 page.older.push(Older { id, guard: view.guard(&id), blob });
             }
-            page.seen += 1;
+            page.scanned += 1;
             page.after = Some(id);
         }
         if is_last {
-            page.kind = sealed_kinds().find(|next| *next > kind);
+            page.kind = encrypted_kinds().find(|next| *next > kind);
             page.after = None;
         }
         Ok(page)
     }
 
     /// Advances the scan past `page`.
+    //> pass advance
     pub fn pass(&mut self, page: &Page) {
         self.older += page.older.len() as u64;
-        self.seen += page.seen;
+        self.scanned += page.scanned;
         (self.after, self.kind) = (page.after, page.kind);
     }
 
     /// Returns the proof if the scan has finished without finding a stale record.
+    //> nothing_older no_stale_records
     pub fn nothing_older(&self) -> Option<NothingOlder> {
         (self.is_over() && self.older == 0).then_some(NothingOlder(self.newest))
     }
@@ -155,6 +168,7 @@ impl Keyring {
     ///
     /// # Errors
     /// [`RecordError`] if a record cannot be decrypted.
+    //> seal_again reencrypt_records
     pub fn seal_again(
         &self,
         older: &[Older],
@@ -169,20 +183,21 @@ impl Keyring {
 }
 
 /// The domain key epoch in the header of an encrypted record, or `None` for a malformed blob.
+//> sealed_epoch record_epoch
 pub fn sealed_epoch(blob: &[u8]) -> Option<u32> {
     record::SealedBlob::decode(blob).ok().map(|blob| blob.epoch)
 }
 
-fn sealed_kinds() -> impl Iterator<Item = Kind> {
+fn encrypted_kinds() -> impl Iterator<Item = Kind> {
     Kind::ALL.into_iter().filter(|kind| !kind.is_public())
 }
 
 /// A page cannot be read. The error never occurs on a healthy replica.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
-pub enum WalkError {
+pub enum RecordScanError {
     #[error(transparent)]
     Read(#[from] ReadError),
     #[error("record {record} is not an encrypted record")]
-    NotSealed { record: RecordId },
+    NotEncrypted { record: RecordId },
 }

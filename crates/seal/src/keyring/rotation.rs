@@ -20,9 +20,9 @@ use conclave_proto::record;
 use conclave_store::{GuardDigest, Kind, ReadError, RecordId, View, Write};
 use prost::Message;
 
-use super::load::secret_key;
+use super::load::encode_secret_key;
 use super::resealing::NothingOlder;
-use super::{Keyring, seal_blob, wrap_domain_key};
+use super::{Keyring, encrypt_blob, wrap_domain_key};
 
 use crate::epochs::ShareEpochs;
 
@@ -38,7 +38,7 @@ pub const DOMAIN_KEYS_MAX: usize = 16;
 /// and the rotation was decided at most 5 s before its timestamp.
 pub const RETIRE_AFTER_MS: u64 = 45_000;
 
-const RECORD: RecordId = RecordId::singleton(Kind::DomainKeys);
+const DOMAIN_KEYS: RecordId = RecordId::singleton(Kind::DomainKeys);
 const SHARE_EPOCH: RecordId = RecordId::singleton(Kind::ShareEpoch);
 
 /// The public part of the domain-keys record.
@@ -69,11 +69,11 @@ impl DomainKeyEpochs {
     /// # Errors
     /// [`ReadError`] if the disk read fails.
     pub fn read(view: &dyn View) -> Result<Option<Self>, ReadError> {
-        let record = view.blob(&RECORD)?.map(|blob| record::DomainKeys::decode(&*blob));
-        Ok(record.and_then(Result::ok).map(|record| Self::of(&record)))
+        let record = view.blob(&DOMAIN_KEYS)?.map(|blob| record::DomainKeys::decode(&*blob));
+        Ok(record.and_then(Result::ok).map(|record| Self::from_record(&record)))
     }
 
-    fn of(record: &record::DomainKeys) -> Self {
+    fn from_record(record: &record::DomainKeys) -> Self {
         let current = record.current;
         let older: BTreeSet<u32> =
             record.wraps.iter().map(|wrap| wrap.epoch).filter(|&epoch| epoch != current).collect();
@@ -89,13 +89,13 @@ impl Keyring {
 
     /// The guard that every txn with ciphertext from this keyring must have.
     pub fn domain_keys_guard(&self) -> (RecordId, Option<GuardDigest>) {
-        (RECORD, self.read.get(&RECORD).map(|digest| digest.guard()))
+        (DOMAIN_KEYS, self.source_digests.get(&DOMAIN_KEYS).map(|digest| digest.guard()))
     }
 
     /// Whether the keyring was loaded from the domain-keys record in `view`. A stale keyring may
     /// fail to decrypt records, and cannot commit ciphertext. See [`Keyring::reload_if_changed`].
     pub fn knows_domain_keys_of(&self, view: &dyn View) -> bool {
-        self.read.get(&RECORD) == view.digest(&RECORD).as_ref()
+        self.source_digests.get(&DOMAIN_KEYS) == view.digest(&DOMAIN_KEYS).as_ref()
     }
 
     /// Generates a domain key and an audit key, and returns the txn that activates both.
@@ -112,7 +112,7 @@ impl Keyring {
         // Later epochs are never in use: only a compromised member can have planted them.
         let current = record.current;
         record.wraps.retain(|wrap| wrap.epoch <= current);
-        let epochs = DomainKeyEpochs::of(&record);
+        let epochs = DomainKeyEpochs::from_record(&record);
         if epochs.older.len() + 1 >= DOMAIN_KEYS_MAX {
             return Err(DomainKeyError::TooMany { older: epochs.older.len() });
         }
@@ -130,7 +130,7 @@ impl Keyring {
         record.wraps.push(wrap);
         record.current = epoch;
         record.since_ms = now_ms;
-        let mut change = self.change(view, &record);
+        let mut change = self.build_change(view, &record);
         // The old domain key reveals the audit keys too, so later audit entries need a new audit
         // key.
         let newest = self.secrets.audit.last_key_value().map_or(0, |(number, _)| *number);
@@ -139,10 +139,10 @@ impl Keyring {
         if view.digest(&audit).is_some() {
             return Err(DomainKeyError::Stale);
         }
-        let plaintext = secret_key(Key::generate(entropy).expose(), number.into());
-        let sealed = seal_blob(domain, epoch, &key, &audit, &plaintext, entropy);
+        let plaintext = encode_secret_key(Key::generate(entropy).expose(), number.into());
+        let encrypted = encrypt_blob(domain, epoch, &key, &audit, &plaintext, entropy);
         change.guards.insert(audit, None);
-        change.writes.push(Write::put(audit, sealed));
+        change.writes.push(Write::put(audit, encrypted));
         // A compromised member may have planted the next number, and the planted key would become
         // the newest.
         let planted = RecordId::numbered(Kind::AuditKey, u64::from(number) + 1);
@@ -171,7 +171,7 @@ impl Keyring {
             return Err(DomainKeyError::TooSoon { left_ms: RETIRE_AFTER_MS - in_use_for_ms });
         }
         record.wraps.retain(|wrap| wrap.epoch >= proof.than() || wrap.epoch == record.current);
-        Ok(self.change(view, &record))
+        Ok(self.build_change(view, &record))
     }
 
     /// Reads the domain-keys record. Fails if the record has changed since the keyring was loaded.
@@ -179,18 +179,18 @@ impl Keyring {
         if !self.knows_domain_keys_of(view) {
             return Err(DomainKeyError::Stale);
         }
-        let blob = view.blob(&RECORD)?.ok_or(DomainKeyError::Stale)?;
+        let blob = view.blob(&DOMAIN_KEYS)?.ok_or(DomainKeyError::Stale)?;
         record::DomainKeys::decode(&*blob).map_err(|_| DomainKeyError::Unreadable)
     }
 
-    fn change(&self, view: &dyn View, record: &record::DomainKeys) -> DomainKeyChange {
+    fn build_change(&self, view: &dyn View, record: &record::DomainKeys) -> DomainKeyChange {
         DomainKeyChange {
             guards: BTreeMap::from([
                 self.domain_keys_guard(),
                 (SHARE_EPOCH, view.guard(&SHARE_EPOCH)),
             ]),
-            writes: vec![Write::put(RECORD, record.encode_to_vec())],
-            epochs: DomainKeyEpochs::of(record),
+            writes: vec![Write::put(DOMAIN_KEYS, record.encode_to_vec())],
+            epochs: DomainKeyEpochs::from_record(record),
         }
     }
 }

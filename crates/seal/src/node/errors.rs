@@ -27,7 +27,7 @@ pub enum UnsealError {
     #[error(
         "this node's share is wrapped by its HSM, so operator shares cannot unseal the node; see `conclave operator recover` if the HSM is lost"
     )]
-    NeedsItsToken,
+    NeedsHsm,
     #[error(
         "this node's share is under operator generation {wanted}; enter the operator shares of that generation"
     )]
@@ -54,7 +54,7 @@ pub enum StoreShareError {
     #[error("the delivered share does not match the plan of the dealing")]
     OtherPlan,
     #[error("the plan does not give this share to the node with Raft id {me}")]
-    NotMyPlace { me: RaftId },
+    WrongCoordinate { me: RaftId },
     #[error(
         "share epoch {plan} is superseded by the committed epoch {newest}; start a new dealing"
     )]

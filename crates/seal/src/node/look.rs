@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use conclave_crypto::sharing::Share;
 
-use super::{Memory, NodeSeal, SealState};
+use super::{NodeSeal, SealState, Secrets};
 use crate::epoch::ShareEpoch;
 use crate::epochs::ShareEpochs;
 use crate::ids::{EpochNumber, RaftId};
@@ -15,9 +15,9 @@ use crate::wrapped::{SealKind, Wrap, WrappedShare};
 impl NodeSeal {
     /// The current state.
     pub fn state(&self) -> SealState {
-        if !self.memory.opened.is_empty() {
+        if !self.secrets.opened.is_empty() {
             SealState::Open
-        } else if !self.memory.own.is_empty() {
+        } else if !self.secrets.own.is_empty() {
             SealState::ShareReady
         } else {
             SealState::Sealed
@@ -30,8 +30,8 @@ impl NodeSeal {
     }
 
     /// The node's unwrapped share of a dealing. The share signs requests and is released to peers.
-    pub fn own_share(&self, of: EpochNumber) -> Option<&Share> {
-        self.memory.own.get(&of)
+    pub fn own_share(&self, number: EpochNumber) -> Option<&Share> {
+        self.secrets.own.get(&number)
     }
 
     /// The newest known operator key record. The records of a sealed node may be older than the
@@ -50,6 +50,7 @@ impl NodeSeal {
 
     /// Whether `record` matches [`NodeSeal::signed_operator`]. Returns `None` without a signed
     /// record.
+    //> confirms matches_signed_operator
     pub fn confirms(&self, newest: EpochNumber, record: &OperatorKeyRecord) -> Option<bool> {
         let signed = self.signed_operator(newest)?;
         let is_previous = match (&record.previous, &signed.previous) {
@@ -72,56 +73,66 @@ impl NodeSeal {
 
     /// Whether the records have a dealing after `requested` that omits `member`. A removed node
     /// gets no share of an older dealing.
-    pub fn is_left_out(&self, member: RaftId, asked: EpochNumber) -> bool {
+    pub fn is_excluded(&self, member: RaftId, requested: EpochNumber) -> bool {
         let newest = self.epochs.as_ref().map(ShareEpochs::newest);
-        newest.is_some_and(|newest| newest.number > asked && newest.holder(member).is_none())
+        newest.is_some_and(|newest| newest.number > requested && newest.holder(member).is_none())
     }
 
     /// The dealings for which the node needs peer shares, newest first.
     ///
     /// While two dealings are active, a node needs both root keys. A peer may hold only one of the
     /// keys, and the proof of being open needs a common root key.
+    //> wanted dealings_to_collect
     pub fn wanted(&self) -> Vec<&ShareEpoch> {
-        let Memory { own, opened, .. } = &self.memory;
-        let counts = |number: EpochNumber| {
+        let Secrets { own, opened, .. } = &self.secrets;
+        let is_active = |number: EpochNumber| {
             let records = self.epochs.as_ref().filter(|_| !opened.is_empty());
             records.is_none_or(|it| number > it.newest().number || it.get(number).is_some())
         };
         let is_wanted = |dealing: &&ShareEpoch| {
             let number = dealing.number;
-            own.contains_key(&number) && !opened.contains(&number) && counts(number)
+            own.contains_key(&number) && !opened.contains(&number) && is_active(number)
         };
         self.shares.values().rev().map(|stored| &stored.plan.dealing).filter(is_wanted).collect()
     }
 
     /// The next share for the HSM to unwrap. Returns `None` after an `operator seal`.
+    //> to_unwrap next_share_to_unwrap
     pub fn to_unwrap(&self) -> Option<&WrappedShare> {
         let locked = |share: &&WrappedShare| {
-            share.wrap == Wrap::Pkcs11 && !self.memory.own.contains_key(&share.epoch)
+            share.wrap == Wrap::Pkcs11 && !self.secrets.own.contains_key(&share.epoch)
         };
-        self.shares.values().map(|stored| &stored.share).rfind(locked).filter(|_| !self.held)
+        self.shares
+            .values()
+            .map(|stored| &stored.share)
+            .rfind(locked)
+            .filter(|_| !self.operator_sealed)
     }
 
     /// The next share to rewrap because its seal is not `kind`. Returns `None` unless the node is
     /// open.
+    //> to_rewrap next_share_to_rewrap
     pub fn to_rewrap(&self, kind: SealKind) -> Option<(EpochNumber, &Share)> {
         let other = |share: &&WrappedShare| share.wrap.kind() != kind;
         let epoch = self.shares.values().map(|stored| &stored.share).rfind(other)?.epoch;
-        let own = self.memory.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
+        let own = self.secrets.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
         Some((epoch, own))
     }
 
     /// The seal of the stored share of `epoch`, if any.
+    //> sealed_with seal_kind
     pub fn sealed_with(&self, epoch: EpochNumber) -> Option<SealKind> {
         self.shares.get(&epoch).map(|stored| stored.share.wrap.kind())
     }
 
     /// The stored share of `epoch`, if any.
+    //> kept_share stored_share
     pub fn kept_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
         self.shares.get(&epoch)
     }
 
     /// The epoch and the seal of every stored share.
+    //> kept stored_epochs
     pub fn kept(&self) -> Vec<(EpochNumber, SealKind)> {
         self.shares.iter().map(|(epoch, stored)| (*epoch, stored.share.wrap.kind())).collect()
     }
@@ -133,6 +144,7 @@ impl NodeSeal {
 
     /// Whether the HSM key of `epoch` is no longer needed. The key of an uncommitted dealing may
     /// still be about to wrap a share.
+    //> is_token_key_gone is_hsm_key_unused
     pub fn is_token_key_gone(&self, epoch: EpochNumber) -> bool {
         match self.shares.get(&epoch) {
             Some(stored) => stored.share.wrap != Wrap::Pkcs11,
@@ -144,13 +156,14 @@ impl NodeSeal {
     }
 
     /// The reason why the node is not open, for the status output. Empty for an open node.
+    //> waits_for wait_reason
     pub fn waits_for(&self) -> String {
         match (self.state(), self.shares.values().next_back()) {
             (SealState::Open, _) => String::new(),
             (SealState::ShareReady, _) => {
                 let progress = |dealing: &ShareEpoch| {
                     let others =
-                        self.memory.collected.get(&dealing.number).map_or(0, BTreeMap::len);
+                        self.secrets.collected.get(&dealing.number).map_or(0, BTreeMap::len);
                     let (threshold, number) = (dealing.threshold, dealing.number);
                     format!("has {} of {threshold} shares of epoch {number}", others + 1)
                 };
@@ -166,7 +179,7 @@ impl NodeSeal {
                     format!("lacks its share of epoch {newest}: replace the node")
                 }
             },
-            (SealState::Sealed, Some(_)) if self.held => {
+            (SealState::Sealed, Some(_)) if self.operator_sealed => {
                 "sealed by an operator: restart the node, or enter operator shares".to_owned()
             }
             (SealState::Sealed, Some(stored)) => match stored.share.wrap.kind() {

@@ -17,8 +17,9 @@ use conclave_seal::{
 use conclave_store::{Kind, RecordId, View};
 use prost::Message;
 
-use crate::stage::{
-    ACCOUNT, DOMAIN, SEED, Stage, enrolment, ground, input, member, name, recipients, store,
+use crate::fixture::{
+    ACCOUNT, DOMAIN, SEED, TestDomain, dealing_inputs, enrolment, input, member, name, recipients,
+    store,
 };
 
 fn entropy() -> SeededEntropy {
@@ -34,60 +35,60 @@ fn entry() -> Entry {
     }
 }
 
-fn unseal(stage: &Stage, node: &mut NodeSeal) -> Vec<Effect> {
-    let threshold = usize::from(stage.operator_record().split.threshold());
-    (0..threshold).flat_map(|at| node.operator_share(stage.share_text(at), 0).unwrap()).collect()
+fn unseal(fixture: &TestDomain, node: &mut NodeSeal) -> Vec<Effect> {
+    let threshold = usize::from(fixture.operator_record().split.threshold());
+    (0..threshold).flat_map(|at| node.operator_share(fixture.share_text(at), 0).unwrap()).collect()
 }
 
 /// Operators unseal three nodes. A node opens with two shares, and not with fewer.
 #[test]
-fn a_founded_domain_opens_at_its_threshold_and_not_below() {
-    let stage = Stage::new(3, 2, 3);
-    let mut nodes: Vec<NodeSeal> = (1..=3).map(|id| stage.node(id)).collect();
+fn a_new_domain_opens_at_its_threshold_and_not_below() {
+    let fixture = TestDomain::new(3, 2, 3);
+    let mut nodes: Vec<NodeSeal> = (1..=3).map(|id| fixture.node(id)).collect();
     for (at, node) in nodes.iter_mut().enumerate() {
         assert_eq!(node.state(), SealState::Sealed);
         assert_eq!(node.waits_for(), "waiting for operator shares");
-        assert!(unseal(&stage, node).is_empty());
+        assert!(unseal(&fixture, node).is_empty());
         assert_eq!(node.state(), SealState::ShareReady);
         assert_eq!(node.waits_for(), "has 1 of 2 shares of epoch 1");
         assert_eq!(node.wanted().len(), 1);
         assert_eq!(node.wanted()[0].holders[at].raft_id, RaftId(at as u64 + 1));
     }
-    let number = stage.founding.epoch.number;
+    let number = fixture.init.epoch.number;
     let share = nodes[1].own_share(number).unwrap();
     let copy = conclave_crypto::Share { x: share.x, y: share.y.duplicate() };
     let effects = nodes[0].share_received(RaftId(2), number, copy).unwrap();
     let [Effect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
     assert_eq!(nodes[0].state(), SealState::Open);
-    let keyring = Keyring::open(root, &stage.store).unwrap();
+    let keyring = Keyring::open(root, &fixture.store).unwrap();
     assert_eq!(keyring.domain(), DOMAIN);
 
     nodes[0].seal_now();
     assert_eq!(nodes[0].state(), SealState::Sealed);
-    unseal(&stage, &mut nodes[0]);
+    unseal(&fixture, &mut nodes[0]);
     assert_eq!(nodes[0].state(), SealState::ShareReady);
 }
 
 #[test]
 fn a_single_node_opens_with_its_operators_alone() {
-    let stage = Stage::new(1, 1, 1);
-    let mut node = stage.node(1);
-    let effects = unseal(&stage, &mut node);
+    let fixture = TestDomain::new(1, 1, 1);
+    let mut node = fixture.node(1);
+    let effects = unseal(&fixture, &mut node);
     let [Effect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
-    assert!(root.ct_eq(stage.founding.keyring.root()));
+    assert!(root.ct_eq(fixture.init.keyring.root()));
 }
 
 /// An open node stays open, has the new share immediately, and collects the new root key. A removed
 /// node drops the keyring and deletes the share.
 #[test]
 fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_not() {
-    let mut stage = Stage::new(1, 1, 1);
-    let mut node = stage.node(1);
-    unseal(&stage, &mut node);
+    let mut fixture = TestDomain::new(1, 1, 1);
+    let mut node = fixture.node(1);
+    unseal(&fixture, &mut node);
     assert_eq!(node.state(), SealState::Open);
     assert!(node.wanted().is_empty());
 
-    let three = deal(&stage, 2, 1..=3);
+    let three = deal(&fixture, 2, 1..=3);
     let (own, plan) = open(&three, 1, 1).unwrap();
     // Only the holder can sign the acknowledgement.
     let signed = plan.dealing.sign_stored(DOMAIN, &own.share, SealKind::Operator).unwrap();
@@ -95,8 +96,8 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     assert!(has_stored(1) && !has_stored(2));
     let effects = store(&mut node, (&name(1), own), plan).unwrap();
     assert!(matches!(effects.as_slice(), [Effect::PersistShare { epoch, .. }] if epoch.0 == 2));
-    commit(&mut stage, &three, 1..=3);
-    let effects = node.epochs_changed(stage.epochs());
+    commit(&mut fixture, &three, 1..=3);
+    let effects = node.epochs_changed(fixture.epochs());
     assert!(matches!(effects.as_slice(), [Effect::DeleteShare { epoch, .. }] if epoch.0 == 1));
     assert_eq!(node.state(), SealState::Open);
     assert_eq!(node.own_share(EpochNumber(2)).unwrap().x, 1);
@@ -107,9 +108,9 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     assert!(root.ct_eq(&three.root));
     assert!(node.wanted().is_empty());
 
-    let two = deal(&stage, 3, 2..=3);
-    commit(&mut stage, &two, 2..=3);
-    let effects = node.epochs_changed(stage.epochs());
+    let two = deal(&fixture, 3, 2..=3);
+    commit(&mut fixture, &two, 2..=3);
+    let effects = node.epochs_changed(fixture.epochs());
     assert!(matches!(effects.as_slice(), [Effect::DropKeyring, Effect::DeleteShare { .. }]));
     assert_eq!(node.state(), SealState::Sealed);
     assert!(node.own_share(EpochNumber(3)).is_none());
@@ -118,30 +119,30 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
 /// The thief of the old root key may isolate a node and forge the node's records.
 #[test]
 fn after_a_theft_older_root_keys_do_not_count_once_the_new_one_came() {
-    let mut stage = Stage::new(3, 1, 1);
-    let mut node = stage.node(1);
-    let dealing = deal(&stage, 2, 1..=3);
+    let mut fixture = TestDomain::new(3, 1, 1);
+    let mut node = fixture.node(1);
+    let dealing = deal(&fixture, 2, 1..=3);
     let (own, plan) = open(&dealing, 1, 1).unwrap();
     store(&mut node, (&name(1), own), plan).unwrap();
     let mut stored = node.kept_share(EpochNumber(2)).unwrap().clone();
     stored.after_theft = true;
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [stored]);
-    node.epochs_changed(stage.epochs());
+    node.epochs_changed(fixture.epochs());
     assert!(node.adopt(EpochNumber(2), &dealing.root));
     assert_eq!(node.since_theft(), EpochNumber(0), "the removal may still fail");
     // The old root key stays active. No honest node writes this state after a theft.
-    commit(&mut stage, &dealing, 1..=2);
-    node.epochs_changed(stage.epochs());
-    assert!(stage.epochs().pending.is_some());
+    commit(&mut fixture, &dealing, 1..=2);
+    node.epochs_changed(fixture.epochs());
+    assert!(fixture.epochs().pending.is_some());
     assert_eq!(node.since_theft(), EpochNumber(2));
 }
 
 /// Plans a dealing with the initial keyring. The domain keys never change in these tests.
-fn deal(stage: &Stage, number: u64, members: impl IntoIterator<Item = u64>) -> Dealing {
-    let (keyring, members) = (&stage.founding.keyring, recipients(members));
-    let ground = ground(&stage.store);
+fn deal(fixture: &TestDomain, number: u64, members: impl IntoIterator<Item = u64>) -> Dealing {
+    let (keyring, members) = (&fixture.init.keyring, recipients(members));
+    let inputs = dealing_inputs(&fixture.store);
     let entropy = &mut SeededEntropy::from_number(100 + number);
-    dealing::plan(keyring, &ground, EpochNumber(number), &members, None, entropy).unwrap()
+    dealing::plan(keyring, &inputs, EpochNumber(number), &members, None, entropy).unwrap()
 }
 
 fn open(dealing: &Dealing, to: u64, opener: u64) -> Result<(DealtShare, Plan), DeliveryError> {
@@ -150,31 +151,35 @@ fn open(dealing: &Dealing, to: u64, opener: u64) -> Result<(DealtShare, Plan), D
     delivery::open_request(&request, &enrolment(opener), DOMAIN, RaftId(opener))
 }
 
-fn commit(stage: &mut Stage, dealing: &Dealing, acknowledged: impl IntoIterator<Item = u64>) {
+fn commit(
+    fixture: &mut TestDomain,
+    dealing: &Dealing,
+    acknowledged: impl IntoIterator<Item = u64>,
+) {
     let all = acknowledged.into_iter().map(|id| (RaftId(id), SealKind::Operator)).collect();
-    stage.store.write(dealing.writes(&all, false).unwrap());
+    fixture.store.write(dealing.writes(&all, false).unwrap());
 }
 
 /// Members that have not acknowledged yet still need the old root key.
 #[test]
 fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_new_one() {
-    let mut stage = Stage::new(3, 1, 1);
+    let mut fixture = TestDomain::new(3, 1, 1);
     let id = RecordId::new(Kind::Key, [4; 16]);
-    let blob = stage.founding.keyring.seal_record(&id, b"content", &mut entropy());
-    let old = stage.founding.keyring.root().duplicate();
-    let dealing = deal(&stage, 2, 1..=3);
+    let blob = fixture.init.keyring.seal_record(&id, b"content", &mut entropy());
+    let old = fixture.init.keyring.root().duplicate();
+    let dealing = deal(&fixture, 2, 1..=3);
     let too_few = [(RaftId(1), SealKind::Operator)].into();
     assert!(dealing.writes(&too_few, false).is_err());
-    commit(&mut stage, &dealing, 1..=2);
-    assert!(stage.epochs().pending.is_some());
+    commit(&mut fixture, &dealing, 1..=2);
+    assert!(fixture.epochs().pending.is_some());
     for root in [&old, &dealing.root] {
-        let keyring = Keyring::open(root, &stage.store).unwrap();
+        let keyring = Keyring::open(root, &fixture.store).unwrap();
         assert!(keyring.open_record(&id, &blob).unwrap().ct_eq(b"content"));
     }
     let mut operators = conclave_seal::pool::OperatorSharePool::default();
-    let record = stage.operator_record();
+    let record = fixture.operator_record();
     let conclave_seal::pool::Progress::Complete(operator) =
-        operators.add(stage.share_text(0), DOMAIN, &record, 0).unwrap()
+        operators.add(fixture.share_text(0), DOMAIN, &record, 0).unwrap()
     else {
         panic!("one of one")
     };
@@ -183,30 +188,30 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
     }
 
     // A node with the new root key delivers the share to node 3, and node 3 acknowledges.
-    let keyring = Keyring::open(&dealing.root, &stage.store).unwrap();
+    let keyring = Keyring::open(&dealing.root, &fixture.store).unwrap();
     let third = recipients([3]).remove(0);
-    let pending = stage.epochs().pending.unwrap();
+    let pending = fixture.epochs().pending.unwrap();
     let plan = keyring.plan(pending.clone(), record).unwrap();
     let again = keyring.deliver(&plan, &third, &mut entropy()).unwrap();
-    let mut node = stage.node(3);
-    node.epochs_changed(stage.epochs());
+    let mut node = fixture.node(3);
+    node.epochs_changed(fixture.epochs());
     let request = again.to_request(&plan);
     let (share, plan) = delivery::open_request(&request, &enrolment(3), DOMAIN, RaftId(3)).unwrap();
     store(&mut node, (&name(3), share), plan).unwrap();
-    assert!(dealing::completed(ground(&stage.store)).is_none());
+    assert!(dealing::completed(dealing_inputs(&fixture.store)).is_none());
     let seal = node.sealed_with(pending.number).unwrap();
-    let write = dealing::acknowledged(&stage.epochs(), pending.number, RaftId(3), seal).unwrap();
-    stage.store.write(vec![write]);
-    assert!(dealing::acknowledged(&stage.epochs(), pending.number, RaftId(3), seal).is_none());
-    stage.store.write(dealing::completed(ground(&stage.store)).unwrap());
+    let write = dealing::acknowledged(&fixture.epochs(), pending.number, RaftId(3), seal).unwrap();
+    fixture.store.write(vec![write]);
+    assert!(dealing::acknowledged(&fixture.epochs(), pending.number, RaftId(3), seal).is_none());
+    fixture.store.write(dealing::completed(dealing_inputs(&fixture.store)).unwrap());
 
-    assert!(matches!(Keyring::open(&old, &stage.store), Err(KeyringError::OtherRoot)));
-    assert!(Keyring::open(&dealing.root, &stage.store).is_ok());
-    let record = stage.operator_record();
+    assert!(matches!(Keyring::open(&old, &fixture.store), Err(KeyringError::OtherRoot)));
+    assert!(Keyring::open(&dealing.root, &fixture.store).is_ok());
+    let record = fixture.operator_record();
     assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(1)).is_err());
     assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(2)).is_ok());
     // An older keyring continues with the domain keys in memory.
-    let older = stage.founding.keyring.refreshed(&stage.store).unwrap().unwrap();
+    let older = fixture.init.keyring.refreshed(&fixture.store).unwrap().unwrap();
     assert!(older.open_record(&id, &blob).is_ok());
     assert_eq!(older.root_epoch(), EpochNumber(1));
 }
@@ -215,26 +220,26 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
 /// excluded member.
 #[test]
 fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
-    let mut stage = Stage::new(3, 1, 1);
-    let second = deal(&stage, 2, 1..=3);
-    commit(&mut stage, &second, 1..=2);
-    let third = deal(&stage, 3, 1..=3);
-    commit(&mut stage, &third, 2..=3);
-    let epochs = stage.epochs();
+    let mut fixture = TestDomain::new(3, 1, 1);
+    let second = deal(&fixture, 2, 1..=3);
+    commit(&mut fixture, &second, 1..=2);
+    let third = deal(&fixture, 3, 1..=3);
+    commit(&mut fixture, &third, 2..=3);
+    let epochs = fixture.epochs();
     assert_eq!((epochs.complete.number, epochs.newest().number), (EpochNumber(1), EpochNumber(3)));
-    assert!(Keyring::open(&second.root, &stage.store).is_err());
-    assert!(Keyring::open(stage.founding.keyring.root(), &stage.store).is_ok());
+    assert!(Keyring::open(&second.root, &fixture.store).is_err());
+    assert!(Keyring::open(fixture.init.keyring.root(), &fixture.store).is_ok());
 
     assert!(dealing::excluded(&epochs, RaftId(2)).is_err());
-    stage.store.write(vec![dealing::excluded(&epochs, RaftId(1)).unwrap()]);
-    stage.store.write(dealing::completed(ground(&stage.store)).unwrap());
-    let holders: Vec<u64> = stage.epochs().complete.holders.iter().map(|h| h.raft_id.0).collect();
+    fixture.store.write(vec![dealing::excluded(&epochs, RaftId(1)).unwrap()]);
+    fixture.store.write(dealing::completed(dealing_inputs(&fixture.store)).unwrap());
+    let holders: Vec<u64> = fixture.epochs().complete.holders.iter().map(|h| h.raft_id.0).collect();
     assert_eq!(holders, [2, 3]);
 
-    let hurried = deal(&stage, 4, 1..=3);
+    let hurried = deal(&fixture, 4, 1..=3);
     let all = [1, 2].map(|id| (RaftId(id), SealKind::Pkcs11)).into();
-    stage.store.write(hurried.writes(&all, true).unwrap());
-    let ShareEpochs { complete, pending: None, owes_rotation: true } = stage.epochs() else {
+    fixture.store.write(hurried.writes(&all, true).unwrap());
+    let ShareEpochs { complete, pending: None, owes_rotation: true } = fixture.epochs() else {
         panic!("pending")
     };
     assert_eq!((complete.threshold, complete.holders.len()), (2, 2));
@@ -243,13 +248,13 @@ fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
 /// A joining node refuses a share for a different node or plan, and a late share.
 #[test]
 fn a_share_that_is_not_this_nodes_is_not_stored() {
-    let mut stage = Stage::new(3, 1, 1);
-    let (second, third) = (deal(&stage, 2, 1..=4), deal(&stage, 3, 1..=4));
-    assert_eq!(open(&second, 4, 3).unwrap_err(), DeliveryError::NotForMe);
+    let mut fixture = TestDomain::new(3, 1, 1);
+    let (second, third) = (deal(&fixture, 2, 1..=4), deal(&fixture, 3, 1..=4));
+    assert_eq!(open(&second, 4, 3).unwrap_err(), DeliveryError::WrongRecipient);
 
     let mut joiner = NodeSeal::new(DOMAIN, RaftId(4), name(4), []);
-    joiner.operator_key_changed(stage.operator_record());
-    joiner.epochs_changed(stage.epochs());
+    joiner.operator_key_changed(fixture.operator_record());
+    joiner.epochs_changed(fixture.epochs());
     let share = || ("node-4", open(&second, 4, 4).unwrap().0);
     // The encrypted share names its dealing.
     let (of_second, of_third) = (second.plan(), third.plan());
@@ -267,7 +272,7 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
     assert_eq!(refused, StoreShareError::OtherPlan);
     let (others, _) = open(&second, 3, 3).unwrap();
     let refused = store(&mut joiner, ("node-4", others), second.plan()).unwrap_err();
-    assert_eq!(refused, StoreShareError::NotMyPlace { me: RaftId(4) });
+    assert_eq!(refused, StoreShareError::WrongCoordinate { me: RaftId(4) });
 
     let effects = store(&mut joiner, share(), second.plan()).unwrap();
     let [Effect::PersistShare { bytes: first, .. }] = effects.as_slice() else {
@@ -279,8 +284,8 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
     assert_eq!(bytes, first);
 
     let mut late = NodeSeal::new(DOMAIN, RaftId(4), name(4), []);
-    commit(&mut stage, &third, 1..=4);
-    late.epochs_changed(stage.epochs());
+    commit(&mut fixture, &third, 1..=4);
+    late.epochs_changed(fixture.epochs());
     let refused = store(&mut late, share(), second.plan()).unwrap_err();
     let (plan, newest) = (EpochNumber(2), EpochNumber(3));
     assert_eq!(refused, StoreShareError::Superseded { plan, newest });
@@ -288,21 +293,21 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
 
 /// A node with an HSM opens without operators, except after an `operator seal`.
 #[test]
-fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
-    let founders = vec![(member(1), SealKind::Pkcs11)];
-    let input = FoundingInput { members: founders, ..input(1, 1, 1) };
-    let founding = found(&input, &mut SeededEntropy::from_number(SEED)).unwrap();
+fn a_node_with_an_hsm_opens_by_itself_unless_an_operator_sealed_it() {
+    let initial_members = vec![(member(1), SealKind::Pkcs11)];
+    let input = FoundingInput { members: initial_members, ..input(1, 1, 1) };
+    let init = found(&input, &mut SeededEntropy::from_number(SEED)).unwrap();
     let mut store = conclave_store::MemoryStore::new(DOMAIN.0);
-    store.write(founding.writes.clone());
-    let request = founding.deliveries[0].to_request(&founding.plan());
+    store.write(init.writes.clone());
+    let request = init.deliveries[0].to_request(&init.plan());
     let (share, plan) = delivery::open_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
     // The simulated HSM inverts every byte.
-    let turned: Vec<u8> = share.share.y.expose().iter().map(|byte| !byte).collect();
+    let inverted: Vec<u8> = share.share.y.expose().iter().map(|byte| !byte).collect();
     let by_token = conclave_seal::WrappedShare::by_token(
         DOMAIN,
         plan.dealing.number,
         share.share.x,
-        turned.clone(),
+        inverted.clone(),
     );
     let (disk_key, entropy) = (Key::generate(&mut entropy()), &mut entropy());
     let parts = (by_token, &share);
@@ -320,11 +325,11 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
 
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [read]);
     assert_eq!(node.to_unwrap(), Some(&stored.share));
-    node.operator_key_changed(ground(&store).operator);
-    node.epochs_changed(ground(&store).epochs);
+    node.operator_key_changed(dealing_inputs(&store).operator);
+    node.epochs_changed(dealing_inputs(&store).epochs);
     assert_eq!(node.waits_for(), "waiting for its HSM");
-    let refused = node.operator_share(founding.operator_shares[0].expose(), 0).unwrap_err();
-    assert_eq!(refused, UnsealError::NeedsItsToken);
+    let refused = node.operator_share(init.operator_shares[0].expose(), 0).unwrap_err();
+    assert_eq!(refused, UnsealError::NeedsHsm);
     for round in 0..2 {
         let wrapped = node.to_unwrap().unwrap().wrapped().to_vec();
         assert!(node.unwrapped(plan.dealing.number, &[7; 32]).is_err());
@@ -347,7 +352,7 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
         assert!(node.waits_for().contains("sealed by an operator"));
         assert!(!node.is_token_key_gone(plan.dealing.number));
         assert!(node.is_token_key_gone(EpochNumber(0)));
-        let by_operators = node.operator_share(founding.operator_shares[0].expose(), 0).unwrap();
+        let by_operators = node.operator_share(init.operator_shares[0].expose(), 0).unwrap();
         assert!(by_operators.is_empty());
     }
 }
@@ -355,11 +360,11 @@ fn a_node_with_a_token_opens_by_itself_and_stays_sealed_by_order() {
 /// A share from the wrong sender must not open the node.
 #[test]
 fn a_node_takes_only_the_senders_own_share() {
-    let stage = Stage::new(3, 1, 1);
-    let mut node = stage.node(1);
-    unseal(&stage, &mut node);
-    let root = stage.founding.keyring.root();
-    let epoch = &stage.founding.epoch;
+    let fixture = TestDomain::new(3, 1, 1);
+    let mut node = fixture.node(1);
+    unseal(&fixture, &mut node);
+    let root = fixture.init.keyring.root();
+    let epoch = &fixture.init.epoch;
     let third = || epoch.share_of(DOMAIN, root, RaftId(3)).unwrap();
     assert!(node.share_received(RaftId(2), epoch.number, third()).is_err());
     let stranger = node.share_received(RaftId(9), epoch.number, third());
@@ -370,60 +375,63 @@ fn a_node_takes_only_the_senders_own_share() {
 /// Operators enter shares before the node has caught up.
 #[test]
 fn a_node_unsealed_too_early_says_what_it_waits_for() {
-    let stage = Stage::new(1, 1, 1);
+    let fixture = TestDomain::new(1, 1, 1);
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), []);
-    assert_eq!(node.operator_share(stage.share_text(0), 0).unwrap_err(), UnsealError::NotCaughtUp);
-    node.operator_key_changed(stage.operator_record());
-    node.epochs_changed(stage.epochs());
-    let refused = node.operator_share(stage.share_text(0), 0).unwrap_err();
+    assert_eq!(
+        node.operator_share(fixture.share_text(0), 0).unwrap_err(),
+        UnsealError::NotCaughtUp
+    );
+    node.operator_key_changed(fixture.operator_record());
+    node.epochs_changed(fixture.epochs());
+    let refused = node.operator_share(fixture.share_text(0), 0).unwrap_err();
     assert_eq!(refused, UnsealError::NoShare);
     assert!(node.waits_for().contains("replace the node"));
 }
 
 #[test]
-fn the_keyring_read_from_the_records_is_the_one_that_was_founded() {
-    let stage = Stage::new(3, 2, 3);
-    let founded = &stage.founding.keyring;
-    let opened = Keyring::open(founded.root(), &stage.store).unwrap();
-    assert!(opened.refreshed(&stage.store).unwrap().is_none());
-    assert!(founded.refreshed(&stage.store).unwrap().is_some());
+fn the_keyring_read_from_the_records_is_the_initial_keyring() {
+    let fixture = TestDomain::new(3, 2, 3);
+    let initial = &fixture.init.keyring;
+    let opened = Keyring::open(initial.root(), &fixture.store).unwrap();
+    assert!(opened.refreshed(&fixture.store).unwrap().is_none());
+    assert!(initial.refreshed(&fixture.store).unwrap().is_some());
 
     let alice = opened.name_id(Kind::Principal, ACCOUNT, "alice");
-    assert_eq!(alice, founded.name_id(Kind::Principal, ACCOUNT, "alice"));
-    let blob = stage.store.blob(&alice).unwrap().expect("the first operator is a principal");
+    assert_eq!(alice, initial.name_id(Kind::Principal, ACCOUNT, "alice"));
+    let blob = fixture.store.blob(&alice).unwrap().expect("the first operator is a principal");
     let principal =
         record::Principal::decode(opened.open_record(&alice, &blob).unwrap().expose()).unwrap();
     assert_eq!(principal.roles, [i32::from(record::Role::Operator)]);
 
-    let sealed = founded.seal_entry(&entry(), &mut entropy());
+    let sealed = initial.seal_entry(&entry(), &mut entropy());
     assert_eq!(opened.open_entry(&sealed).unwrap().entry, entry());
-    let key: VerifierKey = stage.founding.verifier_key.parse().unwrap();
+    let key: VerifierKey = fixture.init.verifier_key.parse().unwrap();
     assert_eq!(*key.key(), opened.audit_signing_key().verifying_key());
     assert_eq!(key.name(), "conclave/example.org/eu-1");
 
     let wrong = Key::from_slice(&[1; 32]).unwrap();
-    assert!(matches!(Keyring::open(&wrong, &stage.store), Err(KeyringError::OtherRoot)));
+    assert!(matches!(Keyring::open(&wrong, &fixture.store), Err(KeyringError::OtherRoot)));
 }
 
 /// Every record of the init txn is public, or is encrypted for the right record id.
 #[test]
-fn the_founding_txn_writes_each_record_once_and_nothing_secret_in_clear() {
-    let stage = Stage::new(3, 2, 3);
-    let writes = &stage.founding.writes;
-    assert_eq!(stage.founding.guards().len(), writes.len());
+fn the_init_txn_writes_each_record_once_and_nothing_secret_in_clear() {
+    let fixture = TestDomain::new(3, 2, 3);
+    let writes = &fixture.init.writes;
+    assert_eq!(fixture.init.guards().len(), writes.len());
     assert_eq!(writes.len(), 12);
     let everything: Vec<u8> = writes.iter().flat_map(|it| it.blob().unwrap().to_vec()).collect();
     let contains = |needle: &[u8]| everything.windows(needle.len()).any(|window| window == needle);
     assert!(contains(b"node-2") && !contains(b"alice"));
-    assert!(!contains(stage.founding.keyring.root().expose()));
+    assert!(!contains(fixture.init.keyring.root().expose()));
     for write in writes.iter().filter(|write| !write.record.kind().is_public()) {
-        stage.founding.keyring.open_record(&write.record, write.blob().unwrap()).unwrap();
+        fixture.init.keyring.open_record(&write.record, write.blob().unwrap()).unwrap();
     }
 }
 
 #[test]
 fn a_record_opens_under_its_own_id_and_in_its_own_domain_only() {
-    let keyring = Stage::new(1, 1, 1).founding.keyring;
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = RecordId::new(Kind::Key, [4; 16]);
     let blob = keyring.seal_record(&id, b"content", &mut entropy());
     assert!(keyring.open_record(&id, &blob).unwrap().ct_eq(b"content"));
@@ -437,8 +445,8 @@ fn a_record_opens_under_its_own_id_and_in_its_own_domain_only() {
 }
 
 #[test]
-fn names_tokens_and_answers_tell_apart_what_differs() {
-    let keyring = Stage::new(1, 1, 1).founding.keyring;
+fn name_ids_and_idempotency_keys_are_unambiguous() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = |kind, account, name| keyring.name_id(kind, account, name);
     assert_ne!(id(Kind::Alias, "1", "2x"), id(Kind::Alias, "12", "x"));
     assert_ne!(id(Kind::Alias, "1", "x").id(), id(Kind::Principal, "1", "x").id());
@@ -460,7 +468,7 @@ fn names_tokens_and_answers_tell_apart_what_differs() {
 
 #[test]
 fn an_audit_entry_opens_under_its_own_key_and_fits_its_commitment() {
-    let keyring = Stage::new(1, 1, 1).founding.keyring;
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let mut sealed = keyring.seal_entry(&entry(), &mut entropy());
     assert_eq!(keyring.open_entry(&sealed).unwrap().entry, entry());
 
@@ -474,7 +482,7 @@ fn an_audit_entry_opens_under_its_own_key_and_fits_its_commitment() {
 }
 
 #[test]
-fn a_founding_that_describes_no_domain_is_refused() {
+fn an_init_with_invalid_input_is_refused() {
     let refused = |change: fn(&mut FoundingInput)| {
         let mut input = input(3, 2, 3);
         change(&mut input);

@@ -13,7 +13,7 @@ use conclave_seal::{
 use conclave_store::{Kind, RecordId};
 use proptest::prelude::*;
 
-use crate::stage::Stage;
+use crate::fixture::TestDomain;
 
 const DOMAIN: DomainId = DomainId(*b"conclave-domain!");
 
@@ -130,12 +130,12 @@ fn a_wrapped_share() {
 }
 
 #[test]
-fn a_sealed_record_and_the_ids_that_derive() {
-    let keyring = Stage::new(1, 1, 1).founding.keyring;
+fn an_encrypted_record_and_the_derived_ids() {
+    let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = RecordId::new(Kind::Key, [9; 16]);
     let blob = keyring.seal_record(&id, b"content", &mut SeededEntropy::from_number(2));
-    assert_eq!(hex::encode(&blob), SEALED_BLOB);
-    let opened = keyring.open_record(&id, &hex::decode(SEALED_BLOB).unwrap()).unwrap();
+    assert_eq!(hex::encode(&blob), ENCRYPTED_RECORD);
+    let opened = keyring.open_record(&id, &hex::decode(ENCRYPTED_RECORD).unwrap()).unwrap();
     assert!(opened.ct_eq(b"content"));
 
     let content = Secret::copy_from(b"content");
@@ -159,7 +159,7 @@ fn a_sealed_record_and_the_ids_that_derive() {
     let name = keyring.name_id(Kind::Alias, "000000000042", "alias/a");
     let token = keyring.token("alice", "request-1");
     assert_eq!(hex::encode(name.to_bytes()), NAME_ID);
-    assert_eq!(hex::encode(token), TOKEN);
+    assert_eq!(hex::encode(token), IDEMPOTENCY_KEY);
     assert_eq!(hex::encode(keyring.derived_key_id(&token)), KEY_ID);
     // Computed by another implementation.
     assert_eq!(hex::encode(keyring.derived_grant_id(&token)), GRANT_ID);
@@ -200,9 +200,9 @@ const PENDING_RECORD: &str = "080710022232080a10011a20db73853f06ddb1043a4d6e7651
 const OPERATOR_RECORD: &str = "0801100318052220fea5ea2735261d3ce9622357fbadb8d9412d6a2903fcd6e62e8db6c63b9fe7883a20fd183c4eba9fc7724e7af891460fa189f2bd14fb50a0d074be1d513c3044da42425408071250e182ceb9c24f4bb0d801007d1d389b2ccf32480f4a0682a0eda4c6c23d13701764afed5ebed3c4a02eb4e16be19d4283599a4fc5f4e3762a6025291e2065f493f036cc58b20c3f00a6fae6e8a91c3d4f5220fe45c45773baacde1c5f17038e9be42d7bde1bbd2be1b81039fd8c58d67388b052205cf637aea18f78ea63d3da4e12b2ebca8d79fb9db1f8a51210b02f9ba24d43f652207b6f5b5c8e3eee6da764c71e727ac4f8f9c4a695a09dd6a422cfe0e5646eeb8152200d6043c876c4c195e6472022d16153368b1f10bff40a2bc1a2588d9adb4a35da52208d06c50ea9f962196d1bdadfe70831ad6ffde5acf86416a76c3a245298d73dcd62205bdee9abff809c0b15be120dc0b0ca8f009e1af1bf3db0fe95311f3173d03c9c";
 const OPERATOR_SHARE: &str = "conclave-operator-share-1:ChBjb25jbGF2ZS1kb21haW4hEAEYAyACKiAXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFxcXFw:4d8a8b9e";
 const WRAPPED_SHARE: &str = "08011210636f6e636c6176652d646f6d61696e21180720022a086f70657261746f7230013a5023921f01bf476d4747a9d2cf4abb3958ee5b80e27c281515a032d53cd9a738670a5825fed61a2251c2c8bdef447013a1bbcd373ac5311a1c091ca6d6d6ca65dcb2e2ca38bf0a2bf6fa92956735524e6b";
-const SEALED_BLOB: &str = "080110011a2f966148a039e16e440912cac711864f49c99ad4d42dc3c1c425e76eeaf8330bbb774e748c3a113647eaea55fd978811";
+const ENCRYPTED_RECORD: &str = "080110011a2f966148a039e16e440912cac711864f49c99ad4d42dc3c1c425e76eeaf8330bbb774e748c3a113647eaea55fd978811";
 const IMPORT_TOKEN: &str = "0000000150893928fe6399ecf9a19432c073fd339cc24627faf27efb173999cb7f8a48777a2897426395f24df971ad8a44fb56";
 const NAME_ID: &str = "419fcff3c4fd121a38a1576ac0023b88a4";
-const TOKEN: &str = "d271969792c5c9f58c1ecdbf10c5bdc6e9aa14600d57f2e557c8b3955b11d2dd";
+const IDEMPOTENCY_KEY: &str = "d271969792c5c9f58c1ecdbf10c5bdc6e9aa14600d57f2e557c8b3955b11d2dd";
 const KEY_ID: &str = "85fe33cb186c45caa7cb20ff8e1a5bf9";
 const GRANT_ID: &str = "10c7cdc07c10ab32584ffae134feac7d";

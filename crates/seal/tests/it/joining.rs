@@ -18,7 +18,7 @@ use conclave_seal::{
 use proptest::prelude::*;
 use prost::Message;
 
-use crate::stage::{DOMAIN, Stage, enrolment, ground, name, recipients, store_at};
+use crate::fixture::{DOMAIN, TestDomain, dealing_inputs, enrolment, name, recipients, store_at};
 
 const NODES: u64 = 5;
 
@@ -95,19 +95,19 @@ struct Node {
 }
 
 /// A planned dealing, with the input records and the acknowledgements.
-struct Planned {
+struct PlannedDealing {
     dealing: Dealing,
-    rests_on: ShareEpochs,
+    based_on: ShareEpochs,
     acks: BTreeSet<u64>,
 }
 
 struct World {
-    stage: Stage,
+    fixture: TestDomain,
     nodes: BTreeMap<u64, Node>,
     log: Vec<Dealings>,
     roots: BTreeMap<EpochNumber, Key>,
     counter: Vec<u8>,
-    plan: Option<Planned>,
+    plan: Option<PlannedDealing>,
     messages: Vec<(u64, peer::StoreShareRequest)>,
     entropy: SeededEntropy,
 }
@@ -115,11 +115,11 @@ struct World {
 impl World {
     /// Five nodes, with three initial members. The init txn is committed.
     fn new() -> Self {
-        let stage = Stage::new(3, 1, 1);
-        let root = stage.founding.keyring.root().duplicate();
+        let fixture = TestDomain::new(3, 1, 1);
+        let root = fixture.init.keyring.root().duplicate();
         let mut world = Self {
             log: vec![Dealings {
-                epochs: stage.epochs(),
+                epochs: fixture.epochs(),
                 last_dealt: EpochNumber(1),
                 log_index: 1,
             }],
@@ -129,15 +129,15 @@ impl World {
             messages: Vec::new(),
             entropy: SeededEntropy::from_number(3),
             nodes: BTreeMap::new(),
-            stage,
+            fixture,
         };
         for id in 1..=NODES {
             let seal = NodeSeal::new(DOMAIN, RaftId(id), name(id), []);
             let node = Node { seal, disk: BTreeMap::new(), applied: 0, unsealed: false };
             world.nodes.insert(id, node);
         }
-        for delivery in world.stage.founding.deliveries.clone() {
-            let request = delivery.to_request(&world.stage.founding.plan());
+        for delivery in world.fixture.init.deliveries.clone() {
+            let request = delivery.to_request(&world.fixture.init.plan());
             assert!(world.deliver(delivery.to.0, &request));
         }
         world
@@ -149,9 +149,9 @@ impl World {
     }
 
     fn write(&mut self, writes: Vec<conclave_store::Write>) {
-        self.stage.store.write(writes);
+        self.fixture.store.write(writes);
         let counter = record::ShareCounter::decode(&self.counter[..]).unwrap();
-        let (epochs, log_index) = (self.stage.epochs(), self.log.len() as u64 + 1);
+        let (epochs, log_index) = (self.fixture.epochs(), self.log.len() as u64 + 1);
         let last_dealt = EpochNumber(counter.last_dealt);
         self.log.push(Dealings { epochs, last_dealt, log_index });
     }
@@ -163,7 +163,7 @@ impl World {
                 if let Some((to, request)) = self.take(message) {
                     let stored = self.deliver(to, &request);
                     let number = ShareEpoch::parse(&request.plan).unwrap().number;
-                    if let Some(Planned { dealing, acks, .. }) = &mut self.plan
+                    if let Some(PlannedDealing { dealing, acks, .. }) = &mut self.plan
                         && stored
                         && !ack_lost
                         && dealing.epoch.number == number
@@ -194,7 +194,7 @@ impl World {
                 }
             }
             Step::Complete => {
-                if let Some(writes) = dealing::completed(ground(&self.stage.store)) {
+                if let Some(writes) = dealing::completed(dealing_inputs(&self.fixture.store)) {
                     self.write(writes);
                 }
             }
@@ -214,13 +214,13 @@ impl World {
         self.counter = write.blob().unwrap().to_vec();
         self.write(Vec::new());
         let members = recipients((1..=NODES).filter(|id| bits >> (id - 1) & 1 == 1));
-        let (keyring, ground) = (&self.stage.founding.keyring, ground(&self.stage.store));
+        let (keyring, inputs) = (&self.fixture.init.keyring, dealing_inputs(&self.fixture.store));
         let dealing =
-            dealing::plan(keyring, &ground, number, &members, None, &mut self.entropy).unwrap();
+            dealing::plan(keyring, &inputs, number, &members, None, &mut self.entropy).unwrap();
         let requests = dealing.deliveries.iter();
         self.messages.extend(requests.map(|d| (d.to.0, d.to_request(&dealing.plan()))));
-        let rests_on = self.epochs().clone();
-        self.plan = Some(Planned { dealing, rests_on, acks: BTreeSet::new() });
+        let based_on = self.epochs().clone();
+        self.plan = Some(PlannedDealing { dealing, based_on, acks: BTreeSet::new() });
     }
 
     /// Returns whether the node stored the share, and so would acknowledge.
@@ -241,9 +241,9 @@ impl World {
         let dealings = &self.log[node.applied - 1];
         let stored = store_at(&mut node.seal, (&name(to), share), plan, dealings.log_index);
         let Ok(effects) = stored else { return false };
-        node.carry_out(effects);
+        node.execute(effects);
         let effects = node.seal.drop_given_up(dealings);
-        node.carry_out(effects);
+        node.execute(effects);
         true
     }
 
@@ -252,8 +252,8 @@ impl World {
         if pending.missing().all(|missing| missing != RaftId(to)) {
             return;
         }
-        let operator = self.stage.operator_record();
-        let keyring = Keyring::open(&self.roots[&pending.number], &self.stage.store).unwrap();
+        let operator = self.fixture.operator_record();
+        let keyring = Keyring::open(&self.roots[&pending.number], &self.fixture.store).unwrap();
         let member = recipients([to]).remove(0);
         let plan = keyring.plan(pending, operator).unwrap();
         let delivery = keyring.deliver(&plan, &member, &mut self.entropy).unwrap();
@@ -274,9 +274,9 @@ impl World {
     /// Commits the plan, unless the input records have changed.
     fn commit(&mut self) {
         let Some(plan) = self.plan.take() else { return };
-        let Planned { dealing, rests_on, acks } = &plan;
+        let PlannedDealing { dealing, based_on, acks } = &plan;
         let acknowledged = acks.iter().map(|id| (RaftId(*id), SealKind::Operator)).collect();
-        let is_current = rests_on == self.epochs();
+        let is_current = based_on == self.epochs();
         match dealing.writes(&acknowledged, false) {
             Ok(writes) if is_current => {
                 self.roots.insert(dealing.epoch.number, dealing.root.duplicate());
@@ -288,15 +288,15 @@ impl World {
     }
 
     fn apply(&mut self, id: u64) {
-        let operator = self.stage.operator_record();
+        let operator = self.fixture.operator_record();
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(dealings) = self.log.get(node.applied) {
             node.applied += 1;
             node.seal.operator_key_changed(operator);
             let effects = node.seal.epochs_changed(dealings.epochs.clone());
-            node.carry_out(effects);
+            node.execute(effects);
             let effects = node.seal.drop_given_up(dealings);
-            node.carry_out(effects);
+            node.execute(effects);
             node.unsealed &= node.seal.state() != SealState::Sealed;
         }
     }
@@ -311,9 +311,9 @@ impl World {
 
     fn unseal(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
-        if let Ok(effects) = node.seal.operator_share(self.stage.share_text(0), 0) {
+        if let Ok(effects) = node.seal.operator_share(self.fixture.share_text(0), 0) {
             node.unsealed = node.seal.state() != SealState::Sealed;
-            node.carry_out(effects);
+            node.execute(effects);
         }
     }
 
@@ -325,8 +325,8 @@ impl World {
                 assert!(disk.contains_key(&epoch.number), "a holder lost its share: {holder:?}");
             }
         }
-        if let Some(Planned { dealing, rests_on, acks }) = &self.plan {
-            for id in acks.iter().filter(|_| rests_on == committed) {
+        if let Some(PlannedDealing { dealing, based_on, acks }) = &self.plan {
+            for id in acks.iter().filter(|_| based_on == committed) {
                 assert!(self.nodes[id].disk.contains_key(&dealing.epoch.number));
             }
         }
@@ -355,23 +355,26 @@ impl World {
         chosen.for_each(|id| self.unseal(id));
 
         let mut open = BTreeSet::new();
-        for asker in (1..=NODES).map(RaftId) {
+        for requester in (1..=NODES).map(RaftId) {
             // A node with the root key of an abandoned plan continues to request shares.
             for _ in 0..2 {
                 let wanted: Vec<ShareEpoch> =
-                    self.nodes[&asker.0].seal.wanted().into_iter().cloned().collect();
+                    self.nodes[&requester.0].seal.wanted().into_iter().cloned().collect();
                 for dealing in wanted {
-                    for giver in dealing.holders.iter().map(|holder| holder.raft_id) {
-                        let Some(share) = self.ask(asker, giver, &dealing) else { continue };
-                        let seal = &mut self.nodes.get_mut(&asker.0).unwrap().seal;
-                        for effect in seal.share_received(giver, dealing.number, share).unwrap() {
+                    for releaser in dealing.holders.iter().map(|holder| holder.raft_id) {
+                        let Some(share) = self.request(requester, releaser, &dealing) else {
+                            continue;
+                        };
+                        let seal = &mut self.nodes.get_mut(&requester.0).unwrap().seal;
+                        for effect in seal.share_received(releaser, dealing.number, share).unwrap()
+                        {
                             let Effect::Opened { root, epoch } = effect else {
                                 panic!("{effect:?}")
                             };
                             if self.log.last().unwrap().epochs.get(epoch).is_some() {
                                 assert!(root.ct_eq(&self.roots[&epoch]));
-                                assert!(Keyring::open(&root, &self.stage.store).is_ok());
-                                open.insert(asker.0);
+                                assert!(Keyring::open(&root, &self.fixture.store).is_ok());
+                                open.insert(requester.0);
                             }
                         }
                     }
@@ -392,26 +395,32 @@ impl World {
             .map(|(_, it)| it.raft_id.0)
     }
 
-    fn ask(&mut self, asker: RaftId, giver: RaftId, dealing: &ShareEpoch) -> Option<Share> {
-        if asker == giver {
+    fn request(
+        &mut self,
+        requester: RaftId,
+        releaser: RaftId,
+        dealing: &ShareEpoch,
+    ) -> Option<Share> {
+        if requester == releaser {
             return None;
         }
-        let own = self.nodes[&asker.0].seal.own_share(dealing.number)?;
-        let giving = &self.nodes[&giver.0].seal;
-        let given = giving.own_share(dealing.number)?;
-        let side = Giver::new(DOMAIN, giver, Key::generate(&mut self.entropy));
-        let nonce = side.challenge(asker, giving, 0).ok()?;
-        let parties = Parties { asker, giver };
-        let (ask, request) = ask(own, DOMAIN, dealing.number, parties, &nonce, &mut self.entropy);
-        let release = side.check(&request, giving, 0).ok()?;
+        let own = self.nodes[&requester.0].seal.own_share(dealing.number)?;
+        let releaser_seal = &self.nodes[&releaser.0].seal;
+        let given = releaser_seal.own_share(dealing.number)?;
+        let side = Giver::new(DOMAIN, releaser, Key::generate(&mut self.entropy));
+        let nonce = side.challenge(requester, releaser_seal, 0).ok()?;
+        let participants = Parties { asker: requester, giver: releaser };
+        let (pending, request) =
+            ask(own, DOMAIN, dealing.number, participants, &nonce, &mut self.entropy);
+        let release = side.check(&request, releaser_seal, 0).ok()?;
         let response = release.answer(given, &mut self.entropy).unwrap();
-        Some(ask.receive(&response, dealing).unwrap())
+        Some(pending.receive(&response, dealing).unwrap())
     }
 
     /// The nodes that must open if the nodes in the bit mask are unsealed: the holders of a dealing
     /// that reaches the threshold. A node outside the newest dealing gets no peer shares.
-    fn able(&self, bits: u8) -> BTreeSet<u64> {
-        let mut able = BTreeSet::new();
+    fn expected_open(&self, bits: u8) -> BTreeSet<u64> {
+        let mut expected_open = BTreeSet::new();
         for epoch in self.epochs().each() {
             let holders = epoch.holders.iter().map(|holder| holder.raft_id.0);
             let unsealed = holders.filter(|id| {
@@ -422,15 +431,15 @@ impl World {
                 let newest = self.epochs().newest();
                 let opens =
                     |id: &&u64| epoch.threshold == 1 || newest.holder(RaftId(**id)).is_some();
-                able.extend(unsealed.iter().filter(opens));
+                expected_open.extend(unsealed.iter().filter(opens));
             }
         }
-        able
+        expected_open
     }
 }
 
 impl Node {
-    fn carry_out(&mut self, effects: Vec<Effect>) {
+    fn execute(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::PersistShare { epoch, bytes } => drop(self.disk.insert(epoch, bytes)),
@@ -456,9 +465,9 @@ proptest! {
             world.run(step);
             world.check();
         }
-        let able = world.able(unsealed);
+        let expected_open = world.expected_open(unsealed);
         let open = world.cold_start(unsealed);
-        prop_assert_eq!(open, able, "epochs {:?}", world.epochs());
+        prop_assert_eq!(open, expected_open, "epochs {:?}", world.epochs());
         // Unsealing all nodes always opens the domain for the remaining holders.
         let threshold = usize::from(world.epochs().newest().threshold);
         prop_assert!(world.cold_start(0b11111).len() >= threshold);

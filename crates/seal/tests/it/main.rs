@@ -4,10 +4,10 @@
 
 mod ceremony;
 mod exchange;
+mod failed_dealings;
+mod fixture;
 mod golden;
 mod joining;
 mod operators;
 mod rotation;
-mod stage;
-mod taken_back;
 mod theft;

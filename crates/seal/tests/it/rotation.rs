@@ -16,12 +16,12 @@ use conclave_seal::{EpochNumber, Keyring, RaftId, SealKind, dealing};
 use conclave_store::{GuardDigest, Kind, MemoryStore, Outcome, RecordId, TxnBody, View, Write};
 use prost::Message;
 
-use crate::stage::{Stage, ground, recipients};
+use crate::fixture::{TestDomain, dealing_inputs, recipients};
 
 const NOW_MS: u64 = 1_000_000;
-const PLAYS: u64 = 30;
+const SEEDS: u64 = 30;
 /// The steps per simulation. Enough for several scans, at a step per record kind.
-const TURNS: u64 = 600;
+const STEPS: u64 = 600;
 
 type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
 
@@ -35,7 +35,7 @@ fn commit(store: &mut MemoryStore, change: DomainKeyChange, now_ms: u64) -> bool
     matches!(store.commit(body, now_ms), Outcome::Committed(_))
 }
 
-fn sealed_records(store: &MemoryStore) -> Vec<RecordId> {
+fn encrypted_records(store: &MemoryStore) -> Vec<RecordId> {
     let kinds = Kind::ALL.into_iter().filter(|kind| !kind.is_public());
     kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect()
 }
@@ -46,8 +46,8 @@ fn epoch_of(store: &MemoryStore, id: &RecordId) -> u32 {
 
 /// A new domain with `count` key records, and the keyring.
 fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
-    let Stage { founding, mut store } = Stage::new(1, 1, 1);
-    let keyring = Keyring::open(founding.keyring.root(), &store).unwrap();
+    let TestDomain { init, mut store } = TestDomain::new(1, 1, 1);
+    let keyring = Keyring::open(init.keyring.root(), &store).unwrap();
     let mut entropy = SeededEntropy::from_number(7);
     for number in 0..count {
         let id = RecordId::numbered(Kind::Key, number);
@@ -58,10 +58,10 @@ fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
 }
 
 /// Runs a full scan, and returns the number of re-encrypted records.
-fn seal_all_again(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
-    let mut walk = Walk::new(store).unwrap().unwrap();
-    while !walk.is_over() {
-        let page = walk.look(store).unwrap();
+fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
+    let mut scan = Walk::new(store).unwrap().unwrap();
+    while !scan.is_over() {
+        let page = scan.look(store).unwrap();
         let mut guards: Guards = page.older.iter().map(|it| (it.id, it.guard)).collect();
         guards.extend([keyring.domain_keys_guard()]);
         let writes = keyring.seal_again(&page.older, entropy).unwrap();
@@ -70,21 +70,21 @@ fn seal_all_again(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut Seed
             body.validate().unwrap();
             assert!(matches!(store.commit(body, NOW_MS), Outcome::Committed(_)));
         }
-        walk.pass(&page);
+        scan.pass(&page);
     }
-    walk.older()
+    scan.older()
 }
 
 fn proof(store: &MemoryStore) -> Option<NothingOlder> {
-    let mut walk = Walk::new(store).unwrap().unwrap();
-    while !walk.is_over() {
-        walk.pass(&walk.look(store).unwrap());
+    let mut scan = Walk::new(store).unwrap().unwrap();
+    while !scan.is_over() {
+        scan.pass(&scan.look(store).unwrap());
     }
-    walk.nothing_older()
+    scan.nothing_older()
 }
 
 #[test]
-fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
+fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let count = 3 * PAGE_RECORDS_MAX as u64 + 1;
     let (mut store, keyring, mut entropy) = domain(count);
     let image = store.clone();
@@ -95,7 +95,7 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
         DomainKeyEpochs { current: 1, older: vec![], since_ms: 0 }
     );
 
-    let sealed = sealed_records(&store);
+    let sealed = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     assert!(!keyring.knows_domain_keys_of(&store));
@@ -113,8 +113,8 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
     assert!(rotated.open_answer(&token, &answer).unwrap().ct_eq(b"done"));
 
     assert_eq!(proof(&store), None, "all is still under the first");
-    assert_eq!(seal_all_again(&mut store, &rotated, &mut entropy), sealed.len() as u64);
-    assert_eq!(seal_all_again(&mut store, &rotated, &mut entropy), 0);
+    assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), sealed.len() as u64);
+    assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), 0);
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
     let nothing_older = proof(&store).unwrap();
     // The keyring's own records were re-encrypted too.
@@ -139,13 +139,13 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
 
     // The old disk image and the root key decrypt no current record. The current keys decrypt no
     // record of the image.
-    let theirs = Keyring::open(keyring.root(), &image).unwrap();
-    for record in &sealed_records(&image) {
+    let stolen = Keyring::open(keyring.root(), &image).unwrap();
+    for record in &encrypted_records(&image) {
         let now = store.blob(record).unwrap().unwrap();
         let then = image.blob(record).unwrap().unwrap();
-        assert!(theirs.open_record(record, &then).is_ok());
+        assert!(stolen.open_record(record, &then).is_ok());
         let unknown = |epoch| RecordError::UnknownEpoch { record: *record, epoch };
-        assert_eq!(theirs.open_record(record, &now).unwrap_err(), unknown(2));
+        assert_eq!(stolen.open_record(record, &now).unwrap_err(), unknown(2));
         assert_eq!(after.open_record(record, &then).unwrap_err(), unknown(1));
     }
 }
@@ -169,7 +169,7 @@ fn golden_domain_keys() {
 }
 
 #[test]
-fn rotations_may_overtake_the_sealing_but_not_without_end() {
+fn rotations_may_outpace_reencryption_up_to_a_limit() {
     let (mut store, mut keyring, mut entropy) = domain(3);
     for _ in 1..DOMAIN_KEYS_MAX {
         let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
@@ -183,7 +183,7 @@ fn rotations_may_overtake_the_sealing_but_not_without_end() {
     let refused = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap_err();
     assert!(matches!(refused, DomainKeyError::TooMany { older } if older == DOMAIN_KEYS_MAX - 1));
 
-    seal_all_again(&mut store, &keyring, &mut entropy);
+    reencrypt_all(&mut store, &keyring, &mut entropy);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let late = NOW_MS + RETIRE_AFTER_MS;
     let change = keyring.retire_domain_keys(&store, late, proof(&store).unwrap()).unwrap();
@@ -191,7 +191,7 @@ fn rotations_may_overtake_the_sealing_but_not_without_end() {
     assert!(commit(&mut store, change, late));
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let opens = |id| keyring.open_record(id, &store.blob(id).unwrap().unwrap()).is_ok();
-    assert!(sealed_records(&store).iter().all(opens));
+    assert!(encrypted_records(&store).iter().all(opens));
 }
 
 /// A page of records with the maximum size must still fit into a txn.
@@ -204,11 +204,11 @@ fn pages_fit_into_txns_and_miss_nothing() {
         let blob = keyring.seal_record(&id, &large, &mut entropy);
         store.write(vec![Write::put(id, blob)]);
     }
-    let sealed = sealed_records(&store);
+    let sealed = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    assert_eq!(seal_all_again(&mut store, &keyring, &mut entropy), sealed.len() as u64);
+    assert_eq!(reencrypt_all(&mut store, &keyring, &mut entropy), sealed.len() as u64);
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
 }
 
@@ -219,44 +219,44 @@ fn pages_fit_into_txns_and_miss_nothing() {
 fn however_stale_the_nodes_are_nothing_comes_back_under_a_retired_key() {
     let (store, keyring, _) = domain(PAGE_RECORDS_MAX as u64);
     let mut retirements = 0;
-    for seed in 0..PLAYS {
-        retirements += play(&store, keyring.root(), seed, true).unwrap();
+    for seed in 0..SEEDS {
+        retirements += simulate(&store, keyring.root(), seed, true).unwrap();
     }
-    assert!(retirements > PLAYS / 4, "{retirements}");
+    assert!(retirements > SEEDS / 4, "{retirements}");
     // Without the guard, the simulation must fail.
-    assert!((0..PLAYS).any(|seed| play(&store, keyring.root(), seed, false).is_err()));
+    assert!((0..SEEDS).any(|seed| simulate(&store, keyring.root(), seed, false).is_err()));
 }
 
 struct Node {
     keyring: Keyring,
-    walk: Option<Walk>,
+    scan: Option<Walk>,
     proof: Option<NothingOlder>,
     /// Txns that are decided but not yet proposed.
-    decided: Vec<Decided>,
+    decided: Vec<PendingTxn>,
 }
 
-struct Decided {
+struct PendingTxn {
     body: TxnBody,
     /// The expected content of the record after the commit.
-    meant: Option<(RecordId, u64)>,
+    expected: Option<(RecordId, u64)>,
     retires: bool,
 }
 
 /// Returns the number of retirements, or the violated property.
-fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u64, String> {
-    let mut store = founded.clone();
+fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u64, String> {
+    let mut store = initial.clone();
     let mut contents: BTreeMap<RecordId, u64> =
         store.list(Kind::Key, None, usize::MAX).into_iter().zip(0..).collect();
     let mut entropy = SeededEntropy::from_number(1_000 + seed);
     let new_node = |store: &MemoryStore| Node {
         keyring: Keyring::open(root, store).unwrap(),
-        walk: None,
+        scan: None,
         proof: None,
         decided: Vec::new(),
     };
     let mut nodes = [new_node(&store), new_node(&store), new_node(&store)];
     let (mut floor, mut now_ms, mut retirements) = (0, NOW_MS, 0);
-    for _ in 0..TURNS {
+    for _ in 0..STEPS {
         let mut dice = [0; 4];
         entropy.fill(&mut dice);
         let mut committed = false;
@@ -274,7 +274,11 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                 let plaintext = content.to_be_bytes();
                 let blob = node.keyring.seal_record(&id, &plaintext, &mut entropy);
                 let body = txn(guards, vec![Write::put(id, blob)], now_ms);
-                node.decided.push(Decided { body, meant: Some((id, content)), retires: false });
+                node.decided.push(PendingTxn {
+                    body,
+                    expected: Some((id, content)),
+                    retires: false,
+                });
             }
             3 => {
                 if let Some(next) = node.keyring.refreshed(&store).unwrap() {
@@ -286,19 +290,19 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                 let change = node.keyring.rotate_domain_key(&store, now_ms, &mut entropy);
                 if let Ok(DomainKeyChange { guards, writes, .. }) = change {
                     let body = txn(guards, writes, now_ms);
-                    node.decided.push(Decided { body, meant: None, retires: false });
+                    node.decided.push(PendingTxn { body, expected: None, retires: false });
                 }
             }
             // Scan a page, and re-encrypt the stale records.
             4..=8 => {
                 // Re-encryption commits immediately, while client txns may be delayed.
-                let walk = match &mut node.walk {
-                    Some(walk) if !walk.is_over() => walk,
-                    walk => walk.insert(Walk::new(&store).unwrap().unwrap()),
+                let scan = match &mut node.scan {
+                    Some(scan) if !scan.is_over() => scan,
+                    scan => scan.insert(Walk::new(&store).unwrap().unwrap()),
                 };
-                let page = walk.look(&store).unwrap();
-                walk.pass(&page);
-                node.proof = walk.nothing_older().or(node.proof);
+                let page = scan.look(&store).unwrap();
+                scan.pass(&page);
+                node.proof = scan.nothing_older().or(node.proof);
                 guards.extend(page.older.iter().map(|it| (it.id, it.guard)));
                 // A stale keyring may fail to decrypt newer records, and then proposes no txn.
                 if let Ok(writes) = node.keyring.seal_again(&page.older, &mut entropy) {
@@ -313,7 +317,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                 if let Ok(DomainKeyChange { guards, writes, epochs }) = change {
                     let retires = DomainKeyEpochs::read(&store).unwrap().as_ref() != Some(&epochs);
                     let body = txn(guards, writes, now_ms);
-                    node.decided.push(Decided { body, meant: None, retires });
+                    node.decided.push(PendingTxn { body, expected: None, retires });
                 }
             }
             _ if node.decided.is_empty() => {}
@@ -323,7 +327,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                 let mut body = decided.body;
                 body.now_ms = now_ms;
                 if matches!(store.commit(body, now_ms), Outcome::Committed(_)) {
-                    contents.extend(decided.meant);
+                    contents.extend(decided.expected);
                     retirements += u64::from(decided.retires);
                     committed = true;
                 }
@@ -337,7 +341,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
         if !committed || floor == 0 {
             continue;
         }
-        let back = sealed_records(&store).into_iter().find(|id| epoch_of(&store, id) < floor);
+        let back = encrypted_records(&store).into_iter().find(|id| epoch_of(&store, id) < floor);
         if let Some(id) = back {
             return Err(format!("seed {seed}: {id} is under an epoch below {floor}"));
         }
@@ -357,17 +361,17 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
 /// node with an old root key must detect new domain keys.
 #[test]
 fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
-    let Stage { founding, mut store } = Stage::new(2, 1, 1);
+    let TestDomain { init, mut store } = TestDomain::new(2, 1, 1);
     let mut entropy = SeededEntropy::from_number(7);
-    let old = Keyring::open(founding.keyring.root(), &store).unwrap();
+    let old = Keyring::open(init.keyring.root(), &store).unwrap();
     let members = recipients([1, 2]);
     let number = EpochNumber(2);
     let dealing =
-        dealing::plan(&old, &ground(&store), number, &members, None, &mut entropy).unwrap();
+        dealing::plan(&old, &dealing_inputs(&store), number, &members, None, &mut entropy).unwrap();
     let both = [1, 2].map(|id| (RaftId(id), SealKind::Operator));
 
     let mut pending = store.clone();
-    let mut epochs = ground(&store).epochs;
+    let mut epochs = dealing_inputs(&store).epochs;
     epochs.pending = Some(dealing.epoch.clone());
     pending.write(vec![Write::put(RecordId::singleton(Kind::ShareEpoch), epochs.encode())]);
     let refused = old.rotate_domain_key(&pending, NOW_MS, &mut entropy).unwrap_err();
@@ -389,6 +393,8 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     assert_ne!(old.domain_keys_guard().1, store.guard(&RecordId::singleton(Kind::DomainKeys)));
     // The old keyring must not deal, because the dealing would omit the new domain key.
     let third = EpochNumber(3);
-    assert!(dealing::plan(&old, &ground(&store), third, &members, None, &mut entropy).is_err());
+    assert!(
+        dealing::plan(&old, &dealing_inputs(&store), third, &members, None, &mut entropy).is_err()
+    );
     assert_eq!(new.refreshed(&store).unwrap().unwrap().domain_key_epoch(), 2);
 }

@@ -17,12 +17,13 @@ use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 
 use prost::Message;
 
-use crate::stage::{self, DOMAIN, Stage, ground, name, recipients};
+use crate::fixture::{self, DOMAIN, TestDomain, dealing_inputs, name, recipients};
 
 fn deal(store: &MemoryStore, keyring: &Keyring, number: u64, members: &[u64]) -> Dealing {
     let members = recipients(members.iter().copied());
     let entropy = &mut SeededEntropy::from_number(500 + number);
-    dealing::plan(keyring, &ground(store), EpochNumber(number), &members, None, entropy).unwrap()
+    dealing::plan(keyring, &dealing_inputs(store), EpochNumber(number), &members, None, entropy)
+        .unwrap()
 }
 
 fn commit(store: &mut MemoryStore, dealing: &Dealing) {
@@ -45,20 +46,20 @@ fn subsets(shares: &[Share]) -> Vec<Vec<Share>> {
 /// current root key does not decrypt the removed node's disk.
 #[test]
 fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothing() {
-    let mut stage = Stage::new(5, 1, 1);
+    let mut fixture = TestDomain::new(5, 1, 1);
     let removed = RaftId(5);
-    let old_root = stage.founding.keyring.root().duplicate();
-    let old = stage.founding.epoch.share_of(DOMAIN, &old_root, removed).unwrap();
-    let image = stage.store.clone();
+    let old_root = fixture.init.keyring.root().duplicate();
+    let old = fixture.init.epoch.share_of(DOMAIN, &old_root, removed).unwrap();
+    let image = fixture.store.clone();
 
-    let without = deal(&stage.store, &stage.founding.keyring, 2, &[1, 2, 3, 4]);
-    commit(&mut stage.store, &without);
+    let without = deal(&fixture.store, &fixture.init.keyring, 2, &[1, 2, 3, 4]);
+    commit(&mut fixture.store, &without);
     let mut shares: Vec<Share> = (1..=4)
         .map(|id| without.epoch.share_of(DOMAIN, &without.root, RaftId(id)).unwrap())
         .collect();
     shares.push(old);
 
-    let image_epochs = ground(&image).epochs;
+    let image_epochs = dealing_inputs(&image).epochs;
     let mut right = 0;
     for set in subsets(&shares) {
         // Two shares with the same x coordinate cannot be combined.
@@ -70,14 +71,14 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     // Only three or four of the four current shares yield the current root key.
     assert_eq!(right, 5);
     // The old root key does not decrypt the current records.
-    assert!(matches!(Keyring::open(&old_root, &stage.store), Err(KeyringError::OtherRoot)));
+    assert!(matches!(Keyring::open(&old_root, &fixture.store), Err(KeyringError::OtherRoot)));
 }
 
 /// A thief read the memory of node 3, which is then removed as compromised, and steals all later disks.
 #[test]
 fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
-    let stage = Stage::new(3, 2, 3);
-    let (mut store, known) = (stage.store, stage.founding.keyring);
+    let fixture = TestDomain::new(3, 2, 3);
+    let (mut store, known) = (fixture.store, fixture.init.keyring);
     let entropy = &mut SeededEntropy::from_number(10);
     let two = deal(&store, &known, 2, &[1, 2]);
     let stored = [1, 2].map(|id| (RaftId(id), SealKind::Operator)).into();
@@ -85,13 +86,13 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     let keyring = Keyring::open(&two.root, &store).unwrap();
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    let sealed = seal_again(&mut store, &keyring);
+    let encrypted = reencrypt_all(&mut store, &keyring);
 
     assert!(matches!(Keyring::open(known.root(), &store), Err(KeyringError::OtherRoot)));
-    for record in &sealed {
+    for record in &encrypted {
         assert!(known.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
-    let record = ground(&store).operator;
+    let record = dealing_inputs(&store).operator;
     for (what, key) in known.every_key() {
         let operator = OperatorKey { generation: record.generation, key };
         assert!(operator.unwrap_roots(DOMAIN, &record).is_empty(), "{what}");
@@ -108,23 +109,23 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
 /// later disk.
 #[test]
 fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
-    let stage = Stage::new(3, 1, 1);
-    let text = stage.founding.operator_shares[0].expose().to_owned();
+    let fixture = TestDomain::new(3, 1, 1);
+    let text = fixture.init.operator_shares[0].expose().to_owned();
     let share = OperatorShare::from_text(&text).unwrap();
     let old = OperatorKey { generation: share.generation, key: share.share.y };
-    let (mut store, known) = (stage.store, stage.founding.keyring);
-    assert_eq!(old.unwrap_roots(DOMAIN, &ground(&store).operator).len(), 1);
+    let (mut store, known) = (fixture.store, fixture.init.keyring);
+    assert_eq!(old.unwrap_roots(DOMAIN, &dealing_inputs(&store).operator).len(), 1);
 
     let entropy = &mut SeededEntropy::from_number(12);
     let split = OperatorSplit::new(1, 1).unwrap();
-    let record = ground(&store).operator;
+    let record = dealing_inputs(&store).operator;
     let operators = NewOperators::after(&record, DOMAIN, split, entropy).unwrap().0;
-    let (members, ground_now) = (recipients([1, 2, 3]), ground(&store));
+    let (members, inputs) = (recipients([1, 2, 3]), dealing_inputs(&store));
     let number = EpochNumber(2);
-    let two = dealing::plan(&known, &ground_now, number, &members, Some(&operators), entropy);
+    let two = dealing::plan(&known, &inputs, number, &members, Some(&operators), entropy);
     let two = two.unwrap();
     commit(&mut store, &two);
-    let record = ground(&store).operator;
+    let record = dealing_inputs(&store).operator;
     assert!(old.unwrap_roots(DOMAIN, &record).is_empty());
     // The plan beside each share keeps the record from before the end of the dealing.
     let opened = old.unwrap_roots(DOMAIN, &two.plan().operator);
@@ -135,7 +136,7 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let plan = keyring.plan(two.epoch.clone(), record).unwrap();
     assert_eq!(plan.check(DOMAIN, operators.key.domain()), Ok(()));
 
-    assert!(ground(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.owes_rotation);
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let id = RecordId::new(Kind::Key, [4; 16]);
@@ -147,16 +148,16 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
 /// The thief runs a member until it is removed. Then honest members deal a new root key and a new domain key.
 #[test]
 fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
-    let stage = Stage::new(3, 2, 3);
-    let mut node = stage.node(1);
-    let (mut store, keyring) = (stage.store, stage.founding.keyring);
+    let fixture = TestDomain::new(3, 2, 3);
+    let mut node = fixture.node(1);
+    let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let entropy = &mut SeededEntropy::from_number(13);
     // New root keys would be encrypted to the thief.
-    let (mut changed, members) = (ground(&store), recipients([1, 2, 3]));
+    let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
     changed.operator.recovery = HpkePrivateKey::generate(entropy).public();
     let dealt = dealing::plan(&keyring, &changed, EpochNumber(2), &members, None, entropy).unwrap();
     let share = dealt.epoch.dealt_to(DOMAIN, &dealt.root, RaftId(1)).unwrap();
-    let refused = stage::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
+    let refused = fixture::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
     assert_eq!(refused, StoreShareError::OtherOperators);
 
     // A planted audit key with the highest possible number.
@@ -181,39 +182,40 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
 }
 
 /// Re-encrypts all records under the newest domain key.
-fn seal_again(store: &mut MemoryStore, keyring: &Keyring) -> Vec<RecordId> {
+fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring) -> Vec<RecordId> {
     let kinds = Kind::ALL.into_iter().filter(|kind| !kind.is_public());
-    let sealed: Vec<RecordId> = kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect();
-    for record in &sealed {
+    let encrypted: Vec<RecordId> =
+        kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect();
+    for record in &encrypted {
         let blob = store.blob(record).unwrap().unwrap();
         let content = keyring.open_record(record, &blob).unwrap();
         let again =
             keyring.seal_record(record, content.expose(), &mut SeededEntropy::from_number(11));
         store.write(vec![Write::put(*record, again)]);
     }
-    sealed
+    encrypted
 }
 
 /// The removed node may have a usable HSM, and get its old root key back from members that were away.
 #[test]
 fn a_domain_without_one_of_its_nodes_owes_a_new_domain_key() {
-    let stage = Stage::new(3, 2, 3);
-    let (mut store, keyring) = (stage.store, stage.founding.keyring);
+    let fixture = TestDomain::new(3, 2, 3);
+    let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let same = deal(&store, &keyring, 2, &[1, 2, 3]);
     commit(&mut store, &same);
-    assert!(!ground(&store).epochs.owes_rotation);
+    assert!(!dealing_inputs(&store).epochs.owes_rotation);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let smaller = deal(&store, &keyring, 3, &[1, 2]);
     commit(&mut store, &smaller);
-    assert!(ground(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.owes_rotation);
 }
 
 /// The share of a single node is the root key. After growth to three nodes, a rotation and
 /// re-encryption, the old keys must decrypt no current record.
 #[test]
-fn an_image_of_a_lone_node_opens_nothing_that_was_sealed_since_it_had_company() {
-    let stage = Stage::new(1, 1, 1);
-    let (mut store, lone) = (stage.store, stage.founding.keyring);
+fn an_image_of_a_lone_node_decrypts_nothing_after_growth_and_rotation() {
+    let fixture = TestDomain::new(1, 1, 1);
+    let (mut store, lone) = (fixture.store, fixture.init.keyring);
     let id = RecordId::new(Kind::Key, [4; 16]);
     let entropy = &mut SeededEntropy::from_number(9);
     store.write(vec![Write::put(id, lone.seal_record(&id, b"kept", entropy))]);
@@ -221,20 +223,20 @@ fn an_image_of_a_lone_node_opens_nothing_that_was_sealed_since_it_had_company() 
 
     let three = deal(&store, &lone, 2, &[1, 2, 3]);
     commit(&mut store, &three);
-    assert!(ground(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.owes_rotation);
     let keyring = Keyring::open(&three.root, &store).unwrap();
     let change = keyring.rotate_domain_key(&store, 1_000, entropy).unwrap();
     store.write(change.writes);
-    assert!(!ground(&store).epochs.owes_rotation);
+    assert!(!dealing_inputs(&store).epochs.owes_rotation);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    let sealed = seal_again(&mut store, &keyring);
+    let encrypted = reencrypt_all(&mut store, &keyring);
 
     // The image reveals the old root key, and so all keys of the time.
-    let theirs = Keyring::open(lone.root(), &image).unwrap();
-    assert!(theirs.open_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
+    let stolen = Keyring::open(lone.root(), &image).unwrap();
+    assert!(stolen.open_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
     assert!(matches!(Keyring::open(lone.root(), &store), Err(KeyringError::OtherRoot)));
-    for record in &sealed {
-        assert!(theirs.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
+    for record in &encrypted {
+        assert!(stolen.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
     // The root keys are generated independently.
     assert!(!Key::ct_eq(lone.root(), &three.root));

@@ -7,18 +7,18 @@ use conclave_seal::{
     delivery,
 };
 
-use crate::stage::{DOMAIN, Stage, enrolment, ground, name, recipients, store};
+use crate::fixture::{DOMAIN, TestDomain, dealing_inputs, enrolment, name, recipients, store};
 
 /// A share that is not on disk must not be acknowledged, and must not cause the destruction of an
 /// HSM key.
 #[test]
 fn a_share_that_the_disk_refused_is_not_kept() {
-    let stage = Stage::new(1, 1, 1);
-    let (mut node, first, second) = (stage.node(1), EpochNumber(1), EpochNumber(2));
+    let fixture = TestDomain::new(1, 1, 1);
+    let (mut node, first, second) = (fixture.node(1), EpochNumber(1), EpochNumber(2));
     let before = node.kept_share(first).cloned();
     let in_token = WrappedShare::by_token(DOMAIN, first, 1, vec![1; 64]);
     let plan = before.as_ref().unwrap().plan.clone();
-    node.operator_share(stage.share_text(0), 0).unwrap();
+    node.operator_share(fixture.share_text(0), 0).unwrap();
     node.rewrapped(in_token, plan, &mut SeededEntropy::from_number(1));
     assert_eq!(node.sealed_with(first), Some(SealKind::Pkcs11));
     node.not_persisted(first, before.clone());
@@ -27,8 +27,8 @@ fn a_share_that_the_disk_refused_is_not_kept() {
     assert!(node.is_token_key_gone(first));
 
     let entropy = &mut SeededEntropy::from_number(1);
-    let (keyring, ground) = (&stage.founding.keyring, ground(&stage.store));
-    let dealt = dealing::plan(keyring, &ground, second, &recipients([1]), None, entropy).unwrap();
+    let (keyring, inputs) = (&fixture.init.keyring, dealing_inputs(&fixture.store));
+    let dealt = dealing::plan(keyring, &inputs, second, &recipients([1]), None, entropy).unwrap();
     let request = dealt.deliveries[0].to_request(&dealt.plan());
     let open = || delivery::open_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
     let (share, plan) = open();
@@ -45,22 +45,22 @@ fn a_share_that_the_disk_refused_is_not_kept() {
 /// tell that their shares were replaced.
 #[test]
 fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
-    let mut stage = Stage::new(1, 1, 1);
+    let mut fixture = TestDomain::new(1, 1, 1);
     let entropy = &mut SeededEntropy::from_number(2);
     let split = OperatorSplit::new(1, 1).unwrap();
-    let record = stage.operator_record();
+    let record = fixture.operator_record();
     let mut made = || NewOperators::after(&record, DOMAIN, split, entropy).unwrap().0;
     let (first, second) = (made(), made());
-    let plan = |stage: &Stage, keyring: &Keyring, number: u64, operators: &NewOperators| {
+    let plan = |fixture: &TestDomain, keyring: &Keyring, number: u64, operators: &NewOperators| {
         let entropy = &mut SeededEntropy::from_number(number);
-        let (ground, number) = (ground(&stage.store), EpochNumber(number));
-        dealing::plan(keyring, &ground, number, &recipients([1]), Some(operators), entropy)
+        let (inputs, number) = (dealing_inputs(&fixture.store), EpochNumber(number));
+        dealing::plan(keyring, &inputs, number, &recipients([1]), Some(operators), entropy)
     };
-    let dealt = plan(&stage, &stage.founding.keyring, 2, &first).unwrap();
+    let dealt = plan(&fixture, &fixture.init.keyring, 2, &first).unwrap();
     let acknowledged = [(RaftId(1), SealKind::Operator)].into();
-    stage.store.write(dealt.writes(&acknowledged, false).unwrap());
-    let keyring = Keyring::open(&dealt.root, &stage.store).unwrap();
-    let refused = plan(&stage, &keyring, 3, &second).unwrap_err();
+    fixture.store.write(dealt.writes(&acknowledged, false).unwrap());
+    let keyring = Keyring::open(&dealt.root, &fixture.store).unwrap();
+    let refused = plan(&fixture, &keyring, 3, &second).unwrap_err();
     let [planned, present] = [OperatorGeneration(2); 2];
     assert_eq!(refused, PlanError::OperatorsChanged { planned, present });
 }

@@ -77,7 +77,7 @@ pub(crate) fn public<T>(store: &MemoryStore, kind: Kind, parse: impl Fn(&[u8]) -
 }
 
 /// Reads the input records of a dealing.
-pub(crate) fn ground(store: &MemoryStore) -> Ground {
+pub(crate) fn dealing_inputs(store: &MemoryStore) -> Ground {
     Ground {
         epochs: public(store, Kind::ShareEpoch, |blob| ShareEpochs::parse(blob).unwrap()),
         domain_keys: public(store, Kind::DomainKeys, |blob| Message::decode(blob).unwrap()),
@@ -85,12 +85,12 @@ pub(crate) fn ground(store: &MemoryStore) -> Ground {
     }
 }
 
-pub(crate) fn input(founders: u64, k: u32, m: u32) -> FoundingInput {
+pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> FoundingInput {
     FoundingInput {
         domain_name: "eu-1".to_owned(),
         account: ACCOUNT.to_owned(),
         cluster: "example.org".to_owned(),
-        members: (1..=founders).map(|id| (member(id), SealKind::Operator)).collect(),
+        members: (1..=initial_members).map(|id| (member(id), SealKind::Operator)).collect(),
         split: OperatorSplit::new(k, m).unwrap(),
         now_ms: 1_000,
         creator: "alice".to_owned(),
@@ -98,33 +98,33 @@ pub(crate) fn input(founders: u64, k: u32, m: u32) -> FoundingInput {
 }
 
 /// A domain with the init txn applied.
-pub(crate) struct Stage {
-    pub(crate) founding: Founding,
+pub(crate) struct TestDomain {
+    pub(crate) init: Founding,
     pub(crate) store: MemoryStore,
 }
 
-impl Stage {
-    pub(crate) fn new(founders: u64, k: u32, m: u32) -> Self {
-        let founding =
-            found(&input(founders, k, m), &mut SeededEntropy::from_number(SEED)).unwrap();
-        assert_eq!(founding.keyring.domain(), DOMAIN);
+impl TestDomain {
+    pub(crate) fn new(initial_members: u64, k: u32, m: u32) -> Self {
+        let init =
+            found(&input(initial_members, k, m), &mut SeededEntropy::from_number(SEED)).unwrap();
+        assert_eq!(init.keyring.domain(), DOMAIN);
         let mut store = MemoryStore::new(DOMAIN.0);
-        store.write(founding.writes.clone());
-        Self { founding, store }
+        store.write(init.writes.clone());
+        Self { init, store }
     }
 
     pub(crate) fn operator_record(&self) -> OperatorKeyRecord {
-        ground(&self.store).operator
+        dealing_inputs(&self.store).operator
     }
 
     pub(crate) fn epochs(&self) -> ShareEpochs {
-        ground(&self.store).epochs
+        dealing_inputs(&self.store).epochs
     }
 
     /// A sealed node with a share on disk and the init txn applied.
     pub(crate) fn node(&self, raft_id: u64) -> NodeSeal {
-        let delivery = self.founding.deliveries.iter().find(|d| d.to == RaftId(raft_id)).unwrap();
-        let request = delivery.to_request(&self.founding.plan());
+        let delivery = self.init.deliveries.iter().find(|d| d.to == RaftId(raft_id)).unwrap();
+        let request = delivery.to_request(&self.init.plan());
         let (share, plan) =
             delivery::open_request(&request, &enrolment(raft_id), DOMAIN, RaftId(raft_id)).unwrap();
         let mut node = NodeSeal::new(DOMAIN, RaftId(raft_id), name(raft_id), []);
@@ -140,6 +140,6 @@ impl Stage {
     }
 
     pub(crate) fn share_text(&self, operator: usize) -> &str {
-        self.founding.operator_shares[operator].expose()
+        self.init.operator_shares[operator].expose()
     }
 }
