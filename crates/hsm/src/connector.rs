@@ -1,7 +1,6 @@
 //! Opens a session and logs in. A refused PIN is never tried twice, because three wrong attempts
 //! lock many tokens.
 
-use std::fmt;
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
@@ -13,6 +12,7 @@ use cryptoki::types::RawAuthPin;
 use tracing::warn;
 
 use crate::clock::CallClock;
+use crate::description::{TokenDescription, describe};
 use crate::error::{HsmError, classify_error};
 use crate::module::Module;
 use crate::session::TokenSession;
@@ -24,23 +24,6 @@ pub struct Connector {
     clock: Arc<CallClock>,
     /// The last PIN that the token refused.
     refused: Option<Secret>,
-}
-
-/// The identifying fields of a token's `CK_TOKEN_INFO`.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "the fields of `CK_TOKEN_INFO`")]
-pub struct TokenDescription {
-    pub label: String,
-    pub serial: String,
-    pub manufacturer: String,
-    pub model: String,
-}
-
-impl fmt::Display for TokenDescription {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { label, serial, manufacturer, model } = self;
-        write!(f, "{label} ({manufacturer} {model}, serial {serial})")
-    }
 }
 
 impl Connector {
@@ -149,14 +132,5 @@ impl Connector {
 
     fn pin_refused(&self) -> HsmError {
         HsmError::PinRefused { pin_source: self.settings.pin.clone() }
-    }
-}
-
-pub(crate) fn describe(info: &TokenInfo) -> TokenDescription {
-    TokenDescription {
-        label: info.label().to_owned(),
-        serial: info.serial_number().to_owned(),
-        manufacturer: info.manufacturer_id().to_owned(),
-        model: info.model().to_owned(),
     }
 }

@@ -12,7 +12,7 @@ use crate::connector::Connector;
 use crate::error::HsmError;
 use crate::label::KeyLabel;
 use crate::session::TokenSession;
-use crate::settings::Settings;
+use crate::settings::{Settings, Timing};
 use crate::status::{HsmState, HsmStatus, WorkerState};
 use crate::worker::{self, Job, Request, WakeUp};
 
@@ -23,34 +23,6 @@ const QUEUE_LEN_MAX: usize = 8;
 const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The time that [`Hsm::stop`] waits for the session to close.
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// Timeouts and intervals. Nodes use [`Timing::default`].
-#[derive(Clone, Copy, Debug)]
-pub struct Timing {
-    /// The timeout of a step with up to four calls into the module. After the timeout, the HSM
-    /// counts as unresponsive. An HSM that takes 2 s per call is slow, not dead.
-    pub call: Duration,
-    /// The timeout of a whole request, including the time in the queue.
-    pub request: Duration,
-    /// The first delay between connection attempts.
-    pub backoff_min: Duration,
-    /// The longest delay between connection attempts.
-    pub backoff_max: Duration,
-    /// The interval between health checks of an idle token.
-    pub probe_interval: Duration,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Self {
-            call: Duration::from_secs(12),
-            request: Duration::from_secs(60),
-            backoff_min: Duration::from_millis(500),
-            backoff_max: Duration::from_secs(10),
-            probe_interval: Duration::from_secs(5),
-        }
-    }
-}
 
 /// A handle to the only thread that calls the token. Clones share the thread, and dropping the last
 /// clone ends the thread.

@@ -13,6 +13,7 @@
 
 mod clock;
 mod connector;
+mod description;
 mod error;
 mod handle;
 mod keys;
@@ -25,12 +26,13 @@ mod status;
 mod worker;
 mod wrapped;
 
-pub use connector::{Connector, TokenDescription};
+pub use connector::Connector;
+pub use description::TokenDescription;
 pub use error::{HsmError, Remedy};
-pub use handle::{Hsm, Timing};
+pub use handle::Hsm;
 pub use label::{KEY_LABEL_LEN_MAX, KeyLabel, KeyLabelError};
 pub use pin::{PIN_LEN_MAX, PinError, PinSource};
 pub use session::TokenSession;
-pub use settings::{IvSource, Settings, TokenSelector};
+pub use settings::{IvSource, Settings, Timing, TokenSelector};
 pub use status::{HsmState, HsmStatus};
 pub use wrapped::{AAD_LEN_MAX, OVERHEAD, PLAINTEXT_LEN_MAX};

@@ -14,7 +14,7 @@ use cryptoki::slot::Slot;
 use cryptoki::types::Ulong;
 
 use crate::clock::CallClock;
-use crate::connector::{TokenDescription, describe};
+use crate::description::{TokenDescription, describe};
 use crate::error::{HsmError, classify_error};
 use crate::keys::{Keys, TokenKey};
 use crate::label::KeyLabel;
@@ -89,7 +89,7 @@ impl TokenSession {
         if aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: aad.len() });
         }
-        let parts = wrapped::split(wrapped)?;
+        let parts = wrapped::split(wrapped).ok_or(HsmError::Malformed { bytes: wrapped.len() })?;
         let key = self.keys().find_by_id(label, parts.key_id)?;
         let decrypt = || self.decrypt(&key, &parts.iv, aad, parts.ciphertext);
         let error = match decrypt() {

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use crate::pin::PinSource;
 
@@ -48,4 +49,32 @@ pub enum IvSource {
     /// The token generates the IV and writes the IV into the parameters. Required by AWS CloudHSM,
     /// and by modules that refuse external IVs in FIPS mode.
     Token,
+}
+
+/// Timeouts and intervals. Nodes use [`Timing::default`].
+#[derive(Clone, Copy, Debug)]
+pub struct Timing {
+    /// The timeout of a step with up to four calls into the module. After the timeout, the HSM
+    /// counts as unresponsive. An HSM that takes 2 s per call is slow, not dead.
+    pub call: Duration,
+    /// The timeout of a whole request, including the time in the queue.
+    pub request: Duration,
+    /// The first delay between connection attempts.
+    pub backoff_min: Duration,
+    /// The longest delay between connection attempts.
+    pub backoff_max: Duration,
+    /// The interval between health checks of an idle token.
+    pub probe_interval: Duration,
+}
+
+impl Default for Timing {
+    fn default() -> Self {
+        Self {
+            call: Duration::from_secs(12),
+            request: Duration::from_secs(60),
+            backoff_min: Duration::from_millis(500),
+            backoff_max: Duration::from_secs(10),
+            probe_interval: Duration::from_secs(5),
+        }
+    }
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::clock::CallClock;
-use crate::connector::TokenDescription;
+use crate::description::TokenDescription;
 use crate::error::{HsmError, Remedy};
 
 /// The current status of the HSM.

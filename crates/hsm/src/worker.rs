@@ -12,8 +12,8 @@ use tracing::{info, warn};
 
 use crate::connector::Connector;
 use crate::error::{HsmError, Remedy};
-use crate::handle::Timing;
 use crate::session::TokenSession;
+use crate::settings::Timing;
 use crate::status::WorkerState;
 
 /// A request with the response type erased.

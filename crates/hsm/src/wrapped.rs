@@ -8,8 +8,6 @@
 //! label from replacing the first. The id needs no authentication: a changed id selects a different
 //! key, so the tag does not verify.
 
-use crate::error::HsmError;
-
 const FORMAT: u8 = 1;
 /// The length of a key id (`CKA_ID`), in bytes.
 pub(crate) const KEY_ID_LEN: usize = 16;
@@ -42,15 +40,15 @@ pub(crate) fn join(key_id: &KeyId, iv: &[u8; IV_LEN], ciphertext: &[u8]) -> Vec<
     [&[FORMAT], key_id.0.as_slice(), iv.as_slice(), ciphertext].concat()
 }
 
-pub(crate) fn split(bytes: &[u8]) -> Result<WrappedParts<'_>, HsmError> {
-    let malformed = HsmError::Malformed { bytes: bytes.len() };
+/// Returns `None` if the length or the format is wrong.
+pub(crate) fn split(bytes: &[u8]) -> Option<WrappedParts<'_>> {
     if !(OVERHEAD..=OVERHEAD + PLAINTEXT_LEN_MAX).contains(&bytes.len()) {
-        return Err(malformed);
+        return None;
     }
-    let Some((&[FORMAT], rest)) = bytes.split_first_chunk() else { return Err(malformed) };
-    let Some((key_id, rest)) = rest.split_first_chunk() else { return Err(malformed) };
-    let Some((iv, ciphertext)) = rest.split_first_chunk() else { return Err(malformed) };
-    Ok(WrappedParts { key_id: KeyId(*key_id), iv: *iv, ciphertext })
+    let rest = bytes.strip_prefix(&[FORMAT])?;
+    let (key_id, rest) = rest.split_first_chunk()?;
+    let (iv, ciphertext) = rest.split_first_chunk()?;
+    Some(WrappedParts { key_id: KeyId(*key_id), iv: *iv, ciphertext })
 }
 
 #[cfg(test)]
@@ -72,7 +70,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn join_reverses_split(bytes in proptest::collection::vec(0..3_u8, 0..200)) {
-            if let Ok(parts) = split(&bytes) {
+            if let Some(parts) = split(&bytes) {
                 proptest::prop_assert_eq!(join(&parts.key_id, &parts.iv, parts.ciphertext), bytes);
             }
         }
@@ -82,10 +80,10 @@ mod tests {
     fn other_bytes_are_refused() {
         let good = join(&KeyId([7; 16]), &[9; 12], &[1; 16]);
         split(&good).unwrap();
-        split(&good[..good.len() - 1]).unwrap_err();
-        split(&[]).unwrap_err();
+        assert!(split(&good[..good.len() - 1]).is_none());
+        assert!(split(&[]).is_none());
         let other_format = [&[2], &good[1..]].concat();
-        split(&other_format).unwrap_err();
-        split(&[1; OVERHEAD + PLAINTEXT_LEN_MAX + 1]).unwrap_err();
+        assert!(split(&other_format).is_none());
+        assert!(split(&[1; OVERHEAD + PLAINTEXT_LEN_MAX + 1]).is_none());
     }
 }

@@ -25,16 +25,16 @@ use conclave_proto::record;
 use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 
-use crate::delivery::Delivery;
-use crate::epoch::{DealError, ShareEpoch};
-use crate::epochs::ShareEpochs;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::keyring::Keyring;
-use crate::members::Recipient;
+use crate::operator::share::{self as operator_share, OperatorShareText, OperatorSplit};
 use crate::operator::{OperatorKey, OperatorKeyRecord};
-use crate::operator_share::{self, OperatorShareText, OperatorSplit};
-use crate::stored::Plan;
-use crate::wrapped::SealKind;
+use crate::shares::delivery::Delivery;
+use crate::shares::epoch::{DealError, ShareEpoch};
+use crate::shares::epochs::ShareEpochs;
+use crate::shares::members::Recipient;
+use crate::shares::seal_kind::SealKind;
+use crate::shares::stored::Plan;
 
 /// The public records that a dealing reads and changes, all from a single view of the state.
 #[derive(Debug, Clone)]
@@ -229,7 +229,9 @@ impl Dealing {
         exclude_missing: bool,
     ) -> Result<Vec<Write>, PlanError> {
         let mut epoch = self.epoch.clone();
-        acknowledged.iter().for_each(|(member, seal)| epoch.acknowledge(*member, *seal));
+        for (member, seal) in acknowledged {
+            epoch.acknowledge(*member, *seal);
+        }
         let (have, wanted) = (epoch.acknowledged(), usize::from(epoch.threshold));
         if have < wanted {
             return Err(PlanError::TooFew { have, wanted });
@@ -263,8 +265,11 @@ pub fn acknowledged(
     seal: SealKind,
 ) -> Option<Write> {
     let mut epochs = epochs.clone();
-    let active = [&mut epochs.complete].into_iter().chain(&mut epochs.pending);
-    let epoch = active.into_iter().find(|epoch| epoch.number == number)?;
+    let epoch = if epochs.complete.number == number {
+        &mut epochs.complete
+    } else {
+        epochs.pending.as_mut().filter(|pending| pending.number == number)?
+    };
     if epoch.holder(member)?.acknowledged == Some(seal) {
         return None;
     }

@@ -19,10 +19,10 @@ use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
 use conclave_proto::peer::{ReleaseShareRequest, ReleaseShareResponse};
 
-use crate::epoch::ShareEpoch;
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 use crate::node::NodeSeal;
+use crate::shares::epoch::ShareEpoch;
 
 /// The validity of a nonce, in milliseconds.
 pub const NONCE_VALID_MS: u64 = 60 * 1000;

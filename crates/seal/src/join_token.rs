@@ -17,8 +17,8 @@ use conclave_proto::seal::{self, JoinPeer, SignedApproval};
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
 
-use crate::approval;
 use crate::ids::DomainId;
+use crate::operator::approval;
 use crate::start_code::StartKeys;
 
 /// The maximum length of the file, in bytes: enough for a token with 64 members, and 16 approvals.

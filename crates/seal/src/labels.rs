@@ -67,11 +67,7 @@ use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::{hkdf, sharing};
 use conclave_planted_bugs::Bug;
 
-use crate::epoch::ShareEpoch;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
-use crate::operator::OperatorKeyRecord;
-use crate::proof::Binding;
-use crate::start_code::Way;
 
 /// The coefficients of a dealing, in the layout of [`sharing::deal`].
 pub(crate) fn share_coefficients(
@@ -124,6 +120,17 @@ pub(crate) fn domain_wrap_key(root: &Key, domain: DomainId, epoch: EpochNumber) 
 
 pub(crate) fn open_proof_key(root: &Key) -> Key {
     hkdf::derive(root, &[b"conclave/open/v1"])
+}
+
+/// The channel binding of a [`proof`](crate::proof) frame.
+#[derive(Debug, Clone, Copy)]
+pub struct Binding<'a> {
+    /// 32 bytes of the connection's TLS exporter.
+    pub exporter: &'a [u8; 32],
+    /// Whether the sender of the frame is the TLS client.
+    pub from_client: bool,
+    /// The name in the sender's certificate.
+    pub name: &'a str,
 }
 
 /// The MAC input of a proof of being open. The name comes last, so no length prefix is needed.
@@ -226,8 +233,8 @@ pub(crate) fn delivery_info(domain: DomainId, epoch: EpochNumber, to: RaftId) ->
     [label, &domain.0, &epoch.bytes(), &to.bytes()].concat()
 }
 
-pub(crate) fn root_key_info(domain: DomainId, to: RaftId, kind: Way) -> Vec<u8> {
-    [b"conclave/root-key/v1", &domain.0[..], &to.bytes(), &[kind as u8]].concat()
+pub(crate) fn root_key_info(domain: DomainId, to: RaftId, join_kind: u8) -> Vec<u8> {
+    [b"conclave/root-key/v1", &domain.0[..], &to.bytes(), &[join_kind]].concat()
 }
 
 /// The message that the requester of a share signs. Even fixed-length fields have a length prefix.
@@ -262,14 +269,10 @@ pub(crate) fn stored_message(
 }
 
 /// The message that the identity key signs for a plan: the encoded dealing and operator key record.
-pub(crate) fn plan_message(
-    domain: DomainId,
-    dealing: &ShareEpoch,
-    operator: &OperatorKeyRecord,
-) -> Vec<u8> {
+pub(crate) fn plan_message(domain: DomainId, dealing: &[u8], operator: &[u8]) -> Vec<u8> {
     let mut message = [b"conclave/plan/v1", &domain.0[..]].concat();
-    push_field(&mut message, &dealing.encode());
-    push_field(&mut message, &operator.encode());
+    push_field(&mut message, dealing);
+    push_field(&mut message, operator);
     message
 }
 

@@ -13,41 +13,36 @@
 //! 5. [`exchange`] and [`node`]: the path of a node from sealed to open.
 //! 6. [`keyring`]: the keys of an open node.
 
-pub mod approval;
 pub mod dealing;
-pub mod delivery;
-pub mod epoch;
-pub mod epochs;
 pub mod exchange;
-pub mod founding;
 pub mod identity_key;
 pub mod ids;
+pub mod init;
 pub mod join_token;
 pub mod keyring;
 pub mod labels;
-pub mod members;
 pub mod node;
 pub mod operator;
-pub mod operator_share;
-mod operator_split;
-pub mod pool;
 pub mod proof;
+pub mod shares;
 pub mod start_code;
-pub mod stored;
-pub mod wrapped;
+
+pub use operator::{approval, pool, share as operator_share};
+pub use shares::{delivery, members, stored};
 
 pub use dealing::{Dealing, Ground};
-pub use delivery::Delivery;
-pub use epoch::{DealtShare, ShareEpoch};
-pub use epochs::{Dealings, ShareEpochs};
-pub use founding::{Founding, FoundingInput, found};
 pub use identity_key::IdentityKey;
 pub use ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
+pub use init::{Founding, FoundingInput, found};
 pub use join_token::JoinToken;
 pub use keyring::Keyring;
 pub use node::{Effect, NodeSeal, SealState};
+pub use operator::share::{OperatorShareText, OperatorSplit};
 pub use operator::{OperatorKey, OperatorKeyRecord};
-pub use operator_share::{OperatorShareText, OperatorSplit};
+pub use shares::delivery::Delivery;
+pub use shares::epoch::{DealtShare, ShareEpoch};
+pub use shares::epochs::{Dealings, ShareEpochs};
+pub use shares::seal_kind::SealKind;
+pub use shares::stored::{Plan, StoredShare};
+pub use shares::wrapped::WrappedShare;
 pub use start_code::{StartCode, StartKeys};
-pub use stored::{Plan, StoredShare};
-pub use wrapped::{SealKind, WrappedShare};

@@ -12,6 +12,7 @@ use conclave_crypto::{Key, hmac_sha256};
 
 use crate::ids::EpochNumber;
 use crate::labels;
+pub use crate::labels::Binding;
 
 /// The maximum number of root keys at a time: the old key and the new key during a dealing, and the
 /// key of an abandoned dealing. Without current records, a node cannot tell an abandoned dealing
@@ -24,17 +25,6 @@ const SLOT_LEN: usize = 8 + 32;
 pub const FRAME_LEN: usize = ROOTS_MAX * SLOT_LEN;
 /// The label of the TLS exporter; there is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-open";
-
-/// The channel binding of a frame.
-#[derive(Debug, Clone, Copy)]
-pub struct Binding<'a> {
-    /// 32 bytes of the connection's TLS exporter.
-    pub exporter: &'a [u8; 32],
-    /// Whether the sender of the frame is the TLS client.
-    pub from_client: bool,
-    /// The name in the sender's certificate.
-    pub name: &'a str,
-}
 
 /// The root keys that a node holds. Without any, the node is sealed.
 #[derive(Debug, Default)]
@@ -99,17 +89,19 @@ impl HeldRoots {
         binding: &Binding<'_>,
         is_active: impl Fn(EpochNumber) -> bool,
     ) -> bool {
-        frame.chunks_exact(SLOT_LEN).any(|slot| {
+        for slot in frame.chunks_exact(SLOT_LEN) {
             let (epoch, tag) = slot.split_at(8);
-            self.0.iter().filter(|(held, _)| is_active(**held)).any(|(held, root)| {
-                held.bytes() == epoch
-                    && hmac_sha256_verify(
-                        &labels::open_proof_key(root),
-                        &labels::open_proof(binding),
-                        tag,
-                    )
-            })
-        })
+            for (held, root) in &self.0 {
+                if !is_active(*held) || held.bytes() != epoch {
+                    continue;
+                }
+                let key = labels::open_proof_key(root);
+                if hmac_sha256_verify(&key, &labels::open_proof(binding), tag) {
+                    return true;
+                }
+            }
+        }
+        false
     }
 }
 

@@ -157,7 +157,7 @@ pub fn encrypt_root_key(
     let mut message = RootKey { epoch: epoch.0, key, start_code };
     let plaintext = Zeroizing::new(message.encode_to_vec());
     message.key.zeroize();
-    let info = labels::root_key_info(domain, to, kind);
+    let info = labels::root_key_info(domain, to, kind as u8);
     let encrypted = hpke::hpke_seal(process_key, &info, &[], &plaintext, entropy)?;
     let proof = identity.sign(&[&info[..], &encrypted].concat());
     Ok(SignedRootKey { encrypted, proof }.encode_to_vec())
@@ -175,7 +175,7 @@ pub fn decrypt_root_key(
 ) -> Result<(EpochNumber, Key), RootKeyError> {
     let refused = RootKeyError::Hpke(HpkeError::NotAuthentic);
     let signed = SignedRootKey::decode(signed).map_err(|_| refused)?;
-    let info = labels::root_key_info(domain, to, kind);
+    let info = labels::root_key_info(domain, to, kind as u8);
     known.check(&signed.proof, &[&info[..], &signed.encrypted].concat())?;
     let plaintext = hpke::hpke_open(process_key, &info, &[], &signed.encrypted)?;
     let mut message = RootKey::decode(plaintext.expose()).map_err(|_| refused)?;

@@ -39,14 +39,14 @@ impl Keyring {
     /// # Errors
     /// [`EntryError`].
     //> open_entry decrypt_entry
-    pub fn open_entry(&self, sealed: &SealedEntry) -> Result<OpenedEntry, EntryError> {
-        let number = sealed.key;
+    pub fn open_entry(&self, encrypted: &SealedEntry) -> Result<OpenedEntry, EntryError> {
+        let number = encrypted.key;
         let key = self.secrets.audit.get(&number).ok_or(EntryError::UnknownKey { key: number })?;
-        let opening = aead::open(key, &labels::audit_aad(self.domain, number), &sealed.sealed)
+        let opening = aead::open(key, &labels::audit_aad(self.domain, number), &encrypted.sealed)
             .map_err(|_| EntryError::NotAuthentic { key: number })?;
         let opening = Opening::decode(opening.expose()).map_err(|_| EntryError::Encoding)?;
         let salt = opening.salt.as_slice().try_into().map_err(|_| EntryError::Encoding)?;
-        if conclave_audit::commitment(&salt, &opening.entry)[..] != sealed.commitment[..] {
+        if conclave_audit::commitment(&salt, &opening.entry)[..] != encrypted.commitment[..] {
             return Err(EntryError::Commitment);
         }
         let entry =

@@ -11,12 +11,12 @@ use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
 
 use super::{Keyring, RecordError, Secrets, decrypt_blob};
-use crate::epoch::ShareEpochError;
-use crate::epochs::ShareEpochs;
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber};
 use crate::labels;
 use crate::operator::OperatorKeyRecord;
+use crate::shares::epoch::ShareEpochError;
+use crate::shares::epochs::ShareEpochs;
 
 /// The number of record ids per listing.
 const PAGE_LEN: usize = 256;

@@ -12,7 +12,7 @@
 //!
 //! For the replacement of the root key, which rewraps the existing epochs, see [`crate::dealing`].
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::secret::Key;
@@ -20,11 +20,13 @@ use conclave_proto::record;
 use conclave_store::{GuardDigest, Kind, ReadError, RecordId, View, Write};
 use prost::Message;
 
+use super::key_epochs::DOMAIN_KEYS;
+pub use super::key_epochs::DomainKeyEpochs;
 use super::load::encode_secret_key;
-use super::resealing::NothingOlder;
+use super::reencryption::NothingOlder;
 use super::{Keyring, encrypt_blob, wrap_domain_key};
 
-use crate::epochs::ShareEpochs;
+use crate::shares::epochs::ShareEpochs;
 
 /// The maximum number of domain key epochs at a time. More than two exist only while rotations
 /// outpace re-encryption.
@@ -38,19 +40,7 @@ pub const DOMAIN_KEYS_MAX: usize = 16;
 /// and the rotation was decided at most 5 s before its timestamp.
 pub const RETIRE_AFTER_MS: u64 = 45_000;
 
-const DOMAIN_KEYS: RecordId = RecordId::singleton(Kind::DomainKeys);
 const SHARE_EPOCH: RecordId = RecordId::singleton(Kind::ShareEpoch);
-
-/// The public part of the domain-keys record.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DomainKeyEpochs {
-    /// The epoch that encrypts new data.
-    pub current: u32,
-    /// The epochs that only decrypt, in ascending order.
-    pub older: Vec<u32>,
-    /// The start of the current epoch, in milliseconds of cluster time. 0 for the first epoch.
-    pub since_ms: u64,
-}
 
 /// The txn of a rotation or a retirement.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -61,24 +51,6 @@ pub struct DomainKeyChange {
     pub writes: Vec<Write>,
     /// The epochs after the commit.
     pub epochs: DomainKeyEpochs,
-}
-
-impl DomainKeyEpochs {
-    /// Reads the epochs from `view`. Returns `None` if the record is missing or cannot be decoded.
-    ///
-    /// # Errors
-    /// [`ReadError`] if the disk read fails.
-    pub fn read(view: &dyn View) -> Result<Option<Self>, ReadError> {
-        let record = view.blob(&DOMAIN_KEYS)?.map(|blob| record::DomainKeys::decode(&*blob));
-        Ok(record.and_then(Result::ok).map(|record| Self::from_record(&record)))
-    }
-
-    fn from_record(record: &record::DomainKeys) -> Self {
-        let current = record.current;
-        let older: BTreeSet<u32> =
-            record.wraps.iter().map(|wrap| wrap.epoch).filter(|&epoch| epoch != current).collect();
-        Self { current, older: older.into_iter().collect(), since_ms: record.since_ms }
-    }
 }
 
 impl Keyring {

@@ -1,10 +1,10 @@
 //! The errors of the seal state machine.
 
-use crate::epoch::{CombineError, ShareError};
 use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
-use crate::pool::PoolError;
-use crate::stored::STORED_SHARE_LEN_MAX;
-use crate::wrapped::UnwrapError;
+use crate::operator::pool::PoolError;
+use crate::shares::epoch::{CombineError, ShareError};
+use crate::shares::stored::STORED_SHARE_LEN_MAX;
+use crate::shares::wrapped::UnwrapError;
 
 /// Operator shares did not unseal the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]

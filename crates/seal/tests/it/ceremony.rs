@@ -1,39 +1,24 @@
-//! The path from init to an open node, and the operations of the keyring.
+//! The path from init to an open node, and later dealings.
 
-use conclave_audit::VerifierKey;
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::secret::Key;
-use conclave_proto::audit::{Entry, Outcome};
-use conclave_proto::{record, seal};
+use conclave_proto::seal;
 use conclave_seal::delivery::DeliveryError;
-use conclave_seal::keyring::{ANSWER_LEN_MAX, AnswerError, EntryError, KeyringError, RecordError};
+use conclave_seal::keyring::KeyringError;
 use conclave_seal::members::MembersError;
 use conclave_seal::node::{StoreShareError, UnsealError};
-use conclave_seal::wrapped::UnwrapError;
+use conclave_seal::shares::wrapped::UnwrapError;
 use conclave_seal::{
     Dealing, DealtShare, Effect, EpochNumber, FoundingInput, Keyring, NodeSeal, Plan, RaftId,
     SealKind, SealState, ShareEpochs, StoredShare, dealing, delivery, found,
 };
-use conclave_store::{Kind, RecordId, View};
+use conclave_store::{Kind, RecordId};
 use prost::Message;
 
 use crate::fixture::{
-    ACCOUNT, DOMAIN, SEED, TestDomain, dealing_inputs, enrolment, input, member, name, recipients,
+    DOMAIN, SEED, TestDomain, dealing_inputs, enrolment, entropy, input, member, name, recipients,
     store,
 };
-
-fn entropy() -> SeededEntropy {
-    SeededEntropy::from_number(77)
-}
-
-fn entry() -> Entry {
-    Entry {
-        action: "Init".to_owned(),
-        principal: "alice".to_owned(),
-        outcome: Outcome::Success.into(),
-        ..Entry::default()
-    }
-}
 
 fn unseal(fixture: &TestDomain, node: &mut NodeSeal) -> Vec<Effect> {
     let threshold = usize::from(fixture.operator_record().split.threshold());
@@ -388,31 +373,6 @@ fn a_node_unsealed_too_early_says_what_it_waits_for() {
     assert!(node.waits_for().contains("replace the node"));
 }
 
-#[test]
-fn the_keyring_read_from_the_records_is_the_initial_keyring() {
-    let fixture = TestDomain::new(3, 2, 3);
-    let initial = &fixture.init.keyring;
-    let opened = Keyring::open(initial.root(), &fixture.store).unwrap();
-    assert!(opened.refreshed(&fixture.store).unwrap().is_none());
-    assert!(initial.refreshed(&fixture.store).unwrap().is_some());
-
-    let alice = opened.name_id(Kind::Principal, ACCOUNT, "alice");
-    assert_eq!(alice, initial.name_id(Kind::Principal, ACCOUNT, "alice"));
-    let blob = fixture.store.blob(&alice).unwrap().expect("the first operator is a principal");
-    let principal =
-        record::Principal::decode(opened.open_record(&alice, &blob).unwrap().expose()).unwrap();
-    assert_eq!(principal.roles, [i32::from(record::Role::Operator)]);
-
-    let sealed = initial.seal_entry(&entry(), &mut entropy());
-    assert_eq!(opened.open_entry(&sealed).unwrap().entry, entry());
-    let key: VerifierKey = fixture.init.verifier_key.parse().unwrap();
-    assert_eq!(*key.key(), opened.audit_signing_key().verifying_key());
-    assert_eq!(key.name(), "conclave/example.org/eu-1");
-
-    let wrong = Key::from_slice(&[1; 32]).unwrap();
-    assert!(matches!(Keyring::open(&wrong, &fixture.store), Err(KeyringError::OtherRoot)));
-}
-
 /// Every record of the init txn is public, or is encrypted for the right record id.
 #[test]
 fn the_init_txn_writes_each_record_once_and_nothing_secret_in_clear() {
@@ -427,58 +387,6 @@ fn the_init_txn_writes_each_record_once_and_nothing_secret_in_clear() {
     for write in writes.iter().filter(|write| !write.record.kind().is_public()) {
         fixture.init.keyring.open_record(&write.record, write.blob().unwrap()).unwrap();
     }
-}
-
-#[test]
-fn a_record_opens_under_its_own_id_and_in_its_own_domain_only() {
-    let keyring = TestDomain::new(1, 1, 1).init.keyring;
-    let id = RecordId::new(Kind::Key, [4; 16]);
-    let blob = keyring.seal_record(&id, b"content", &mut entropy());
-    assert!(keyring.open_record(&id, &blob).unwrap().ct_eq(b"content"));
-
-    for other in [RecordId::new(Kind::Alias, [4; 16]), RecordId::new(Kind::Key, [5; 16])] {
-        let refused = keyring.open_record(&other, &blob).unwrap_err();
-        assert_eq!(refused, RecordError::NotAuthentic { record: other });
-    }
-    let elsewhere = found(&input(1, 1, 1), &mut SeededEntropy::from_number(9)).unwrap().keyring;
-    assert!(elsewhere.open_record(&id, &blob).is_err());
-}
-
-#[test]
-fn name_ids_and_idempotency_keys_are_unambiguous() {
-    let keyring = TestDomain::new(1, 1, 1).init.keyring;
-    let id = |kind, account, name| keyring.name_id(kind, account, name);
-    assert_ne!(id(Kind::Alias, "1", "2x"), id(Kind::Alias, "12", "x"));
-    assert_ne!(id(Kind::Alias, "1", "x").id(), id(Kind::Principal, "1", "x").id());
-
-    let token = keyring.token("alice", "r1");
-    assert_ne!(token, keyring.token("alicer", "1"));
-    let key_id = keyring.derived_key_id(&token);
-    assert_eq!((key_id[6] >> 4, key_id[8] >> 6), (4, 2));
-    assert_eq!(key_id, keyring.derived_key_id(&token));
-
-    let answer = [7; ANSWER_LEN_MAX];
-    let sealed = keyring.seal_answer(&token, &answer, &mut entropy()).unwrap();
-    assert_eq!(sealed.len(), 256);
-    assert!(keyring.open_answer(&token, &sealed).unwrap().ct_eq(&answer));
-    let other = keyring.token("alice", "r2");
-    assert_eq!(keyring.open_answer(&other, &sealed).unwrap_err(), AnswerError::NotAuthentic);
-    assert!(keyring.seal_answer(&token, &[0; ANSWER_LEN_MAX + 1], &mut entropy()).is_err());
-}
-
-#[test]
-fn an_audit_entry_opens_under_its_own_key_and_fits_its_commitment() {
-    let keyring = TestDomain::new(1, 1, 1).init.keyring;
-    let mut sealed = keyring.seal_entry(&entry(), &mut entropy());
-    assert_eq!(keyring.open_entry(&sealed).unwrap().entry, entry());
-
-    sealed.commitment[0] ^= 1;
-    assert_eq!(keyring.open_entry(&sealed).unwrap_err(), EntryError::Commitment);
-    sealed.key = 2;
-    assert_eq!(keyring.open_entry(&sealed).unwrap_err(), EntryError::UnknownKey { key: 2 });
-    sealed.key = 1;
-    sealed.sealed[30] ^= 1;
-    assert_eq!(keyring.open_entry(&sealed).unwrap_err(), EntryError::NotAuthentic { key: 1 });
 }
 
 #[test]

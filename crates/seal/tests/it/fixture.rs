@@ -19,6 +19,10 @@ pub(crate) const DOMAIN: DomainId =
 pub(crate) const SEED: u64 = 1;
 pub(crate) const ACCOUNT: &str = "000000000042";
 
+pub(crate) fn entropy() -> SeededEntropy {
+    SeededEntropy::from_number(77)
+}
+
 pub(crate) fn enrolment(raft_id: u64) -> HpkePrivateKey {
     HpkePrivateKey::generate(&mut SeededEntropy::from_number(1_000_000 + raft_id))
 }

@@ -8,6 +8,7 @@ mod failed_dealings;
 mod fixture;
 mod golden;
 mod joining;
+mod keyring;
 mod operators;
 mod rotation;
 mod theft;

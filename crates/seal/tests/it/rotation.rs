@@ -7,7 +7,7 @@ use conclave_crypto::Key;
 use conclave_crypto::entropy::{Entropy, SeededEntropy};
 use conclave_proto::audit::SealedEntry;
 use conclave_proto::record;
-use conclave_seal::keyring::resealing::{NothingOlder, PAGE_RECORDS_MAX, Walk, sealed_epoch};
+use conclave_seal::keyring::reencryption::{NothingOlder, PAGE_RECORDS_MAX, Walk, sealed_epoch};
 use conclave_seal::keyring::rotation::{
     DOMAIN_KEYS_MAX, DomainKeyChange, DomainKeyEpochs, DomainKeyError, RETIRE_AFTER_MS,
 };

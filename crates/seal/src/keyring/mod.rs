@@ -9,8 +9,9 @@
 
 mod entries;
 mod import_token;
+mod key_epochs;
 mod load;
-pub mod resealing;
+pub mod reencryption;
 pub mod rotation;
 
 use std::collections::BTreeMap;
@@ -27,15 +28,16 @@ use prost::Message;
 pub use entries::{EntryError, OpenedEntry};
 pub use import_token::ImportTokenError;
 pub use load::KeyringError;
+pub use reencryption as resealing;
 
-use crate::delivery::Delivery;
-use crate::epoch::ShareEpoch;
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber};
 use crate::labels;
-use crate::members::Recipient;
 use crate::operator::OperatorKeyRecord;
-use crate::stored::Plan;
+use crate::shares::delivery::Delivery;
+use crate::shares::epoch::ShareEpoch;
+use crate::shares::members::Recipient;
+use crate::shares::stored::Plan;
 
 /// The format version of encrypted records.
 pub const ENCRYPTED_RECORD_FORMAT: u32 = 1;
@@ -223,9 +225,9 @@ impl Keyring {
         let aad = labels::idempotency_record_aad(self.domain, self.current, idempotency_key);
         let key =
             self.domain_keys.get(&self.current).expect("checked when the keyring was created");
-        let mut sealed = self.current.to_be_bytes().to_vec();
-        sealed.extend_from_slice(&aead::seal(key, entropy, &aad, plaintext));
-        Ok(sealed)
+        let mut encrypted = self.current.to_be_bytes().to_vec();
+        encrypted.extend_from_slice(&aead::seal(key, entropy, &aad, plaintext));
+        Ok(encrypted)
     }
 
     /// Decrypts the output of [`Keyring::encrypt_idempotency_record`].
@@ -237,13 +239,14 @@ impl Keyring {
     pub fn open_answer(
         &self,
         idempotency_key: &[u8; 32],
-        sealed: &[u8],
+        encrypted: &[u8],
     ) -> Result<Secret, AnswerError> {
-        let (epoch, sealed) = sealed.split_first_chunk::<4>().ok_or(AnswerError::NotAuthentic)?;
+        let (epoch, ciphertext) =
+            encrypted.split_first_chunk::<4>().ok_or(AnswerError::NotAuthentic)?;
         let epoch = u32::from_be_bytes(*epoch);
         let key = self.domain_keys.get(&epoch).ok_or(AnswerError::UnknownEpoch { epoch })?;
         let aad = labels::idempotency_record_aad(self.domain, epoch, idempotency_key);
-        aead::open(key, &aad, sealed).map_err(|_| AnswerError::NotAuthentic)
+        aead::open(key, &aad, ciphertext).map_err(|_| AnswerError::NotAuthentic)
     }
 }
 

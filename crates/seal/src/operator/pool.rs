@@ -6,8 +6,8 @@
 use conclave_crypto::sharing::{self, Share};
 
 use crate::ids::{DomainId, OperatorGeneration};
+use crate::operator::share::{OperatorShare, ShareTextError};
 use crate::operator::{OperatorKey, OperatorKeyRecord};
-use crate::operator_share::{OperatorShare, ShareTextError};
 
 /// The lifetime of the pool after the first share, in milliseconds: long enough for a ceremony, and
 /// short enough that forgotten shares do not linger.

@@ -12,12 +12,12 @@ use conclave_proto::seal;
 use prost::Message;
 use zeroize::Zeroizing;
 
-use crate::epoch::{DealtShare, ShareEpoch, ShareEpochError};
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 use crate::operator::{OperatorKeyRecord, OperatorKeyRecordError};
-use crate::wrapped::{WrappedShare, WrappedShareError};
+use crate::shares::epoch::{DealtShare, ShareEpoch, ShareEpochError};
+use crate::shares::wrapped::{WrappedShare, WrappedShareError};
 
 /// The maximum length of a share file, in bytes. A full chain of identity keys takes 24 KiB and
 /// appears three times: in the current and the previous operator key record, and in the proof.
@@ -42,7 +42,8 @@ impl Plan {
         domain: DomainId,
         identity: &IdentityKey,
     ) -> Self {
-        let proof = identity.sign(&labels::plan_message(domain, &dealing, &operator));
+        let proof =
+            identity.sign(&labels::plan_message(domain, &dealing.encode(), &operator.encode()));
         Self { dealing, operator, proof }
     }
 
@@ -61,22 +62,31 @@ impl Plan {
     /// # Errors
     /// [`NotProven`].
     pub fn check(&self, domain: DomainId, known: DomainId) -> Result<(), NotProven> {
-        let message = labels::plan_message(domain, &self.dealing, &self.operator);
+        let message = labels::plan_message(domain, &self.dealing.encode(), &self.operator.encode());
         known.check(&self.proof, &message)
     }
 
     /// Whether both plans have an operator generation in common, and agree on the key of every
     /// common generation.
     pub(crate) fn has_operators_of(&self, other: &Self) -> bool {
-        let pairs =
-            self.operator.each().flat_map(|own| other.operator.each().map(move |it| (own, it)));
-        let mut common = pairs.filter(|(own, it)| own.generation == it.generation).peekable();
-        common.peek().is_some() && common.all(|(own, it)| own.is_same_key(it))
+        let mut has_common = false;
+        for own in self.operator.each() {
+            for theirs in other.operator.each() {
+                if own.generation != theirs.generation {
+                    continue;
+                }
+                if !own.is_same_key(theirs) {
+                    return false;
+                }
+                has_common = true;
+            }
+        }
+        has_common
     }
 
     /// The hash of the signed message.
     pub(crate) fn digest(&self, domain: DomainId) -> [u8; 32] {
-        sha256(&[&labels::plan_message(domain, &self.dealing, &self.operator)])
+        sha256(&[&labels::plan_message(domain, &self.dealing.encode(), &self.operator.encode())])
     }
 
     pub(crate) fn proof(&self) -> &[u8] {

@@ -12,8 +12,8 @@ use prost::Message;
 
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
-use crate::members::MEMBERS_MAX;
-use crate::wrapped::SealKind;
+use crate::shares::members::MEMBERS_MAX;
+use crate::shares::seal_kind::SealKind;
 
 /// The secrets that a holder gets from a dealing.
 #[derive(Debug)]

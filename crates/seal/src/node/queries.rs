@@ -5,12 +5,13 @@ use std::collections::BTreeMap;
 use conclave_crypto::sharing::Share;
 
 use super::{NodeSeal, SealState, Secrets};
-use crate::epoch::ShareEpoch;
-use crate::epochs::ShareEpochs;
 use crate::ids::{EpochNumber, RaftId};
 use crate::operator::OperatorKeyRecord;
-use crate::stored::StoredShare;
-use crate::wrapped::{SealKind, Wrap, WrappedShare};
+use crate::shares::epoch::ShareEpoch;
+use crate::shares::epochs::ShareEpochs;
+use crate::shares::seal_kind::SealKind;
+use crate::shares::stored::StoredShare;
+use crate::shares::wrapped::{Wrap, WrappedShare};
 
 impl NodeSeal {
     /// The current state.
@@ -187,5 +188,20 @@ impl NodeSeal {
                 SealKind::Pkcs11 => "waiting for its HSM".to_owned(),
             },
         }
+    }
+
+    /// The newest active and opened epoch that was dealt after a theft, or 0.
+    ///
+    /// Older root keys must never be trusted again, even if the records list them as active. The
+    /// thief has the older key, and may have isolated this node and forged the records.
+    //> since_theft trusted_epoch_min
+    pub fn since_theft(&self) -> EpochNumber {
+        for (&epoch, stored) in self.shares.iter().rev() {
+            let is_active = self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
+            if stored.after_theft && is_active && self.secrets.opened.contains(&epoch) {
+                return epoch;
+            }
+        }
+        EpochNumber(0)
     }
 }

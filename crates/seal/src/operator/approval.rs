@@ -13,8 +13,8 @@ use prost::Message;
 use crate::ids::{DomainId, RaftId};
 use crate::labels;
 use crate::operator::OperatorKeyRecord;
-use crate::operator_share::OperatorShare;
-use crate::operator_split::OPERATOR_SHARES_MAX;
+use crate::operator::share::OperatorShare;
+use crate::operator::split::OPERATOR_SHARES_MAX;
 
 pub use conclave_proto::seal::approval::Action;
 

@@ -9,11 +9,11 @@ use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey};
 use conclave_crypto::secret::Key;
 use conclave_proto::peer;
 
-use crate::epoch::{DealtShare, ShareError};
 use crate::ids::{DomainId, RaftId};
 use crate::labels;
-use crate::members::Recipient;
-use crate::stored::{Plan, PlanParseError};
+use crate::shares::epoch::{DealtShare, ShareError};
+use crate::shares::members::Recipient;
+use crate::shares::stored::{Plan, PlanParseError};
 
 /// The root key of a dealing, encrypted to one member.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -11,9 +11,9 @@ use conclave_crypto::secret::Key;
 use conclave_proto::record;
 use prost::Message;
 
-use crate::epoch::{ShareEpoch, ShareEpochError};
 use crate::ids::{DomainId, EpochNumber, RaftId};
-use crate::stored::StoredShare;
+use crate::shares::epoch::{ShareEpoch, ShareEpochError};
+use crate::shares::stored::StoredShare;
 
 /// The validated share-epoch record.
 #[derive(Debug, Clone, PartialEq, Eq)]

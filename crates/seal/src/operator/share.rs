@@ -23,7 +23,7 @@ use zeroize::{Zeroize, Zeroizing};
 use crate::ids::{DomainId, OperatorGeneration};
 use crate::labels;
 use crate::operator::OperatorKey;
-pub use crate::operator_split::{OPERATOR_SHARES_MAX, OperatorSplit, SplitError};
+pub use crate::operator::split::{OPERATOR_SHARES_MAX, OperatorSplit, SplitError};
 
 /// The maximum length of a share's text, in bytes. A share has about 115 bytes, so two shares
 /// exceed the limit.

@@ -20,7 +20,7 @@ use prost::Message;
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration};
 use crate::labels;
-use crate::operator_split::{OperatorSplit, SplitError};
+use crate::operator::split::{OperatorSplit, SplitError};
 
 /// The operator key of one generation.
 #[derive(Debug)]

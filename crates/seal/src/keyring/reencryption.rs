@@ -12,7 +12,7 @@ use conclave_proto::record;
 use conclave_store::{GuardDigest, Kind, ReadError, RecordId, View, Write};
 use prost::Message;
 
-use super::rotation::DomainKeyEpochs;
+use super::key_epochs::DomainKeyEpochs;
 use super::{Keyring, RecordError};
 
 /// The maximum number of records per page. Reading a page blocks the application of log entries.
@@ -171,14 +171,15 @@ impl Keyring {
     //> seal_again reencrypt_records
     pub fn seal_again(
         &self,
-        older: &[Older],
+        stale: &[Older],
         entropy: &mut dyn Entropy,
     ) -> Result<Vec<Write>, RecordError> {
-        let again = older.iter().map(|Older { id, blob, .. }| {
+        let mut writes = Vec::with_capacity(stale.len());
+        for Older { id, blob, .. } in stale {
             let plaintext = self.open_record(id, blob)?;
-            Ok(Write::put(*id, self.seal_record(id, plaintext.expose(), entropy)))
-        });
-        again.collect()
+            writes.push(Write::put(*id, self.seal_record(id, plaintext.expose(), entropy)));
+        }
+        Ok(writes)
     }
 }
 

@@ -11,10 +11,11 @@ use conclave_crypto::sharing::Share;
 use conclave_proto::seal;
 use prost::Message;
 
-use crate::epoch::{ShareEpoch, ShareError};
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::labels;
 use crate::operator::{OperatorKey, OperatorKeyRecord};
+use crate::shares::epoch::{ShareEpoch, ShareError};
+use crate::shares::seal_kind::SealKind;
 
 const FORMAT: u32 = 1;
 /// The generation in the associated data of a share that no operator key wraps.
@@ -22,30 +23,6 @@ const NO_GENERATION: OperatorGeneration = OperatorGeneration(0);
 
 /// The maximum length of an encoded wrapped share, in bytes. A typical share has about 120.
 pub const WRAPPED_SHARE_LEN_MAX: usize = 512;
-
-/// The mechanism that protects a node's share at rest.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum SealKind {
-    /// Operators enter their shares at every start.
-    Operator,
-    /// A hardware security module, accessed through PKCS#11.
-    Pkcs11,
-}
-
-impl SealKind {
-    /// The name of the seal in files, records and the status output.
-    pub fn as_str(self) -> &'static str {
-        match self {
-            Self::Operator => "operator",
-            Self::Pkcs11 => "pkcs11",
-        }
-    }
-
-    /// The inverse of [`SealKind::as_str`].
-    pub fn parse(name: &str) -> Option<Self> {
-        [Self::Operator, Self::Pkcs11].into_iter().find(|kind| kind.as_str() == name)
-    }
-}
 
 /// A wrapped share, validated as far as possible without unwrapping.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -18,17 +18,17 @@ use conclave_store::{GuardDigest, Kind, RecordId, Write};
 use prost::Message;
 
 use crate::dealing::deliver;
-use crate::delivery::Delivery;
-use crate::epoch::{DealError, ShareEpoch};
-use crate::epochs::ShareEpochs;
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, OperatorGeneration, RaftId};
 use crate::keyring::Keyring;
-use crate::members::{MembersError, recipients};
+use crate::operator::share::{self as operator_share, OperatorShareText, OperatorSplit};
 use crate::operator::{OperatorKey, OperatorKeyRecord};
-use crate::operator_share::{self, OperatorShareText, OperatorSplit};
-use crate::stored::Plan;
-use crate::wrapped::SealKind;
+use crate::shares::delivery::Delivery;
+use crate::shares::epoch::{DealError, ShareEpoch};
+use crate::shares::epochs::ShareEpochs;
+use crate::shares::members::{MembersError, recipients};
+use crate::shares::seal_kind::SealKind;
+use crate::shares::stored::Plan;
 
 /// The maximum length of a domain name, in bytes. The name takes the place of the region in ARNs.
 pub const DOMAIN_NAME_LEN_MAX: usize = 32;
@@ -127,7 +127,9 @@ pub fn found(
 
     // The txn is committed only after all members have stored their shares.
     let mut complete = epoch.clone();
-    input.members.iter().for_each(|(it, seal)| complete.acknowledge(RaftId(it.raft_id), *seal));
+    for (member, seal) in &input.members {
+        complete.acknowledge(RaftId(member.raft_id), *seal);
+    }
     let epochs = ShareEpochs { complete, pending: None, owes_rotation: false };
     let mut records = public_records(input, domain, &epochs, &operator_record, &verifier_key);
     let keys = keyring.records(entropy);

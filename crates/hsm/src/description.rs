@@ -1,0 +1,31 @@
+//! The description of a token, for logs and the status output.
+
+use std::fmt;
+
+use cryptoki::slot::TokenInfo;
+
+/// The identifying fields of a token's `CK_TOKEN_INFO`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields of `CK_TOKEN_INFO`")]
+pub struct TokenDescription {
+    pub label: String,
+    pub serial: String,
+    pub manufacturer: String,
+    pub model: String,
+}
+
+impl fmt::Display for TokenDescription {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { label, serial, manufacturer, model } = self;
+        write!(f, "{label} ({manufacturer} {model}, serial {serial})")
+    }
+}
+
+pub(crate) fn describe(info: &TokenInfo) -> TokenDescription {
+    TokenDescription {
+        label: info.label().to_owned(),
+        serial: info.serial_number().to_owned(),
+        manufacturer: info.manufacturer_id().to_owned(),
+        model: info.model().to_owned(),
+    }
+}

@@ -1,0 +1,162 @@
+//! The seal state machine of a node: sealed → share-ready → open.
+//!
+//! [`NodeSeal`] does no I/O. The caller reports events, and executes the returned [`SealEffect`]s
+//! in order. [`SealEffect::PersistShare`] must be durable *before* the caller acknowledges
+//! anything. If the write fails, the caller stops the node or calls
+//! [`NodeSeal::on_persist_failed`]. Only the persisted shares and the applied records survive a
+//! crash, and [`NodeSeal::new`] restarts from there.
+//!
+//! Two rules decide when a share is deleted:
+//! - The share of a plan stays until a newer dealing is committed or has begun, because the node
+//!   cannot know whether the plan was committed.
+//! - The share of an older dealing stays until a newer dealing is complete, *and* the node has its
+//!   new share or is not a holder.
+//!
+//! The records of a sealed node may be old, so a sealed node collects shares for every dealing on
+//! its disk. An open node collects shares for the active dealings and for later dealings: once a
+//! dealing is committed, a node without the new root key is locked out of Raft.
+
+mod errors;
+mod queries;
+mod share_files;
+mod unseal;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_crypto::secret::Key;
+use conclave_crypto::sharing::Share;
+
+pub use errors::{CollectError, StoreShareError, UnsealError};
+
+use crate::ids::{DomainId, EpochNumber, RaftId};
+use crate::operator::OperatorKeyRecord;
+use crate::operator::pool::OperatorSharePool;
+use crate::shares::epochs::ShareEpochs;
+use crate::shares::stored::StoredShare;
+
+/// The progress of a node towards the root key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum SealState {
+    /// The node has not unwrapped its share.
+    Sealed,
+    /// The node has unwrapped its share, and requests the shares of the peers.
+    ShareReady,
+    /// The node has the root key.
+    Open,
+}
+
+impl SealState {
+    /// The name of the state in the status output.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Sealed => "sealed",
+            Self::ShareReady => "share-ready",
+            Self::Open => "open",
+        }
+    }
+}
+
+/// An action that the caller must execute.
+#[derive(Debug)]
+#[expect(missing_docs, reason = "the variants describe their fields")]
+//> Effect SealEffect
+pub enum Effect {
+    /// Write the file `shares/<epoch>`, durably.
+    PersistShare { epoch: EpochNumber, bytes: Vec<u8> },
+    /// Delete the file `shares/<epoch>`.
+    DeleteShare { epoch: EpochNumber },
+    /// Open the keyring with the reconstructed root key of `epoch`.
+    Opened { epoch: EpochNumber, root: Key },
+    /// Drop the keyring, because the node is no longer a member.
+    DropKeyring,
+}
+
+/// The seal state of a node in a domain.
+#[derive(Debug)]
+pub struct NodeSeal {
+    domain: DomainId,
+    me: RaftId,
+    name: String,
+    /// The wrapped shares on the disk.
+    shares: BTreeMap<EpochNumber, StoredShare>,
+    /// The committed records, as far as this node has applied them.
+    epochs: Option<ShareEpochs>,
+    operator: Option<OperatorKeyRecord>,
+    pool: OperatorSharePool,
+    /// Whether an operator has sealed the node. The HSM is not used until operators unseal the
+    /// node.
+    operator_sealed: bool,
+    secrets: Secrets,
+}
+
+/// The secrets that a restart or a wipe erases.
+#[derive(Debug, Default)]
+struct Secrets {
+    /// The node's own unwrapped and verified shares, of active dealings and of plans.
+    own: BTreeMap<EpochNumber, Share>,
+    /// The verified shares of peers. Wiped as soon as the root key is reconstructed.
+    collected: BTreeMap<EpochNumber, BTreeMap<RaftId, Share>>,
+    /// The dealings whose root key the caller has.
+    opened: BTreeSet<EpochNumber>,
+    /// The secrets that encrypt the disk keys in the share files.
+    disk_secrets: BTreeMap<EpochNumber, Key>,
+}
+
+impl Secrets {
+    /// Wipes the shares and disk secrets of the matching dealings.
+    fn wipe_epochs(&mut self, is_gone: impl Fn(&EpochNumber) -> bool) {
+        self.own.retain(|number, _| !is_gone(number));
+        self.disk_secrets.retain(|number, _| !is_gone(number));
+        self.collected.retain(|number, _| !is_gone(number));
+    }
+}
+
+impl NodeSeal {
+    /// A sealed node called `name`, with the shares found on its disk.
+    pub fn new(
+        domain: DomainId,
+        me: RaftId,
+        name: String,
+        shares: impl IntoIterator<Item = StoredShare>,
+    ) -> Self {
+        let shares =
+            shares.into_iter().map(|stored| (stored.plan.dealing.number, stored)).collect();
+        Self {
+            domain,
+            me,
+            name,
+            shares,
+            epochs: None,
+            operator: None,
+            pool: OperatorSharePool::default(),
+            operator_sealed: false,
+            secrets: Secrets::default(),
+        }
+    }
+
+    /// Handles an applied operator key record.
+    //> operator_key_changed on_operator_key_changed
+    pub fn operator_key_changed(&mut self, record: OperatorKeyRecord) {
+        self.operator = Some(record);
+    }
+
+    /// Wipes all keys and operator shares from memory. The wrapped shares stay.
+    //> seal_now wipe
+    pub fn seal_now(&mut self) {
+        self.pool.clear();
+        self.secrets = Secrets::default();
+    }
+
+    /// Handles `operator seal`: like [`NodeSeal::wipe`], but the HSM does not unseal the node
+    /// again.
+    //> seal_by_order seal_by_operator
+    pub fn seal_by_order(&mut self) {
+        self.seal_now();
+        self.operator_sealed = true;
+    }
+
+    /// Wipes expired operator shares.
+    pub fn tick(&mut self, now_ms: u64) {
+        self.pool.drop_expired(now_ms);
+    }
+}

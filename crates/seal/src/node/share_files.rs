@@ -1,0 +1,193 @@
+//! Decides when the node's share files are written, rewrapped and deleted.
+
+use std::collections::BTreeSet;
+
+use conclave_crypto::Entropy;
+use conclave_crypto::secret::Key;
+use conclave_planted_bugs::Bug;
+
+use super::{Effect, NodeSeal, SealState, Secrets, StoreShareError};
+use crate::ids::EpochNumber;
+use crate::shares::epoch::DealtShare;
+use crate::shares::epochs::{Dealings, ShareEpochs};
+use crate::shares::stored::{Plan, STORED_SHARE_LEN_MAX, StoredShare};
+use crate::shares::wrapped::{UnwrapError, Wrap, WrappedShare};
+
+impl NodeSeal {
+    /// Stores the delivered share `own`. `stored` contains the share wrapped by the node's seal.
+    /// Acknowledge the delivery only after executing the effects.
+    ///
+    /// # Errors
+    /// [`StoreShareError`]. The state is then unchanged.
+    pub fn store_share(
+        &mut self,
+        stored: StoredShare,
+        own: DealtShare,
+    ) -> Result<Vec<Effect>, StoreShareError> {
+        let StoredShare { share, plan, .. } = &stored;
+        let dealing = &plan.dealing;
+        let number = dealing.number;
+        if share.domain != self.domain || share.epoch != number {
+            return Err(StoreShareError::OtherPlan);
+        }
+        let x = dealing.holder(self.me).map(|holder| holder.x);
+        if x != Some(share.x) {
+            return Err(StoreShareError::WrongCoordinate { me: self.me });
+        }
+        let active = self.epochs.as_ref().and_then(|epochs| epochs.get(number));
+        if let Some(newest) = self.epochs.as_ref().map(|epochs| epochs.newest().number)
+            && number <= newest
+            && active.is_none()
+        {
+            return Err(StoreShareError::Superseded { plan: number, newest });
+        }
+        if active.is_some_and(|epoch| epoch.root_check != dealing.root_check) {
+            return Err(StoreShareError::OtherPlan);
+        }
+        // A repeated delivery is acknowledged again but never replaces the share: an epoch is dealt
+        // only once, and the stored share may be the only copy.
+        if let Some(stored) = self.shares.get(&number) {
+            if stored.plan.dealing.root_check != dealing.root_check {
+                return Err(StoreShareError::OtherPlan);
+            }
+            return Ok(vec![Effect::PersistShare { epoch: number, bytes: stored.encode() }]);
+        }
+        // Open nodes encrypt every new root key to the operators in the plan. Compare with the
+        // committed plan, because an abandoned plan may have different operators.
+        let committed = self.epochs.as_ref().and_then(|it| self.shares.get(&it.newest().number));
+        if committed.is_some_and(|committed| !plan.has_operators_of(&committed.plan)) {
+            return Err(StoreShareError::OtherOperators);
+        }
+        // Use the plan and not the records, because a recovered domain may continue with the
+        // previous operators.
+        let wanted = plan.operator.generation;
+        if let Wrap::Operator(found) = share.wrap
+            && found != wanted
+        {
+            return Err(StoreShareError::OtherGeneration { found, wanted });
+        }
+        let bytes = stored.encode();
+        if bytes.len() > STORED_SHARE_LEN_MAX {
+            return Err(StoreShareError::TooLong { found: bytes.len() });
+        }
+        let DealtShare { share: own, disk_secret, .. } = own;
+        dealing.check_share(self.domain, self.me, &own).map_err(UnwrapError::from)?;
+        self.secrets.own.insert(number, own);
+        self.secrets.disk_secrets.insert(number, disk_secret);
+        let mut effects = vec![Effect::PersistShare { epoch: number, bytes }];
+        self.shares.insert(number, stored);
+        effects.extend(self.advance());
+        Ok(effects)
+    }
+
+    /// Handles a share-epoch record that was just applied, or was read at startup.
+    //> epochs_changed on_epochs_changed
+    pub fn epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<Effect> {
+        let mut effects = Vec::new();
+        // Only former holders are wiped: the operator key may have opened a node that is about to
+        // become a holder.
+        let was_holder = self.epochs.as_ref().is_some_and(|known| known.is_holder(self.me));
+        if was_holder && !epochs.is_holder(self.me) && self.state() != SealState::Sealed {
+            self.seal_now();
+            effects.push(Effect::DropKeyring);
+        }
+
+        let (complete, newest) = (epochs.complete.number, epochs.newest().number);
+        let is_own = |number: EpochNumber| {
+            epochs.get(number).is_some_and(|epoch| epoch.holder(self.me).is_some())
+        };
+        let is_obsolete = |number: &EpochNumber| {
+            *number <= newest && !is_own(*number) && !Bug::OldShareAccepted.is_active()
+        };
+        let is_safe =
+            self.shares.contains_key(&complete) || epochs.complete.holder(self.me).is_none();
+        let gone = self.shares.extract_if(.., |number, _| is_obsolete(number) && is_safe);
+        effects.extend(gone.map(|(epoch, _)| Effect::DeleteShare { epoch }));
+        self.secrets.wipe_epochs(is_obsolete);
+        self.epochs = Some(epochs);
+        effects.extend(self.advance());
+        effects
+    }
+
+    /// Deletes the shares of plans that can no longer be committed. A compromised member may have
+    /// dealt the plans. The last shares of a node stay on disk, because the files hold the disk
+    /// key.
+    //> drop_given_up drop_abandoned_shares
+    pub fn drop_given_up(&mut self, state: &Dealings) -> Vec<Effect> {
+        let mut abandoned = BTreeSet::new();
+        for (&number, stored) in &self.shares {
+            if state.is_abandoned(number, stored) {
+                abandoned.insert(number);
+            }
+        }
+        self.secrets.wipe_epochs(|number| abandoned.contains(number));
+        if abandoned.len() == self.shares.len() {
+            return Vec::new();
+        }
+        self.shares.retain(|number, _| !abandoned.contains(number));
+        abandoned.into_iter().map(|epoch| Effect::DeleteShare { epoch }).collect()
+    }
+
+    /// Replaces a stored share with a copy that is wrapped by a different seal. `plan` is newly
+    /// signed, because the operator shares may have changed since the old plan.
+    //> rewrapped on_rewrapped
+    pub fn rewrapped(
+        &mut self,
+        share: WrappedShare,
+        plan: Plan,
+        entropy: &mut dyn Entropy,
+    ) -> Vec<Effect> {
+        let epoch = share.epoch;
+        let Secrets { own, disk_secrets, .. } = &self.secrets;
+        let (Some(stored), Some(own), Some(secret)) =
+            (self.shares.get_mut(&epoch), own.get(&epoch), disk_secrets.get(&epoch))
+        else {
+            return Vec::new();
+        };
+        let Some(disk_keys) = stored.disk_keys(secret, self.me) else { return Vec::new() };
+        (stored.share, stored.plan) = (share, plan);
+        stored.bind_plan(own, self.me);
+        stored.set_disk_keys(&disk_keys.iter().collect::<Vec<_>>(), secret, self.me, entropy);
+        vec![Effect::PersistShare { epoch, bytes: stored.encode() }]
+    }
+
+    /// Rolls back the share of `epoch` after a failed disk write. `before` is the earlier result of
+    /// [`NodeSeal::stored_share`].
+    //> not_persisted on_persist_failed
+    pub fn not_persisted(&mut self, epoch: EpochNumber, before: Option<StoredShare>) {
+        match before {
+            Some(share) => drop(self.shares.insert(epoch, share)),
+            None => {
+                self.shares.remove(&epoch);
+                self.secrets.own.remove(&epoch);
+                self.secrets.disk_secrets.remove(&epoch);
+                self.secrets.opened.remove(&epoch);
+            }
+        }
+    }
+
+    /// The next key for the MACs on the node's disk. Returns `None` while an older share is left or
+    /// the dealing is not committed, because the records then still need an older root key.
+    pub fn next_disk_key(&self) -> Option<(EpochNumber, Key)> {
+        let (number, stored) = self.shares.first_key_value().filter(|_| self.shares.len() == 1)?;
+        self.epochs.as_ref()?.get(*number)?;
+        let mut keys = stored.disk_keys(self.secrets.disk_secrets.get(number)?, self.me)?;
+        (keys.len() > 1).then(|| (*number, keys.swap_remove(0)))
+    }
+
+    /// Records that all MACs on the disk now use `key`, the disk key of the share of `epoch`.
+    //> disk_key_changed on_disk_key_changed
+    pub fn disk_key_changed(
+        &mut self,
+        epoch: EpochNumber,
+        key: &Key,
+        entropy: &mut dyn Entropy,
+    ) -> Vec<Effect> {
+        let secret = self.secrets.disk_secrets.get(&epoch);
+        let Some((stored, secret)) = self.shares.get_mut(&epoch).zip(secret) else {
+            return Vec::new();
+        };
+        stored.set_disk_keys(&[key], secret, self.me, entropy);
+        vec![Effect::PersistShare { epoch, bytes: stored.encode() }]
+    }
+}

@@ -1,0 +1,189 @@
+//! Unsealing: unwraps the node's share, collects the shares of peers, and reconstructs the root key.
+
+use std::collections::BTreeMap;
+
+use conclave_crypto::secret::Key;
+use conclave_crypto::sharing::Share;
+
+use super::{CollectError, Effect, NodeSeal, SealState, Secrets, UnsealError};
+use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
+use crate::labels;
+use crate::operator::OperatorKey;
+use crate::operator::pool::Progress;
+use crate::shares::stored::StoredShare;
+use crate::shares::wrapped::{UnwrapError, Wrap};
+
+impl NodeSeal {
+    /// Adds an operator share, and unseals the node at the threshold. Also ends an `operator seal`.
+    ///
+    /// # Errors
+    /// [`UnsealError`]. A refused share does not discard the shares entered before.
+    //> operator_share unseal_with_share
+    pub fn operator_share(&mut self, text: &str, now_ms: u64) -> Result<Vec<Effect>, UnsealError> {
+        // While two dealings are active, peers may need this node's share of either dealing.
+        let is_wrapped = |(number, stored): (&EpochNumber, &StoredShare)| {
+            stored.share.wrap != Wrap::Pkcs11 && !self.secrets.own.contains_key(number)
+        };
+        if self.state() != SealState::Sealed && !self.shares.iter().any(is_wrapped) {
+            return Ok(Vec::new());
+        }
+        let Some(operator) = self.collect(text, now_ms)? else { return Ok(Vec::new()) };
+        // The operators have ended the `operator seal`, so the HSM can unwrap the share.
+        if std::mem::take(&mut self.operator_sealed) && self.to_unwrap().is_some() {
+            return Ok(Vec::new());
+        }
+        self.unwrap_own(&operator);
+        if self.state() == SealState::Sealed {
+            self.explain_unwrap_failure(operator.generation)?;
+        }
+        Ok(self.advance())
+    }
+
+    /// Adds an operator share to the pool. Returns the operator key at the threshold.
+    ///
+    /// # Errors
+    /// [`UnsealError`]. A refused share does not discard the shares entered before.
+    //> collect collect_operator_share
+    pub fn collect(&mut self, text: &str, now_ms: u64) -> Result<Option<OperatorKey>, UnsealError> {
+        let record = self.operator_record().ok_or(UnsealError::NotCaughtUp)?.clone();
+        match self.pool.add(text, self.domain, &record, now_ms)? {
+            Progress::Held { .. } => Ok(None),
+            Progress::Complete(operator) => Ok(Some(operator)),
+        }
+    }
+
+    /// Handles the HSM's result for the share from [`NodeSeal::next_share_to_unwrap`].
+    ///
+    /// # Errors
+    /// [`UnwrapError`] if `y` is not this node's share.
+    //> unwrapped on_hsm_unwrapped
+    pub fn unwrapped(&mut self, number: EpochNumber, y: &[u8]) -> Result<Vec<Effect>, UnwrapError> {
+        let Some(stored) = self.shares.get(&number).filter(|_| !self.operator_sealed) else {
+            return Ok(Vec::new());
+        };
+        let own = stored.share.unwrapped(y, &stored.plan.dealing, self.me)?;
+        // An attacker may have replaced the plan in the file, with the attacker's keys for the
+        // peers.
+        if !stored.is_bound(&own, self.me) {
+            return Err(UnwrapError::NotAuthentic);
+        }
+        self.secrets.own.insert(number, own);
+        Ok(self.advance())
+    }
+
+    /// Handles a peer's share from [`crate::exchange::ShareRequest::receive`].
+    ///
+    /// # Errors
+    /// [`CollectError`] if the share does not belong to `from`, or the reconstruction fails.
+    //> share_received on_share_received
+    pub fn share_received(
+        &mut self,
+        from: RaftId,
+        number: EpochNumber,
+        share: Share,
+    ) -> Result<Vec<Effect>, CollectError> {
+        // Ignore a late response: the node has the root key, or the dealing is no longer active.
+        let Some(epoch) = self.wanted().into_iter().find(|epoch| epoch.number == number) else {
+            return Ok(Vec::new());
+        };
+        if from == self.me {
+            return Ok(Vec::new());
+        }
+        epoch.check_share(self.domain, from, &share)?;
+        self.secrets.collected.entry(number).or_default().insert(from, share);
+        self.try_open(number)
+    }
+
+    /// Accepts a root key from the operators or from the node's own dealing, and derives the node's
+    /// share. Returns `false` if `root` is not the root key of `epoch`.
+    //> adopt adopt_root
+    pub fn adopt(&mut self, epoch: EpochNumber, root: &Key) -> bool {
+        let records = self.epochs.as_ref().and_then(|epochs| epochs.get(epoch));
+        let dealing = self.dealing(epoch).or(records);
+        if !dealing.is_none_or(|dealing| dealing.is_root(self.domain, root)) {
+            return false;
+        }
+        if let Some(stored) = self.shares.get(&epoch)
+            && let Ok(own) = stored.plan.dealing.dealt_to(self.domain, root, self.me)
+            && stored.is_bound(&own.share, self.me)
+        {
+            self.secrets.own.insert(epoch, own.share);
+            self.secrets.disk_secrets.insert(epoch, own.disk_secret);
+        }
+        self.secrets.opened.insert(epoch);
+        self.secrets.collected.remove(&epoch);
+        true
+    }
+
+    /// Tries again to reconstruct a root key from the shares in memory.
+    pub fn reopen(&mut self) -> Vec<Effect> {
+        self.advance()
+    }
+
+    /// Decrypts the node's shares that are encrypted to the operators. Anyone can encrypt to the
+    /// operators' public key, so the plan must be signed.
+    fn unwrap_own(&mut self, operator: &OperatorKey) {
+        for (number, stored) in &self.shares {
+            let StoredShare { share, plan, .. } = stored;
+            if let Ok(own) = share.unwrap(operator, &plan.dealing, (self.me, &self.name))
+                && plan.check(self.domain, operator.domain()).is_ok()
+                && stored.is_bound(&own, self.me)
+            {
+                self.secrets.own.insert(*number, own);
+            }
+        }
+    }
+
+    /// Returns the reason why the operator key of `generation` unwrapped no share.
+    fn explain_unwrap_failure(&self, generation: OperatorGeneration) -> Result<(), UnsealError> {
+        let newest = self.shares.values().next_back().ok_or(UnsealError::NoShare)?;
+        match newest.share.wrap {
+            Wrap::Pkcs11 => Err(UnsealError::NeedsHsm),
+            Wrap::Operator(wanted) if wanted != generation => {
+                Err(UnsealError::OtherGeneration { given: generation, wanted })
+            }
+            Wrap::Operator(_) => Err(UnsealError::Unwrap(UnwrapError::NotAuthentic)),
+        }
+    }
+
+    /// Reconstructs a root key if possible: at threshold 1, or with peer shares that arrived
+    /// earlier.
+    pub(super) fn advance(&mut self) -> Vec<Effect> {
+        let wanted: Vec<EpochNumber> =
+            self.wanted().into_iter().map(|epoch| epoch.number).collect();
+        // If verified shares do not yield the root key, the only remedy is to request shares again.
+        for number in wanted {
+            if let Ok(effects) = self.try_open(number)
+                && !effects.is_empty()
+            {
+                return effects;
+            }
+        }
+        Vec::new()
+    }
+
+    fn try_open(&mut self, number: EpochNumber) -> Result<Vec<Effect>, CollectError> {
+        let Some(StoredShare { plan, .. }) = self.shares.get(&number) else {
+            return Ok(Vec::new());
+        };
+        let dealing = &plan.dealing;
+        let Secrets { own, collected, opened, disk_secrets } = &mut self.secrets;
+        let threshold = usize::from(dealing.threshold);
+        let others = collected.get(&number);
+        let Some(own) = own.get(&number).filter(|_| !opened.contains(&number)) else {
+            return Ok(Vec::new());
+        };
+        if others.map_or(0, BTreeMap::len) + 1 < threshold {
+            return Ok(Vec::new());
+        }
+        let copy = |share: &Share| Share { x: share.x, y: share.y.duplicate() };
+        let others = others.into_iter().flat_map(BTreeMap::values);
+        let shares: Vec<Share> =
+            std::iter::once(own).chain(others).take(threshold).map(copy).collect();
+        collected.remove(&number);
+        let root = dealing.combine(self.domain, &shares)?;
+        opened.insert(number);
+        disk_secrets.insert(number, labels::disk_secret(&root, self.domain, number, self.me));
+        Ok(vec![Effect::Opened { epoch: number, root }])
+    }
+}

@@ -1,0 +1,14 @@
+//! The nodes' shares of the root key: the public records, the delivery, and the files on disk.
+//!
+//! - [`members`] validates the recipients of a dealing.
+//! - [`epoch`] describes a dealing, and [`epochs`] lists the active dealings.
+//! - [`delivery`] carries a new root key to a member.
+//! - [`wrapped`] encrypts a share with the node's seal, and [`stored`] defines the share file.
+
+pub mod delivery;
+pub mod epoch;
+pub mod epochs;
+pub mod members;
+pub mod seal_kind;
+pub mod stored;
+pub mod wrapped;
