@@ -1,5 +1,5 @@
-//! The module itself: SoftHSM's function list with every function that the node calls replaced by
-//! one that looks at the control file first.
+//! The PKCS#11 proxy: SoftHSM's function list, with a wrapper around every function that a node
+//! calls. The wrappers read the control file first.
 #![allow(non_snake_case, reason = "the standard's names")]
 #![allow(clippy::too_many_arguments, reason = "the standard's functions")]
 #![allow(clippy::missing_safety_doc, reason = "PKCS#11 is the contract")]
@@ -15,24 +15,24 @@ use cryptoki_sys::*;
 use crate::control::{self, Faults};
 use crate::{CONTROL_VARIABLE, softhsm};
 
-/// The real functions and ours, for the life of the process.
-struct Lists {
+/// The function lists of SoftHSM and of the proxy. Both live as long as the process.
+struct FunctionLists {
     /// Keeps the library loaded.
     _library: Pkcs11,
     real: CK_FUNCTION_LIST,
-    ours: Mutex<CK_FUNCTION_LIST>,
+    proxy: Mutex<CK_FUNCTION_LIST>,
 }
 
 // SAFETY: function pointers into a library that stays loaded.
-unsafe impl Send for Lists {}
-// SAFETY: as above; `ours` is handed out by address and never changed.
-unsafe impl Sync for Lists {}
+unsafe impl Send for FunctionLists {}
+// SAFETY: as above; `proxy` is handed out by address and never changed.
+unsafe impl Sync for FunctionLists {}
 
-static LISTS: OnceLock<Option<Lists>> = OnceLock::new();
-/// The writing of the control file whose `fail_once` has happened.
-static FAILED_AT: AtomicU64 = AtomicU64::new(0);
+static LISTS: OnceLock<Option<FunctionLists>> = OnceLock::new();
+/// The last version of the control file whose `fail_once` was injected.
+static FAILED_VERSION: AtomicU64 = AtomicU64::new(0);
 
-fn lists() -> Option<&'static Lists> {
+fn lists() -> Option<&'static FunctionLists> {
     LISTS.get_or_init(load).as_ref()
 }
 
@@ -44,52 +44,52 @@ fn control_file() -> PathBuf {
     std::env::var_os(CONTROL_VARIABLE).map(PathBuf::from).unwrap_or_default()
 }
 
-/// What goes wrong in this function now; notes the call.
-fn told(function: &str) -> (u64, Faults) {
+/// Logs a call to `function`. Returns the version of the control file and the faults for the call.
+fn log_call(function: &str) -> (u64, Faults) {
     let path = control_file();
     let calls = control::calls_path(&path);
     if let Ok(mut file) = std::fs::OpenOptions::new().create(true).append(true).open(calls) {
         let _ = file.write_all(format!("{function}\n").as_bytes());
     }
-    let (write, mut faults) = control::read(&path);
+    let (version, mut faults) = control::read(&path);
     if !faults.functions.is_empty() && !faults.functions.iter().any(|name| name == function) {
         let Faults { token_flags, iv_by_token, .. } = faults;
         faults = Faults { token_flags, iv_by_token, ..Faults::default() };
     }
-    (write, faults)
+    (version, faults)
 }
 
-/// Waits and hangs as told; gives what to answer instead of calling, if anything.
-fn before(function: &str) -> Option<CK_RV> {
-    let (mut write, mut faults) = told(function);
+/// Injects delays and hangs. Returns an error code if the call must fail without reaching SoftHSM.
+fn inject_faults(function: &str) -> Option<CK_RV> {
+    let (mut version, mut faults) = log_call(function);
     std::thread::sleep(Duration::from_millis(faults.delay_ms));
     while faults.hang {
         std::thread::sleep(Duration::from_millis(20));
-        (write, faults) = control::read(&control_file());
+        (version, faults) = control::read(&control_file());
     }
     if let Some(code) = faults.fail_always {
         return Some(code as CK_RV);
     }
     let code = faults.fail_once?;
-    (FAILED_AT.swap(write, Ordering::SeqCst) != write).then_some(code as CK_RV)
+    (FAILED_VERSION.swap(version, Ordering::SeqCst) != version).then_some(code as CK_RV)
 }
 
 macro_rules! forwarded {
     ($($name:ident($($arg:ident: $kind:ty),* $(,)?);)*) => {
         $(
             unsafe extern "C" fn $name($($arg: $kind),*) -> CK_RV {
-                if let Some(code) = before(stringify!($name)) {
+                if let Some(code) = inject_faults(stringify!($name)) {
                     return code;
                 }
                 match real().$name {
-                    // SAFETY: the caller's arguments, as they came.
+                    // SAFETY: the caller's arguments are passed on unchanged.
                     Some(function) => unsafe { function($($arg),*) },
                     None => CKR_FUNCTION_NOT_SUPPORTED,
                 }
             }
         )*
 
-        fn replaced(mut list: CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
+        fn install_wrappers(mut list: CK_FUNCTION_LIST) -> CK_FUNCTION_LIST {
             $(list.$name = Some($name);)*
             list
         }
@@ -123,38 +123,38 @@ forwarded! {
         out_len: CK_ULONG_PTR);
 }
 
-/// Shows flags of the PIN that SoftHSM never sets.
+/// Reports PIN flags that SoftHSM never sets.
 unsafe extern "C" fn C_GetTokenInfo(slot: CK_SLOT_ID, info: CK_TOKEN_INFO_PTR) -> CK_RV {
-    if let Some(code) = before("C_GetTokenInfo") {
+    if let Some(code) = inject_faults("C_GetTokenInfo") {
         return code;
     }
     let Some(function) = real().C_GetTokenInfo else { return CKR_FUNCTION_NOT_SUPPORTED };
-    // SAFETY: the caller's arguments, as they came.
+    // SAFETY: the caller's arguments are passed on unchanged.
     let code = unsafe { function(slot, info) };
     let (_, faults) = control::read(&control_file());
     if code == CKR_OK && !info.is_null() {
-        // SAFETY: the call succeeded, so it points to a CK_TOKEN_INFO.
+        // SAFETY: the call succeeded, so `info` points to a CK_TOKEN_INFO.
         unsafe { (*info).flags |= faults.token_flags as CK_FLAGS };
     }
     code
 }
 
-/// Chooses the initialisation vector, if told to: what the application gives must be zeros, and is
-/// written over, as AWS CloudHSM does.
+/// Chooses the IV if `iv_by_token` is set. The application must then pass zeros, and the proxy
+/// overwrites the zeros, as AWS CloudHSM does.
 unsafe extern "C" fn C_EncryptInit(
     session: CK_SESSION_HANDLE,
     mechanism: CK_MECHANISM_PTR,
     key: CK_OBJECT_HANDLE,
 ) -> CK_RV {
-    if let Some(code) = before("C_EncryptInit") {
+    if let Some(code) = inject_faults("C_EncryptInit") {
         return code;
     }
     let Some(function) = real().C_EncryptInit else { return CKR_FUNCTION_NOT_SUPPORTED };
     let (_, faults) = control::read(&control_file());
-    // SAFETY: the caller's mechanism, if it gave one.
+    // SAFETY: `mechanism` is not null, so it points to the caller's mechanism.
     let is_gcm = !mechanism.is_null() && unsafe { (*mechanism).mechanism } == CKM_AES_GCM;
     if faults.iv_by_token && is_gcm {
-        // SAFETY: with this mechanism the parameter is a CK_GCM_PARAMS that names an IV so long.
+        // SAFETY: the parameter of CKM_AES_GCM is a CK_GCM_PARAMS with an IV of `ulIvLen` bytes.
         let iv = unsafe {
             let params = (*mechanism).pParameter.cast::<CK_GCM_PARAMS>();
             std::slice::from_raw_parts_mut((*params).pIv, (*params).ulIvLen as usize)
@@ -163,34 +163,34 @@ unsafe extern "C" fn C_EncryptInit(
             return CKR_MECHANISM_PARAM_INVALID;
         }
         let Some(random) = real().C_GenerateRandom else { return CKR_FUNCTION_NOT_SUPPORTED };
-        // SAFETY: room for as many bytes.
+        // SAFETY: `iv` has room for `iv.len()` bytes.
         let code = unsafe { random(session, iv.as_mut_ptr(), iv.len() as CK_ULONG) };
         if code != CKR_OK {
             return code;
         }
     }
-    // SAFETY: the caller's arguments.
+    // SAFETY: the caller's arguments are passed on.
     unsafe { function(session, mechanism, key) }
 }
 
-fn load() -> Option<Lists> {
-    // SAFETY: SoftHSM's own initialisers.
+fn load() -> Option<FunctionLists> {
+    // SAFETY: loading runs only SoftHSM's own initializers.
     let library = unsafe { Pkcs11::new(softhsm::module()) }.ok()?;
     let mut list = std::ptr::null_mut();
-    // SAFETY: room for one pointer.
+    // SAFETY: `list` has room for a pointer.
     let code = unsafe { library.C_GetFunctionList(&mut list) };
     if code != CKR_OK || list.is_null() {
         return None;
     }
-    // SAFETY: the call succeeded, so it points to a function list.
+    // SAFETY: the call succeeded, so `list` points to a function list.
     let real = unsafe { *list };
-    let mut ours = replaced(real);
-    ours.C_GetTokenInfo = Some(C_GetTokenInfo);
-    ours.C_EncryptInit = Some(C_EncryptInit);
-    Some(Lists { _library: library, real, ours: Mutex::new(ours) })
+    let mut proxy = install_wrappers(real);
+    proxy.C_GetTokenInfo = Some(C_GetTokenInfo);
+    proxy.C_EncryptInit = Some(C_EncryptInit);
+    Some(FunctionLists { _library: library, real, proxy: Mutex::new(proxy) })
 }
 
-/// The one function that a loader looks for.
+/// The entry point of a PKCS#11 module.
 ///
 /// # Safety
 /// `list` is null or has room for a pointer.
@@ -201,9 +201,12 @@ pub unsafe extern "C" fn C_GetFunctionList(list: CK_FUNCTION_LIST_PTR_PTR) -> CK
         return CKR_ARGUMENTS_BAD;
     }
     let Some(lists) = lists() else { return CKR_GENERAL_ERROR };
-    let ours =
-        lists.ours.lock().map_or(std::ptr::null_mut(), |mut ours| std::ptr::from_mut(&mut *ours));
-    // SAFETY: see above. What is pointed to lives in a static.
-    unsafe { *list = ours };
+    let proxy = lists
+        .proxy
+        .lock()
+        .map_or(std::ptr::null_mut(), |mut proxy| std::ptr::from_mut(&mut *proxy));
+    // SAFETY: `list` is not null, so it has room for a pointer. The function list lives in a
+    // static.
+    unsafe { *list = proxy };
     CKR_OK
 }

@@ -1,7 +1,6 @@
-//! From settings to a session that is logged in. Remembers a PIN that was refused, so that it is
-//! never tried twice: three tries lock many a token.
+//! Opens a session and logs in. A refused PIN is never tried twice, because three wrong attempts
+//! lock many tokens.
 
-use std::fmt;
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
@@ -13,41 +12,22 @@ use cryptoki::types::RawAuthPin;
 use tracing::warn;
 
 use crate::clock::CallClock;
-use crate::error::{HsmError, from_call};
+use crate::description::{TokenDescription, describe};
+use crate::error::{HsmError, classify_error};
 use crate::module::Module;
 use crate::session::TokenSession;
 use crate::settings::Settings;
 
-/// Opens sessions with one token, one after another.
+/// Opens sessions with a token, one at a time.
 pub struct Connector {
     settings: Settings,
     clock: Arc<CallClock>,
-    /// The PIN that the token refused last.
+    /// The last PIN that the token refused.
     refused: Option<Secret>,
 }
 
-/// A token in words, as it describes itself.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct TokenDescription {
-    /// Its label.
-    pub label: String,
-    /// Its serial number.
-    pub serial: String,
-    /// Who made it.
-    pub manufacturer: String,
-    /// What it is.
-    pub model: String,
-}
-
-impl fmt::Display for TokenDescription {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { label, serial, manufacturer, model } = self;
-        write!(f, "{label} ({manufacturer} {model}, serial {serial})")
-    }
-}
-
 impl Connector {
-    /// For the token in `settings`; touches nothing yet.
+    /// Creates a connector for the token in `settings`, without calling the module.
     pub fn new(settings: Settings) -> Self {
         Self::with_clock(settings, Arc::default())
     }
@@ -56,11 +36,11 @@ impl Connector {
         Self { settings, clock, refused: None }
     }
 
-    /// Loads the module if need be, initialises it, finds the token, checks what it can do and logs
-    /// in with the PIN as it is found now. At most one login is tried.
+    /// Loads and initializes the module, finds the token, checks the mechanisms and logs in. Reads
+    /// the PIN again on every call, and attempts at most one login.
     ///
     /// # Errors
-    /// [`HsmError`]. After [`HsmError::PinRefused`] no login is tried before the PIN is another.
+    /// [`HsmError`]. After [`HsmError::PinRefused`], no login is attempted until the PIN changes.
     pub fn connect(&mut self) -> Result<TokenSession, HsmError> {
         let pin = self.settings.pin.read()?;
         if self.refused.as_ref().is_some_and(|refused| refused.ct_eq(pin.expose())) {
@@ -83,7 +63,7 @@ impl Connector {
         ))
     }
 
-    /// What the token says of its PIN, before a try is spent.
+    /// Checks the token's PIN flags before a login attempt is spent.
     fn check_pin_state(
         &self,
         info: &TokenInfo,
@@ -96,10 +76,10 @@ impl Connector {
             return Err(HsmError::PinNotReady);
         }
         if info.user_pin_final_try() {
-            return Err(HsmError::PinLastTry { source_of_pin: self.settings.pin.clone() });
+            return Err(HsmError::PinLastTry { pin_source: self.settings.pin.clone() });
         }
         if info.user_pin_count_low() {
-            warn!(token = %description, "somebody entered a wrong PIN since the last login; logging in once");
+            warn!(token = %description, "the HSM reports a wrong PIN since the last login; attempting a single login");
         }
         Ok(())
     }
@@ -115,7 +95,8 @@ impl Connector {
         Ok(())
     }
 
-    /// Asks for one, not for the list: the crate logs an error for each entry that it does not know.
+    /// Queries a single mechanism. Listing all mechanisms would make `cryptoki` log an error for
+    /// every unknown entry.
     fn mechanism(
         &self,
         module: &Module,
@@ -123,17 +104,17 @@ impl Connector {
         kind: MechanismType,
         name: &'static str,
     ) -> Result<MechanismInfo, HsmError> {
-        match self.clock.watch(|| module.library().get_mechanism_info(slot, kind)) {
+        match self.clock.time(|| module.library().get_mechanism_info(slot, kind)) {
             Err(Error::Pkcs11(RvError::MechanismInvalid, _)) => {
                 Err(HsmError::MechanismMissing { mechanism: name })
             }
-            other => other.map_err(|error| from_call(&error)),
+            other => other.map_err(|error| classify_error(&error)),
         }
     }
 
     fn log_in(&mut self, session: &Session, pin: Secret) -> Result<(), HsmError> {
         let raw = RawAuthPin::new(Box::new(pin.expose().to_vec()));
-        match self.clock.watch(|| session.login_with_raw(UserType::User, &raw)) {
+        match self.clock.time(|| session.login_with_raw(UserType::User, &raw)) {
             Ok(()) | Err(Error::Pkcs11(RvError::UserAlreadyLoggedIn, _)) => {
                 self.refused = None;
                 Ok(())
@@ -145,20 +126,11 @@ impl Connector {
                 self.refused = Some(pin);
                 Err(self.pin_refused())
             }
-            Err(error) => Err(from_call(&error)),
+            Err(error) => Err(classify_error(&error)),
         }
     }
 
     fn pin_refused(&self) -> HsmError {
-        HsmError::PinRefused { source_of_pin: self.settings.pin.clone() }
-    }
-}
-
-pub(crate) fn describe(info: &TokenInfo) -> TokenDescription {
-    TokenDescription {
-        label: info.label().to_owned(),
-        serial: info.serial_number().to_owned(),
-        manufacturer: info.manufacturer_id().to_owned(),
-        model: info.model().to_owned(),
+        HsmError::PinRefused { pin_source: self.settings.pin.clone() }
     }
 }

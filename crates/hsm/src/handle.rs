@@ -1,4 +1,4 @@
-//! What a node holds of its HSM: asks the worker, and never waits longer than it said.
+//! The node's async handle to the HSM. Sends requests to the worker thread, and enforces timeouts.
 
 use std::sync::Arc;
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
@@ -12,83 +12,56 @@ use crate::connector::Connector;
 use crate::error::HsmError;
 use crate::label::KeyLabel;
 use crate::session::TokenSession;
-use crate::settings::Settings;
-use crate::status::{HsmState, HsmStatus, Shared};
-use crate::worker::{self, Job, Request, Wake};
+use crate::settings::{Settings, Timing};
+use crate::status::{HsmState, HsmStatus, WorkerState};
+use crate::worker::{self, Job, Request, WakeUp};
 
-/// Requests that may wait at once. A node has a handful of shares; more than this means that
-/// somebody asks again without having waited for the answer.
-const QUEUE: usize = 8;
-/// Between looks at whether the HSM still answers while a request waits.
-const LOOK: Duration = Duration::from_millis(100);
-/// How long a stop waits for the session to be closed.
-const STOP_LIMIT: Duration = Duration::from_secs(3);
+/// The maximum number of queued requests. A node has only a few shares, so a longer queue means
+/// that a caller retries without waiting for the response.
+const QUEUE_LEN_MAX: usize = 8;
+/// The interval at which a waiting request checks for a call that hangs.
+const HANG_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+/// The time that [`Hsm::stop`] waits for the session to close.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How long what may take. [`Timing::default`] is right for a node.
-#[derive(Clone, Copy, Debug)]
-pub struct Timing {
-    /// A step of up to four calls into the module; longer means that it does not answer. An HSM
-    /// that takes 2 s for each call is slow, not dead.
-    pub call: Duration,
-    /// A whole request, waiting for its turn included.
-    pub request: Duration,
-    /// The first pause between connections.
-    pub backoff_min: Duration,
-    /// The longest.
-    pub backoff_max: Duration,
-    /// Between looks at an idle token.
-    pub probe_every: Duration,
-}
-
-impl Default for Timing {
-    fn default() -> Self {
-        Self {
-            call: Duration::from_secs(12),
-            request: Duration::from_secs(60),
-            backoff_min: Duration::from_millis(500),
-            backoff_max: Duration::from_secs(10),
-            probe_every: Duration::from_secs(5),
-        }
-    }
-}
-
-/// A handle on the one thread that talks to the token. Clones share it; it ends with the last.
+/// A handle to the only thread that calls the token. Clones share the thread, and dropping the last
+/// clone ends the thread.
 #[derive(Clone)]
 pub struct Hsm {
     requests: SyncSender<Box<dyn Job>>,
-    shared: Arc<Shared>,
+    shared: Arc<WorkerState>,
     timing: Timing,
 }
 
 impl Hsm {
-    /// Starts connecting, in the background and for as long as it takes.
+    /// Starts the worker. The worker connects in the background and retries without limit.
     pub fn start(settings: Settings) -> Self {
         Self::start_with(settings, Timing::default())
     }
 
-    /// The same with other times, for tests.
+    /// Like [`Hsm::start`], with custom timing for tests.
     pub fn start_with(settings: Settings, timing: Timing) -> Self {
-        let (requests, received) = sync_channel(QUEUE);
-        let shared = Arc::new(Shared::new());
-        let theirs = Arc::clone(&shared);
+        let (requests, received) = sync_channel(QUEUE_LEN_MAX);
+        let shared = Arc::new(WorkerState::new());
+        let worker_shared = Arc::clone(&shared);
         let spawned = std::thread::Builder::new().name("hsm".to_owned()).spawn(move || {
-            let _ended = Ended(Arc::clone(&theirs));
-            let connector = Connector::with_clock(settings, Arc::clone(&theirs.clock));
-            worker::run(connector, &received, &theirs, timing);
+            let _exit_guard = ExitGuard(Arc::clone(&worker_shared));
+            let connector = Connector::with_clock(settings, Arc::clone(&worker_shared.clock));
+            worker::run(connector, &received, &worker_shared, timing);
         });
         if let Err(error) = spawned {
-            // The receiver went with it, so every request is answered accordingly.
-            error!(%error, "no thread for the HSM");
+            // The receiver was dropped with the closure, so every request fails with `WorkerEnded`.
+            error!(%error, "cannot start the HSM worker thread: restart the node");
         }
         Self { requests, shared, timing }
     }
 
-    /// How the HSM is. Never waits.
+    /// The current status. Never waits for the HSM.
     pub fn status(&self) -> HsmStatus {
         self.shared.status(self.timing.call)
     }
 
-    /// [`TokenSession::wrap`].
+    /// Runs [`TokenSession::wrap`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
@@ -98,10 +71,10 @@ impl Hsm {
         aad: Vec<u8>,
         plaintext: Secret,
     ) -> Result<Vec<u8>, HsmError> {
-        self.ask(move |session| session.wrap(&label, &aad, plaintext.expose())).await
+        self.submit(move |session| session.wrap(&label, &aad, plaintext.expose())).await
     }
 
-    /// [`TokenSession::unwrap`].
+    /// Runs [`TokenSession::unwrap`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
@@ -111,86 +84,87 @@ impl Hsm {
         aad: Vec<u8>,
         wrapped: Vec<u8>,
     ) -> Result<Secret, HsmError> {
-        self.ask(move |session| session.unwrap(&label, &aad, &wrapped)).await
+        self.submit(move |session| session.unwrap(&label, &aad, &wrapped)).await
     }
 
-    /// [`TokenSession::destroy`].
+    /// Runs [`TokenSession::destroy`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
     pub async fn destroy(&self, label: KeyLabel) -> Result<bool, HsmError> {
-        self.ask(move |session| session.destroy(&label)).await
+        self.submit(move |session| session.destroy(&label)).await
     }
 
-    /// [`TokenSession::list`].
+    /// Runs [`TokenSession::list`] on the worker.
     ///
     /// # Errors
     /// [`HsmError`].
     pub async fn list(&self, prefix: String) -> Result<Vec<KeyLabel>, HsmError> {
-        self.ask(move |session| session.list(&prefix)).await
+        self.submit(move |session| session.list(&prefix)).await
     }
 
-    /// Closes the session and finalises the module, for every clone of this handle, and waits until
-    /// that is done, for 3 s at most; gives whether it is.
+    /// Closes the session and finalizes the module, for all clones of the handle. Returns whether
+    /// the worker ended within 3 s.
     ///
-    /// Called before the process ends. The end of a process tears down the module's library, and
-    /// while a call is under way in it that can crash, or wait for ever for a lock that the call
-    /// held (seen with SoftHSM). If this gives `false`, end without it: by SIGKILL.
+    /// Call `stop` before the process exits. A normal exit tears down the module's library. If a
+    /// call is in progress, the teardown can crash, or deadlock on a lock of the call (seen with
+    /// SoftHSM). So if `stop` returns `false`, skip the teardown by exiting with SIGKILL.
     pub async fn stop(&self) -> bool {
         self.shared.stop();
         // If the queue is full, the worker wakes anyway.
-        let _ = self.requests.try_send(Box::new(Wake));
+        let _ = self.requests.try_send(Box::new(WakeUp));
         let mut ended = self.shared.ended.subscribe();
         let ended = ended.wait_for(|ended| *ended);
-        matches!(tokio::time::timeout(STOP_LIMIT, ended).await, Ok(Ok(_)))
+        matches!(tokio::time::timeout(STOP_TIMEOUT, ended).await, Ok(Ok(_)))
     }
 
-    /// Asks the worker. Answered at once while the HSM is known to be away or not to answer; waits
-    /// for the first connection and for others' requests, within the limit.
-    async fn ask<T: Send + 'static>(
+    /// Sends a request to the worker. Fails immediately if the HSM is known to be disconnected or
+    /// unresponsive. Otherwise waits, up to the timeout, for the first connection and for earlier
+    /// requests.
+    async fn submit<T: Send + 'static>(
         &self,
         run: impl Fn(&TokenSession) -> Result<T, HsmError> + Send + 'static,
     ) -> Result<T, HsmError> {
-        self.admit()?;
-        let (reply, mut answer) = oneshot::channel();
+        self.check_available()?;
+        let (reply, mut response) = oneshot::channel();
         let request = Request { run, reply: Some(reply) };
         self.requests.try_send(Box::new(request)).map_err(|refused| match refused {
-            TrySendError::Full(_) => HsmError::Busy { waiting: QUEUE },
+            TrySendError::Full(_) => HsmError::Busy { waiting: QUEUE_LEN_MAX },
             TrySendError::Disconnected(_) => HsmError::WorkerEnded,
         })?;
-        let began = Instant::now();
-        // Giving up drops `answer`, and the worker leaves out what nobody waits for.
+        let started = Instant::now();
+        // An early return drops `response`, and the worker skips requests without a receiver.
         loop {
-            match tokio::time::timeout(LOOK, &mut answer).await {
-                Ok(Ok(answer)) => return answer,
+            match tokio::time::timeout(HANG_CHECK_INTERVAL, &mut response).await {
+                Ok(Ok(response)) => return response,
                 Ok(Err(_)) => return Err(HsmError::WorkerEnded),
                 Err(_) => {}
             }
-            if let Some(for_) = self.shared.not_answering(self.timing.call) {
-                return Err(HsmError::NotAnswering { for_ });
+            if let Some(elapsed) = self.shared.hanging_for(self.timing.call) {
+                return Err(HsmError::NotAnswering { elapsed });
             }
-            if began.elapsed() >= self.timing.request {
+            if started.elapsed() >= self.timing.request {
                 return Err(HsmError::TooSlow { limit: self.timing.request });
             }
         }
     }
 
-    fn admit(&self) -> Result<(), HsmError> {
+    fn check_available(&self) -> Result<(), HsmError> {
         match self.status().state {
             HsmState::Connecting | HsmState::Ready => Ok(()),
             HsmState::Waiting(HsmError::WorkerEnded) => Err(HsmError::WorkerEnded),
-            HsmState::Waiting(why) => Err(HsmError::NotReady { why: Arc::new(why) }),
-            HsmState::NotAnswering(for_) => Err(HsmError::NotAnswering { for_ }),
+            HsmState::Waiting(cause) => Err(HsmError::NotReady { cause: Arc::new(cause) }),
+            HsmState::NotAnswering(elapsed) => Err(HsmError::NotAnswering { elapsed }),
         }
     }
 }
 
-/// Says that the worker has ended, however it did.
-struct Ended(Arc<Shared>);
+/// Reports the end of the worker when dropped, even after a panic.
+struct ExitGuard(Arc<WorkerState>);
 
-impl Drop for Ended {
+impl Drop for ExitGuard {
     fn drop(&mut self) {
-        self.0.waiting(HsmError::WorkerEnded);
+        self.0.set_waiting(HsmError::WorkerEnded);
         self.0.ended.send_replace(true);
     }
 }

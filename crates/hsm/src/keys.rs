@@ -1,4 +1,4 @@
-//! The keys in the token: found by label, made if absent, and looked at before they are used.
+//! The wrapping keys in the token: found by label, generated on demand, and validated before use.
 
 use conclave_crypto::{Entropy, SystemEntropy};
 use cryptoki::mechanism::Mechanism;
@@ -11,42 +11,42 @@ use crate::error::HsmError;
 use crate::label::KeyLabel;
 use crate::wrapped::{KEY_ID_LEN, KeyId};
 
-/// Length of a key, bytes.
+/// The length of a key, in bytes.
 const KEY_LEN: Ulong = Ulong::new(32);
 
 /// A key in the token.
-pub(crate) struct Found {
+pub(crate) struct TokenKey {
     pub(crate) handle: ObjectHandle,
     pub(crate) id: KeyId,
 }
 
-/// The keys of a session.
+/// The key operations of a session.
 pub(crate) struct Keys<'a> {
     pub(crate) session: &'a Session,
     pub(crate) clock: &'a CallClock,
 }
 
 impl Keys<'_> {
-    /// The key of that label, made if there is none, with every attribute checked.
-    pub(crate) fn find_or_make(&self, label: &KeyLabel) -> Result<Found, HsmError> {
+    /// Finds or generates the key with `label`, and validates all attributes.
+    pub(crate) fn find_or_generate(&self, label: &KeyLabel) -> Result<TokenKey, HsmError> {
         let handles = self.find(&[Attribute::Label(label.as_str().as_bytes().to_vec())])?;
         match handles.as_slice() {
-            [] => self.make(label),
-            [only] => self.checked(label, *only),
+            [] => self.generate(label),
+            [only] => self.validate(label, *only),
             several => Err(HsmError::DuplicateKeys { label: label.clone(), found: several.len() }),
         }
     }
 
-    /// The key of that label and id, for opening what it sealed. Its other attributes were checked
-    /// when it sealed; now they would only keep a node from its share.
-    pub(crate) fn find_exactly(&self, label: &KeyLabel, id: KeyId) -> Result<Found, HsmError> {
+    /// Finds the key with `label` and `id`, for decryption. The attributes were validated at
+    /// encryption. Validating again could only lock a node out of its share.
+    pub(crate) fn find_by_id(&self, label: &KeyLabel, id: KeyId) -> Result<TokenKey, HsmError> {
         let handles = self.find(&[
             Attribute::Label(label.as_str().as_bytes().to_vec()),
             Attribute::Id(id.0.to_vec()),
         ])?;
         match handles.as_slice() {
             [] => Err(HsmError::KeyAbsent { label: label.clone() }),
-            [only] => Ok(Found { handle: *only, id }),
+            [only] => Ok(TokenKey { handle: *only, id }),
             several => Err(HsmError::DuplicateKeys { label: label.clone(), found: several.len() }),
         }
     }
@@ -68,7 +68,7 @@ impl Keys<'_> {
         for handle in self.find(&[Attribute::KeyType(KeyType::AES)])? {
             let wanted = [AttributeType::Label];
             for attribute in self.clock.call(|| self.session.get_attributes(handle, &wanted))? {
-                // Others' keys may have labels that ours never have.
+                // Keys of other applications may have labels that are not a valid `KeyLabel`.
                 if let Attribute::Label(bytes) = attribute
                     && let Ok(text) = std::str::from_utf8(&bytes)
                     && text.starts_with(prefix)
@@ -83,14 +83,14 @@ impl Keys<'_> {
         Ok(labels)
     }
 
-    /// Secret keys that are kept in the token and have these attributes.
+    /// Finds the persistent secret keys that match `attributes`.
     fn find(&self, attributes: &[Attribute]) -> Result<Vec<ObjectHandle>, HsmError> {
         let mut template = vec![Attribute::Class(ObjectClass::SECRET_KEY), Attribute::Token(true)];
         template.extend_from_slice(attributes);
         self.clock.call(|| self.session.find_objects(&template))
     }
 
-    fn make(&self, label: &KeyLabel) -> Result<Found, HsmError> {
+    fn generate(&self, label: &KeyLabel) -> Result<TokenKey, HsmError> {
         let mut id = [0; KEY_ID_LEN];
         SystemEntropy.fill(&mut id);
         let template = [
@@ -110,22 +110,24 @@ impl Keys<'_> {
         ];
         let handle =
             self.clock.call(|| self.session.generate_key(&Mechanism::AesKeyGen, &template))?;
-        let unfit = match self.checked(label, handle) {
+        let unfit = match self.validate(label, handle) {
             Ok(found) if found.id == KeyId(id) => return Ok(found),
-            Ok(_) => {
-                HsmError::KeyUnfit { label: label.clone(), why: "it was given another CKA_ID" }
-            }
+            Ok(_) => HsmError::KeyUnfit {
+                label: label.clone(),
+                cause: "the token assigned a different CKA_ID",
+            },
             Err(error) => error,
         };
         if matches!(unfit, HsmError::KeyUnfit { .. }) {
-            // It must not be found by the next one. If it cannot be removed, that one refuses it.
+            // A later call must not find the unfit key. If the removal fails, later calls refuse
+            // the key.
             let _ = self.clock.call(|| self.session.destroy_object(handle));
         }
         Err(unfit)
     }
 
-    /// The key as it describes itself, or why it must not be used.
-    fn checked(&self, label: &KeyLabel, handle: ObjectHandle) -> Result<Found, HsmError> {
+    /// Reads the attributes of a key, and refuses a key that is unsafe to use.
+    fn validate(&self, label: &KeyLabel, handle: ObjectHandle) -> Result<TokenKey, HsmError> {
         let wanted = [
             AttributeType::KeyType,
             AttributeType::ValueLen,
@@ -148,47 +150,50 @@ impl Keys<'_> {
                 id = <[u8; KEY_ID_LEN]>::try_from(bytes.as_slice()).ok();
             }
         }
-        let unfit = |why| Err(HsmError::KeyUnfit { label: label.clone(), why });
-        match (objection(&attributes), id) {
-            (Some(why), _) => unfit(why),
-            (None, None) => unfit("its CKA_ID is not one that was given here"),
-            (None, Some(id)) => Ok(Found { handle, id: KeyId(id) }),
+        let unfit = |cause| Err(HsmError::KeyUnfit { label: label.clone(), cause });
+        match (find_defect(&attributes), id) {
+            (Some(cause), _) => unfit(cause),
+            (None, None) => unfit("the CKA_ID was not generated by Conclave"),
+            (None, Some(id)) => Ok(TokenKey { handle, id: KeyId(id) }),
         }
     }
 }
 
-/// What is wrong with a key, if anything is. What a token does not report (not every one knows
-/// `CKA_NEVER_EXTRACTABLE` of a secret key) is wrong only where it is decisive.
-fn objection(attributes: &[Attribute]) -> Option<&'static str> {
+/// The reason to refuse a key, if any. A missing attribute is a defect only if the attribute is
+/// essential: some tokens do not report `CKA_NEVER_EXTRACTABLE` for secret keys.
+fn find_defect(attributes: &[Attribute]) -> Option<&'static str> {
     for attribute in attributes {
         let wrong = match attribute {
-            Attribute::KeyType(kind) if *kind != KeyType::AES => "it is no AES key",
-            Attribute::ValueLen(length) if *length != KEY_LEN => "it does not have 256 bits",
-            Attribute::Token(false) => "it does not outlive a session",
-            Attribute::Private(false) => "it can be used without the PIN",
-            Attribute::Sensitive(false) => "it can be read in clear (CKA_SENSITIVE is false)",
-            Attribute::AlwaysSensitive(false) => "it could be read in clear once",
-            Attribute::Extractable(true) => "it can be taken out (CKA_EXTRACTABLE is true)",
+            Attribute::KeyType(kind) if *kind != KeyType::AES => "not an AES key",
+            Attribute::ValueLen(length) if *length != KEY_LEN => "not a 256-bit key",
+            Attribute::Token(false) => "not persistent (CKA_TOKEN is false)",
+            Attribute::Private(false) => "usable without the PIN (CKA_PRIVATE is false)",
+            Attribute::Sensitive(false) => "readable (CKA_SENSITIVE is false)",
+            Attribute::AlwaysSensitive(false) => {
+                "formerly readable (CKA_ALWAYS_SENSITIVE is false)"
+            }
+            Attribute::Extractable(true) => "extractable (CKA_EXTRACTABLE is true)",
             Attribute::NeverExtractable(false) => {
-                "it could be taken out once, or was made outside the token"
+                "imported or formerly extractable (CKA_NEVER_EXTRACTABLE is false)"
             }
             Attribute::Encrypt(false) | Attribute::Decrypt(false) => {
-                "it may not encrypt and decrypt"
+                "CKA_ENCRYPT or CKA_DECRYPT is false"
             }
-            Attribute::Wrap(true) | Attribute::Unwrap(true) => "it may wrap other keys",
+            Attribute::Wrap(true) | Attribute::Unwrap(true) => "CKA_WRAP or CKA_UNWRAP is true",
             _ => continue,
         };
         return Some(wrong);
     }
-    let says = |wanted: AttributeType| attributes.iter().any(|a| a.attribute_type() == wanted);
-    let decisive = [
+    let is_reported =
+        |wanted: AttributeType| attributes.iter().any(|a| a.attribute_type() == wanted);
+    let essential = [
         AttributeType::KeyType,
         AttributeType::Token,
         AttributeType::Sensitive,
         AttributeType::Extractable,
     ];
-    if decisive.into_iter().all(says) {
+    if essential.into_iter().all(is_reported) {
         return None;
     }
-    Some("the token does not say whether it is an AES key that cannot be taken out")
+    Some("the token does not report whether the key is a non-extractable AES key")
 }

@@ -1,8 +1,8 @@
-//! The vendor's shared library: loaded once, initialised for one connection at a time.
+//! The vendor's shared library: loaded once, and initialized for one connection at a time.
 //!
-//! PKCS#11 keeps one state for a whole process, so that finalising a module ends every session
-//! there is. Hence one [`Module`] per library at a time. The library itself stays loaded until the
-//! process ends: several vendors' crash when they are unloaded.
+//! PKCS#11 state is global to the process, so finalizing a module ends all sessions. Therefore a
+//! library has at most one [`Module`] at a time. The library stays loaded until the process ends,
+//! because several vendors' libraries crash when unloaded.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -13,23 +13,22 @@ use cryptoki::slot::{Slot, TokenInfo};
 use tracing::debug;
 
 use crate::clock::CallClock;
-use crate::error::{HsmError, from_call};
+use crate::error::{HsmError, classify_error};
 use crate::settings::TokenSelector;
 
-/// A library that has been loaded.
-struct Loaded {
+struct LoadedLibrary {
     path: PathBuf,
     library: Pkcs11,
     in_use: bool,
 }
 
-static LOADED: Mutex<Vec<Loaded>> = Mutex::new(Vec::new());
+static LOADED: Mutex<Vec<LoadedLibrary>> = Mutex::new(Vec::new());
 
-fn loaded() -> MutexGuard<'static, Vec<Loaded>> {
+fn loaded() -> MutexGuard<'static, Vec<LoadedLibrary>> {
     LOADED.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A module that has been initialised; finalised when dropped.
+/// An initialized module. Dropping the value finalizes the module.
 pub(crate) struct Module {
     path: PathBuf,
     library: Pkcs11,
@@ -38,17 +37,17 @@ pub(crate) struct Module {
 
 impl Module {
     pub(crate) fn open(path: &Path, clock: &Arc<CallClock>) -> Result<Self, HsmError> {
-        let library = clock.watch(|| take(path))?;
+        let library = clock.time(|| acquire_library(path))?;
         let module = Self { path: path.to_owned(), library, clock: Arc::clone(clock) };
         let args = CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK);
-        match clock.watch(|| module.library.initialize(args)) {
-            // Left over from a connection that could not be ended.
+        match clock.time(|| module.library.initialize(args)) {
+            // The module is still initialized if an earlier connection failed to finalize.
             Ok(()) | Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => Ok(module),
-            Err(error) => Err(from_call(&error)),
+            Err(error) => Err(classify_error(&error)),
         }
     }
 
-    /// The one slot whose token is meant, and what the token says of itself.
+    /// Finds the only token that matches `selector`.
     pub(crate) fn find(&self, selector: &TokenSelector) -> Result<(Slot, TokenInfo), HsmError> {
         let slots = self.clock.call(|| self.library.get_slots_with_token())?;
         let mut found = Vec::new();
@@ -58,9 +57,9 @@ impl Module {
                 continue;
             }
             match self.token_info(slot) {
-                Ok(info) if is_meant(selector, &info) => found.push((slot, info)),
+                Ok(info) if is_selected(selector, &info) => found.push((slot, info)),
                 Ok(_) => {}
-                // Another reader's trouble is not ours, unless the token is found nowhere else.
+                // An error in a slot matters only if no other slot has the token.
                 Err(error) => failed = Some(error),
             }
         }
@@ -83,9 +82,9 @@ impl Module {
 
 impl Drop for Module {
     fn drop(&mut self) {
-        if let Err(error) = self.clock.watch(|| self.library.clone().finalize()) {
-            // Of no consequence: the next connection takes an initialised module as it is.
-            debug!(error = %from_call(&error), "the module could not be finalised");
+        if let Err(error) = self.clock.time(|| self.library.clone().finalize()) {
+            // Harmless: the next connection accepts an initialized module.
+            debug!(error = %classify_error(&error), "cannot finalize the PKCS#11 module");
         }
         for entry in loaded().iter_mut().filter(|entry| entry.path == self.path) {
             entry.in_use = false;
@@ -93,8 +92,8 @@ impl Drop for Module {
     }
 }
 
-/// Loads a library, or takes it up again.
-fn take(path: &Path) -> Result<Pkcs11, HsmError> {
+/// Loads or reuses a library, and marks the library as in use.
+fn acquire_library(path: &Path) -> Result<Pkcs11, HsmError> {
     let mut loaded = loaded();
     if let Some(entry) = loaded.iter_mut().find(|entry| entry.path == path) {
         if entry.in_use {
@@ -104,14 +103,16 @@ fn take(path: &Path) -> Result<Pkcs11, HsmError> {
         return Ok(entry.library.clone());
     }
     let library = Pkcs11::new(path).map_err(|error| match error {
-        Error::Pkcs11(_, Function::GetFunctionList | Function::GetInterface) => from_call(&error),
+        Error::Pkcs11(_, Function::GetFunctionList | Function::GetInterface) => {
+            classify_error(&error)
+        }
         other => HsmError::Module { path: path.to_owned(), reason: other.to_string() },
     })?;
-    loaded.push(Loaded { path: path.to_owned(), library: library.clone(), in_use: true });
+    loaded.push(LoadedLibrary { path: path.to_owned(), library: library.clone(), in_use: true });
     Ok(library)
 }
 
-fn is_meant(selector: &TokenSelector, info: &TokenInfo) -> bool {
+fn is_selected(selector: &TokenSelector, info: &TokenInfo) -> bool {
     match selector {
         TokenSelector::Label(label) => info.label() == label,
         TokenSelector::Serial(serial) => info.serial_number() == serial,

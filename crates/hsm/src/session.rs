@@ -1,7 +1,7 @@
-//! A session that is logged in: wrap, unwrap, destroy, list.
+//! The operations of a logged-in session: wrap, unwrap, destroy and list.
 //!
-//! Everything here is one blocking call after another. Nothing is tried again except where a token
-//! does not say whether it failed or was given the wrong bytes.
+//! All calls block. The only retry is in `unwrap`, for tokens that do not distinguish a device
+//! failure from a wrong ciphertext.
 
 use std::sync::Arc;
 
@@ -14,20 +14,20 @@ use cryptoki::slot::Slot;
 use cryptoki::types::Ulong;
 
 use crate::clock::CallClock;
-use crate::connector::{TokenDescription, describe};
-use crate::error::{HsmError, from_call};
-use crate::keys::{Found, Keys};
+use crate::description::{TokenDescription, describe};
+use crate::error::{HsmError, classify_error};
+use crate::keys::{Keys, TokenKey};
 use crate::label::KeyLabel;
 use crate::module::Module;
 use crate::settings::{IvSource, TokenSelector};
 use crate::wrapped::{self, AAD_LEN_MAX, IV_LEN, PLAINTEXT_LEN_MAX, TAG_LEN};
 
-/// The tag in bits, as PKCS#11 counts it.
+/// The length of the GCM tag. PKCS#11 counts in bits.
 const TAG_BITS: Ulong = Ulong::new(128);
 
-/// A token, logged in. Dropping it closes the session and finalises the module.
+/// A logged-in session. Dropping the value closes the session and finalizes the module.
 pub struct TokenSession {
-    /// There until this is dropped: the session goes before the module.
+    /// Always `Some` until `drop`, which closes the session before the module is finalized.
     session: Option<Session>,
     module: Module,
     slot: Slot,
@@ -48,16 +48,16 @@ impl TokenSession {
         Self { session: Some(session), module, slot, description, iv, clock }
     }
 
-    /// The token in words.
+    /// The description of the token at the time of the login.
     pub fn description(&self) -> &TokenDescription {
         &self.description
     }
 
-    /// Encrypts `plaintext` under the token's key of that label, and binds it to `aad`. The key is
-    /// made if there is none; what is returned has been seen to unwrap.
+    /// Encrypts `plaintext` under the key with `label`, bound to `aad`. Generates the key if
+    /// needed, and verifies the result with a trial decryption.
     ///
     /// # Errors
-    /// [`HsmError`]; a key made before the failure stays and is used the next time.
+    /// [`HsmError`]. A key generated before the failure stays in the token for the next attempt.
     pub fn wrap(
         &self,
         label: &KeyLabel,
@@ -67,71 +67,72 @@ impl TokenSession {
         if plaintext.len() > PLAINTEXT_LEN_MAX || aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: plaintext.len().max(aad.len()) });
         }
-        let key = self.keys().find_or_make(label)?;
-        let (iv, sealed) = self.encrypt(&key, aad, plaintext)?;
-        let opened = self.decrypt(&key, &iv, aad, &sealed).map_err(|error| from_call(&error))?;
-        if !opened.ct_eq(plaintext) {
+        let key = self.keys().find_or_generate(label)?;
+        let (iv, ciphertext) = self.encrypt(&key, aad, plaintext)?;
+        let decrypted =
+            self.decrypt(&key, &iv, aad, &ciphertext).map_err(|error| classify_error(&error))?;
+        if !decrypted.ct_eq(plaintext) {
             return Err(HsmError::Unusable {
                 function: "C_Decrypt",
-                what: "it does not give back what was encrypted",
+                reason: "the decrypted data differs from the plaintext",
             });
         }
-        Ok(wrapped::join(&key.id, &iv, &sealed))
+        Ok(wrapped::join(&key.id, &iv, &ciphertext))
     }
 
-    /// Decrypts what [`TokenSession::wrap`] made under the same label and `aad`.
+    /// Decrypts the output of [`TokenSession::wrap`] for `label` and `aad`.
     ///
     /// # Errors
-    /// [`HsmError::KeyAbsent`] if the token does not hold the key, [`HsmError::NotAuthentic`] if
-    /// label, `aad` or bytes are others; else what failed.
+    /// [`HsmError::KeyAbsent`] if the token lacks the key, [`HsmError::NotAuthentic`] if the label,
+    /// `aad` or the bytes differ, or the error of a failed call.
     pub fn unwrap(&self, label: &KeyLabel, aad: &[u8], wrapped: &[u8]) -> Result<Secret, HsmError> {
         if aad.len() > AAD_LEN_MAX {
             return Err(HsmError::TooLong { bytes: aad.len() });
         }
-        let parts = wrapped::split(wrapped)?;
-        let key = self.keys().find_exactly(label, parts.key_id)?;
-        let open = || self.decrypt(&key, &parts.iv, aad, parts.sealed);
-        let error = match open() {
+        let parts = wrapped::split(wrapped).ok_or(HsmError::Malformed { bytes: wrapped.len() })?;
+        let key = self.keys().find_by_id(label, parts.key_id)?;
+        let decrypt = || self.decrypt(&key, &parts.iv, aad, parts.ciphertext);
+        let error = match decrypt() {
             Ok(secret) => return Ok(secret),
             Err(error) => error,
         };
         let not_authentic = HsmError::NotAuthentic { label: label.clone() };
-        if says_not_authentic(&error) {
+        if means_not_authentic(&error) {
             return Err(not_authentic);
         }
         if !may_mean_not_authentic(&error) {
-            return Err(from_call(&error));
+            return Err(classify_error(&error));
         }
-        // SoftHSM, for one, has a single code for "wrong tag" and for "something broke". If the key
-        // works for other bytes and still not for these, it is these.
-        if self.check_works(&key).is_err() {
-            return Err(from_call(&error));
+        // SoftHSM and other tokens return a single code for a wrong tag and for a device failure.
+        // If the key works for test data and still fails for the input, the input is wrong.
+        if self.self_test(&key).is_err() {
+            return Err(classify_error(&error));
         }
-        open().map_err(|again| {
-            if may_mean_not_authentic(&again) { not_authentic } else { from_call(&again) }
+        decrypt().map_err(|again| {
+            if may_mean_not_authentic(&again) { not_authentic } else { classify_error(&again) }
         })
     }
 
-    /// Destroys every key of that label; says whether there was one.
+    /// Destroys every key with `label`. Returns whether a key existed.
     ///
     /// # Errors
-    /// [`HsmError::NotDestroyed`] if the token still lists one afterwards, or what failed.
+    /// [`HsmError::NotDestroyed`] if the token still lists a key, or the error of a failed call.
     pub fn destroy(&self, label: &KeyLabel) -> Result<bool, HsmError> {
         self.keys().destroy(label)
     }
 
-    /// The labels that start with `prefix`, of keys such as [`TokenSession::wrap`] makes, in order.
+    /// The sorted labels of the token's AES keys that start with `prefix`.
     ///
     /// # Errors
-    /// What failed.
+    /// The error of a failed call.
     pub fn list(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
         self.keys().list(prefix)
     }
 
-    /// Whether token and session are still there.
+    /// Checks that the session is alive and the token is still in the slot.
     ///
     /// # Errors
-    /// What is not.
+    /// [`HsmError::TokenAbsent`] if the token was swapped, or the error of a failed call.
     pub fn probe(&self) -> Result<(), HsmError> {
         self.clock.call(|| self.session().get_session_info())?;
         let now = describe(&self.module.token_info(self.slot)?);
@@ -147,12 +148,12 @@ impl TokenSession {
     }
 
     fn session(&self) -> &Session {
-        self.session.as_ref().expect("it is taken by drop alone")
+        self.session.as_ref().expect("only `drop` takes the session")
     }
 
     fn encrypt(
         &self,
-        key: &Found,
+        key: &TokenKey,
         aad: &[u8],
         plaintext: &[u8],
     ) -> Result<([u8; IV_LEN], Vec<u8>), HsmError> {
@@ -161,62 +162,60 @@ impl TokenSession {
             SystemEntropy.fill(&mut iv);
         }
         let chosen = iv;
-        let sealed = self.clock.call(|| {
+        let ciphertext = self.clock.call(|| {
             let params = GcmParams::new(&mut iv, aad, TAG_BITS)?;
             self.session().encrypt(&Mechanism::AesGcm(params), key.handle, plaintext)
         })?;
-        let unusable = |what| Err(HsmError::Unusable { function: "C_Encrypt", what });
+        let unusable = |reason| Err(HsmError::Unusable { function: "C_Encrypt", reason });
         match self.iv {
-            IvSource::Token if iv == [0; IV_LEN] => {
-                unusable("it was to choose the initialisation vector and did not")
+            IvSource::Token if iv == [0; IV_LEN] => unusable("the token did not generate the IV"),
+            IvSource::Node if iv != chosen => {
+                unusable("the token generated its own IV (set seal.pkcs11.iv = \"token\")")
             }
-            IvSource::Node if iv != chosen => unusable(
-                "it chose an initialisation vector of its own (set seal.pkcs11.iv = \"token\")",
-            ),
-            _ if sealed.len() != plaintext.len() + TAG_LEN => {
-                unusable("the ciphertext does not have the length of AES-GCM's with a 16-byte tag")
+            _ if ciphertext.len() != plaintext.len() + TAG_LEN => {
+                unusable("the ciphertext has the wrong length for AES-GCM with a 16-byte tag")
             }
-            _ => Ok((iv, sealed)),
+            _ => Ok((iv, ciphertext)),
         }
     }
 
     fn decrypt(
         &self,
-        key: &Found,
+        key: &TokenKey,
         iv: &[u8; IV_LEN],
         aad: &[u8],
-        sealed: &[u8],
+        ciphertext: &[u8],
     ) -> Result<Secret, Error> {
         let mut iv = *iv;
-        self.clock.watch(|| {
+        self.clock.time(|| {
             let params = GcmParams::new(&mut iv, aad, TAG_BITS)?;
             let plaintext =
-                self.session().decrypt(&Mechanism::AesGcm(params), key.handle, sealed)?;
+                self.session().decrypt(&Mechanism::AesGcm(params), key.handle, ciphertext)?;
             Ok(Secret::from_vec(plaintext))
         })
     }
 
-    /// Seals and opens something of no meaning.
-    fn check_works(&self, key: &Found) -> Result<(), HsmError> {
-        let (iv, sealed) = self.encrypt(key, b"conclave/probe", &[0; 16])?;
-        self.decrypt(key, &iv, b"conclave/probe", &sealed)
+    /// Encrypts and decrypts test data.
+    fn self_test(&self, key: &TokenKey) -> Result<(), HsmError> {
+        let (iv, ciphertext) = self.encrypt(key, b"conclave/probe", &[0; 16])?;
+        self.decrypt(key, &iv, b"conclave/probe", &ciphertext)
             .map(drop)
-            .map_err(|error| from_call(&error))
+            .map_err(|error| classify_error(&error))
     }
 }
 
 impl Drop for TokenSession {
     fn drop(&mut self) {
-        // A call like any other: it may hang.
+        // Closing the session may hang like any call, so the clock must run.
         let session = self.session.take();
-        self.clock.watch(|| drop(session));
+        self.clock.time(|| drop(session));
     }
 }
 
-/// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0, which the crate does not name.
+/// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0. `cryptoki` has no name for the code.
 const AEAD_DECRYPT_FAILED: u64 = 0x35;
 
-fn says_not_authentic(error: &Error) -> bool {
+fn means_not_authentic(error: &Error) -> bool {
     matches!(
         error,
         Error::Pkcs11(
@@ -229,7 +228,7 @@ fn says_not_authentic(error: &Error) -> bool {
 }
 
 fn may_mean_not_authentic(error: &Error) -> bool {
-    says_not_authentic(error)
+    means_not_authentic(error)
         || matches!(
             error,
             Error::Pkcs11(

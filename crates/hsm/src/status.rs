@@ -1,4 +1,4 @@
-//! How the HSM is, for people; shared between the worker and its handles.
+//! The HSM status for operators, shared between the worker and the handles.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,35 +8,36 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use crate::clock::CallClock;
-use crate::connector::TokenDescription;
+use crate::description::TokenDescription;
 use crate::error::{HsmError, Remedy};
 
-/// How the HSM is at the moment.
+/// The current status of the HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HsmStatus {
-    /// The token, once it has been seen.
+    /// The token of the last successful connection.
     pub token: Option<TokenDescription>,
-    /// Whether it can be used.
+    /// The state of the connection.
     pub state: HsmState,
 }
 
-/// Whether the HSM can be used.
+/// The state of the connection to the HSM.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum HsmState {
-    /// The first connection is being made.
+    /// The first connection attempt is in progress.
     Connecting,
     /// Logged in.
     Ready,
-    /// Not connected; tried again by itself.
+    /// Disconnected because of the error. The worker retries automatically.
     Waiting(HsmError),
-    /// A call has not returned for so long.
+    /// A call has been hanging for the given time.
     NotAnswering(Duration),
 }
 
 impl HsmState {
-    /// Whether it stays so until a person does something.
+    /// Whether the state persists until an operator intervenes.
+    //> needs_person needs_operator
     pub fn needs_person(&self) -> bool {
-        matches!(self, Self::Waiting(why) if why.remedy() == Remedy::NeedsPerson)
+        matches!(self, Self::Waiting(cause) if cause.remedy() == Remedy::NeedsOperator)
     }
 }
 
@@ -45,8 +46,8 @@ impl fmt::Display for HsmState {
         match self {
             Self::Connecting => f.write_str("connecting"),
             Self::Ready => f.write_str("ready"),
-            Self::Waiting(why) => write!(f, "waiting: {why}"),
-            Self::NotAnswering(for_) => write!(f, "not answering for {} s", for_.as_secs()),
+            Self::Waiting(cause) => write!(f, "waiting: {cause}"),
+            Self::NotAnswering(elapsed) => write!(f, "not answering for {} s", elapsed.as_secs()),
         }
     }
 }
@@ -60,17 +61,17 @@ impl fmt::Display for HsmStatus {
     }
 }
 
-/// What the worker says, and the call it is in.
+/// The state that the worker shares with the handles.
 #[derive(Debug)]
-pub(crate) struct Shared {
+pub(crate) struct WorkerState {
     pub(crate) clock: Arc<CallClock>,
-    /// Whether the worker has ended; its session and module with it.
+    /// Whether the worker has ended. The session and the module are then closed.
     pub(crate) ended: watch::Sender<bool>,
     status: Mutex<HsmStatus>,
     is_stopping: AtomicBool,
 }
 
-impl Shared {
+impl WorkerState {
     pub(crate) fn new() -> Self {
         let status = HsmStatus { token: None, state: HsmState::Connecting };
         Self {
@@ -90,37 +91,37 @@ impl Shared {
         self.is_stopping.load(Ordering::SeqCst)
     }
 
-    /// As it is; a call that has taken `call_limit` already counts as not answered.
-    pub(crate) fn status(&self, call_limit: Duration) -> HsmStatus {
+    /// The current status. A call that has reached `call_timeout` makes the HSM unresponsive.
+    pub(crate) fn status(&self, call_timeout: Duration) -> HsmStatus {
         let mut status = self.lock().clone();
-        if let Some(for_) = self.not_answering(call_limit) {
-            status.state = HsmState::NotAnswering(for_);
+        if let Some(elapsed) = self.hanging_for(call_timeout) {
+            status.state = HsmState::NotAnswering(elapsed);
         }
         status
     }
 
-    /// For how long the call under way has not been answered, if longer than `call_limit`.
-    pub(crate) fn not_answering(&self, call_limit: Duration) -> Option<Duration> {
-        self.clock.under_way().filter(|for_| *for_ >= call_limit)
+    /// The duration of the call in progress, if the call has reached `call_timeout`.
+    pub(crate) fn hanging_for(&self, call_timeout: Duration) -> Option<Duration> {
+        self.clock.elapsed().filter(|elapsed| *elapsed >= call_timeout)
     }
 
-    pub(crate) fn ready(&self, token: TokenDescription) {
+    pub(crate) fn set_ready(&self, token: TokenDescription) {
         *self.lock() = HsmStatus { token: Some(token), state: HsmState::Ready };
     }
 
-    /// Says whether this is news.
-    pub(crate) fn waiting(&self, why: HsmError) -> bool {
+    /// Records a disconnect. Returns whether the state changed.
+    pub(crate) fn set_waiting(&self, cause: HsmError) -> bool {
         let mut status = self.lock();
-        let state = HsmState::Waiting(why);
-        let is_news = status.state != state;
+        let state = HsmState::Waiting(cause);
+        let has_changed = status.state != state;
         status.state = state;
-        is_news
+        has_changed
     }
 
-    /// Why it waits, if it does.
-    pub(crate) fn why_not(&self) -> Option<HsmError> {
+    /// The error for requests that arrive while the worker is disconnected.
+    pub(crate) fn not_ready_error(&self) -> Option<HsmError> {
         match &self.lock().state {
-            HsmState::Waiting(why) => Some(HsmError::NotReady { why: Arc::new(why.clone()) }),
+            HsmState::Waiting(cause) => Some(HsmError::NotReady { cause: Arc::new(cause.clone()) }),
             _ => None,
         }
     }

@@ -1,56 +1,54 @@
-//! The bytes that [`wrap`](crate::TokenSession::wrap) makes: which key, and what it encrypted.
+//! The output format of [`wrap`](crate::TokenSession::wrap).
 //!
 //! ```text
 //! format = 1 [1] ‖ CKA_ID of the key [16] ‖ IV [12] ‖ ciphertext ‖ tag [16]
 //! ```
 //!
-//! The key's id is in front so that a lost key is told apart from altered bytes, and so that a
-//! second key under the same label cannot take the place of the first. It needs no protection of
-//! its own: another id is another key, and that one does not authenticate the rest.
+//! The key id distinguishes a lost key from altered bytes, and prevents a second key with the same
+//! label from replacing the first. The id needs no authentication: a changed id selects a different
+//! key, so the tag does not verify.
 
-use crate::error::HsmError;
-
-/// The one format there is.
 const FORMAT: u8 = 1;
-/// Length of a key's id (`CKA_ID`), bytes.
+/// The length of a key id (`CKA_ID`), in bytes.
 pub(crate) const KEY_ID_LEN: usize = 16;
-/// Length of the initialisation vector, bytes: the one GCM is made for.
+/// The length of the IV, in bytes: the native length for GCM.
 pub(crate) const IV_LEN: usize = 12;
-/// Length of the tag, bytes.
+/// The length of the tag, in bytes.
 pub(crate) const TAG_LEN: usize = 16;
-/// Longest plaintext, bytes: a wrapped value is a share or a key, not data.
+/// The maximum length of a plaintext, in bytes. A wrapped value is a share or a key, never bulk
+/// data.
 pub const PLAINTEXT_LEN_MAX: usize = 4096;
-/// Longest additional data, bytes.
+/// The maximum length of the associated data, in bytes.
 pub const AAD_LEN_MAX: usize = 4096;
-/// What wrapping adds to a plaintext, bytes.
+/// The number of bytes that wrapping adds to a plaintext.
 pub const OVERHEAD: usize = 1 + KEY_ID_LEN + IV_LEN + TAG_LEN;
 
-/// An id of a key in the token (`CKA_ID`), random and never used twice.
+/// The id of a key in the token (`CKA_ID`): random and never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct KeyId(pub(crate) [u8; KEY_ID_LEN]);
 
-/// A wrapped value taken apart.
+/// The fields of a wrapped value.
 #[derive(Debug)]
-pub(crate) struct Parts<'a> {
+pub(crate) struct WrappedParts<'a> {
     pub(crate) key_id: KeyId,
     pub(crate) iv: [u8; IV_LEN],
     /// Ciphertext ‖ tag.
-    pub(crate) sealed: &'a [u8],
+    pub(crate) ciphertext: &'a [u8],
 }
 
-pub(crate) fn join(key_id: &KeyId, iv: &[u8; IV_LEN], sealed: &[u8]) -> Vec<u8> {
-    [&[FORMAT], key_id.0.as_slice(), iv.as_slice(), sealed].concat()
+pub(crate) fn join(key_id: &KeyId, iv: &[u8; IV_LEN], ciphertext: &[u8]) -> Vec<u8> {
+    [&[FORMAT], key_id.0.as_slice(), iv.as_slice(), ciphertext].concat()
 }
 
-pub(crate) fn split(bytes: &[u8]) -> Result<Parts<'_>, HsmError> {
-    let malformed = HsmError::Malformed { bytes: bytes.len() };
+/// Returns `None` if the length or the format is wrong.
+pub(crate) fn split(bytes: &[u8]) -> Option<WrappedParts<'_>> {
     if !(OVERHEAD..=OVERHEAD + PLAINTEXT_LEN_MAX).contains(&bytes.len()) {
-        return Err(malformed);
+        return None;
     }
-    let Some((&[FORMAT], rest)) = bytes.split_first_chunk() else { return Err(malformed) };
-    let Some((key_id, rest)) = rest.split_first_chunk() else { return Err(malformed) };
-    let Some((iv, sealed)) = rest.split_first_chunk() else { return Err(malformed) };
-    Ok(Parts { key_id: KeyId(*key_id), iv: *iv, sealed })
+    let rest = bytes.strip_prefix(&[FORMAT])?;
+    let (key_id, rest) = rest.split_first_chunk()?;
+    let (iv, ciphertext) = rest.split_first_chunk()?;
+    Some(WrappedParts { key_id: KeyId(*key_id), iv: *iv, ciphertext })
 }
 
 #[cfg(test)]
@@ -63,14 +61,17 @@ mod tests {
         assert_eq!(bytes.len(), 32 + OVERHEAD);
         assert_eq!((bytes[0], bytes[1], bytes[17], bytes[29]), (1, 7, 9, 1));
         let parts = split(&bytes).unwrap();
-        assert_eq!((parts.key_id, parts.iv, parts.sealed), (KeyId([7; 16]), [9; 12], &[1; 48][..]));
+        assert_eq!(
+            (parts.key_id, parts.iv, parts.ciphertext),
+            (KeyId([7; 16]), [9; 12], &[1; 48][..])
+        );
     }
 
     proptest::proptest! {
         #[test]
-        fn whatever_comes_apart_is_whole(bytes in proptest::collection::vec(0..3_u8, 0..200)) {
-            if let Ok(parts) = split(&bytes) {
-                proptest::prop_assert_eq!(join(&parts.key_id, &parts.iv, parts.sealed), bytes);
+        fn join_reverses_split(bytes in proptest::collection::vec(0..3_u8, 0..200)) {
+            if let Some(parts) = split(&bytes) {
+                proptest::prop_assert_eq!(join(&parts.key_id, &parts.iv, parts.ciphertext), bytes);
             }
         }
     }
@@ -79,10 +80,10 @@ mod tests {
     fn other_bytes_are_refused() {
         let good = join(&KeyId([7; 16]), &[9; 12], &[1; 16]);
         split(&good).unwrap();
-        split(&good[..good.len() - 1]).unwrap_err();
-        split(&[]).unwrap_err();
+        assert!(split(&good[..good.len() - 1]).is_none());
+        assert!(split(&[]).is_none());
         let other_format = [&[2], &good[1..]].concat();
-        split(&other_format).unwrap_err();
-        split(&[1; OVERHEAD + PLAINTEXT_LEN_MAX + 1]).unwrap_err();
+        assert!(split(&other_format).is_none());
+        assert!(split(&[1; OVERHEAD + PLAINTEXT_LEN_MAX + 1]).is_none());
     }
 }

@@ -1,12 +1,15 @@
-//! Members give each other their shares. A request has a proof, and the answer is encrypted to a new key.
+//! The share exchange between members. A request is signed, and the response is encrypted to an
+//! ephemeral key.
 //!
-//! 1. The asker gets a nonce from the giver ([`Giver::challenge`]).
-//! 2. The asker signs the request with a key that derives from the asker's own share ([`ask`]). The signature proves that the
-//!    asker has decrypted this share.
-//! 3. The giver checks the signature against the stored dealing ([`Giver::check`]), and answers ([`Release::answer`]).
-//! 4. The asker checks the answer against the giver's verification key ([`Ask::receive`]).
+//! 1. The requester gets a nonce from the releaser ([`ShareReleaser::challenge`]).
+//! 2. The requester signs the request with a key derived from the requester's own share
+//!    ([`request_share`]). The signature proves that the requester has unwrapped the share.
+//! 3. The releaser checks the signature against the stored dealing ([`ShareReleaser::check`]), and
+//!    responds ([`Release::respond`]).
+//! 4. The requester checks the response against the releaser's verification key
+//!    ([`ShareRequest::receive`]).
 //!
-//! The exchange does not need Raft, so a domain opens after a restart of all nodes.
+//! The exchange does not need Raft, so a domain can open after a restart of all nodes.
 
 use conclave_crypto::ed25519::VerifyingKey;
 use conclave_crypto::entropy::Entropy;
@@ -16,91 +19,97 @@ use conclave_crypto::secret::{Key, Secret};
 use conclave_crypto::sharing::Share;
 use conclave_proto::peer::{ReleaseShareRequest, ReleaseShareResponse};
 
-use crate::epoch::ShareEpoch;
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 use crate::node::NodeSeal;
+use crate::shares::epoch::ShareEpoch;
 
-/// How long a nonce is valid, in milliseconds.
-pub const NONCE_GOOD_MS: u64 = 60 * 1000;
+/// The validity of a nonce, in milliseconds.
+pub const NONCE_VALID_MS: u64 = 60 * 1000;
 
 const ROLE: &[u8] = b"asker";
 
-/// The time and a message authentication code of the giver.
+/// A timestamp, followed by the releaser's MAC.
 pub type Nonce = [u8; 32];
 
-/// An asker that waits for an answer.
+/// The state of a requester that waits for a response.
 #[derive(Debug)]
-pub struct Ask {
+pub struct ShareRequest {
     domain: DomainId,
     epoch: EpochNumber,
-    giver: RaftId,
+    releaser: RaftId,
     hpke: HpkePrivateKey,
     info: Vec<u8>,
 }
 
-/// Who asks whom.
+/// The two nodes of an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Parties Participants
 pub struct Parties {
-    /// Wants a share.
+    /// The node that needs a share.
+    //> asker requester
     pub asker: RaftId,
-    /// Has one.
+    /// The node that sends its own share.
+    //> giver releaser
     pub giver: RaftId,
 }
 
-/// Asks for the giver's share of `epoch`, proving that `own` is unwrapped.
+/// Builds a request for the releaser's share of `epoch`. The request proves possession of `own`.
+//> ask request_share
 pub fn ask(
     own: &Share,
     domain: DomainId,
     epoch: EpochNumber,
-    parties: Parties,
+    participants: Parties,
     nonce: &Nonce,
     entropy: &mut dyn Entropy,
-) -> (Ask, ReleaseShareRequest) {
+) -> (ShareRequest, ReleaseShareRequest) {
     let hpke = HpkePrivateKey::generate(entropy);
-    let message = ask_message(domain, epoch, parties, nonce, hpke.public().as_bytes());
+    let message =
+        share_request_message(domain, epoch, participants, nonce, hpke.public().as_bytes());
     let signature = labels::share_signing_key(&own.y, domain, epoch, own.x).sign(&message);
     let request = ReleaseShareRequest {
-        asker: parties.asker.0,
+        asker: participants.asker.0,
         epoch: epoch.0,
         nonce: nonce.to_vec(),
         hpke_key: hpke.public().as_bytes().to_vec(),
         signature: signature.to_vec(),
     };
-    let info = labels::answer_info(&message);
-    (Ask { domain, epoch, giver: parties.giver, hpke, info }, request)
+    let info = labels::share_response_info(&message);
+    (ShareRequest { domain, epoch, releaser: participants.giver, hpke, info }, request)
 }
 
-impl Ask {
-    /// The giver's share out of its answer.
+impl ShareRequest {
+    /// Decrypts and verifies the share in the releaser's response.
     ///
     /// # Errors
-    /// [`AnswerRefused`] if it is not the giver's share of the epoch that was asked for.
+    /// [`ShareResponseError`] unless the response has the releaser's share of the requested epoch.
     pub fn receive(
         self,
         response: &ReleaseShareResponse,
         epoch: &ShareEpoch,
-    ) -> Result<Share, AnswerRefused> {
+    ) -> Result<Share, ShareResponseError> {
         if response.epoch != self.epoch.0 || epoch.number != self.epoch {
-            return Err(AnswerRefused::OtherEpoch);
+            return Err(ShareResponseError::OtherEpoch);
         }
         let y = hpke::hpke_open(&self.hpke, &self.info, &[], &response.encrypted)
-            .map_err(|_| AnswerRefused::NotAuthentic)?;
-        let y = Key::from_slice(y.expose()).map_err(|_| AnswerRefused::NotAuthentic)?;
-        let holder = epoch.holder(self.giver).ok_or(AnswerRefused::WrongShare)?;
+            .map_err(|_| ShareResponseError::NotAuthentic)?;
+        let y = Key::from_slice(y.expose()).map_err(|_| ShareResponseError::NotAuthentic)?;
+        let holder = epoch.holder(self.releaser).ok_or(ShareResponseError::WrongShare)?;
         let share = Share { x: holder.x, y };
         epoch
-            .check_share(self.domain, self.giver, &share)
-            .map_err(|_| AnswerRefused::WrongShare)?;
+            .check_share(self.domain, self.releaser, &share)
+            .map_err(|_| ShareResponseError::WrongShare)?;
         Ok(share)
     }
 }
 
-/// The giving side.
+/// The releasing side of the exchange.
 ///
-/// The giver stores no nonces: each nonce contains its time and a MAC. With a stored nonce, a thief of the asker's TLS key
-/// could replace it again and again.
+/// The releaser stores no nonces: a nonce contains a timestamp and a MAC. A thief of the
+/// requester's TLS key could overwrite a stored nonce again and again.
 #[derive(Debug)]
+//> Giver ShareReleaser
 pub struct Giver {
     domain: DomainId,
     me: RaftId,
@@ -108,105 +117,115 @@ pub struct Giver {
 }
 
 impl Giver {
-    /// The giving side of the node `me`. The nonces depend on `key`, which is random, and new at each start.
+    /// Creates the releaser of the node `me`. `key` authenticates the nonces, and must be a new
+    /// random key at every start.
     pub fn new(domain: DomainId, me: RaftId, key: Key) -> Self {
         Self { domain, me, key }
     }
 
-    /// A nonce for `asker`, if it holds a share. `now_ms` is any clock that this node also uses for the check.
+    /// Issues a nonce to a requester that holds a share. `now_ms` may come from any clock, as long
+    /// as [`ShareReleaser::check`] uses the same clock.
     ///
     /// # Errors
-    /// [`Refusal::NotAHolder`].
-    pub fn challenge(&self, asker: RaftId, seal: &NodeSeal, now_ms: u64) -> Result<Nonce, Refusal> {
-        if asker == self.me || !seal.is_holder(asker) {
-            return Err(Refusal::NotAHolder { raft_id: asker });
+    /// [`ReleaseError::NotAHolder`].
+    pub fn challenge(
+        &self,
+        requester: RaftId,
+        seal: &NodeSeal,
+        now_ms: u64,
+    ) -> Result<Nonce, Refusal> {
+        if requester == self.me || !seal.is_holder(requester) {
+            return Err(Refusal::NotAHolder { raft_id: requester });
         }
-        Ok(self.nonce(asker, now_ms))
+        Ok(self.nonce(requester, now_ms))
     }
 
-    /// The time, then a message authentication code.
-    fn nonce(&self, asker: RaftId, made_ms: u64) -> Nonce {
-        let time = made_ms.to_be_bytes();
-        let mut nonce = hmac_sha256(&self.key, &[&asker.bytes(), &time]);
+    fn nonce(&self, requester: RaftId, issued_ms: u64) -> Nonce {
+        let time = issued_ms.to_be_bytes();
+        let mut nonce = hmac_sha256(&self.key, &[&requester.bytes(), &time]);
         nonce[..time.len()].copy_from_slice(&time);
         nonce
     }
 
-    /// Judges a request by the dealings of which this node has shares.
+    /// Verifies a request against the dealings stored with this node's shares.
     ///
     /// # Errors
-    /// [`Refusal`].
+    /// [`ReleaseError`].
     pub fn check(
         &self,
         request: &ReleaseShareRequest,
         seal: &NodeSeal,
         now_ms: u64,
     ) -> Result<Release, Refusal> {
-        let asker = RaftId(request.asker);
-        let nonce = self.check_nonce(asker, &request.nonce, now_ms)?;
-        let asked = EpochNumber(request.epoch);
-        if seal.is_left_out(asker, asked) {
-            return Err(Refusal::NotAHolder { raft_id: asker });
+        let requester = RaftId(request.asker);
+        let nonce = self.check_nonce(requester, &request.nonce, now_ms)?;
+        let requested = EpochNumber(request.epoch);
+        if seal.is_excluded(requester, requested) {
+            return Err(Refusal::NotAHolder { raft_id: requester });
         }
-        let epoch = seal.dealing(asked).ok_or(Refusal::OtherEpoch { asked })?;
-        let verification_key = self.other_holder(asker, epoch)?;
+        let epoch = seal.dealing(requested).ok_or(Refusal::OtherEpoch { requested })?;
+        let verification_key = self.other_holder(requester, epoch)?;
         let own = epoch.holder(self.me).ok_or(Refusal::NotAHolder { raft_id: self.me })?;
         let hpke = HpkePublicKey::from_bytes(&request.hpke_key).map_err(|_| Refusal::Malformed)?;
-        let parties = Parties { asker, giver: self.me };
-        let message = ask_message(self.domain, epoch.number, parties, &nonce, hpke.as_bytes());
+        let participants = Parties { asker: requester, giver: self.me };
+        let message =
+            share_request_message(self.domain, epoch.number, participants, &nonce, hpke.as_bytes());
         verification_key.verify(&message, &request.signature).map_err(|_| Refusal::Proof)?;
         Ok(Release {
             domain: self.domain,
             epoch: epoch.number,
-            parties,
+            participants,
             hpke,
-            info: labels::answer_info(&message),
+            info: labels::share_response_info(&message),
             own_key: own.verification_key,
         })
     }
 
-    fn check_nonce(&self, asker: RaftId, nonce: &[u8], now_ms: u64) -> Result<Nonce, Refusal> {
+    fn check_nonce(&self, requester: RaftId, nonce: &[u8], now_ms: u64) -> Result<Nonce, Refusal> {
         let (time, _) = nonce.split_first_chunk().ok_or(Refusal::Nonce)?;
-        let made_ms = u64::from_be_bytes(*time);
-        let expected = self.nonce(asker, made_ms);
+        let issued_ms = u64::from_be_bytes(*time);
+        let expected = self.nonce(requester, issued_ms);
         let is_own = Secret::copy_from(&expected).ct_eq(nonce);
-        let is_good = is_own && now_ms.saturating_sub(made_ms) < NONCE_GOOD_MS;
-        if is_good { Ok(expected) } else { Err(Refusal::Nonce) }
+        let is_valid = is_own && now_ms.saturating_sub(issued_ms) < NONCE_VALID_MS;
+        if is_valid { Ok(expected) } else { Err(Refusal::Nonce) }
     }
 
-    fn other_holder(&self, asker: RaftId, epoch: &ShareEpoch) -> Result<VerifyingKey, Refusal> {
-        let holder = epoch.holder(asker).filter(|_| asker != self.me);
-        Ok(holder.ok_or(Refusal::NotAHolder { raft_id: asker })?.verification_key)
+    fn other_holder(&self, requester: RaftId, epoch: &ShareEpoch) -> Result<VerifyingKey, Refusal> {
+        let holder = epoch.holder(requester).filter(|_| requester != self.me);
+        Ok(holder.ok_or(Refusal::NotAHolder { raft_id: requester })?.verification_key)
     }
 }
 
-/// A request that was found good.
+/// A verified request: the permission to release a share.
 #[derive(Debug)]
 pub struct Release {
     domain: DomainId,
     epoch: EpochNumber,
-    parties: Parties,
+    participants: Parties,
     hpke: HpkePublicKey,
     info: Vec<u8>,
     own_key: VerifyingKey,
 }
 
 impl Release {
-    /// Who asked whom: what the audit entry names.
+    /// The requester and the releaser, for the audit entry.
+    //> parties participants
     pub fn parties(&self) -> Parties {
-        self.parties
+        self.participants
     }
 
-    /// Of which epoch.
+    /// The epoch of the requested share.
     pub fn epoch(&self) -> EpochNumber {
         self.epoch
     }
 
-    /// The answer, with the giver's own share.
+    /// Encrypts the releaser's share to the requester.
     ///
     /// # Errors
-    /// [`Refusal::OwnShare`] if `own` is not the giver's share of that epoch (the epoch has changed
-    /// meanwhile), [`Refusal::Malformed`] if the asker's key is a weak one.
+    /// [`ReleaseError::OwnShare`] if `own` does not belong to the requested epoch, because the
+    /// epoch has changed since the check. [`ReleaseError::Malformed`] if the requester's key is
+    /// weak.
+    //> answer respond
     pub fn answer(
         self,
         own: &Share,
@@ -222,58 +241,59 @@ impl Release {
     }
 }
 
-fn ask_message(
+fn share_request_message(
     domain: DomainId,
     epoch: EpochNumber,
-    parties: Parties,
+    participants: Parties,
     nonce: &Nonce,
     hpke_key: &[u8; 32],
 ) -> Vec<u8> {
-    let (asker, giver) = (parties.asker.bytes(), parties.giver.bytes());
-    labels::ask_message([ROLE, &domain.0, &epoch.bytes(), &asker, &giver, nonce, hpke_key])
+    let (requester, releaser) = (participants.asker.bytes(), participants.giver.bytes());
+    labels::share_request_message([
+        ROLE,
+        &domain.0,
+        &epoch.bytes(),
+        &requester,
+        &releaser,
+        nonce,
+        hpke_key,
+    ])
 }
 
-/// Why a share is not released.
+/// The releaser refuses a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
+//> Refusal ReleaseError
 pub enum Refusal {
-    /// Not a member with a share, or the giver itself.
+    /// The node holds no share, or the requester is the releaser itself.
     #[error(
         "the newest dealing has no share for the node with Raft id {raft_id}; if it is a member, bring it back with `conclave node replace`"
     )]
-    NotAHolder {
-        /// Who.
-        raft_id: RaftId,
-    },
-    /// The nonce is not of this process, for another asker, or too old.
-    #[error("the nonce is too old; ask for a new one")]
+    NotAHolder { raft_id: RaftId },
+    /// The nonce has expired, or was issued by a different process or to a different requester.
+    #[error("the nonce is expired or invalid; request a new nonce")]
     Nonce,
-    /// The giver has no share of that epoch.
-    #[error("this node has no share of epoch {asked}")]
-    OtherEpoch {
-        /// The epoch that the asker named.
-        asked: EpochNumber,
-    },
-    /// A field is out of shape.
+    #[error("this node has no share of epoch {requested}")]
+    OtherEpoch { requested: EpochNumber },
     #[error("the request for a share is malformed")]
     Malformed,
-    /// Not signed with the asker's share, or over something else.
-    #[error("the asker has not shown that it has unwrapped its own share")]
+    /// The signature does not verify with the requester's verification key.
+    #[error("the requester has not proven that it has unwrapped its own share")]
     Proof,
-    /// The giver has no share of that epoch to give.
-    #[error("this node's own share is of another epoch by now; ask again")]
+    #[error("this node's share epoch changed during the request; retry")]
     OwnShare,
 }
 
-/// Why an answer is no share.
+/// A response does not contain the requested share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum AnswerRefused {
-    /// The epoch changed meanwhile.
-    #[error("the share that came is of another epoch; ask again")]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
+pub enum ShareResponseError {
+    #[error("the received share belongs to a different epoch; retry")]
     OtherEpoch,
-    /// Not an answer to this request.
-    #[error("the answer does not belong to this request")]
+    #[error("the share response does not belong to this request")]
     NotAuthentic,
-    /// Not what was dealt to the giver.
-    #[error("the share that came is not the giver's; look at that node")]
+    #[error(
+        "the received share does not match the sender's verification key; check the sending node"
+    )]
     WrongShare,
 }

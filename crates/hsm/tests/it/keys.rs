@@ -1,4 +1,4 @@
-//! What a key does, and what it cannot be made to do.
+//! Wrapping keys: round trips, destruction, and protection against extraction.
 
 use conclave_hsm::{Connector, HsmError, OVERHEAD, Remedy, Settings, TokenSelector};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
@@ -30,7 +30,7 @@ fn what_was_wrapped_unwraps_and_nothing_else_does() {
         let empty = session.wrap(&one, b"", b"").unwrap();
         assert!(session.unwrap(&one, b"", &empty).unwrap().is_empty());
 
-        // Other additional data, and any byte changed behind the key's id.
+        // Different associated data, and every changed byte after the key id.
         let not_authentic = HsmError::NotAuthentic { label: one.clone() };
         let other_aad = session.unwrap(&one, b"domain d, epoch 2", &wrapped).unwrap_err();
         assert_eq!(other_aad, not_authentic);
@@ -41,7 +41,7 @@ fn what_was_wrapped_unwraps_and_nothing_else_does() {
             let error = session.unwrap(&one, b"domain d, epoch 1", &altered).unwrap_err();
             assert_eq!(error, not_authentic, "byte {at}");
         }
-        // Another key, another id, another format, no bytes at all.
+        // A wrong key, a wrong id, a wrong format, and truncated input.
         session.wrap(&two, b"", SHARE).unwrap();
         let error = session.unwrap(&two, b"domain d, epoch 1", &wrapped).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: two });
@@ -75,9 +75,9 @@ fn a_destroyed_key_opens_nothing_and_the_others_stay() {
         assert_eq!(session.list("conclave/").unwrap(), labels[1..2]);
         let error = session.unwrap(&labels[0], b"", &wrapped[0]).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: labels[0].clone() });
-        assert_eq!(error.remedy(), Remedy::NeedsPerson);
+        assert_eq!(error.remedy(), Remedy::NeedsOperator);
         assert_eq!(session.unwrap(&labels[1], b"", &wrapped[1]).unwrap().expose(), SHARE);
-        // A key made anew under the label is another key.
+        // A new key with the old label does not replace the destroyed key.
         session.wrap(&labels[0], b"", SHARE).unwrap();
         let error = session.unwrap(&labels[0], b"", &wrapped[0]).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: labels[0].clone() });
@@ -95,7 +95,7 @@ fn a_key_outlives_the_process() {
             let session = sandbox.connector("n1").connect().unwrap();
             std::fs::write(&file, session.wrap(&label, b"aad", SHARE).unwrap()).unwrap();
             drop(session);
-            sandbox.again(NAME, SECOND);
+            sandbox.rerun(NAME, SECOND);
         } else {
             let wrapped = std::fs::read(&file).unwrap();
             let session = sandbox.connector("n1").connect().unwrap();
@@ -111,7 +111,7 @@ fn one_token_does_not_open_what_another_wrapped() {
         let first = sandbox.connector("n1").connect().unwrap();
         let serial = first.description().serial.clone();
         let wrapped = first.wrap(&label, b"", SHARE).unwrap();
-        // PKCS#11 has one state a process: one session at a time.
+        // PKCS#11 state is global to the process, so only one session exists at a time.
         let busy = sandbox.connector("n2").connect().err().unwrap();
         assert!(matches!(busy, HsmError::ModuleInUse { .. }), "{busy}");
         drop(first);
@@ -120,7 +120,7 @@ fn one_token_does_not_open_what_another_wrapped() {
         assert_ne!(second.description().serial, serial);
         let error = second.unwrap(&label, b"", &wrapped).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: label.clone() });
-        // Not even with a key of its own under that label.
+        // Unwrapping also fails if the second token has a key with the same label.
         second.wrap(&label, b"", SHARE).unwrap();
         let error = second.unwrap(&label, b"", &wrapped).unwrap_err();
         assert_eq!(error, HsmError::KeyAbsent { label: label.clone() });
@@ -137,7 +137,7 @@ fn a_key_cannot_be_taken_out() {
         let label = label("conclave/d/n1/1");
         sandbox.connector("n1").connect().unwrap().wrap(&label, b"", SHARE).unwrap();
 
-        // As somebody who has the PIN and any other program.
+        // An attacker has the PIN and calls the module directly.
         let (_library, session) = logged_in("n1");
         let found = session.find_objects(&[Attribute::Label(b"conclave/d/n1/1".to_vec())]).unwrap();
         let [key] = found[..] else { panic!("{found:?}") };
@@ -157,7 +157,7 @@ fn a_key_cannot_be_taken_out() {
         let out = session.wrap_key(&Mechanism::AesKeyWrap, wrapper, key).unwrap_err();
         let unextractable = matches!(out, Error::Pkcs11(RvError::KeyUnextractable, _));
         assert!(unextractable, "{out}");
-        let said = session
+        let reported = session
             .get_attributes(
                 key,
                 &[
@@ -182,7 +182,7 @@ fn a_key_cannot_be_taken_out() {
             Attribute::Wrap(false),
             Attribute::Unwrap(false),
         ];
-        assert_eq!(said, wanted);
+        assert_eq!(reported, wanted);
     });
 }
 
@@ -243,19 +243,19 @@ fn a_key_that_somebody_else_made_is_not_used() {
         for name in ["readable", "extractable", "short", "wraps", "id", "known"] {
             let error = session.wrap(&label(name), b"", SHARE).unwrap_err();
             assert!(matches!(error, HsmError::KeyUnfit { .. }), "{name}: {error}");
-            assert_eq!(error.remedy(), Remedy::NeedsPerson);
+            assert_eq!(error.remedy(), Remedy::NeedsOperator);
         }
         let error = session.wrap(&label("twice"), b"", SHARE).unwrap_err();
         assert_eq!(error, HsmError::DuplicateKeys { label: label("twice"), found: 2 });
-        // Destroying takes all of them.
+        // `destroy` removes all keys with the label.
         assert!(session.destroy(&label("twice")).unwrap());
         session.wrap(&label("twice"), b"", SHARE).unwrap();
     });
 }
 
 #[test]
-fn a_token_that_is_not_there_is_said_so() {
-    isolated("keys::a_token_that_is_not_there_is_said_so", |sandbox| {
+fn a_missing_token_is_reported() {
+    isolated("keys::a_missing_token_is_reported", |sandbox| {
         let with = |settings| Connector::new(settings).connect().err().unwrap();
         let absent = with(sandbox.settings("n3"));
         assert!(matches!(absent, HsmError::TokenAbsent { .. }), "{absent}");
@@ -268,26 +268,26 @@ fn a_token_that_is_not_there_is_said_so() {
         let module = Settings { module: "/nonexistent.so".into(), ..sandbox.settings("n1") };
         let error = with(module);
         assert!(matches!(error, HsmError::Module { .. }), "{error}");
-        assert_eq!(error.remedy(), Remedy::NeedsPerson);
+        assert_eq!(error.remedy(), Remedy::NeedsOperator);
         let no_module =
             Settings { module: "/lib/x86_64-linux-gnu/libm.so.6".into(), ..sandbox.settings("n1") };
         assert!(matches!(with(no_module), HsmError::Module { .. }));
     });
 }
 
-/// What a token wrapped once, every version can unwrap. Computed with Python's `cryptography`:
+/// Every version must unwrap the output of older versions. Computed with Python's `cryptography`:
 /// `AESGCM(bytes(range(32))).encrypt(bytes([9] * 12), b"golden share bytes", b"golden aad")`.
 #[test]
 fn golden_bytes_unwrap() {
     isolated("keys::golden_bytes_unwrap", |sandbox| {
-        let sealed = "d477645fe2f163d7b968429c8bf4c2bb5c612d92b9b32de87de8f057c661fd056174";
+        let ciphertext = "d477645fe2f163d7b968429c8bf4c2bb5c612d92b9b32de87de8f057c661fd056174";
         let mut golden = vec![1];
         golden.extend([7; 16]);
         golden.extend([9; 12]);
         golden.extend(
-            (0..sealed.len())
+            (0..ciphertext.len())
                 .step_by(2)
-                .map(|at| u8::from_str_radix(&sealed[at..at + 2], 16).unwrap()),
+                .map(|at| u8::from_str_radix(&ciphertext[at..at + 2], 16).unwrap()),
         );
         {
             let (_library, session) = logged_in("n1");
@@ -303,13 +303,13 @@ fn golden_bytes_unwrap() {
             session.create_object(&known).unwrap();
         }
         let session = sandbox.connector("n1").connect().unwrap();
-        let opened = session.unwrap(&label("golden"), b"golden aad", &golden).unwrap();
-        assert_eq!(opened.expose(), b"golden share bytes");
+        let decrypted = session.unwrap(&label("golden"), b"golden aad", &golden).unwrap();
+        assert_eq!(decrypted.expose(), b"golden share bytes");
     });
 }
 
-/// A session of another program. The module is finalised when the library goes.
-fn logged_in(token: &str) -> (Finalised, Session) {
+/// Logs in directly, as a different program would. Dropping the guard finalizes the module.
+fn logged_in(token: &str) -> (ModuleGuard, Session) {
     let library = Pkcs11::new(conclave_hsm_faults::softhsm::module()).unwrap();
     library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK)).unwrap();
     let slots = library.get_slots_with_token().unwrap();
@@ -319,12 +319,12 @@ fn logged_in(token: &str) -> (Finalised, Session) {
         .unwrap();
     let session = library.open_rw_session(slot).unwrap();
     session.login(UserType::User, Some(&AuthPin::new(PIN.into()))).unwrap();
-    (Finalised(library), session)
+    (ModuleGuard(library), session)
 }
 
-struct Finalised(Pkcs11);
+struct ModuleGuard(Pkcs11);
 
-impl Drop for Finalised {
+impl Drop for ModuleGuard {
     fn drop(&mut self) {
         self.0.clone().finalize().unwrap();
     }

@@ -1,4 +1,4 @@
-//! A process of its own with a folder of its own, and two tokens in it.
+//! Runs a test in a separate process, with two tokens in a temporary directory.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -12,54 +12,54 @@ use conclave_hsm_faults::control::Control;
 use conclave_hsm_faults::softhsm::{self, SoftHsm};
 
 pub(crate) const PIN: &str = "1234-5678";
-/// Generous: tests wait for conditions, this only ends a wait that would never end.
-pub(crate) const LONG: Duration = Duration::from_secs(60);
+/// A generous timeout. Tests wait for conditions, so only a failing test reaches the timeout.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-const FOLDER: &str = "CONCLAVE_HSM_SANDBOX";
+const DIR_VARIABLE: &str = "CONCLAVE_HSM_SANDBOX";
 
 pub(crate) struct Sandbox {
-    folder: PathBuf,
+    dir: PathBuf,
     pub(crate) tokens: SoftHsm,
     pub(crate) control: Control,
 }
 
-/// Runs `body` in a new process, in which `SOFTHSM2_CONF` names two tokens, `n1` and `n2`. `test` is
-/// the full name of the test that calls this.
+/// Runs `body` in a new process with two tokens, `n1` and `n2`. `test` is the full name of the
+/// calling test.
 pub(crate) fn isolated(test: &str, body: impl FnOnce(&Sandbox)) {
-    if let Some(folder) = std::env::var_os(FOLDER) {
-        let folder = PathBuf::from(folder);
+    if let Some(dir) = std::env::var_os(DIR_VARIABLE) {
+        let dir = PathBuf::from(dir);
         let sandbox = Sandbox {
-            tokens: SoftHsm::open(&folder),
-            control: Control::new(&folder.join("faults")),
-            folder,
+            tokens: SoftHsm::open(&dir),
+            control: Control::new(&dir.join("faults")),
+            dir,
         };
         body(&sandbox);
-        std::fs::write(sandbox.folder.join("done"), "").unwrap();
+        std::fs::write(sandbox.dir.join("done"), "").unwrap();
         return;
     }
-    let folder = tempfile::Builder::new().prefix("conclave-hsm-").tempdir().unwrap();
-    let tokens = SoftHsm::create(folder.path());
+    let dir = tempfile::Builder::new().prefix("conclave-hsm-").tempdir().unwrap();
+    let tokens = SoftHsm::create(dir.path());
     tokens.add_token("n1", PIN);
     tokens.add_token("n2", PIN);
-    std::fs::write(folder.path().join("pin"), PIN).unwrap();
-    restrict(&folder.path().join("pin"));
-    run_again(test, folder.path(), &[]);
+    std::fs::write(dir.path().join("pin"), PIN).unwrap();
+    restrict(&dir.path().join("pin"));
+    run_again(test, dir.path(), &[]);
 }
 
-fn run_again(test: &str, folder: &Path, env: &[(&str, &str)]) {
-    let _ = std::fs::remove_file(folder.join("done"));
+fn run_again(test: &str, dir: &Path, env: &[(&str, &str)]) {
+    let _ = std::fs::remove_file(dir.join("done"));
     let status = Command::new(std::env::current_exe().unwrap())
         .args([test, "--exact", "--nocapture", "--include-ignored"])
-        .env(FOLDER, folder)
-        .env("SOFTHSM2_CONF", folder.join("softhsm2.conf"))
-        .env(CONTROL_VARIABLE, folder.join("faults"))
+        .env(DIR_VARIABLE, dir)
+        .env("SOFTHSM2_CONF", dir.join("softhsm2.conf"))
+        .env(CONTROL_VARIABLE, dir.join("faults"))
         .env("CONCLAVE_HSM_PIN", PIN)
-        .env("CREDENTIALS_DIRECTORY", folder)
+        .env("CREDENTIALS_DIRECTORY", dir)
         .envs(env.iter().copied())
         .status()
         .unwrap();
     assert!(status.success(), "{test} failed in its own process: {status}");
-    assert!(folder.join("done").exists(), "{test} is not the name of the test");
+    assert!(dir.join("done").exists(), "{test} is not the name of the test");
 }
 
 pub(crate) fn restrict(path: &Path) {
@@ -68,16 +68,16 @@ pub(crate) fn restrict(path: &Path) {
 }
 
 impl Sandbox {
-    /// Runs the same test once more, as a process after this one would, with a variable set.
-    pub(crate) fn again(&self, test: &str, variable: &str) {
-        run_again(test, &self.folder, &[(variable, "1")]);
+    /// Runs the test again in a new process, with `variable` set, to simulate a restart.
+    pub(crate) fn rerun(&self, test: &str, variable: &str) {
+        run_again(test, &self.dir, &[(variable, "1")]);
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.join(name)
+        self.dir.join(name)
     }
 
-    /// The token of that label, through SoftHSM itself.
+    /// Settings that reach `token` directly through SoftHSM.
     pub(crate) fn settings(&self, token: &str) -> Settings {
         Settings {
             module: softhsm::module(),
@@ -87,7 +87,7 @@ impl Sandbox {
         }
     }
 
-    /// The same through the faulty module.
+    /// Settings that reach `token` through the faulty module.
     pub(crate) fn faulty(&self, token: &str) -> Settings {
         Settings { module: conclave_hsm_faults::module_path(), ..self.settings(token) }
     }
@@ -97,17 +97,17 @@ impl Sandbox {
     }
 }
 
-/// A handle that is stopped at the end, as a node stops its own: a process that ends while a call
-/// is under way in SoftHSM may never end.
-pub(crate) struct Running(Hsm);
+/// A handle that stops the worker on drop, as a node does. A process may hang at exit while a call
+/// into SoftHSM is in progress.
+pub(crate) struct RunningHsm(Hsm);
 
-impl Running {
+impl RunningHsm {
     pub(crate) fn start(settings: Settings, timing: Timing) -> Self {
         Self(Hsm::start_with(settings, timing))
     }
 }
 
-impl std::ops::Deref for Running {
+impl std::ops::Deref for RunningHsm {
     type Target = Hsm;
 
     fn deref(&self) -> &Hsm {
@@ -115,19 +115,19 @@ impl std::ops::Deref for Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for RunningHsm {
     fn drop(&mut self) {
         block_on(self.0.stop());
     }
 }
 
-/// Times for tests: the same order, shorter.
-pub(crate) fn brisk() -> Timing {
+/// Shorter timeouts and intervals, for tests.
+pub(crate) fn fast_timing() -> Timing {
     Timing {
         call: Duration::from_secs(1),
         backoff_min: Duration::from_millis(50),
         backoff_max: Duration::from_millis(200),
-        probe_every: Duration::from_millis(100),
+        probe_interval: Duration::from_millis(100),
         ..Timing::default()
     }
 }
@@ -140,15 +140,15 @@ pub(crate) fn block_on<T>(future: impl Future<Output = T>) -> T {
     tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap().block_on(future)
 }
 
-/// Waits until the status is as wanted.
+/// Waits until the status satisfies `wanted`.
 pub(crate) fn wait_status(hsm: &Hsm, what: &str, wanted: impl Fn(&HsmStatus) -> bool) -> HsmStatus {
-    let began = Instant::now();
+    let started = Instant::now();
     loop {
         let status = hsm.status();
         if wanted(&status) {
             return status;
         }
-        assert!(began.elapsed() < LONG, "waited for {what}, it is {status}");
+        assert!(started.elapsed() < TIMEOUT, "waited for {what}, it is {status}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -1,4 +1,4 @@
-//! Reading a keyring out of the applied state, and writing the records it is read from.
+//! Loads a keyring from the applied state, and creates the keyring records of a new domain.
 
 use std::collections::BTreeMap;
 
@@ -10,35 +10,36 @@ use conclave_store::{BlobDigest, Kind, ReadError, RecordId, View};
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
 
-use super::{Keyring, RecordError, Secrets, open_blob};
-use crate::epoch::ShareEpochError;
-use crate::epochs::ShareEpochs;
+use super::{Keyring, RecordError, Secrets, decrypt_blob};
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber};
 use crate::labels;
 use crate::operator::OperatorKeyRecord;
+use crate::shares::epoch::ShareEpochError;
+use crate::shares::epochs::ShareEpochs;
 
-/// How many record ids are listed at once.
-const PAGE: usize = 256;
+/// The number of record ids per listing.
+const PAGE_LEN: usize = 256;
 
-/// The records that a keyring is read from: those that may grow in number …
-const NUMBERED: [Kind; 1] = [Kind::AuditKey];
-/// … and those of which there is one.
-const SINGLE: [Kind; 5] =
+/// The kinds of a keyring's source records that grow in number.
+const NUMBERED_KINDS: [Kind; 1] = [Kind::AuditKey];
+/// The kinds of a keyring's source records that exist once.
+const SINGLETON_KINDS: [Kind; 5] =
     [Kind::Domain, Kind::DomainKeys, Kind::OperatorKey, Kind::IndexKey, Kind::AuditSigningKey];
 
 impl Keyring {
-    /// The keyring of the domain of whose dealings one has the root key `root`, out of its records.
+    /// Loads the keyring from the records, with the root key of any active dealing.
     ///
     /// # Errors
-    /// [`KeyringError`] if `root` is not this domain's, or a record is missing or does not open.
+    /// [`KeyringError`] if `root` is not an active root key, or a record is missing or cannot be
+    /// decrypted.
     pub fn open(root: &Key, view: &dyn View) -> Result<Self, KeyringError> {
-        let blob = public(view, Kind::Domain)?;
+        let blob = read_public_record(view, Kind::Domain)?;
         let domain = record::Domain::decode(&*blob)
             .ok()
             .and_then(|record| record.id.try_into().map(DomainId).ok())
             .ok_or(KeyringError::Public { kind: Kind::Domain })?;
-        let epochs = ShareEpochs::parse(&public(view, Kind::ShareEpoch)?)?;
+        let epochs = ShareEpochs::parse(&read_public_record(view, Kind::ShareEpoch)?)?;
         let epoch = epochs.of_root(domain, root).ok_or(KeyringError::OtherRoot)?.number;
         let keys = domain_keys_record(view)?;
         let domain_keys = unwrap_domain_keys(root, domain, epoch, &keys)?;
@@ -46,27 +47,30 @@ impl Keyring {
         Self::read(domain, root, (keys.current, domain_keys), None, view)
     }
 
-    /// The next keyring, if a record that this one was read from has changed; else `None`, for the
-    /// price of comparing digests. When a new root key was dealt, the domain keys are those that are
-    /// here, until [`Keyring::open`] has been given the new one.
+    /// Loads a new keyring if a source record has changed. Otherwise only compares digests and
+    /// returns `None`.
+    ///
+    /// After a dealing, the new keyring reuses the domain keys in memory, until the node calls
+    /// [`Keyring::open`] with the new root key.
     ///
     /// # Errors
-    /// [`KeyringError`] as [`Keyring::open`].
+    /// See [`Keyring::open`].
+    //> refreshed reload_if_changed
     pub fn refreshed(&self, view: &dyn View) -> Result<Option<Self>, KeyringError> {
-        if digests(view) == self.read {
+        if digests(view) == self.source_digests {
             return Ok(None);
         }
         let keys = domain_keys_record(view)?;
-        let counts = keys.wraps.iter().any(|wrap| wrap.share_epoch == self.root_epoch.0);
-        let domain_keys = if counts {
+        let is_root_active = keys.wraps.iter().any(|wrap| wrap.share_epoch == self.root_epoch.0);
+        let domain_keys = if is_root_active {
             unwrap_domain_keys(&self.root, self.domain, self.root_epoch, &keys)?
         } else if self.covers(&keys) {
             let wrapped = |epoch: &u32| keys.wraps.iter().any(|wrap| wrap.epoch == *epoch);
             let kept = self.domain_keys.iter().filter(|(epoch, _)| wrapped(epoch));
             kept.map(|(&epoch, key)| (epoch, key.duplicate())).collect()
         } else {
-            // A domain key has come that takes the new root key. Until then nothing that this one
-            // seals commits, for it is guarded on the record that this one was read from.
+            // A new domain key needs the new root key. Keeping the stale keyring is safe: its txns
+            // cannot commit, because they are guarded on the old domain-keys record.
             return Ok(None);
         };
         let root = (self.root.duplicate(), self.root_epoch);
@@ -74,8 +78,10 @@ impl Keyring {
         Self::read(self.domain, root, (keys.current, domain_keys), identity, view).map(Some)
     }
 
-    /// The rest, once there are domain keys. `identity` stays if the record of the operators' key does not open it: the
-    /// record is encrypted to a newer root key, or a stolen member damaged it.
+    /// Loads the remaining keys, given the domain keys.
+    ///
+    /// `identity` is the fallback if the operator key record does not yield the identity key: the
+    /// record is encrypted under a newer root key, or a compromised member has damaged the record.
     fn read(
         domain: DomainId,
         (root, root_epoch): (Key, EpochNumber),
@@ -83,9 +89,9 @@ impl Keyring {
         identity: Option<&IdentityKey>,
         view: &dyn View,
     ) -> Result<Self, KeyringError> {
-        let reader = Reader { domain, domain_keys: &domain_keys, view };
+        let reader = SecretReader { domain, domain_keys: &domain_keys, view };
         let unknown = KeyringError::Public { kind: Kind::OperatorKey };
-        let operator = OperatorKeyRecord::parse(&public(view, Kind::OperatorKey)?);
+        let operator = OperatorKeyRecord::parse(&read_public_record(view, Kind::OperatorKey)?);
         let unwrapped = operator.map(|it| it.unwrap_identity(domain, root_epoch, &root));
         let unwrapped = unwrapped.ok().flatten();
         let secrets = Secrets {
@@ -94,11 +100,11 @@ impl Keyring {
             audit: reader.audit_keys()?,
             audit_signing: reader.secret(&RecordId::singleton(Kind::AuditSigningKey))?.key,
         };
-        let read = digests(view);
-        Ok(Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, read))
+        let source_digests = digests(view);
+        Ok(Self::assemble(domain, root, root_epoch, current, domain_keys, secrets, source_digests))
     }
 
-    /// The one place that a keyring is put together. `current` must be among `domain_keys`.
+    /// The only constructor of a keyring. `current` must be among `domain_keys`.
     pub(super) fn assemble(
         domain: DomainId,
         root: Key,
@@ -106,13 +112,23 @@ impl Keyring {
         current: u32,
         domain_keys: BTreeMap<u32, Key>,
         secrets: Secrets,
-        read: BTreeMap<RecordId, BlobDigest>,
+        source_digests: BTreeMap<RecordId, BlobDigest>,
     ) -> Self {
-        let token_key = labels::token_key(&secrets.index, domain);
-        Self { domain, root, root_epoch, current, domain_keys, secrets, token_key, read }
+        let idempotency_secret = labels::idempotency_secret(&secrets.index, domain);
+        Self {
+            domain,
+            root,
+            root_epoch,
+            current,
+            domain_keys,
+            secrets,
+            idempotency_secret,
+            source_digests,
+        }
     }
 
-    /// The first keyring of a new domain, all keys drawn but the root key and the identity key.
+    /// Creates the first keyring of a new domain. Generates all keys except the root key and the
+    /// identity key.
     pub(crate) fn create(
         domain: DomainId,
         root: Key,
@@ -130,19 +146,21 @@ impl Keyring {
         Self::assemble(domain, root, root_epoch, 1, domain_keys, secrets, BTreeMap::new())
     }
 
-    /// What a founding has written is as good as read: txns are guarded on it.
-    pub(crate) fn note_written(&mut self, records: &[(RecordId, Vec<u8>)]) {
-        self.read = records.iter().map(|(id, blob)| (*id, BlobDigest::of(blob))).collect();
+    /// Uses the records of the init txn as source records, so later txns have the right guards.
+    pub(crate) fn set_source_records(&mut self, records: &[(RecordId, Vec<u8>)]) {
+        self.source_digests =
+            records.iter().map(|(id, blob)| (*id, BlobDigest::of(blob))).collect();
     }
 
-    /// The blobs of the records that [`Keyring::open`] reads, the domain and share epoch aside.
+    /// Encodes the records of the domain keys, the index key, the audit signing key and the audit
+    /// keys.
     pub(crate) fn records(&self, entropy: &mut dyn Entropy) -> Vec<(RecordId, Vec<u8>)> {
         let wraps = self.wrap_domain_keys(&self.root, self.root_epoch, entropy);
         let keys = record::DomainKeys { current: self.current, wraps, since_ms: 0 };
         let mut records = vec![(RecordId::singleton(Kind::DomainKeys), keys.encode_to_vec())];
 
         let mut seal = |id: RecordId, key: &[u8], number: u64| {
-            records.push((id, self.seal_secret(&id, key, number, entropy)));
+            records.push((id, self.encrypt_secret(&id, key, number, entropy)));
         };
         let secrets = &self.secrets;
         seal(RecordId::singleton(Kind::IndexKey), secrets.index.expose(), 0);
@@ -153,19 +171,19 @@ impl Keyring {
         records
     }
 
-    fn seal_secret(
+    fn encrypt_secret(
         &self,
         id: &RecordId,
         key: &[u8],
         number: u64,
         entropy: &mut dyn Entropy,
     ) -> Vec<u8> {
-        self.seal_record(id, &secret_key(key, number), entropy)
+        self.seal_record(id, &encode_secret_key(key, number), entropy)
     }
 }
 
-/// The plaintext of a record that holds one key.
-pub(super) fn secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
+/// Encodes the plaintext of a record that holds a single key.
+pub(super) fn encode_secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
     let mut message = record::SecretKey { key: key.to_vec(), number };
     let plaintext = Zeroizing::new(message.encode_to_vec());
     message.key.zeroize();
@@ -173,7 +191,7 @@ pub(super) fn secret_key(key: &[u8], number: u64) -> Zeroizing<Vec<u8>> {
 }
 
 fn domain_keys_record(view: &dyn View) -> Result<record::DomainKeys, KeyringError> {
-    record::DomainKeys::decode(&*public(view, Kind::DomainKeys)?)
+    record::DomainKeys::decode(&*read_public_record(view, Kind::DomainKeys)?)
         .map_err(|_| KeyringError::Public { kind: Kind::DomainKeys })
 }
 
@@ -200,7 +218,7 @@ fn unwrap_domain_keys(
     }
 }
 
-struct Reader<'a> {
+struct SecretReader<'a> {
     domain: DomainId,
     domain_keys: &'a BTreeMap<u32, Key>,
     view: &'a dyn View,
@@ -211,10 +229,10 @@ struct SecretRecord {
     number: u64,
 }
 
-impl Reader<'_> {
+impl SecretReader<'_> {
     fn secret(&self, id: &RecordId) -> Result<SecretRecord, KeyringError> {
         let blob = self.view.blob(id)?.ok_or(KeyringError::Missing { record: *id })?;
-        let plaintext = open_blob(self.domain, self.domain_keys, id, &blob)?;
+        let plaintext = decrypt_blob(self.domain, self.domain_keys, id, &blob)?;
         let broken = KeyringError::Secret { record: *id };
         let Ok(mut message) = record::SecretKey::decode(plaintext.expose()) else {
             return Err(broken);
@@ -226,7 +244,8 @@ impl Reader<'_> {
 
     fn audit_keys(&self) -> Result<BTreeMap<u32, Key>, KeyringError> {
         let mut keys = BTreeMap::new();
-        // Numbered from 1. What comes after a gap is not ours, and the next key would have no number.
+        // Audit keys are numbered from 1 without gaps. A key after a gap was planted, and could
+        // leave no number for the next key.
         for number in 1.. {
             let id = RecordId::numbered(Kind::AuditKey, number.into());
             if self.view.digest(&id).is_none() {
@@ -245,22 +264,22 @@ impl Reader<'_> {
     }
 }
 
-fn public(view: &dyn View, kind: Kind) -> Result<std::sync::Arc<[u8]>, KeyringError> {
+fn read_public_record(view: &dyn View, kind: Kind) -> Result<std::sync::Arc<[u8]>, KeyringError> {
     let record = RecordId::singleton(kind);
     view.blob(&record)?.ok_or(KeyringError::Missing { record })
 }
 
 fn digests(view: &dyn View) -> BTreeMap<RecordId, BlobDigest> {
-    let single = SINGLE.into_iter().map(RecordId::singleton);
-    let numbered = NUMBERED.into_iter().flat_map(|kind| list_all(view, kind));
+    let single = SINGLETON_KINDS.into_iter().map(RecordId::singleton);
+    let numbered = NUMBERED_KINDS.into_iter().flat_map(|kind| list_all(view, kind));
     single.chain(numbered).filter_map(|id| Some((id, view.digest(&id)?))).collect()
 }
 
 fn list_all(view: &dyn View, kind: Kind) -> Vec<RecordId> {
     let mut all = Vec::new();
     loop {
-        let page = view.list(kind, all.last(), PAGE);
-        let last = page.len() < PAGE;
+        let page = view.list(kind, all.last(), PAGE_LEN);
+        let last = page.len() < PAGE_LEN;
         all.extend(page);
         if last {
             return all;
@@ -268,45 +287,26 @@ fn list_all(view: &dyn View, kind: Kind) -> Vec<RecordId> {
     }
 }
 
-/// Why a keyring could not be read.
+/// A keyring cannot be loaded.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum KeyringError {
-    /// The root key does not fit the share-epoch record's check value.
-    #[error("the root key is not this domain's")]
+    /// The root key matches no check value in the share-epoch record.
+    #[error("the root key does not belong to an active share epoch of this domain")]
     OtherRoot,
-    /// The applied state lacks a record; it does not lack it once the node has caught up.
-    #[error("record {record} is not there; wait until the node has caught up")]
-    Missing {
-        /// Which one.
-        record: RecordId,
-    },
-    /// The share-epoch record is broken.
+    #[error("record {record} is missing; wait until the node has caught up")]
+    Missing { record: RecordId },
     #[error(transparent)]
     ShareEpoch(#[from] ShareEpochError),
-    /// A public record is broken.
-    #[error(
-        "the public record {kind:?} is not what this version knows; upgrade or rebuild the node"
-    )]
-    Public {
-        /// Which one.
-        kind: Kind,
-    },
-    /// A domain key does not unwrap under the root key, or the current one has no wrap.
-    #[error("domain key {epoch} does not open under the root key")]
-    DomainKey {
-        /// Which one.
-        epoch: u32,
-    },
-    /// A sealed record does not open.
+    #[error("this version cannot read the public record {kind:?}; upgrade or rebuild the node")]
+    Public { kind: Kind },
+    /// A wrap fails authentication, or the current domain key has no wrap.
+    #[error("cannot decrypt domain key {epoch} with the root key")]
+    DomainKey { epoch: u32 },
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// A sealed record opens, but holds no key.
-    #[error("record {record} holds no key that this version knows; upgrade or rebuild the node")]
-    Secret {
-        /// Which one.
-        record: RecordId,
-    },
-    /// The disk.
+    #[error("this version cannot read the key in record {record}; upgrade or rebuild the node")]
+    Secret { record: RecordId },
     #[error(transparent)]
     Read(#[from] ReadError),
 }

@@ -1,5 +1,5 @@
-//! The domain key rotated, everything sealed again, and the old one gone: by one node, and by several
-//! that know no better.
+//! Rotation of the domain key, re-encryption and retirement: on a single node, and on several nodes
+//! with stale state.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +7,7 @@ use conclave_crypto::Key;
 use conclave_crypto::entropy::{Entropy, SeededEntropy};
 use conclave_proto::audit::SealedEntry;
 use conclave_proto::record;
-use conclave_seal::keyring::resealing::{NothingOlder, PAGE_RECORDS_MAX, Walk, sealed_epoch};
+use conclave_seal::keyring::reencryption::{NothingOlder, PAGE_RECORDS_MAX, Walk, sealed_epoch};
 use conclave_seal::keyring::rotation::{
     DOMAIN_KEYS_MAX, DomainKeyChange, DomainKeyEpochs, DomainKeyError, RETIRE_AFTER_MS,
 };
@@ -16,12 +16,12 @@ use conclave_seal::{EpochNumber, Keyring, RaftId, SealKind, dealing};
 use conclave_store::{GuardDigest, Kind, MemoryStore, Outcome, RecordId, TxnBody, View, Write};
 use prost::Message;
 
-use crate::stage::{Stage, ground, recipients};
+use crate::fixture::{TestDomain, dealing_inputs, recipients};
 
 const NOW_MS: u64 = 1_000_000;
-const PLAYS: u64 = 30;
-/// Turns of a play: long enough for several walks, which look at each kind of record in a turn of its own.
-const TURNS: u64 = 600;
+const SEEDS: u64 = 30;
+/// The steps per simulation. Enough for several scans, at a step per record kind.
+const STEPS: u64 = 600;
 
 type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
 
@@ -35,7 +35,7 @@ fn commit(store: &mut MemoryStore, change: DomainKeyChange, now_ms: u64) -> bool
     matches!(store.commit(body, now_ms), Outcome::Committed(_))
 }
 
-fn sealed_records(store: &MemoryStore) -> Vec<RecordId> {
+fn encrypted_records(store: &MemoryStore) -> Vec<RecordId> {
     let kinds = Kind::ALL.into_iter().filter(|kind| !kind.is_public());
     kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect()
 }
@@ -44,10 +44,10 @@ fn epoch_of(store: &MemoryStore, id: &RecordId) -> u32 {
     sealed_epoch(&store.blob(id).unwrap().unwrap()).unwrap()
 }
 
-/// A founded domain with `count` keys of the service, and its keyring.
+/// A new domain with `count` key records, and the keyring.
 fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
-    let Stage { founding, mut store } = Stage::new(1, 1, 1);
-    let keyring = Keyring::open(founding.keyring.root(), &store).unwrap();
+    let TestDomain { init, mut store } = TestDomain::new(1, 1, 1);
+    let keyring = Keyring::open(init.keyring.root(), &store).unwrap();
     let mut entropy = SeededEntropy::from_number(7);
     for number in 0..count {
         let id = RecordId::numbered(Kind::Key, number);
@@ -57,11 +57,11 @@ fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
     (store, keyring, entropy)
 }
 
-/// One whole walk that seals again what it finds; how many that were.
-fn seal_all_again(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
-    let mut walk = Walk::new(store).unwrap().unwrap();
-    while !walk.is_over() {
-        let page = walk.look(store).unwrap();
+/// Runs a full scan, and returns the number of re-encrypted records.
+fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
+    let mut scan = Walk::new(store).unwrap().unwrap();
+    while !scan.is_over() {
+        let page = scan.look(store).unwrap();
         let mut guards: Guards = page.older.iter().map(|it| (it.id, it.guard)).collect();
         guards.extend([keyring.domain_keys_guard()]);
         let writes = keyring.seal_again(&page.older, entropy).unwrap();
@@ -70,21 +70,21 @@ fn seal_all_again(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut Seed
             body.validate().unwrap();
             assert!(matches!(store.commit(body, NOW_MS), Outcome::Committed(_)));
         }
-        walk.pass(&page);
+        scan.pass(&page);
     }
-    walk.older()
+    scan.older()
 }
 
 fn proof(store: &MemoryStore) -> Option<NothingOlder> {
-    let mut walk = Walk::new(store).unwrap().unwrap();
-    while !walk.is_over() {
-        walk.pass(&walk.look(store).unwrap());
+    let mut scan = Walk::new(store).unwrap().unwrap();
+    while !scan.is_over() {
+        scan.pass(&scan.look(store).unwrap());
     }
-    walk.nothing_older()
+    scan.nothing_older()
 }
 
 #[test]
-fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
+fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let count = 3 * PAGE_RECORDS_MAX as u64 + 1;
     let (mut store, keyring, mut entropy) = domain(count);
     let image = store.clone();
@@ -95,7 +95,7 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
         DomainKeyEpochs { current: 1, older: vec![], since_ms: 0 }
     );
 
-    let sealed = sealed_records(&store);
+    let sealed = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     assert!(!keyring.knows_domain_keys_of(&store));
@@ -105,7 +105,7 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
         DomainKeyEpochs::read(&store).unwrap().unwrap(),
         DomainKeyEpochs { current: 2, older: vec![1], since_ms: NOW_MS }
     );
-    // Both open what was, the newest seals.
+    // Both domain keys decrypt, and the newest key encrypts.
     let id = RecordId::numbered(Kind::Key, 0);
     let blob = store.blob(&id).unwrap().unwrap();
     assert!(rotated.open_record(&id, &blob).unwrap().ct_eq(&0_u64.to_be_bytes()));
@@ -113,11 +113,11 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
     assert!(rotated.open_answer(&token, &answer).unwrap().ct_eq(b"done"));
 
     assert_eq!(proof(&store), None, "all is still under the first");
-    assert_eq!(seal_all_again(&mut store, &rotated, &mut entropy), sealed.len() as u64);
-    assert_eq!(seal_all_again(&mut store, &rotated, &mut entropy), 0);
+    assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), sealed.len() as u64);
+    assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), 0);
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
     let nothing_older = proof(&store).unwrap();
-    // The keyring's own records were sealed again too.
+    // The keyring's own records were re-encrypted too.
     let rotated = rotated.refreshed(&store).unwrap().unwrap();
 
     let early = NOW_MS + RETIRE_AFTER_MS - 1;
@@ -133,24 +133,24 @@ fn after_rotation_sealing_again_and_retirement_nothing_needs_the_old_key() {
         let opened = after.open_record(&id, &store.blob(&id).unwrap().unwrap()).unwrap();
         assert!(opened.ct_eq(&number.to_be_bytes()));
     }
-    // A retry that comes after all: nobody is told anything wrong.
+    // A late retry gets an error, never a wrong result.
     let unknown = after.open_answer(&token, &answer).unwrap_err();
     assert_eq!(unknown, AnswerError::UnknownEpoch { epoch: 1 });
 
-    // Who has the disk as it was, and the root key as well, opens nothing of what is there now; and the
-    // keys that are there now open nothing of that image.
-    let theirs = Keyring::open(keyring.root(), &image).unwrap();
-    for record in &sealed_records(&image) {
+    // The old disk image and the root key decrypt no current record. The current keys decrypt no
+    // record of the image.
+    let stolen = Keyring::open(keyring.root(), &image).unwrap();
+    for record in &encrypted_records(&image) {
         let now = store.blob(record).unwrap().unwrap();
         let then = image.blob(record).unwrap().unwrap();
-        assert!(theirs.open_record(record, &then).is_ok());
+        assert!(stolen.open_record(record, &then).is_ok());
         let unknown = |epoch| RecordError::UnknownEpoch { record: *record, epoch };
-        assert_eq!(theirs.open_record(record, &now).unwrap_err(), unknown(2));
+        assert_eq!(stolen.open_record(record, &now).unwrap_err(), unknown(2));
         assert_eq!(after.open_record(record, &then).unwrap_err(), unknown(1));
     }
 }
 
-/// A stored format: without its time it is one from before there were rotations.
+/// A stored format. A record without a time predates all rotations.
 #[test]
 fn golden_domain_keys() {
     let wrap = |epoch| record::DomainKeyWrap { epoch, wrapped: vec![0xaa], ..Default::default() };
@@ -169,7 +169,7 @@ fn golden_domain_keys() {
 }
 
 #[test]
-fn rotations_may_overtake_the_sealing_but_not_without_end() {
+fn rotations_may_outpace_reencryption_up_to_a_limit() {
     let (mut store, mut keyring, mut entropy) = domain(3);
     for _ in 1..DOMAIN_KEYS_MAX {
         let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
@@ -183,7 +183,7 @@ fn rotations_may_overtake_the_sealing_but_not_without_end() {
     let refused = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap_err();
     assert!(matches!(refused, DomainKeyError::TooMany { older } if older == DOMAIN_KEYS_MAX - 1));
 
-    seal_all_again(&mut store, &keyring, &mut entropy);
+    reencrypt_all(&mut store, &keyring, &mut entropy);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let late = NOW_MS + RETIRE_AFTER_MS;
     let change = keyring.retire_domain_keys(&store, late, proof(&store).unwrap()).unwrap();
@@ -191,10 +191,10 @@ fn rotations_may_overtake_the_sealing_but_not_without_end() {
     assert!(commit(&mut store, change, late));
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let opens = |id| keyring.open_record(id, &store.blob(id).unwrap().unwrap()).is_ok();
-    assert!(sealed_records(&store).iter().all(opens));
+    assert!(encrypted_records(&store).iter().all(opens));
 }
 
-/// The largest records there may be: a page of them still is a txn.
+/// A page of records with the maximum size must still fit into a txn.
 #[test]
 fn pages_fit_into_txns_and_miss_nothing() {
     let (mut store, keyring, mut entropy) = domain(0);
@@ -204,59 +204,59 @@ fn pages_fit_into_txns_and_miss_nothing() {
         let blob = keyring.seal_record(&id, &large, &mut entropy);
         store.write(vec![Write::put(id, blob)]);
     }
-    let sealed = sealed_records(&store);
+    let sealed = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    assert_eq!(seal_all_again(&mut store, &keyring, &mut entropy), sealed.len() as u64);
+    assert_eq!(reencrypt_all(&mut store, &keyring, &mut entropy), sealed.len() as u64);
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
 }
 
-/// Several nodes that write, refresh, rotate, seal again and retire as they please, on what they knew
-/// when they looked, their txns committing in any order or never. What holds: once a walk has found
-/// nothing, nothing comes back; nothing is lost; everything opens.
+/// Several nodes write, reload, rotate, re-encrypt and retire at random, with stale state. Txns
+/// commit in any order, or never. After a clean scan, no stale record may appear, and every record
+/// must stay readable.
 #[test]
 fn however_stale_the_nodes_are_nothing_comes_back_under_a_retired_key() {
     let (store, keyring, _) = domain(PAGE_RECORDS_MAX as u64);
     let mut retirements = 0;
-    for seed in 0..PLAYS {
-        retirements += play(&store, keyring.root(), seed, true).unwrap();
+    for seed in 0..SEEDS {
+        retirements += simulate(&store, keyring.root(), seed, true).unwrap();
     }
-    assert!(retirements > PLAYS / 4, "{retirements}");
-    // The guard is what does it: without it the same play goes wrong.
-    assert!((0..PLAYS).any(|seed| play(&store, keyring.root(), seed, false).is_err()));
+    assert!(retirements > SEEDS / 4, "{retirements}");
+    // Without the guard, the simulation must fail.
+    assert!((0..SEEDS).any(|seed| simulate(&store, keyring.root(), seed, false).is_err()));
 }
 
 struct Node {
     keyring: Keyring,
-    walk: Option<Walk>,
+    scan: Option<Walk>,
     proof: Option<NothingOlder>,
-    /// Decided, and not proposed yet.
-    decided: Vec<Decided>,
+    /// Txns that are decided but not yet proposed.
+    decided: Vec<PendingTxn>,
 }
 
-struct Decided {
+struct PendingTxn {
     body: TxnBody,
-    /// What the record holds once it is committed.
-    meant: Option<(RecordId, u64)>,
+    /// The expected content of the record after the commit.
+    expected: Option<(RecordId, u64)>,
     retires: bool,
 }
 
-/// How many retirements there were, or what went wrong.
-fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u64, String> {
-    let mut store = founded.clone();
+/// Returns the number of retirements, or the violated property.
+fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u64, String> {
+    let mut store = initial.clone();
     let mut contents: BTreeMap<RecordId, u64> =
         store.list(Kind::Key, None, usize::MAX).into_iter().zip(0..).collect();
     let mut entropy = SeededEntropy::from_number(1_000 + seed);
     let new_node = |store: &MemoryStore| Node {
         keyring: Keyring::open(root, store).unwrap(),
-        walk: None,
+        scan: None,
         proof: None,
         decided: Vec::new(),
     };
     let mut nodes = [new_node(&store), new_node(&store), new_node(&store)];
     let (mut floor, mut now_ms, mut retirements) = (0, NOW_MS, 0);
-    for _ in 0..TURNS {
+    for _ in 0..STEPS {
         let mut dice = [0; 4];
         entropy.fill(&mut dice);
         let mut committed = false;
@@ -267,40 +267,44 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
             guards.clear();
         }
         match what % 16 {
-            // A service's write, of a key that is there or a new one.
+            // A client writes an existing or a new key.
             0..=2 => {
                 let id = RecordId::numbered(Kind::Key, which);
                 guards.insert(id, store.guard(&id));
                 let plaintext = content.to_be_bytes();
                 let blob = node.keyring.seal_record(&id, &plaintext, &mut entropy);
                 let body = txn(guards, vec![Write::put(id, blob)], now_ms);
-                node.decided.push(Decided { body, meant: Some((id, content)), retires: false });
+                node.decided.push(PendingTxn {
+                    body,
+                    expected: Some((id, content)),
+                    retires: false,
+                });
             }
             3 => {
                 if let Some(next) = node.keyring.refreshed(&store).unwrap() {
                     node.keyring = next;
                 }
             }
-            // Not at every turn, or nobody would ever be done.
+            // Rotations are rare, or no scan would ever be clean.
             4 if which < 24 => {
                 let change = node.keyring.rotate_domain_key(&store, now_ms, &mut entropy);
                 if let Ok(DomainKeyChange { guards, writes, .. }) = change {
                     let body = txn(guards, writes, now_ms);
-                    node.decided.push(Decided { body, meant: None, retires: false });
+                    node.decided.push(PendingTxn { body, expected: None, retires: false });
                 }
             }
-            // A page of a walk, sealed again where it must be.
+            // Scan a page, and re-encrypt the stale records.
             4..=8 => {
-                // The sealer is quick; what the service decides may lie about for long.
-                let walk = match &mut node.walk {
-                    Some(walk) if !walk.is_over() => walk,
-                    walk => walk.insert(Walk::new(&store).unwrap().unwrap()),
+                // Re-encryption commits immediately, while client txns may be delayed.
+                let scan = match &mut node.scan {
+                    Some(scan) if !scan.is_over() => scan,
+                    scan => scan.insert(Walk::new(&store).unwrap().unwrap()),
                 };
-                let page = walk.look(&store).unwrap();
-                walk.pass(&page);
-                node.proof = walk.nothing_older().or(node.proof);
+                let page = scan.look(&store).unwrap();
+                scan.pass(&page);
+                node.proof = scan.nothing_older().or(node.proof);
                 guards.extend(page.older.iter().map(|it| (it.id, it.guard)));
-                // A stale keyring may not open what newer ones sealed: then nothing is proposed.
+                // A stale keyring may fail to decrypt newer records, and then proposes no txn.
                 if let Ok(writes) = node.keyring.seal_again(&page.older, &mut entropy) {
                     let outcome = store.commit(txn(guards, writes, now_ms), now_ms);
                     committed = matches!(outcome, Outcome::Committed(_));
@@ -313,17 +317,17 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
                 if let Ok(DomainKeyChange { guards, writes, epochs }) = change {
                     let retires = DomainKeyEpochs::read(&store).unwrap().as_ref() != Some(&epochs);
                     let body = txn(guards, writes, now_ms);
-                    node.decided.push(Decided { body, meant: None, retires });
+                    node.decided.push(PendingTxn { body, expected: None, retires });
                 }
             }
             _ if node.decided.is_empty() => {}
             _ => {
                 let decided = node.decided.remove(which as usize % node.decided.len());
-                // Cluster time goes with it: what is old by time is not the point here.
+                // Update the timestamp, because the test is not about expired txns.
                 let mut body = decided.body;
                 body.now_ms = now_ms;
                 if matches!(store.commit(body, now_ms), Outcome::Committed(_)) {
-                    contents.extend(decided.meant);
+                    contents.extend(decided.expected);
                     retirements += u64::from(decided.retires);
                     committed = true;
                 }
@@ -337,7 +341,7 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
         if !committed || floor == 0 {
             continue;
         }
-        let back = sealed_records(&store).into_iter().find(|id| epoch_of(&store, id) < floor);
+        let back = encrypted_records(&store).into_iter().find(|id| epoch_of(&store, id) < floor);
         if let Some(id) = back {
             return Err(format!("seed {seed}: {id} is under an epoch below {floor}"));
         }
@@ -353,28 +357,28 @@ fn play(founded: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Result<u
     Ok(retirements)
 }
 
-/// A new domain key is wrapped under one root key, so not while there are two. And a node that still
-/// has an old root key knows when the domain keys are no longer those that it has.
+/// A new domain key is wrapped under a single root key, so a rotation waits while two are active. A
+/// node with an old root key must detect new domain keys.
 #[test]
 fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
-    let Stage { founding, mut store } = Stage::new(2, 1, 1);
+    let TestDomain { init, mut store } = TestDomain::new(2, 1, 1);
     let mut entropy = SeededEntropy::from_number(7);
-    let old = Keyring::open(founding.keyring.root(), &store).unwrap();
+    let old = Keyring::open(init.keyring.root(), &store).unwrap();
     let members = recipients([1, 2]);
     let number = EpochNumber(2);
     let dealing =
-        dealing::plan(&old, &ground(&store), number, &members, None, &mut entropy).unwrap();
+        dealing::plan(&old, &dealing_inputs(&store), number, &members, None, &mut entropy).unwrap();
     let both = [1, 2].map(|id| (RaftId(id), SealKind::Operator));
 
     let mut pending = store.clone();
-    let mut epochs = ground(&store).epochs;
+    let mut epochs = dealing_inputs(&store).epochs;
     epochs.pending = Some(dealing.epoch.clone());
     pending.write(vec![Write::put(RecordId::singleton(Kind::ShareEpoch), epochs.encode())]);
     let refused = old.rotate_domain_key(&pending, NOW_MS, &mut entropy).unwrap_err();
     assert!(matches!(refused, DomainKeyError::Pending));
 
     store.write(dealing.writes(&both.into(), false).unwrap());
-    // The domain keys are the same, so it reads on; but new ones come under the new root key.
+    // The old keyring still has all domain keys, but a rotation needs the new root key.
     let old = old.refreshed(&store).unwrap().unwrap();
     assert!(old.knows_domain_keys_of(&store));
     let refused = old.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap_err();
@@ -383,12 +387,14 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     let change = new.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
 
-    // From now on what it seals must not commit: its guard stays the one of the keys that it has.
+    // The old keyring keeps the outdated guard, so its ciphertexts cannot commit.
     assert!(old.refreshed(&store).unwrap().is_none());
     assert!(!old.knows_domain_keys_of(&store));
     assert_ne!(old.domain_keys_guard().1, store.guard(&RecordId::singleton(Kind::DomainKeys)));
-    // Nor may it deal: it would leave the new domain key out.
+    // The old keyring must not deal, because the dealing would omit the new domain key.
     let third = EpochNumber(3);
-    assert!(dealing::plan(&old, &ground(&store), third, &members, None, &mut entropy).is_err());
+    assert!(
+        dealing::plan(&old, &dealing_inputs(&store), third, &members, None, &mut entropy).is_err()
+    );
     assert_eq!(new.refreshed(&store).unwrap().unwrap().domain_key_epoch(), 2);
 }

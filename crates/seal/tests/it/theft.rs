@@ -1,4 +1,4 @@
-//! What a thief can make of shares, disks and keys that belong to different times.
+//! Attacks that combine stolen shares, disks and keys from different times.
 
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::sharing::{Share, combine};
@@ -17,12 +17,13 @@ use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 
 use prost::Message;
 
-use crate::stage::{self, DOMAIN, Stage, ground, name, recipients};
+use crate::fixture::{self, DOMAIN, TestDomain, dealing_inputs, name, recipients};
 
 fn deal(store: &MemoryStore, keyring: &Keyring, number: u64, members: &[u64]) -> Dealing {
     let members = recipients(members.iter().copied());
     let entropy = &mut SeededEntropy::from_number(500 + number);
-    dealing::plan(keyring, &ground(store), EpochNumber(number), &members, None, entropy).unwrap()
+    dealing::plan(keyring, &dealing_inputs(store), EpochNumber(number), &members, None, entropy)
+        .unwrap()
 }
 
 fn commit(store: &mut MemoryStore, dealing: &Dealing) {
@@ -31,7 +32,7 @@ fn commit(store: &mut MemoryStore, dealing: &Dealing) {
     store.write(dealing.writes(&all, false).unwrap());
 }
 
-/// Every set of at least two of these shares, in the order given.
+/// All subsets with at least two shares, in the given order.
 fn subsets(shares: &[Share]) -> Vec<Vec<Share>> {
     let copy = |share: &Share| Share { x: share.x, y: share.y.duplicate() };
     let chosen = |bits: u32| {
@@ -41,43 +42,43 @@ fn subsets(shares: &[Share]) -> Vec<Vec<Share>> {
     (0..1_u32 << shares.len()).map(chosen).filter(|set| set.len() >= 2).collect()
 }
 
-/// The removed node's share, its disk and every share that the others hold now, in any mixture: the root key
-/// of its time does not come out, and the one that does opens nothing of its disk.
+/// No combination of the removed node's share with current shares yields the old root key. The
+/// current root key does not decrypt the removed node's disk.
 #[test]
 fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothing() {
-    let mut stage = Stage::new(5, 1, 1);
+    let mut fixture = TestDomain::new(5, 1, 1);
     let removed = RaftId(5);
-    let old_root = stage.founding.keyring.root().duplicate();
-    let old = stage.founding.epoch.share_of(DOMAIN, &old_root, removed).unwrap();
-    let image = stage.store.clone();
+    let old_root = fixture.init.keyring.root().duplicate();
+    let old = fixture.init.epoch.share_of(DOMAIN, &old_root, removed).unwrap();
+    let image = fixture.store.clone();
 
-    let without = deal(&stage.store, &stage.founding.keyring, 2, &[1, 2, 3, 4]);
-    commit(&mut stage.store, &without);
+    let without = deal(&fixture.store, &fixture.init.keyring, 2, &[1, 2, 3, 4]);
+    commit(&mut fixture.store, &without);
     let mut shares: Vec<Share> = (1..=4)
         .map(|id| without.epoch.share_of(DOMAIN, &without.root, RaftId(id)).unwrap())
         .collect();
     shares.push(old);
 
-    let image_epochs = ground(&image).epochs;
+    let image_epochs = dealing_inputs(&image).epochs;
     let mut right = 0;
     for set in subsets(&shares) {
-        // Two shares at the same place do not even combine.
+        // Two shares with the same x coordinate cannot be combined.
         let Ok(made) = combine(&set) else { continue };
         assert!(image_epochs.of_root(DOMAIN, &made).is_none(), "the old root key came out");
         assert!(matches!(Keyring::open(&made, &image), Err(KeyringError::OtherRoot)));
         right += usize::from(made.ct_eq(&without.root));
     }
-    // Three or four of the four current shares make the current root key, and no other set does.
+    // Only three or four of the four current shares yield the current root key.
     assert_eq!(right, 5);
-    // What stands in the records now is not under the old one.
-    assert!(matches!(Keyring::open(&old_root, &stage.store), Err(KeyringError::OtherRoot)));
+    // The old root key does not decrypt the current records.
+    assert!(matches!(Keyring::open(&old_root, &fixture.store), Err(KeyringError::OtherRoot)));
 }
 
 /// A thief read the memory of node 3, which is then removed as compromised, and steals all later disks.
 #[test]
 fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
-    let stage = Stage::new(3, 2, 3);
-    let (mut store, known) = (stage.store, stage.founding.keyring);
+    let fixture = TestDomain::new(3, 2, 3);
+    let (mut store, known) = (fixture.store, fixture.init.keyring);
     let entropy = &mut SeededEntropy::from_number(10);
     let two = deal(&store, &known, 2, &[1, 2]);
     let stored = [1, 2].map(|id| (RaftId(id), SealKind::Operator)).into();
@@ -85,13 +86,13 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     let keyring = Keyring::open(&two.root, &store).unwrap();
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    let sealed = seal_again(&mut store, &keyring);
+    let encrypted = reencrypt_all(&mut store, &keyring);
 
     assert!(matches!(Keyring::open(known.root(), &store), Err(KeyringError::OtherRoot)));
-    for record in &sealed {
+    for record in &encrypted {
         assert!(known.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
-    let record = ground(&store).operator;
+    let record = dealing_inputs(&store).operator;
     for (what, key) in known.every_key() {
         let operator = OperatorKey { generation: record.generation, key };
         assert!(operator.unwrap_roots(DOMAIN, &record).is_empty(), "{what}");
@@ -104,26 +105,27 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     }
 }
 
-/// The thief has the operator key from before `operator deal`, all that it opens, and each later disk.
+/// The thief has the operator key from before `operator deal`, all keys under that key, and every
+/// later disk.
 #[test]
 fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
-    let stage = Stage::new(3, 1, 1);
-    let text = stage.founding.operator_shares[0].expose().to_owned();
+    let fixture = TestDomain::new(3, 1, 1);
+    let text = fixture.init.operator_shares[0].expose().to_owned();
     let share = OperatorShare::from_text(&text).unwrap();
     let old = OperatorKey { generation: share.generation, key: share.share.y };
-    let (mut store, known) = (stage.store, stage.founding.keyring);
-    assert_eq!(old.unwrap_roots(DOMAIN, &ground(&store).operator).len(), 1);
+    let (mut store, known) = (fixture.store, fixture.init.keyring);
+    assert_eq!(old.unwrap_roots(DOMAIN, &dealing_inputs(&store).operator).len(), 1);
 
     let entropy = &mut SeededEntropy::from_number(12);
     let split = OperatorSplit::new(1, 1).unwrap();
-    let record = ground(&store).operator;
+    let record = dealing_inputs(&store).operator;
     let operators = NewOperators::after(&record, DOMAIN, split, entropy).unwrap().0;
-    let (members, ground_now) = (recipients([1, 2, 3]), ground(&store));
+    let (members, inputs) = (recipients([1, 2, 3]), dealing_inputs(&store));
     let number = EpochNumber(2);
-    let two = dealing::plan(&known, &ground_now, number, &members, Some(&operators), entropy);
+    let two = dealing::plan(&known, &inputs, number, &members, Some(&operators), entropy);
     let two = two.unwrap();
     commit(&mut store, &two);
-    let record = ground(&store).operator;
+    let record = dealing_inputs(&store).operator;
     assert!(old.unwrap_roots(DOMAIN, &record).is_empty());
     // The plan beside each share keeps the record from before the end of the dealing.
     let opened = old.unwrap_roots(DOMAIN, &two.plan().operator);
@@ -134,7 +136,7 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let plan = keyring.plan(two.epoch.clone(), record).unwrap();
     assert_eq!(plan.check(DOMAIN, operators.key.domain()), Ok(()));
 
-    assert!(ground(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.owes_rotation);
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let id = RecordId::new(Kind::Key, [4; 16]);
@@ -146,19 +148,19 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
 /// The thief runs a member until it is removed. Then honest members deal a new root key and a new domain key.
 #[test]
 fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
-    let stage = Stage::new(3, 2, 3);
-    let mut node = stage.node(1);
-    let (mut store, keyring) = (stage.store, stage.founding.keyring);
+    let fixture = TestDomain::new(3, 2, 3);
+    let mut node = fixture.node(1);
+    let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let entropy = &mut SeededEntropy::from_number(13);
     // New root keys would be encrypted to the thief.
-    let (mut changed, members) = (ground(&store), recipients([1, 2, 3]));
+    let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
     changed.operator.recovery = HpkePrivateKey::generate(entropy).public();
     let dealt = dealing::plan(&keyring, &changed, EpochNumber(2), &members, None, entropy).unwrap();
     let share = dealt.epoch.dealt_to(DOMAIN, &dealt.root, RaftId(1)).unwrap();
-    let refused = stage::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
+    let refused = fixture::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
     assert_eq!(refused, StoreShareError::OtherOperators);
 
-    // There is no number after this one.
+    // A planted audit key with the highest possible number.
     let planted = RecordId::numbered(Kind::AuditKey, u32::MAX.into());
     let message = record::SecretKey { key: vec![7; 32], number: u32::MAX.into() };
     let blob = keyring.seal_record(&planted, &message.encode_to_vec(), entropy);
@@ -168,7 +170,7 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let next = RecordId::numbered(Kind::AuditKey, 2);
     assert!(writes.iter().any(|write| write.record == next));
 
-    // This one would follow the next key.
+    // A planted audit key that would follow the next key.
     let planted = RecordId::numbered(Kind::AuditKey, 3);
     let message = record::SecretKey { key: vec![7; 32], number: 3 };
     let blob = keyring.seal_record(&planted, &message.encode_to_vec(), entropy);
@@ -179,40 +181,41 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     assert_eq!(keyring.seal_entry(&Entry::default(), entropy).key, 2);
 }
 
-/// Brings all sealed records under the newest domain key.
-fn seal_again(store: &mut MemoryStore, keyring: &Keyring) -> Vec<RecordId> {
+/// Re-encrypts all records under the newest domain key.
+fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring) -> Vec<RecordId> {
     let kinds = Kind::ALL.into_iter().filter(|kind| !kind.is_public());
-    let sealed: Vec<RecordId> = kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect();
-    for record in &sealed {
+    let encrypted: Vec<RecordId> =
+        kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect();
+    for record in &encrypted {
         let blob = store.blob(record).unwrap().unwrap();
         let content = keyring.open_record(record, &blob).unwrap();
         let again =
             keyring.seal_record(record, content.expose(), &mut SeededEntropy::from_number(11));
         store.write(vec![Write::put(*record, again)]);
     }
-    sealed
+    encrypted
 }
 
 /// The removed node may have a usable HSM, and get its old root key back from members that were away.
 #[test]
 fn a_domain_without_one_of_its_nodes_owes_a_new_domain_key() {
-    let stage = Stage::new(3, 2, 3);
-    let (mut store, keyring) = (stage.store, stage.founding.keyring);
+    let fixture = TestDomain::new(3, 2, 3);
+    let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let same = deal(&store, &keyring, 2, &[1, 2, 3]);
     commit(&mut store, &same);
-    assert!(!ground(&store).epochs.owes_rotation);
+    assert!(!dealing_inputs(&store).epochs.owes_rotation);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
     let smaller = deal(&store, &keyring, 3, &[1, 2]);
     commit(&mut store, &smaller);
-    assert!(ground(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.owes_rotation);
 }
 
-/// A lone node's share is the root key, and opens all that it had. Once three nodes have rotated the domain
-/// key and sealed everything again, nothing that it had opens anything that is there.
+/// The share of a single node is the root key. After growth to three nodes, a rotation and
+/// re-encryption, the old keys must decrypt no current record.
 #[test]
-fn an_image_of_a_lone_node_opens_nothing_that_was_sealed_since_it_had_company() {
-    let stage = Stage::new(1, 1, 1);
-    let (mut store, lone) = (stage.store, stage.founding.keyring);
+fn an_image_of_a_lone_node_decrypts_nothing_after_growth_and_rotation() {
+    let fixture = TestDomain::new(1, 1, 1);
+    let (mut store, lone) = (fixture.store, fixture.init.keyring);
     let id = RecordId::new(Kind::Key, [4; 16]);
     let entropy = &mut SeededEntropy::from_number(9);
     store.write(vec![Write::put(id, lone.seal_record(&id, b"kept", entropy))]);
@@ -220,21 +223,21 @@ fn an_image_of_a_lone_node_opens_nothing_that_was_sealed_since_it_had_company() 
 
     let three = deal(&store, &lone, 2, &[1, 2, 3]);
     commit(&mut store, &three);
-    assert!(ground(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.owes_rotation);
     let keyring = Keyring::open(&three.root, &store).unwrap();
     let change = keyring.rotate_domain_key(&store, 1_000, entropy).unwrap();
     store.write(change.writes);
-    assert!(!ground(&store).epochs.owes_rotation);
+    assert!(!dealing_inputs(&store).epochs.owes_rotation);
     let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    let sealed = seal_again(&mut store, &keyring);
+    let encrypted = reencrypt_all(&mut store, &keyring);
 
-    // All that the image gives: its root key, which opens its records, and with them every key of the time.
-    let theirs = Keyring::open(lone.root(), &image).unwrap();
-    assert!(theirs.open_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
+    // The image reveals the old root key, and so all keys of the time.
+    let stolen = Keyring::open(lone.root(), &image).unwrap();
+    assert!(stolen.open_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
     assert!(matches!(Keyring::open(lone.root(), &store), Err(KeyringError::OtherRoot)));
-    for record in &sealed {
-        assert!(theirs.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
+    for record in &encrypted {
+        assert!(stolen.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
-    // Nor does the old root key come near the new one: each is drawn by itself.
+    // The root keys are generated independently.
     assert!(!Key::ct_eq(lone.root(), &three.root));
 }

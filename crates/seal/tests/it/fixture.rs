@@ -1,4 +1,4 @@
-//! What the tests play on: a domain founded from a seed, and nodes with their enrolment keys.
+//! The test fixture: a domain initialized from a seed, and nodes with enrolment keys.
 
 use conclave_crypto::Key;
 use conclave_crypto::entropy::SeededEntropy;
@@ -13,11 +13,15 @@ use conclave_seal::{
 use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
 
-/// The domain that is founded from [`SEED`].
+/// The id of the domain initialized from [`SEED`].
 pub(crate) const DOMAIN: DomainId =
     DomainId(0x9fe7_41d3_6fcd_b186_f608_c9b0_d221_8f15_u128.to_be_bytes());
 pub(crate) const SEED: u64 = 1;
 pub(crate) const ACCOUNT: &str = "000000000042";
+
+pub(crate) fn entropy() -> SeededEntropy {
+    SeededEntropy::from_number(77)
+}
 
 pub(crate) fn enrolment(raft_id: u64) -> HpkePrivateKey {
     HpkePrivateKey::generate(&mut SeededEntropy::from_number(1_000_000 + raft_id))
@@ -45,7 +49,7 @@ pub(crate) fn recipients(ids: impl IntoIterator<Item = u64>) -> Vec<Recipient> {
     conclave_seal::members::recipients(&members).unwrap()
 }
 
-/// Stores a share that came, as a node under the operators' seal does.
+/// Stores a delivered share with the operator seal.
 pub(crate) fn store(
     node: &mut NodeSeal,
     share: (&str, DealtShare),
@@ -54,7 +58,7 @@ pub(crate) fn store(
     store_at(node, share, plan, 0)
 }
 
-/// The same, when the node has applied the log entry `log_index`.
+/// Like [`store`], on a node that has applied the log up to `log_index`.
 pub(crate) fn store_at(
     node: &mut NodeSeal,
     (name, own): (&str, DealtShare),
@@ -76,8 +80,8 @@ pub(crate) fn public<T>(store: &MemoryStore, kind: Kind, parse: impl Fn(&[u8]) -
     parse(&store.blob(&RecordId::singleton(kind)).unwrap().unwrap())
 }
 
-/// The records that a dealing rests on.
-pub(crate) fn ground(store: &MemoryStore) -> Ground {
+/// Reads the input records of a dealing.
+pub(crate) fn dealing_inputs(store: &MemoryStore) -> Ground {
     Ground {
         epochs: public(store, Kind::ShareEpoch, |blob| ShareEpochs::parse(blob).unwrap()),
         domain_keys: public(store, Kind::DomainKeys, |blob| Message::decode(blob).unwrap()),
@@ -85,46 +89,46 @@ pub(crate) fn ground(store: &MemoryStore) -> Ground {
     }
 }
 
-pub(crate) fn input(founders: u64, k: u32, m: u32) -> FoundingInput {
+pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> FoundingInput {
     FoundingInput {
         domain_name: "eu-1".to_owned(),
         account: ACCOUNT.to_owned(),
         cluster: "example.org".to_owned(),
-        members: (1..=founders).map(|id| (member(id), SealKind::Operator)).collect(),
+        members: (1..=initial_members).map(|id| (member(id), SealKind::Operator)).collect(),
         split: OperatorSplit::new(k, m).unwrap(),
         now_ms: 1_000,
         creator: "alice".to_owned(),
     }
 }
 
-/// A founded domain, its records applied.
-pub(crate) struct Stage {
-    pub(crate) founding: Founding,
+/// A domain with the init txn applied.
+pub(crate) struct TestDomain {
+    pub(crate) init: Founding,
     pub(crate) store: MemoryStore,
 }
 
-impl Stage {
-    pub(crate) fn new(founders: u64, k: u32, m: u32) -> Self {
-        let founding =
-            found(&input(founders, k, m), &mut SeededEntropy::from_number(SEED)).unwrap();
-        assert_eq!(founding.keyring.domain(), DOMAIN);
+impl TestDomain {
+    pub(crate) fn new(initial_members: u64, k: u32, m: u32) -> Self {
+        let init =
+            found(&input(initial_members, k, m), &mut SeededEntropy::from_number(SEED)).unwrap();
+        assert_eq!(init.keyring.domain(), DOMAIN);
         let mut store = MemoryStore::new(DOMAIN.0);
-        store.write(founding.writes.clone());
-        Self { founding, store }
+        store.write(init.writes.clone());
+        Self { init, store }
     }
 
     pub(crate) fn operator_record(&self) -> OperatorKeyRecord {
-        ground(&self.store).operator
+        dealing_inputs(&self.store).operator
     }
 
     pub(crate) fn epochs(&self) -> ShareEpochs {
-        ground(&self.store).epochs
+        dealing_inputs(&self.store).epochs
     }
 
-    /// The node as it is after it has applied the founding: sealed, its share on disk.
+    /// A sealed node with a share on disk and the init txn applied.
     pub(crate) fn node(&self, raft_id: u64) -> NodeSeal {
-        let delivery = self.founding.deliveries.iter().find(|d| d.to == RaftId(raft_id)).unwrap();
-        let request = delivery.to_request(&self.founding.plan());
+        let delivery = self.init.deliveries.iter().find(|d| d.to == RaftId(raft_id)).unwrap();
+        let request = delivery.to_request(&self.init.plan());
         let (share, plan) =
             delivery::open_request(&request, &enrolment(raft_id), DOMAIN, RaftId(raft_id)).unwrap();
         let mut node = NodeSeal::new(DOMAIN, RaftId(raft_id), name(raft_id), []);
@@ -140,6 +144,6 @@ impl Stage {
     }
 
     pub(crate) fn share_text(&self, operator: usize) -> &str {
-        self.founding.operator_shares[operator].expose()
+        self.init.operator_shares[operator].expose()
     }
 }

@@ -1,53 +1,57 @@
-//! What a node's seal says of itself, and what it wants next. Nothing changes here.
+//! Read-only queries: the state of the seal, and the next work for the caller.
 
 use std::collections::BTreeMap;
 
 use conclave_crypto::sharing::Share;
 
-use super::{Memory, NodeSeal, SealState};
-use crate::epoch::ShareEpoch;
-use crate::epochs::ShareEpochs;
+use super::{NodeSeal, SealState, Secrets};
 use crate::ids::{EpochNumber, RaftId};
 use crate::operator::OperatorKeyRecord;
-use crate::stored::StoredShare;
-use crate::wrapped::{SealKind, Wrap, WrappedShare};
+use crate::shares::epoch::ShareEpoch;
+use crate::shares::epochs::ShareEpochs;
+use crate::shares::seal_kind::SealKind;
+use crate::shares::stored::StoredShare;
+use crate::shares::wrapped::{Wrap, WrappedShare};
 
 impl NodeSeal {
-    /// How far the node is.
+    /// The current state.
     pub fn state(&self) -> SealState {
-        if !self.memory.opened.is_empty() {
+        if !self.secrets.opened.is_empty() {
             SealState::Open
-        } else if !self.memory.own.is_empty() {
+        } else if !self.secrets.own.is_empty() {
             SealState::ShareReady
         } else {
             SealState::Sealed
         }
     }
 
-    /// How many distinct operator shares are here.
+    /// The number of distinct operator shares entered so far.
     pub fn operator_shares_held(&self) -> u8 {
         self.pool.len()
     }
 
-    /// This node's own share of a dealing: what it proves with, and what it gives.
-    pub fn own_share(&self, of: EpochNumber) -> Option<&Share> {
-        self.memory.own.get(&of)
+    /// The node's unwrapped share of a dealing. The share signs requests and is released to peers.
+    pub fn own_share(&self, number: EpochNumber) -> Option<&Share> {
+        self.secrets.own.get(&number)
     }
 
-    /// The newest operator key that this node knows of. The records of a sealed node may be older than its shares.
+    /// The newest known operator key record. The records of a sealed node may be older than the
+    /// share files.
     pub fn operator_record(&self) -> Option<&OperatorKeyRecord> {
         let applied = self.epochs.as_ref().map(|epochs| epochs.newest().number);
         let newer = self.shares.last_key_value().filter(|(number, _)| Some(**number) > applied);
         newer.map(|(_, stored)| &stored.plan.operator).or(self.operator.as_ref())
     }
 
-    /// The record of the operator key as the signed dealing of the newest share epoch has it. None: this node has no share of
-    /// that epoch, and cannot tell.
+    /// The operator key record in the signed plan of the epoch `newest`. Returns `None` if the node
+    /// has no share of the epoch.
     pub fn signed_operator(&self, newest: EpochNumber) -> Option<&OperatorKeyRecord> {
         Some(&self.shares.get(&newest)?.plan.operator)
     }
 
-    /// Whether `record` is what [`NodeSeal::signed_operator`] says.
+    /// Whether `record` matches [`NodeSeal::signed_operator`]. Returns `None` without a signed
+    /// record.
+    //> confirms matches_signed_operator
     pub fn confirms(&self, newest: EpochNumber, record: &OperatorKeyRecord) -> Option<bool> {
         let signed = self.signed_operator(newest)?;
         let is_previous = match (&record.previous, &signed.previous) {
@@ -58,66 +62,78 @@ impl NodeSeal {
         Some(is_previous && record.is_same_key(signed))
     }
 
-    /// The dealing of that number, if this node has a share of it.
+    /// The dealing `number`, if the node stores a share of the dealing.
     pub fn dealing(&self, number: EpochNumber) -> Option<&ShareEpoch> {
         self.shares.get(&number).map(|stored| &stored.plan.dealing)
     }
 
-    /// Whether `member` has a share of a dealing of which this node has one.
+    /// Whether `member` is a holder in the dealing of any stored share.
     pub fn is_holder(&self, member: RaftId) -> bool {
         self.shares.values().any(|stored| stored.plan.dealing.holder(member).is_some())
     }
 
-    /// Whether the records have a newer dealing than `asked`, without `member`. A removed node gets no share of an older
-    /// dealing.
-    pub fn is_left_out(&self, member: RaftId, asked: EpochNumber) -> bool {
+    /// Whether the records have a dealing after `requested` that omits `member`. A removed node
+    /// gets no share of an older dealing.
+    pub fn is_excluded(&self, member: RaftId, requested: EpochNumber) -> bool {
         let newest = self.epochs.as_ref().map(ShareEpochs::newest);
-        newest.is_some_and(|newest| newest.number > asked && newest.holder(member).is_none())
+        newest.is_some_and(|newest| newest.number > requested && newest.holder(member).is_none())
     }
 
-    /// The dealings to ask the other holders' shares of, the newest first. While two dealings count, a node wants both
-    /// root keys, because another node may hold only one of them, and open nodes prove that they are open with a common
-    /// root key.
+    /// The dealings for which the node needs peer shares, newest first.
+    ///
+    /// While two dealings are active, a node needs both root keys. A peer may hold only one of the
+    /// keys, and the proof of being open needs a common root key.
+    //> wanted dealings_to_collect
     pub fn wanted(&self) -> Vec<&ShareEpoch> {
-        let Memory { own, opened, .. } = &self.memory;
-        let counts = |number: EpochNumber| {
+        let Secrets { own, opened, .. } = &self.secrets;
+        let is_active = |number: EpochNumber| {
             let records = self.epochs.as_ref().filter(|_| !opened.is_empty());
             records.is_none_or(|it| number > it.newest().number || it.get(number).is_some())
         };
         let is_wanted = |dealing: &&ShareEpoch| {
             let number = dealing.number;
-            own.contains_key(&number) && !opened.contains(&number) && counts(number)
+            own.contains_key(&number) && !opened.contains(&number) && is_active(number)
         };
         self.shares.values().rev().map(|stored| &stored.plan.dealing).filter(is_wanted).collect()
     }
 
-    /// The share to give to this node's token next; none while the node is sealed by order.
+    /// The next share for the HSM to unwrap. Returns `None` after an `operator seal`.
+    //> to_unwrap next_share_to_unwrap
     pub fn to_unwrap(&self) -> Option<&WrappedShare> {
         let locked = |share: &&WrappedShare| {
-            share.wrap == Wrap::Pkcs11 && !self.memory.own.contains_key(&share.epoch)
+            share.wrap == Wrap::Pkcs11 && !self.secrets.own.contains_key(&share.epoch)
         };
-        self.shares.values().map(|stored| &stored.share).rfind(locked).filter(|_| !self.held)
+        self.shares
+            .values()
+            .map(|stored| &stored.share)
+            .rfind(locked)
+            .filter(|_| !self.operator_sealed)
     }
 
-    /// A share to wrap anew, because it is not under `kind`; once the node is open.
+    /// The next share to rewrap because its seal is not `kind`. Returns `None` unless the node is
+    /// open.
+    //> to_rewrap next_share_to_rewrap
     pub fn to_rewrap(&self, kind: SealKind) -> Option<(EpochNumber, &Share)> {
         let other = |share: &&WrappedShare| share.wrap.kind() != kind;
         let epoch = self.shares.values().map(|stored| &stored.share).rfind(other)?.epoch;
-        let own = self.memory.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
+        let own = self.secrets.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
         Some((epoch, own))
     }
 
-    /// What this node's share of that dealing is wrapped with, if it is on its disk.
+    /// The seal of the stored share of `epoch`, if any.
+    //> sealed_with seal_kind
     pub fn sealed_with(&self, epoch: EpochNumber) -> Option<SealKind> {
         self.shares.get(&epoch).map(|stored| stored.share.wrap.kind())
     }
 
-    /// This node's share of that dealing as it is on its disk.
+    /// The stored share of `epoch`, if any.
+    //> kept_share stored_share
     pub fn kept_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
         self.shares.get(&epoch)
     }
 
-    /// The shares on the disk, each with its seal.
+    /// The epoch and the seal of every stored share.
+    //> kept stored_epochs
     pub fn kept(&self) -> Vec<(EpochNumber, SealKind)> {
         self.shares.iter().map(|(epoch, stored)| (*epoch, stored.share.wrap.kind())).collect()
     }
@@ -127,8 +143,9 @@ impl NodeSeal {
         self.epochs.as_ref().map(|epochs| epochs.newest().number)
     }
 
-    /// Whether the token's key of that epoch wraps nothing any more. That of a dealing still to be
-    /// committed may be about to.
+    /// Whether the HSM key of `epoch` is no longer needed. The key of an uncommitted dealing may
+    /// still be about to wrap a share.
+    //> is_token_key_gone is_hsm_key_unused
     pub fn is_token_key_gone(&self, epoch: EpochNumber) -> bool {
         match self.shares.get(&epoch) {
             Some(stored) => stored.share.wrap != Wrap::Pkcs11,
@@ -139,14 +156,15 @@ impl NodeSeal {
         }
     }
 
-    /// Why the node is not open, for status; empty if it is.
+    /// The reason why the node is not open, for the status output. Empty for an open node.
+    //> waits_for wait_reason
     pub fn waits_for(&self) -> String {
         match (self.state(), self.shares.values().next_back()) {
             (SealState::Open, _) => String::new(),
             (SealState::ShareReady, _) => {
                 let progress = |dealing: &ShareEpoch| {
                     let others =
-                        self.memory.collected.get(&dealing.number).map_or(0, BTreeMap::len);
+                        self.secrets.collected.get(&dealing.number).map_or(0, BTreeMap::len);
                     let (threshold, number) = (dealing.threshold, dealing.number);
                     format!("has {} of {threshold} shares of epoch {number}", others + 1)
                 };
@@ -159,16 +177,31 @@ impl NodeSeal {
                 }
                 Some(epochs) => {
                     let newest = epochs.newest().number;
-                    format!("lacks its share of epoch {newest}: enrol the node anew")
+                    format!("lacks its share of epoch {newest}: replace the node")
                 }
             },
-            (SealState::Sealed, Some(_)) if self.held => {
-                "sealed by order: restart it, or enter operator shares, to end that".to_owned()
+            (SealState::Sealed, Some(_)) if self.operator_sealed => {
+                "sealed by an operator: restart the node, or enter operator shares".to_owned()
             }
             (SealState::Sealed, Some(stored)) => match stored.share.wrap.kind() {
                 SealKind::Operator => "waiting for operator shares".to_owned(),
                 SealKind::Pkcs11 => "waiting for its HSM".to_owned(),
             },
         }
+    }
+
+    /// The newest active and opened epoch that was dealt after a theft, or 0.
+    ///
+    /// Older root keys must never be trusted again, even if the records list them as active. The
+    /// thief has the older key, and may have isolated this node and forged the records.
+    //> since_theft trusted_epoch_min
+    pub fn since_theft(&self) -> EpochNumber {
+        for (&epoch, stored) in self.shares.iter().rev() {
+            let is_active = self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
+            if stored.after_theft && is_active && self.secrets.opened.contains(&epoch) {
+                return epoch;
+            }
+        }
+        EpochNumber(0)
     }
 }

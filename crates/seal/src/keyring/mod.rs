@@ -1,0 +1,341 @@
+//! The keys of a domain in the memory of an open node, and the operations that use the keys.
+//!
+//! A keyring is immutable. When the source records change, [`Keyring::reload_if_changed`] builds a
+//! new keyring, and the node swaps keyrings.
+//!
+//! - `load` reads a keyring from the records.
+//! - `entries` encrypts audit entries, and `import_token` encrypts import tokens.
+//! - [`rotation`] and [`reencryption`] replace the domain key.
+
+mod entries;
+mod import_token;
+mod key_epochs;
+mod load;
+pub mod reencryption;
+pub mod rotation;
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use conclave_crypto::ed25519::SigningKey;
+use conclave_crypto::entropy::Entropy;
+use conclave_crypto::secret::{Key, Secret};
+use conclave_crypto::{aead, hmac_sha256};
+use conclave_proto::record;
+use conclave_store::{BlobDigest, Kind, RecordId};
+use prost::Message;
+
+pub use entries::{EntryError, OpenedEntry};
+pub use import_token::ImportTokenError;
+pub use load::KeyringError;
+pub use reencryption as resealing;
+
+use crate::identity_key::IdentityKey;
+use crate::ids::{DomainId, EpochNumber};
+use crate::labels;
+use crate::operator::OperatorKeyRecord;
+use crate::shares::delivery::Delivery;
+use crate::shares::epoch::ShareEpoch;
+use crate::shares::members::Recipient;
+use crate::shares::stored::Plan;
+
+/// The format version of encrypted records.
+pub const ENCRYPTED_RECORD_FORMAT: u32 = 1;
+
+/// The maximum plaintext length of an idempotency record, in bytes. The ciphertext then has 256
+/// bytes, the limit of the store.
+//> ANSWER_LEN_MAX IDEMPOTENCY_RECORD_LEN_MAX
+pub const ANSWER_LEN_MAX: usize = 256 - 4 - aead::OVERHEAD;
+
+/// All keys of one domain.
+pub struct Keyring {
+    domain: DomainId,
+    root: Key,
+    root_epoch: EpochNumber,
+    current: u32,
+    domain_keys: BTreeMap<u32, Key>,
+    secrets: Secrets,
+    idempotency_secret: Key,
+    /// The digests of the source records, to detect changes.
+    source_digests: BTreeMap<RecordId, BlobDigest>,
+}
+
+/// The keys that are stored encrypted in records.
+struct Secrets {
+    index: Key,
+    audit: BTreeMap<u32, Key>,
+    audit_signing: Key,
+    identity: IdentityKey,
+}
+
+impl Keyring {
+    /// The id of the domain.
+    pub fn domain(&self) -> DomainId {
+        self.domain
+    }
+
+    /// The root key that opened the keyring. After a dealing, the key is outdated until the node
+    /// has reconstructed the new root key. Both root keys wrap the same domain keys.
+    pub fn root(&self) -> &Key {
+        &self.root
+    }
+
+    /// The share epoch of [`Keyring::root`].
+    pub fn root_epoch(&self) -> EpochNumber {
+        self.root_epoch
+    }
+
+    /// Whether the record and the keyring have exactly the same domain keys.
+    pub(crate) fn has_domain_keys(&self, keys: &record::DomainKeys) -> bool {
+        self.covers(keys)
+            && self.domain_keys.keys().all(|key| keys.wraps.iter().any(|w| w.epoch == *key))
+    }
+
+    /// Whether the keyring has every domain key of the record.
+    fn covers(&self, keys: &record::DomainKeys) -> bool {
+        keys.current == self.current
+            && keys.wraps.iter().any(|wrap| wrap.epoch == keys.current)
+            && keys.wraps.iter().all(|wrap| self.domain_keys.contains_key(&wrap.epoch))
+    }
+
+    /// Wraps every domain key under the root key of `epoch`.
+    pub(crate) fn wrap_domain_keys(
+        &self,
+        root: &Key,
+        epoch: EpochNumber,
+        entropy: &mut dyn Entropy,
+    ) -> Vec<record::DomainKeyWrap> {
+        let keys = self.domain_keys.iter();
+        let wrap = |(&number, key)| wrap_domain_key(self.domain, root, epoch, number, key, entropy);
+        keys.map(wrap).collect()
+    }
+
+    /// All keys with descriptions, for the test that searches a node's memory for keys.
+    #[doc(hidden)]
+    pub fn every_key(&self) -> Vec<(&'static str, Key)> {
+        let secrets = &self.secrets;
+        let single = [
+            ("root key", self.root.duplicate()),
+            ("index key", secrets.index.duplicate()),
+            ("audit signing key", secrets.audit_signing.duplicate()),
+            ("identity key", secrets.identity.seed().duplicate()),
+            ("idempotency secret", self.idempotency_secret.duplicate()),
+        ];
+        let numbered = (self.domain_keys.values().map(|key| ("domain key", key)))
+            .chain(secrets.audit.values().map(|key| ("audit key", key)));
+        let numbered = numbered.map(|(name, key)| (name, key.duplicate()));
+        single.into_iter().chain(numbered).collect()
+    }
+
+    /// The key that proves that this node is an open member of the domain. A root key that predates
+    /// new operator shares decrypts only the older identity key.
+    pub fn identity_key(&self) -> &IdentityKey {
+        &self.secrets.identity
+    }
+
+    /// Signs a dealing for the holders to store. Returns `None` if the keyring does not have the
+    /// identity key of `operator` yet.
+    //> plan sign_plan
+    pub fn plan(&self, dealing: ShareEpoch, operator: OperatorKeyRecord) -> Option<Plan> {
+        let is_current = *self.identity_key().keys() == operator.identity;
+        is_current.then(|| Plan::new(dealing, operator, self.domain, self.identity_key()))
+    }
+
+    /// The key that signs audit checkpoints.
+    pub fn audit_signing_key(&self) -> SigningKey {
+        SigningKey::from_seed(&self.secrets.audit_signing)
+    }
+
+    /// Encrypts the root key of `plan` to `member`. Returns `None` if the keyring's root key
+    /// belongs to a different share epoch, or `member` is not a holder.
+    pub fn deliver(
+        &self,
+        plan: &Plan,
+        member: &Recipient,
+        entropy: &mut dyn Entropy,
+    ) -> Option<Delivery> {
+        plan.dealing.share_of(self.domain, &self.root, member.raft_id).ok()?;
+        Delivery::new(member, self.domain, plan, &self.root, entropy).ok()
+    }
+
+    /// Encrypts a record under the current domain key. The ciphertext is bound to `id`.
+    //> seal_record encrypt_record
+    pub fn seal_record(
+        &self,
+        id: &RecordId,
+        plaintext: &[u8],
+        entropy: &mut dyn Entropy,
+    ) -> Vec<u8> {
+        let key =
+            self.domain_keys.get(&self.current).expect("checked when the keyring was created");
+        encrypt_blob(self.domain, self.current, key, id, plaintext, entropy)
+    }
+
+    /// Decrypts the record `id`.
+    ///
+    /// # Errors
+    /// [`RecordError`] unless a keyring of this domain encrypted the blob for `id`.
+    //> open_record decrypt_record
+    pub fn open_record(&self, id: &RecordId, blob: &[u8]) -> Result<Secret, RecordError> {
+        decrypt_blob(self.domain, &self.domain_keys, id, blob)
+    }
+
+    /// Derives a record id from a name. The id is a MAC, so the id does not reveal the name.
+    pub fn name_id(&self, kind: Kind, account: &str, name: &str) -> RecordId {
+        let message = labels::name_message(self.domain, account, kind.byte(), name);
+        let tag = hmac_sha256(&self.secrets.index, &[&message]);
+        let mut id = [0; 16];
+        id.copy_from_slice(&tag[..16]);
+        RecordId::new(kind, id)
+    }
+
+    /// Derives the idempotency key that identifies retries of a mutation.
+    //> token idempotency_key
+    pub fn token(&self, principal: &str, request_id: &str) -> [u8; 32] {
+        hmac_sha256(
+            &self.idempotency_secret,
+            &[&labels::idempotency_key_message(principal, request_id)],
+        )
+    }
+
+    /// The id of the key that a mutation creates, formatted as a version 4 UUID.
+    pub fn derived_key_id(&self, idempotency_key: &[u8; 32]) -> [u8; 16] {
+        labels::key_id(self.domain, idempotency_key)
+    }
+
+    /// The id of the grant that a mutation creates, for a grant without a name.
+    pub fn derived_grant_id(&self, idempotency_key: &[u8; 32]) -> [u8; 16] {
+        labels::grant_id(self.domain, idempotency_key)
+    }
+
+    /// Encrypts the result that retries of a mutation receive.
+    ///
+    /// # Errors
+    /// [`IdempotencyRecordError::TooLong`] beyond [`IDEMPOTENCY_RECORD_LEN_MAX`] bytes.
+    //> seal_answer encrypt_idempotency_record
+    pub fn seal_answer(
+        &self,
+        idempotency_key: &[u8; 32],
+        plaintext: &[u8],
+        entropy: &mut dyn Entropy,
+    ) -> Result<Vec<u8>, AnswerError> {
+        if plaintext.len() > ANSWER_LEN_MAX {
+            return Err(AnswerError::TooLong { found: plaintext.len() });
+        }
+        let aad = labels::idempotency_record_aad(self.domain, self.current, idempotency_key);
+        let key =
+            self.domain_keys.get(&self.current).expect("checked when the keyring was created");
+        let mut encrypted = self.current.to_be_bytes().to_vec();
+        encrypted.extend_from_slice(&aead::seal(key, entropy, &aad, plaintext));
+        Ok(encrypted)
+    }
+
+    /// Decrypts the output of [`Keyring::encrypt_idempotency_record`].
+    ///
+    /// # Errors
+    /// [`IdempotencyRecordError`] unless the record was encrypted for `idempotency_key` in this
+    /// domain.
+    //> open_answer decrypt_idempotency_record
+    pub fn open_answer(
+        &self,
+        idempotency_key: &[u8; 32],
+        encrypted: &[u8],
+    ) -> Result<Secret, AnswerError> {
+        let (epoch, ciphertext) =
+            encrypted.split_first_chunk::<4>().ok_or(AnswerError::NotAuthentic)?;
+        let epoch = u32::from_be_bytes(*epoch);
+        let key = self.domain_keys.get(&epoch).ok_or(AnswerError::UnknownEpoch { epoch })?;
+        let aad = labels::idempotency_record_aad(self.domain, epoch, idempotency_key);
+        aead::open(key, &aad, ciphertext).map_err(|_| AnswerError::NotAuthentic)
+    }
+}
+
+impl fmt::Debug for Keyring {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Keyring").field("domain", &self.domain).finish_non_exhaustive()
+    }
+}
+
+/// Wraps the domain key `number` under the root key of `epoch`.
+fn wrap_domain_key(
+    domain: DomainId,
+    root: &Key,
+    epoch: EpochNumber,
+    number: u32,
+    key: &Key,
+    entropy: &mut dyn Entropy,
+) -> record::DomainKeyWrap {
+    let wrap_key = labels::domain_wrap_key(root, domain, epoch);
+    let aad = labels::domain_key_aad(domain, number, epoch);
+    let wrapped = aead::seal(&wrap_key, entropy, &aad, key.expose());
+    record::DomainKeyWrap { epoch: number, share_epoch: epoch.0, wrapped }
+}
+
+fn record_aad(domain: DomainId, id: &RecordId, format: u32) -> Vec<u8> {
+    labels::record_aad(domain, id.kind().byte(), id.id(), format)
+}
+
+fn encrypt_blob(
+    domain: DomainId,
+    epoch: u32,
+    key: &Key,
+    id: &RecordId,
+    plaintext: &[u8],
+    entropy: &mut dyn Entropy,
+) -> Vec<u8> {
+    let aad = record_aad(domain, id, ENCRYPTED_RECORD_FORMAT);
+    let sealed = aead::seal(key, entropy, &aad, plaintext);
+    record::SealedBlob { format: ENCRYPTED_RECORD_FORMAT, epoch, sealed }.encode_to_vec()
+}
+
+fn decrypt_blob(
+    domain: DomainId,
+    domain_keys: &BTreeMap<u32, Key>,
+    id: &RecordId,
+    blob: &[u8],
+) -> Result<Secret, RecordError> {
+    let record = *id;
+    let blob = record::SealedBlob::decode(blob).map_err(|_| RecordError::Encoding { record })?;
+    if blob.format != ENCRYPTED_RECORD_FORMAT {
+        return Err(RecordError::Format { record, found: blob.format });
+    }
+    let key = domain_keys
+        .get(&blob.epoch)
+        .ok_or(RecordError::UnknownEpoch { record, epoch: blob.epoch })?;
+    let aad = record_aad(domain, id, blob.format);
+    aead::open(key, &aad, &blob.sealed).map_err(|_| RecordError::NotAuthentic { record })
+}
+
+/// A record cannot be decrypted. The error never occurs on a healthy replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
+pub enum RecordError {
+    #[error("record {record} is not an encrypted record")]
+    Encoding { record: RecordId },
+    #[error(
+        "record {record} has format {found}, this version knows {ENCRYPTED_RECORD_FORMAT}; upgrade the node"
+    )]
+    Format { record: RecordId, found: u32 },
+    #[error("record {record} is encrypted under domain key {epoch}, which this node does not have")]
+    UnknownEpoch { record: RecordId, epoch: u32 },
+    #[error(
+        "record {record} failed authentication: the data was altered, or belongs to another record or domain"
+    )]
+    NotAuthentic { record: RecordId },
+}
+
+/// An idempotency record cannot be encrypted or decrypted.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
+//> AnswerError IdempotencyRecordError
+pub enum AnswerError {
+    #[error("the idempotency record has {found} bytes, and the limit is {}", ANSWER_LEN_MAX)]
+    TooLong { found: usize },
+    #[error("the idempotency record was altered, or belongs to another request")]
+    NotAuthentic,
+    /// The domain key was most likely retired.
+    #[error(
+        "the idempotency record is encrypted under domain key {epoch}, which this node does not have"
+    )]
+    UnknownEpoch { epoch: u32 },
+}
