@@ -1,4 +1,5 @@
-//! What the audit log costs: a step of the chain, and verifying an export. `cargo bench -p conclave-audit`
+//! Benchmarks of appending to the chain and of verifying an export: `cargo bench -p
+//! conclave-audit`.
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 
 use std::hint::black_box;
@@ -48,7 +49,7 @@ fn data(index: u64, commitment: [u8; 32]) -> StepData {
 
 fn chain(c: &mut Criterion) {
     let mut head = Head::genesis(&DOMAIN);
-    c.bench_function("chain step", |b| {
+    c.bench_function("append a chain entry", |b| {
         b.iter(|| head.append(black_box(&data(head.size, [1; 32]))))
     });
     let entry = entry();

@@ -1,7 +1,8 @@
-//! The hash chain: one step for each entry, each over the step before it.
+//! The hash chain of the audit log. A *chain entry* wraps an encrypted audit entry, and its hash
+//! covers the hash of the previous chain entry.
 //!
-//! `apply` extends it on every replica, sealed ones included, since a step holds nothing but a
-//! commitment and the digest of the sealed bytes.
+//! The hash needs only a commitment and the digest of the ciphertext, so sealed replicas can extend
+//! the chain too.
 
 use conclave_crypto::sha256;
 use conclave_proto::audit::{SealedEntry, Step};
@@ -9,41 +10,42 @@ use conclave_proto::audit::{SealedEntry, Step};
 use crate::tree::Frontier;
 use crate::{DomainId, Hash};
 
-/// Most bytes of a sealed entry. One transaction carries one, so this bounds how fast a log grows.
+/// Maximum size of an encrypted audit entry, in bytes. Every txn carries a single entry, so the
+/// limit bounds the growth rate of the log.
 pub const MAX_SEALED: usize = 64 * 1024;
 
-/// Most entries that a chain can have: beyond what any domain writes, and far from overflow.
+/// Maximum number of entries in a chain: more than any domain will write, and far from overflow.
 pub const MAX_SIZE: u64 = 1 << 62;
 
 const GENESIS_TAG: &[u8] = b"conclave/audit/genesis/v1";
 const STEP_TAG: &[u8] = b"conclave/audit/step/v1";
 
-/// What a step binds besides the steps before it and its own index.
+/// The inputs to the hash of a chain entry, besides the index and the previous hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StepData {
     /// Cluster time of the batch, milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// Half of the txn's id: who proposed it.
+    /// First half of the txn id: the proposer's client session.
     pub writer: u64,
-    /// Half of the txn's id: the proposer's own count.
+    /// Second half of the txn id: the sequence number in the session.
     pub sequence: u64,
-    /// Revision: the Raft log index.
+    /// First half of the revision: the Raft log index.
     pub log_index: u64,
-    /// Revision: the place within that log entry.
+    /// Second half of the revision: the offset in the batch.
     pub position: u32,
-    /// Number of the audit key the entry is sealed under; 0 is the intake key.
+    /// The number of the audit key that encrypts the entry; 0 is the intake key.
     pub key: u32,
     /// `SHA-256(salt ‖ entry)`.
     pub commitment: Hash,
-    /// Digest of the sealed bytes.
+    /// The digest of the ciphertext.
     pub sealed_sha256: Hash,
 }
 
 impl StepData {
-    /// What `step` says, apart from its index and its hash.
+    /// Extracts the hashed fields of a chain entry.
     ///
     /// # Errors
-    /// [`StepError`] if it has no entry or one that [`check_sealed`] refuses.
+    /// Fails if the encrypted entry is missing or does not pass [`check_encrypted`].
     pub fn from_proto(step: &Step) -> Result<Self, StepError> {
         let entry = step.entry.as_ref().ok_or(StepError::NoEntry { index: step.index })?;
         Ok(Self {
@@ -59,10 +61,10 @@ impl StepData {
     }
 }
 
-/// The commitment of a sealed entry that can enter the chain.
+/// Checks the lengths of an encrypted entry and returns the commitment.
 ///
 /// # Errors
-/// [`StepError`] if the commitment is no digest, or the sealed bytes are none or too many.
+/// Fails if the commitment is not 32 bytes, or if the ciphertext is empty or too long.
 pub fn check_sealed(entry: &SealedEntry) -> Result<Hash, StepError> {
     if entry.sealed.is_empty() || entry.sealed.len() > MAX_SEALED {
         return Err(StepError::SealedLength { len: entry.sealed.len() });
@@ -71,8 +73,8 @@ pub fn check_sealed(entry: &SealedEntry) -> Result<Hash, StepError> {
     entry.commitment.as_slice().try_into().map_err(|_| StepError::CommitmentLength { len })
 }
 
-/// The chain's hash after a step: SHA-256 over the tag, the hash before and everything the step
-/// binds, integers big-endian at their full width.
+/// The hash of a chain entry: SHA-256 over the tag, the previous hash, the index and `data`.
+/// Integers are fixed-width and big-endian.
 pub fn step_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
     sha256(&[
         STEP_TAG,
@@ -89,10 +91,11 @@ pub fn step_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
     ])
 }
 
-/// Checks that `step` is the one at `expected` after `prev`, and returns the hash after it.
+/// Checks that a chain entry has the index `expected` and follows the hash `prev`. Returns the
+/// entry's hash.
 ///
 /// # Errors
-/// [`StepError`] if it is malformed, stands elsewhere, or its hash is another.
+/// Fails if the entry is malformed, or has the wrong index or hash.
 pub fn check_step(prev: &Hash, expected: u64, step: &Step) -> Result<Hash, StepError> {
     if step.index != expected {
         return Err(StepError::Index { expected, found: step.index });
@@ -104,12 +107,12 @@ pub fn check_step(prev: &Hash, expected: u64, step: &Step) -> Result<Hash, StepE
     }
 }
 
-/// The end of a chain: how many steps it has, the hash after the last, and the tree over all.
+/// The end of a chain: the size, the last hash, and the Merkle frontier over all entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Head {
-    /// Number of steps so far; the next one's index.
+    /// The number of entries, and so the index of the next entry.
     pub size: u64,
-    /// The hash after the last step, or of the genesis.
+    /// The hash of the last entry, or the genesis hash.
     pub hash: Hash,
     frontier: Frontier,
 }
@@ -120,10 +123,10 @@ impl Head {
         Self { size: 0, hash: sha256(&[GENESIS_TAG, domain]), frontier: Frontier::default() }
     }
 
-    /// A head as a snapshot kept it. That it is the right one is for checkpoints to say.
+    /// Restores a head from a snapshot. Only a checkpoint can show whether the head is correct.
     ///
     /// # Errors
-    /// [`HeadError`] if no chain can have such a head.
+    /// Fails if the parts are malformed or inconsistent.
     pub fn from_parts(size: u64, hash: &[u8], frontier: &[Vec<u8>]) -> Result<Self, HeadError> {
         if size > MAX_SIZE {
             return Err(HeadError::Size { size });
@@ -138,13 +141,12 @@ impl Head {
         Ok(Self { size, hash: digest(hash)?, frontier })
     }
 
-    /// The roots of the tree's perfect subtrees, largest first: with size and hash, all that
-    /// [`Head::from_parts`] needs.
+    /// The roots of the tree's perfect subtrees, largest first, for [`Head::from_parts`].
     pub fn frontier(&self) -> &[Hash] {
         self.frontier.nodes()
     }
 
-    /// Takes the step that comes next, and returns the hash after it.
+    /// Appends a new entry and returns its hash.
     pub fn append(&mut self, data: &StepData) -> Hash {
         self.hash = step_hash(&self.hash, self.size, data);
         self.frontier.push(self.size, &self.hash);
@@ -152,10 +154,10 @@ impl Head {
         self.hash
     }
 
-    /// Takes a step that somebody else made, if it is the one that comes next.
+    /// Appends an existing chain entry, after verifying the index and hash.
     ///
     /// # Errors
-    /// [`StepError`] as from [`check_step`]; the head is then unchanged.
+    /// See [`check_chain_entry`]. An error leaves the head unchanged.
     pub fn follow(&mut self, step: &Step) -> Result<Hash, StepError> {
         self.hash = check_step(&self.hash, self.size, step)?;
         self.frontier.push(self.size, &self.hash);
@@ -163,70 +165,37 @@ impl Head {
         Ok(self.hash)
     }
 
-    /// The RFC 6962 root over the steps' hashes.
+    /// The RFC 6962 root over the hashes of all entries.
     pub fn root(&self) -> Hash {
         self.frontier.root()
     }
 }
 
-/// Why a step does not belong into the chain.
+/// The reason why an entry cannot be appended to the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum StepError {
-    /// A step without a sealed entry.
-    #[error("step {index} of the audit chain has no entry")]
-    NoEntry {
-        /// Its index.
-        index: u64,
-    },
-    /// A commitment is a SHA-256 digest.
-    #[error("the commitment of an audit entry is 32 bytes, this one has {len}")]
-    CommitmentLength {
-        /// Bytes found.
-        len: usize,
-    },
-    /// Nothing sealed, or more than [`MAX_SEALED`].
-    #[error("a sealed audit entry has 1 to {MAX_SEALED} bytes, this one has {len}")]
-    SealedLength {
-        /// Bytes found.
-        len: usize,
-    },
-    /// Another step than the one that comes next.
-    #[error("step {expected} of the audit chain was expected, {found} was found")]
-    Index {
-        /// The index that comes next.
-        expected: u64,
-        /// The index found.
-        found: u64,
-    },
-    /// The step, or one before it, is not what was committed.
-    #[error("step {index} of the audit chain does not hash to what stands beside it")]
-    Hash {
-        /// Its index.
-        index: u64,
-    },
+    #[error("entry {index} of the audit chain has no encrypted content")]
+    NoEntry { index: u64 },
+    #[error("the commitment of an audit entry has {len} bytes instead of 32")]
+    CommitmentLength { len: usize },
+    #[error("an encrypted audit entry has {len} bytes instead of 1 to {MAX_SEALED}")]
+    SealedLength { len: usize },
+    #[error("expected entry {expected} of the audit chain, found entry {found}")]
+    Index { expected: u64, found: u64 },
+    /// The entry, or an earlier entry, was altered after the commit.
+    #[error("hash mismatch at entry {index} of the audit chain")]
+    Hash { index: u64 },
 }
 
-/// Why parts make no head.
+/// An error from [`Head::from_parts`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum HeadError {
-    /// Larger than [`MAX_SIZE`].
-    #[error("an audit chain of {size} entries cannot be")]
-    Size {
-        /// The size found.
-        size: u64,
-    },
-    /// Hash and frontier consist of SHA-256 digests.
-    #[error("a digest in an audit head is 32 bytes, this one has {len}")]
-    DigestLength {
-        /// Bytes found.
-        len: usize,
-    },
-    /// The frontier is another tree's.
+    #[error("the audit head claims {size} entries; the limit is {MAX_SIZE}")]
+    Size { size: u64 },
+    #[error("a digest in an audit head has {len} bytes instead of 32")]
+    DigestLength { len: usize },
     #[error("a tree of {size} leaves has {} subtrees, not {found}", size.count_ones())]
-    Frontier {
-        /// The size given.
-        size: u64,
-        /// Nodes found.
-        found: usize,
-    },
+    Frontier { size: u64, found: usize },
 }

@@ -1,4 +1,4 @@
-//! What a domain signs about its log: a C2SP `tlog-checkpoint` with two extension lines.
+//! A signed summary of the log: a C2SP `tlog-checkpoint` with two extension lines.
 //!
 //! ```text
 //! conclave/<cluster>/<domain>
@@ -18,23 +18,23 @@ use conclave_crypto::SigningKey;
 use crate::note::{self, NoteError, VerifierKey};
 use crate::{Hash, Head};
 
-/// Most bytes of a cluster's or a domain's name within an origin.
+/// Maximum length of the cluster name and of the domain name in an origin, in bytes.
 pub const MAX_LABEL: usize = 63;
 
-/// The one name of a log: `conclave/<cluster>/<domain>`. Its audit key is named so too.
+/// The unique name of a log and of its audit key: `conclave/<cluster>/<domain>`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Origin(String);
 
 impl Origin {
-    /// The origin of the log of `domain` in `cluster`, by their names.
+    /// Builds the origin from the names of the cluster and the domain.
     ///
     /// # Errors
-    /// [`OriginError`] if either has other characters than letters, digits, `.`, `-` and `_`.
+    /// Fails unless both names consist of 1 to [`MAX_LABEL`] letters, digits, `.`, `-` and `_`.
     pub fn new(cluster: &str, domain: &str) -> Result<Self, OriginError> {
         format!("conclave/{cluster}/{domain}").parse()
     }
 
-    /// As it stands in a checkpoint.
+    /// The origin as written in a checkpoint.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -62,41 +62,42 @@ impl fmt::Display for Origin {
     }
 }
 
-/// The state of a log at some time.
+/// The size and hashes of a log at a point in time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// Which log.
+    /// The name of the log.
     pub origin: Origin,
-    /// How many entries it has.
+    /// The number of entries.
     pub size: u64,
-    /// RFC 6962 root over all steps.
+    /// The RFC 6962 root over all entries.
     pub root: Hash,
-    /// The chain's hash after the last step.
+    /// The hash of the last chain entry.
     pub head: Hash,
-    /// Cluster time when it was signed, milliseconds since the Unix epoch.
+    /// Cluster time of the signature, in milliseconds since the Unix epoch.
     pub time_ms: u64,
 }
 
 impl Checkpoint {
-    /// What there is to say of `head`.
+    /// Creates an unsigned checkpoint of `head`.
     pub fn of(origin: Origin, head: &Head, time_ms: u64) -> Self {
         Self { origin, size: head.size, root: head.root(), head: head.hash, time_ms }
     }
 
-    /// The signed note. The signing key's name is the origin.
+    /// Returns the checkpoint as a signed note, with the origin as the key name.
     pub fn sign(&self, key: &SigningKey) -> String {
         note::sign(&self.body(), self.origin.as_str(), key)
     }
 
-    /// The checkpoint in `note`, if `key` signed exactly these bytes.
+    /// Verifies the signature of `note` and parses the checkpoint.
     ///
     /// # Errors
-    /// [`NoteError`].
+    /// Fails unless the note is a canonical checkpoint of the log that `key` names, signed by
+    /// `key`.
     pub fn verify(note: &str, key: &VerifierKey) -> Result<Self, NoteError> {
         let text = note::open(note, key)?;
         let checkpoint = Self::parse(text).ok_or(NoteError::NotACheckpoint)?;
-        // One checkpoint has one text, and one text one note: numbers and base64 have no second
-        // spelling here, nor has a signature, since verification refuses non-canonical ones.
+        // A checkpoint has exactly one valid note. The comparison rejects non-canonical numbers and
+        // base64, and signature verification rejects non-canonical signatures.
         match checkpoint.body() == text && checkpoint.origin.as_str() == key.name() {
             true => Ok(checkpoint),
             false => Err(NoteError::NotACheckpoint),
@@ -128,7 +129,7 @@ impl Checkpoint {
     }
 }
 
-/// Why a text is no origin.
+/// An error from parsing an [`Origin`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "an audit log is named conclave/CLUSTER/DOMAIN, each name 1 to {MAX_LABEL} letters, digits, '.', '-' or '_'"

@@ -1,7 +1,7 @@
-//! An entry's one canonical encoding, and the commitment that the chain runs over.
+//! The canonical encoding of an audit entry, and the commitment that goes into the chain.
 //!
-//! The encoding is prost's: fields in order of their numbers, defaults left out, no maps. That is
-//! canonical for writing; a reader gets the same guarantee by encoding again and comparing.
+//! The encoding is prost's: fields in numerical order, defaults omitted, no maps. Writing is
+//! therefore canonical. A reader enforces the canonical form by encoding again and comparing.
 
 use conclave_crypto::sha256;
 use conclave_proto::audit::{Entry, Outcome, Pair};
@@ -9,25 +9,25 @@ use prost::Message;
 
 use crate::Hash;
 
-/// Most bytes of an encoded entry: with its salt, its framing and the seal's overhead it stays
-/// within [`MAX_SEALED`](crate::MAX_SEALED).
+/// Maximum size of an encoded entry, in bytes. Leaves room for salt, framing and encryption
+/// overhead within [`MAX_ENCRYPTED`](crate::MAX_ENCRYPTED).
 pub const MAX_ENTRY: usize = 63 * 1024;
 
-/// Most bytes of each single text (names, ids, addresses, the reason); only values of pairs may be
-/// longer, since a key policy is one.
+/// Maximum size of a string (name, id, address or reason), in bytes. The values of pairs are
+/// exempt, because a value can be a whole key policy.
 pub const MAX_TEXT: usize = 2048;
 
-/// Most items of each list: far above what any request can name.
+/// Maximum length of a list, far above the needs of any request.
 pub const MAX_ITEMS: usize = 256;
 
-/// Length of the salt that makes a commitment hide a guessable entry.
+/// Length of the salt, which prevents guessing an entry from its commitment.
 pub const SALT_LEN: usize = 32;
 
-/// A new entry, ready to be committed to: shortens texts beyond [`MAX_TEXT`], sorts its pairs, then checks it as
-/// [`check_entry`] does. A caller chooses some texts, and must not escape the audit log with a long one.
+/// Normalizes and checks a new entry: truncates strings to [`MAX_TEXT`] and sorts the pairs.
+/// Clients choose some of the strings, and must not evade the audit log with a long string.
 ///
 /// # Errors
-/// As [`check_entry`], but not for a long text.
+/// See [`check_entry`].
 pub fn new_entry(mut entry: Entry) -> Result<Entry, EntryError> {
     shorten_texts(&mut entry);
     entry.parameters.sort_by(|a, b| a.name.cmp(&b.name));
@@ -36,7 +36,7 @@ pub fn new_entry(mut entry: Entry) -> Result<Entry, EntryError> {
     Ok(entry)
 }
 
-/// Shortens each text that is longer than [`MAX_TEXT`], and notes its length there.
+/// Truncates every string longer than [`MAX_TEXT`] and appends the original length.
 pub fn shorten_texts(entry: &mut Entry) {
     let single = [
         &mut entry.request_id,
@@ -61,10 +61,11 @@ pub fn shorten_texts(entry: &mut Entry) {
     }
 }
 
-/// Checks that `entry` is bounded, has an outcome, and names each pair once, in order.
+/// Checks that `entry` is within the limits, has an outcome, and has sorted pairs with distinct
+/// names.
 ///
 /// # Errors
-/// [`EntryError`], naming the field.
+/// The error names the invalid field.
 pub fn check_entry(entry: &Entry) -> Result<(), EntryError> {
     let texts = [
         ("request_id", &entry.request_id),
@@ -103,11 +104,10 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry.encode_to_vec()
 }
 
-/// Reads an entry, refusing every encoding but the canonical one and everything that
-/// [`check_entry`] refuses.
+/// Decodes an entry.
 ///
 /// # Errors
-/// [`EntryError`].
+/// Fails if the encoding is not canonical or the entry does not pass [`check_entry`].
 pub fn decode_entry(bytes: &[u8]) -> Result<Entry, EntryError> {
     if bytes.len() > MAX_ENTRY {
         return Err(EntryError::TooLong { field: "entry", len: bytes.len(), max: MAX_ENTRY });
@@ -120,7 +120,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<Entry, EntryError> {
     Ok(entry)
 }
 
-/// What the chain holds of an entry: `SHA-256(salt ‖ entry)`.
+/// The commitment to an encoded entry: `SHA-256(salt ‖ entry)`.
 pub fn commitment(salt: &[u8; SALT_LEN], entry: &[u8]) -> Hash {
     sha256(&[salt, entry])
 }
@@ -148,43 +148,21 @@ fn check_text(field: &'static str, text: &str) -> Result<(), EntryError> {
     }
 }
 
-/// Why something is no audit entry. Shows sizes and field names, never what an entry says.
+/// The reason why an audit entry is invalid. Reveals sizes and field names, never content.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum EntryError {
-    /// A text, or the whole, is over its limit.
+    /// A string is too long, or the whole entry if `field` is "entry".
     #[error("audit entry: {field} has {len} bytes, at most {max} are allowed")]
-    TooLong {
-        /// Which field, or "entry".
-        field: &'static str,
-        /// Bytes found.
-        len: usize,
-        /// Bytes allowed.
-        max: usize,
-    },
-    /// A list is over [`MAX_ITEMS`].
+    TooLong { field: &'static str, len: usize, max: usize },
     #[error("audit entry: {field} has {count} items, at most {MAX_ITEMS} are allowed")]
-    TooMany {
-        /// Which field.
-        field: &'static str,
-        /// Items found.
-        count: usize,
-    },
-    /// The pairs' names must be distinct, and are kept in order.
+    TooMany { field: &'static str, count: usize },
     #[error("audit entry: the names in {field} are not sorted and distinct; give each name once")]
-    Order {
-        /// Which field.
-        field: &'static str,
-    },
-    /// Every entry says how its operation ended.
-    #[error("audit entry: {found} is no outcome")]
-    Outcome {
-        /// The number found.
-        found: i32,
-    },
-    /// Not an `Entry` message.
-    #[error("these bytes are not an audit entry")]
+    Order { field: &'static str },
+    #[error("audit entry: {found} is not a valid outcome")]
+    Outcome { found: i32 },
+    #[error("audit entry: invalid protobuf encoding")]
     NotAnEntry,
-    /// Another encoding of an entry than the one that is committed to.
-    #[error("these bytes are not an audit entry's canonical encoding (or a newer version's entry)")]
+    #[error("audit entry: the encoding is not canonical, or is from a newer version")]
     NotCanonical,
 }

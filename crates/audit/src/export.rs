@@ -1,11 +1,11 @@
-//! Exports: JSON lines that an auditor can read, keep and verify without this cluster.
+//! The export format: JSON lines that an auditor can read, archive and verify offline.
 //!
-//! The first line says which log this is, then one line stands for each entry with everything that
-//! is hashed, the last holds the signed checkpoint. A line has exactly one spelling: members in the
-//! order below, no spaces, as `serde_json` writes them; [`Line::parse`] refuses any other. There
-//! are no maps, so nothing depends on an order that JSON does not keep.
+//! An export has a header that identifies the log, a line per entry with all hashed fields, and
+//! finally the signed checkpoint. Lines are canonical: `serde_json`'s compact output, with the
+//! fields in the order of the structs below. [`Line::parse`] refuses any other form. The format has
+//! no maps, because JSON does not preserve their order.
 //!
-//! Whether the lines are *true* is not decided here: see [`verify`](crate::verify).
+//! This module checks only the syntax. [`verify`](crate::verify) checks hashes and signatures.
 
 use conclave_proto::audit::{Entry, Outcome, Pair};
 use conclave_proto::v1::{ExportHeader, ExportedStep};
@@ -18,49 +18,50 @@ use crate::{DomainId, Hash, StepData};
 mod json;
 use json::{Bytes, Text};
 
-/// Most bytes of a line: the largest entry with every byte escaped, and its hashes.
+/// Maximum size of a line, in bytes. Fits the largest entry with every byte escaped, plus the
+/// hashes.
 pub const MAX_LINE: usize = 512 * 1024;
 
-/// The format that this version writes, and the only one so far.
+/// The version of the export format.
 pub const FORMAT: u32 = 1;
 
-/// One line of an export.
+/// A line of an export.
 pub enum Line {
-    /// The first.
+    /// The first line.
     Header(Header),
-    /// One for each entry.
+    /// An entry of the log.
     Step(Box<Step>),
-    /// The last: a signed note.
+    /// The last line: a signed note.
     Checkpoint(String),
 }
 
-/// Which log an export is of. What it says is a claim, until the checkpoint has been verified
-/// with a key that the auditor had before.
+/// Identifies the exported log. The header is untrusted until the checkpoint is verified with a key
+/// that the auditor obtained earlier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The log's audit key, whose name is the log's origin.
+    /// The log's audit key. The key name is the log's origin.
     pub audit_key: VerifierKey,
-    /// The domain, which the chain begins with.
+    /// The domain id, which determines the genesis hash.
     pub domain: DomainId,
 }
 
-/// An entry with its place in the chain and everything that the chain's hash is taken over.
+/// A decrypted audit entry, with all inputs to its chain hash.
 #[derive(Clone, PartialEq)]
 pub struct Step {
-    /// Place in the log, from 0.
+    /// The position in the log, from 0.
     pub index: u64,
-    /// What the chain binds; the commitment as claimed.
+    /// The hashed fields. The commitment is not verified yet.
     pub data: StepData,
-    /// What is committed to.
+    /// The decrypted audit entry.
     pub entry: Entry,
-    /// What makes the commitment hide it.
+    /// The salt of the commitment.
     pub salt: [u8; SALT_LEN],
-    /// The chain's hash after this step, as claimed.
+    /// The hash of the chain entry, not verified yet.
     pub hash: Hash,
 }
 
 impl Line {
-    /// The line's bytes, with the newline that ends it.
+    /// Encodes the line, including the final newline.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = match self {
             Self::Header(header) => to_json(&HeaderLine::from(header)),
@@ -71,10 +72,10 @@ impl Line {
         bytes
     }
 
-    /// Reads a line, with the newline that ends it.
+    /// Parses a line, including the final newline.
     ///
     /// # Errors
-    /// [`LineError`], also for any spelling but the one that [`Line::encode`] gives.
+    /// Fails if the line is invalid or differs from the output of [`Line::encode`].
     pub fn parse(bytes: &[u8]) -> Result<Self, LineError> {
         let line = if bytes.starts_with(br#"{"index":"#) {
             Self::Step(Box::new(from_json::<StepLine>(bytes)?.try_into()?))
@@ -90,7 +91,7 @@ impl Line {
 impl TryFrom<&ExportHeader> for Header {
     type Error = LineError;
 
-    /// A header as a node sends it.
+    /// Parses a header received from a node.
     fn try_from(header: &ExportHeader) -> Result<Self, LineError> {
         let audit_key: VerifierKey = header.audit_verifier_key.parse()?;
         if audit_key.name() != header.origin {
@@ -104,7 +105,8 @@ impl TryFrom<&ExportHeader> for Header {
 impl TryFrom<&ExportedStep> for Step {
     type Error = LineError;
 
-    /// A step as a node sends it. Its commitment is computed, since none is sent.
+    /// Parses an entry received from a node. The message has no commitment, so the commitment is
+    /// computed.
     fn try_from(step: &ExportedStep) -> Result<Self, LineError> {
         let salt = digest("salt", &step.salt)?;
         Ok(Self {
@@ -250,7 +252,7 @@ impl TryFrom<StepLine> for Step {
     }
 }
 
-/// All of an entry's fields by their names in `audit.proto`, empty ones included.
+/// An audit entry with the field names of `audit.proto`. Empty fields are included.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct EntryObject {
@@ -359,49 +361,30 @@ impl From<PairObject> for Pair {
     }
 }
 
-/// Why bytes are no line of an export, or a step cannot be exported.
+/// The reason why a line of an export, or the corresponding message from a node, is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum LineError {
-    /// Not JSON, or not a line's members.
-    #[error("not a line of an export (at column {column})")]
-    Json {
-        /// Where, from 1.
-        column: usize,
-    },
-    /// Another spelling of a line than the one that is exported.
-    #[error("not spelled as it was exported")]
+    /// Invalid JSON, or wrong fields. Columns count from 1.
+    #[error("invalid JSON or unexpected fields at column {column}")]
+    Json { column: usize },
+    #[error("the line is not canonical: it was edited or reformatted after the export")]
     NotCanonical,
-    /// Longer than [`MAX_LINE`].
     #[error("longer than {MAX_LINE} bytes")]
     TooLong,
-    /// Another version's export.
     #[error("export format {found}, this version reads {FORMAT}; use a newer version")]
-    Format {
-        /// The format found.
-        found: u32,
-    },
-    /// A part of a log has no root of its own to check.
+    Format { found: u32 },
+    /// A partial log has no root to verify.
     #[error("the export begins at entry {found}; only whole logs, from entry 0, can be verified")]
-    First {
-        /// Where it begins.
-        found: u64,
-    },
-    /// The header contradicts itself.
-    #[error("the audit key in the header is not named as the log is")]
+    First { found: u64 },
+    #[error("the name of the audit key does not match the origin in the header")]
     Origin,
-    /// The header's audit key cannot be read.
     #[error(transparent)]
     AuditKey(#[from] VerifierKeyError),
-    /// A domain id of another length.
     #[error("the domain id is not 16 bytes")]
     Domain,
-    /// A digest or salt of another length.
     #[error("{field} is not 32 bytes")]
-    Digest {
-        /// Which.
-        field: &'static str,
-    },
-    /// What the line holds is no entry.
+    Digest { field: &'static str },
     #[error(transparent)]
     Entry(#[from] EntryError),
 }

@@ -1,13 +1,16 @@
-//! The audit log: what an entry says, the hash chain over all entries, and the proofs taken from it.
+//! The audit log: entries, the hash chain, signed checkpoints, exports and their verification.
 //!
-//! Pure: bytes in, bytes and verdicts out. This crate neither opens what is sealed nor reads a
-//! file or a clock; the replica keeps the segment files, `seal` opens the entries, the command
-//! line reads exports.
+//! The crate is pure: no decryption, no files, no clock. `conclave-replica` stores the segment
+//! files, `conclave-seal` decrypts the entries, and the command line reads exports.
 //!
-//! Bottom up: [`entry`] is what gets committed to, [`tree`] and [`chain`] are the two hashes over
-//! all commitments, [`segment`] is how steps lie on disk, [`note`] and [`checkpoint`] are what the
-//! domain signs, [`export`] is what an auditor receives and [`verify`] how they check it without
-//! trusting whoever handed it over.
+//! From the bottom up:
+//!
+//! - [`entry`]: the encoding of an audit entry, and the commitment.
+//! - [`chain`] and [`tree`]: the hash chain and the Merkle tree over all commitments.
+//! - [`segment`]: the format on disk.
+//! - [`note`] and [`checkpoint`]: the domain's signature over the log.
+//! - [`export`]: the format for auditors.
+//! - [`verify`]: checks an export without trusting its source.
 
 pub mod chain;
 pub mod checkpoint;
@@ -26,8 +29,8 @@ pub use entry::{EntryError, check_entry, commitment, decode_entry, encode_entry,
 pub use note::{NoteError, VerifierKey};
 pub use verify::{Expectation, Finding, Report, Verifier};
 
-/// A SHA-256 digest: of a step, a tree node or a sealed entry.
+/// A SHA-256 digest of a chain entry, a tree node or a ciphertext.
 pub type Hash = [u8; 32];
 
-/// The 16 random bytes that tell a domain from every other, whatever its name.
+/// The unique id of a domain: 16 random bytes, independent of the domain's name.
 pub type DomainId = [u8; 16];

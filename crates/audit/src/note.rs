@@ -1,8 +1,8 @@
-//! Signed notes and verifier keys (C2SP `signed-note`, v1.0.0), with Ed25519 and nothing else.
+//! Signed notes and verifier keys (C2SP `signed-note`, v1.0.0), for Ed25519 only.
 //!
-//! Stricter than the specification in one point: a note has exactly one signature line, so that
-//! no byte of it can change unnoticed. Witnesses' cosignatures would be further lines; a reader
-//! for those belongs to whoever collects them.
+//! Unlike the specification, this module requires exactly one signature line, so no byte of a note
+//! can change undetected. Witness cosignatures would add lines, and a tool that collects
+//! cosignatures needs its own parser.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,17 +11,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use conclave_crypto::{SigningKey, VerifyingKey, sha256};
 
-/// Most bytes of a note.
+/// Maximum size of a note, in bytes.
 pub const MAX_NOTE: usize = 4096;
 
 /// Signature type: Ed25519 as in RFC 8032.
 const ALGORITHM: u8 = 1;
 
-/// What a signature line begins with: an em dash and a space.
+/// The prefix of a signature line: an em dash and a space.
 const SIGNATURE_MARK: &str = "\u{2014} ";
 
-/// Who signs notes, and the public key to check that with. Shown and parsed as
-/// `<name>+<key id in hex>+<base64(0x01 ‖ public key)>`.
+/// The name and public key of a signer. The text form is `<name>+<key id in hex>+<base64(0x01 ‖
+/// public key)>`.
 #[derive(Clone, PartialEq, Eq)]
 pub struct VerifierKey {
     name: String,
@@ -29,10 +29,10 @@ pub struct VerifierKey {
 }
 
 impl VerifierKey {
-    /// The verifier key of `name`.
+    /// Creates the verifier key of the signer `name`.
     ///
     /// # Errors
-    /// [`VerifierKeyError::Name`] if no key may be named so.
+    /// Fails if the name is empty or too long, or contains whitespace, a control character or `+`.
     pub fn new(name: &str, key: VerifyingKey) -> Result<Self, VerifierKeyError> {
         let forbidden = |c: char| c.is_whitespace() || c.is_control() || c == '+';
         if name.is_empty() || name.len() > MAX_NOTE / 4 || name.contains(forbidden) {
@@ -41,7 +41,7 @@ impl VerifierKey {
         Ok(Self { name: name.to_owned(), key })
     }
 
-    /// Whose key this is; for a domain's audit key, the log's origin.
+    /// The name of the signer. For an audit key, the name is the log's origin.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -51,8 +51,8 @@ impl VerifierKey {
         &self.key
     }
 
-    /// The first four bytes of `SHA-256(name ‖ "\n" ‖ 0x01 ‖ public key)`: a hint at which key
-    /// signed, not a proof.
+    /// The key id: the first four bytes of `SHA-256(name ‖ "\n" ‖ 0x01 ‖ public key)`. The id is a
+    /// hint for selecting a key, not a proof.
     pub fn id(&self) -> [u8; 4] {
         key_id(&self.name, &self.key)
     }
@@ -94,12 +94,12 @@ impl FromStr for VerifierKey {
         if id != hex::encode(parsed.id()) {
             return Err(VerifierKeyError::Id);
         }
-        // Nothing but the name, the id and the key is left to differ, but one key has one string.
+        // Name, id and key are checked above. The comparison also guarantees a unique text form.
         if parsed.to_string() == text { Ok(parsed) } else { Err(VerifierKeyError::Shape) }
     }
 }
 
-/// The note saying `text`, signed by `name` with `key`. The text ends in a newline.
+/// Signs `text` as the signer `name` and returns the note. `text` must end in a newline.
 pub fn sign(text: &str, name: &str, key: &SigningKey) -> String {
     debug_assert!(text.ends_with('\n'), "a note's text is whole lines");
     let id = key_id(name, &key.verifying_key());
@@ -107,15 +107,15 @@ pub fn sign(text: &str, name: &str, key: &SigningKey) -> String {
     format!("{text}\n{SIGNATURE_MARK}{name} {}\n", STANDARD.encode(signature))
 }
 
-/// The text of `note`, if it is signed by `key` and by nobody else.
+/// Verifies `note` and returns the signed text.
 ///
 /// # Errors
-/// [`NoteError`].
+/// Fails unless the note is well-formed and has a single, valid signature by `key`.
 pub fn open<'a>(note: &'a str, key: &VerifierKey) -> Result<&'a str, NoteError> {
     if note.len() > MAX_NOTE {
         return Err(NoteError::Shape);
     }
-    // The last blank line ends the text; what follows must be one signature line and no more.
+    // The last blank line ends the text. Exactly one signature line must follow.
     let split = note.rfind("\n\n").ok_or(NoteError::Shape)? + 1;
     let (text, signatures) = (&note[..split], &note[split + 1..]);
     let line = signatures
@@ -136,39 +136,33 @@ pub fn open<'a>(note: &'a str, key: &VerifierKey) -> Result<&'a str, NoteError> 
     Ok(text)
 }
 
-/// Why a text is no verifier key.
+/// An error from parsing or creating a [`VerifierKey`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum VerifierKeyError {
-    /// Not three parts, or not base64.
     #[error("a verifier key looks like NAME+0123abcd+BASE64, on one line; copy it whole")]
     Shape,
-    /// A name has no spaces and no plus sign.
-    #[error("the name in a verifier key is not empty and has neither spaces nor a plus sign")]
+    #[error("the name in a verifier key must not be empty or contain spaces or a plus sign")]
     Name,
-    /// Not Ed25519.
     #[error("only Ed25519 verifier keys (type 1) are supported")]
     Algorithm,
-    /// Not a public key.
     #[error("the verifier key holds no valid Ed25519 public key")]
     PublicKey,
-    /// The id does not belong to name and key.
-    #[error("the verifier key's id does not belong to its name and key; copy it again")]
+    #[error("the verifier key's id does not match its name and key; copy it again")]
     Id,
 }
 
-/// Why a note says nothing.
+/// An error from verifying a signed note.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum NoteError {
-    /// Not a text, a blank line and one signature line.
-    #[error("this is not a note with one signature")]
+    #[error("the note is malformed: expected text, a blank line and one signature line")]
     Shape,
-    /// Signed in another name, or with another key.
-    #[error("the note is signed with another key than the one given")]
+    /// The key name or the key id differs.
+    #[error("the note is not signed with the given key")]
     OtherKey,
-    /// The signature is not over this text.
     #[error("the note's signature does not match its text")]
     Signature,
-    /// A signed text that is not the kind of text expected.
     #[error("the note is signed, but it is not a checkpoint of an audit log")]
     NotACheckpoint,
 }

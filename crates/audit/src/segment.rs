@@ -1,16 +1,16 @@
-//! How steps lie in a segment file: a header, then frames.
+//! The format of a segment file: a header, then a frame per chain entry.
 //!
 //! ```text
 //! header  "CONCLAVA" ‖ format u8 ‖ number u64 ‖ first index u64 ‖ domain id [16] ‖ crc32c u32
-//! frame   length u32 ‖ crc32c(payload) u32 ‖ payload (a Step, at most 65 KiB)
+//! frame   length u32 ‖ crc32c(payload) u32 ‖ payload (a ChainEntry, at most 65 KiB)
 //! ```
-//! Integers are big-endian; the header's checksum is over all bytes before it.
+//! Integers are big-endian; the header's checksum covers all preceding bytes.
 //!
-//! A write that was cut short leaves a *torn* end, after which nothing is readable. A frame that
-//! cannot be read although readable ones follow is *damage*. Only the newest segment, and only
-//! above what the last durable snapshot names, may be torn; the replica, which knows that
-//! position, takes a torn end anywhere else for damage too. Checksums find accidents; that
-//! nobody rewrote a file on purpose is for the chain to show, so steps are checked against it as well.
+//! An interrupted write leaves a *torn* tail: an unreadable frame with no readable frame after it.
+//! An unreadable frame followed by readable frames is *damage*. Only the newest segment may be
+//! torn, and only beyond the position of the last durable snapshot. The replica knows that position
+//! and treats a torn tail elsewhere as damage too. Checksums detect only accidents, so entries are
+//! also verified against the hash chain to detect tampering.
 
 use conclave_proto::audit::Step;
 use prost::Message;
@@ -21,35 +21,36 @@ use crate::chain::{MAX_SEALED, MAX_SIZE, StepData};
 /// The first bytes of every segment file.
 pub const MAGIC: [u8; 8] = *b"CONCLAVA";
 
-/// The format that this version writes, and the only one so far.
+/// The version of the segment format.
 pub const FORMAT: u8 = 1;
 
-/// Bytes of the header; where the first frame begins.
+/// The size of the header, and so the offset of the first frame.
 pub const HEADER_LEN: usize = 8 + 1 + 8 + 8 + 16 + 4;
 
-/// Bytes of a frame besides its payload.
+/// The size of a frame's length and checksum.
 pub const FRAME_OVERHEAD: usize = 4 + 4;
 
-/// Most bytes of a payload: the sealed entry and, generously, the step's own fields.
+/// Maximum size of a payload: the ciphertext, plus ample room for the remaining fields of a chain
+/// entry.
 pub const MAX_PAYLOAD: usize = MAX_SEALED + 1024;
 
-/// How often each byte after an unreadable frame may be summed, all in all, in the search for readable
-/// ones; and how many bytes in any case, since a short end can have a long false length or two.
+/// The work budget of [`has_later_frame`], in checksummed bytes: a factor on the remaining length,
+/// plus a constant, because even a short tail can contain a few large bogus lengths.
 const LOOKS_PER_BYTE: usize = 8;
 const LOOKS_MIN: usize = 64 * MAX_PAYLOAD;
 
-/// What a segment file says about itself.
+/// The header of a segment file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// Its place among the segments.
+    /// The position of the segment among the log's segments.
     pub number: u64,
-    /// Index of its first step.
+    /// The index of the segment's first chain entry.
     pub first_index: u64,
-    /// The domain whose log this is.
+    /// The domain that owns the log.
     pub domain: DomainId,
 }
 
-/// The bytes that a segment file begins with.
+/// Encodes a header, including magic and checksum.
 pub fn encode_header(header: &Header) -> [u8; HEADER_LEN] {
     let mut bytes = [0; HEADER_LEN];
     bytes[..8].copy_from_slice(&MAGIC);
@@ -62,10 +63,10 @@ pub fn encode_header(header: &Header) -> [u8; HEADER_LEN] {
     bytes
 }
 
-/// Reads a header from the beginning of a segment file.
+/// Parses the header at the start of a segment file.
 ///
 /// # Errors
-/// [`HeaderFault`].
+/// Fails if the header is torn or damaged, or has an unknown format.
 pub fn parse_header(file: &[u8]) -> Result<Header, HeaderFault> {
     let Some(bytes) = file.first_chunk::<HEADER_LEN>() else { return Err(HeaderFault::Torn) };
     if file.iter().all(|byte| *byte == 0) {
@@ -85,10 +86,10 @@ pub fn parse_header(file: &[u8]) -> Result<Header, HeaderFault> {
     Ok(Header { number: be_u64(&bytes[9..17]), first_index: be_u64(&bytes[17..25]), domain })
 }
 
-/// The bytes to append for `step`.
+/// Encodes a chain entry as a frame.
 pub fn encode_frame(step: &Step) -> Vec<u8> {
     let len = step.encoded_len();
-    debug_assert!(len <= MAX_PAYLOAD, "a step that was checked fits a frame");
+    debug_assert!(len <= MAX_PAYLOAD, "a checked chain entry fits a frame");
     let mut frame = Vec::with_capacity(FRAME_OVERHEAD + len);
     frame.resize(FRAME_OVERHEAD, 0);
     step.encode_raw(&mut frame);
@@ -98,8 +99,8 @@ pub fn encode_frame(step: &Step) -> Vec<u8> {
     frame
 }
 
-/// Reads frame after frame. On a file that still grows, remember where the last frame ended and
-/// [`Reader::resume`] there.
+/// Reads the frames of a segment in order. To follow a growing file, call [`Reader::resume`] with
+/// the end of the last frame.
 #[derive(Debug)]
 pub struct Reader<'a> {
     rest: &'a [u8],
@@ -107,40 +108,41 @@ pub struct Reader<'a> {
     next_index: u64,
 }
 
-/// A step, and where in its file the next one begins.
+/// A chain entry and its end offset in the file.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
-    /// The step. Its hash has not been checked.
+    /// The chain entry. The hash is not verified yet.
     pub step: Step,
     /// Offset of the byte after this frame, from the beginning of the file.
     pub end: u64,
 }
 
 impl<'a> Reader<'a> {
-    /// Begins a segment file.
+    /// Parses the header and returns a reader at the first frame.
     ///
     /// # Errors
-    /// [`HeaderFault`] if its header cannot be read.
+    /// See [`parse_header`].
     pub fn open(file: &'a [u8]) -> Result<(Header, Self), HeaderFault> {
         let header = parse_header(file)?;
         let rest = &file[HEADER_LEN..];
         Ok((header, Self::resume(rest, HEADER_LEN as u64, header.first_index)))
     }
 
-    /// Goes on at `offset` of the file, where `rest` begins with the frame of step `next_index`.
+    /// Continues at `offset` in the file. `rest` must start with the frame of entry `next_index`.
     pub fn resume(rest: &'a [u8], offset: u64, next_index: u64) -> Self {
         Self { rest, offset, next_index }
     }
 
-    /// Where the next frame begins, from the beginning of the file.
+    /// The file offset of the next frame.
     pub fn offset(&self) -> u64 {
         self.offset
     }
 
-    /// The next step; `None` at a clean end of the file.
+    /// Reads the next frame. Returns `None` at a clean end of the file.
     ///
     /// # Errors
-    /// [`Fault`]. The reader stays where it was: asked again, it says the same.
+    /// Fails on a torn or damaged frame. The reader does not advance, so the next call repeats the
+    /// error.
     pub fn next_frame(&mut self) -> Result<Option<Frame>, Fault> {
         if self.rest.is_empty() {
             return Ok(None);
@@ -179,8 +181,8 @@ fn frame_payload(bytes: &[u8]) -> Result<&[u8], Reason> {
     }
 }
 
-/// A well-formed step in its canonical encoding, at an index that a chain can reach: one more
-/// always is a number.
+/// Decodes a well-formed, canonically encoded chain entry. The index must be below [`MAX_SIZE`], so
+/// incrementing cannot overflow.
 fn decode_step(payload: &[u8]) -> Option<Step> {
     let step = Step::decode(payload).ok()?;
     let sound =
@@ -188,12 +190,12 @@ fn decode_step(payload: &[u8]) -> Option<Step> {
     (sound && step.encode_to_vec() == payload).then_some(step)
 }
 
-/// Whether a frame of a later step stands anywhere in `bytes`; also if that took too much work to find
-/// out. It looks only once a frame could not be read.
+/// Searches the bytes after an unreadable frame for a valid frame with a higher index. Also returns
+/// true if the search exhausts its budget.
 ///
-/// Any four bytes that read as a length have up to [`MAX_PAYLOAD`] bytes summed. Zeroes and what is
-/// left of sealed entries hold few such: only bytes that somebody chose come to more than
-/// [`LOOKS_PER_BYTE`], and whoever chose them did not merely cut a write short.
+/// Any four bytes that look like a length cost a checksum over up to [`MAX_PAYLOAD`] bytes. Zeroes
+/// and leftover ciphertext contain few plausible lengths. Only crafted input exhausts the budget,
+/// and crafted input is damage, not a torn write.
 fn readable_after(bytes: &[u8], index: u64) -> bool {
     let mut left = LOOKS_MIN + LOOKS_PER_BYTE * bytes.len();
     for start in 0..bytes.len() {
@@ -219,71 +221,46 @@ fn be_u64(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0, |n, byte| n << 8 | u64::from(*byte))
 }
 
-/// Why a segment's header cannot be read.
+/// An error from reading a segment header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum HeaderFault {
-    /// Not all of it was written: the file is too short, or nothing but zeroes.
-    #[error("the segment's header was not written to its end")]
+    /// The file is too short, or contains only zeroes.
+    #[error("the segment's header is incomplete (torn write)")]
     Torn,
-    /// Another kind of file, or a damaged one.
     #[error("this is not an audit segment: it does not begin with CONCLAVA")]
     Magic,
-    /// A damaged header.
     #[error("the segment's header is damaged: its checksum does not match")]
     Checksum,
-    /// Written by another version.
     #[error("the segment has format {found}, this version reads {FORMAT}; use a newer version")]
-    Format {
-        /// The format found.
-        found: u8,
-    },
+    Format { found: u8 },
 }
 
-/// Why the next frame cannot be read.
+/// An error from reading a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Fault {
-    /// The last write was cut short: the file ends, readably, at `offset`.
-    #[error("the segment ends in a torn frame at byte {offset}, where step {index} would stand")]
-    Torn {
-        /// Where to cut.
-        offset: u64,
-        /// The step that would have stood there.
-        index: u64,
-    },
-    /// Not what was written.
-    #[error("the segment is damaged at byte {offset}, where step {index} should stand: {reason}")]
-    Damage {
-        /// Where the frame begins.
-        offset: u64,
-        /// The step that should stand there.
-        index: u64,
-        /// What is wrong with it.
-        reason: Reason,
-    },
+    /// The last write was interrupted. The file is readable up to `offset` and can be truncated
+    /// there.
+    #[error("the segment ends in a torn frame at byte {offset} (entry {index})")]
+    Torn { offset: u64, index: u64 },
+    /// The frame that starts at `offset` was corrupted after the write.
+    #[error("the segment is damaged at byte {offset} (entry {index}): {reason}")]
+    Damage { offset: u64, index: u64, reason: Reason },
 }
 
-/// What is wrong with a frame.
+/// The defect of a damaged frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Reason {
-    /// It claims more bytes than there are.
     #[error("the frame goes beyond the end of the file")]
     Short,
-    /// Its length is nobody's.
-    #[error("no frame has {found} bytes")]
-    Length {
-        /// The length found.
-        found: u32,
-    },
-    /// Its payload is not what was written.
+    #[error("invalid frame length {found}")]
+    Length { found: u32 },
     #[error("the checksum does not match")]
     Checksum,
-    /// Its payload is no well-formed step.
-    #[error("the payload is not a step")]
+    #[error("the payload is not a valid chain entry")]
     NotAStep,
-    /// A whole frame, but another step's.
-    #[error("step {found} stands there instead")]
-    Index {
-        /// The index found.
-        found: u64,
-    },
+    #[error("found entry {found} instead")]
+    Index { found: u64 },
 }

@@ -1,7 +1,8 @@
-//! The Merkle tree hash of RFC 6962, section 2.1, kept as a frontier so that it can only grow.
+//! The Merkle tree hash of RFC 6962, section 2.1. Only the frontier is stored, so the tree is
+//! append-only.
 //!
-//! The leaves' data are the chain's step hashes. No proofs are made here yet: both kinds need the
-//! steps themselves, which the segment files keep.
+//! The leaves are the hashes of the chain entries. Inclusion and consistency proofs are not
+//! implemented yet; both would need the entries from the segment files.
 
 use conclave_crypto::sha256;
 
@@ -17,14 +18,13 @@ pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
     sha256(&[&[1], left, right])
 }
 
-/// The roots of the perfect subtrees that a tree's leaves fall into, largest first: one for each
-/// bit set in the number of leaves.
+/// The roots of a tree's perfect subtrees, largest first. There is a subtree for every set bit in
+/// the number of leaves.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Frontier(Vec<Hash>);
 
 impl Frontier {
-    /// The frontier of a tree of `size` leaves, or nothing if a tree of that size has another
-    /// number of subtrees.
+    /// Returns `None` if a tree of `size` leaves has a different number of subtrees.
     pub fn from_parts(size: u64, nodes: Vec<Hash>) -> Option<Self> {
         (nodes.len() == size.count_ones() as usize).then_some(Self(nodes))
     }
@@ -37,7 +37,7 @@ impl Frontier {
     /// Adds a leaf to a tree that has `size` leaves so far.
     pub fn push(&mut self, size: u64, data: &[u8]) {
         let mut node = leaf_hash(data);
-        // Each trailing one bit of the size is a subtree that the new one now pairs up with.
+        // Every trailing 1 bit of the size is a subtree to merge with the new node.
         for _ in 0..size.trailing_ones() {
             if let Some(left) = self.0.pop() {
                 node = node_hash(&left, &node);
@@ -46,7 +46,7 @@ impl Frontier {
         self.0.push(node);
     }
 
-    /// The tree's root; that of no leaves is `SHA-256("")`.
+    /// The root of the tree. The root of an empty tree is `SHA-256("")`.
     pub fn root(&self) -> Hash {
         let folded = self.0.iter().copied().rev().reduce(|right, left| node_hash(&left, &right));
         folded.unwrap_or_else(|| sha256(&[]))

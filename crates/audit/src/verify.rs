@@ -1,9 +1,9 @@
-//! Checks an export, or a stream of steps, with nothing but the audit key that the auditor had
-//! before and, better still, sizes and hashes noted earlier.
+//! Verifies an export, given as a file or as a stream of messages. The auditor needs only the audit
+//! key, obtained in advance, and preferably sizes and hashes recorded earlier.
 //!
-//! What a good report proves: these are all entries of the log up to the checkpoint, as the domain
-//! signed them. It cannot prove that nothing came after; an [`Expectation`] noted elsewhere
-//! (another export, a client's own log) can show that something did.
+//! A successful verification proves that the export contains all entries up to the checkpoint, as
+//! signed by the domain. The log may still have later entries. An [`Expectation`] from an
+//! independent source, such as another export or a client's log, can reveal the truncation.
 
 use std::fmt;
 use std::str::FromStr;
@@ -22,14 +22,13 @@ mod report;
 pub use finding::Finding;
 pub use report::Report;
 
-/// Something known about a log from elsewhere: at `size` entries its tree root, or its chain's
-/// hash, was `hash`. Written `SIZE:HASH`.
+/// A known earlier state of a log, written `SIZE:HASH`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Expectation {
-    /// How many entries.
+    /// The number of entries.
     pub size: u64,
-    /// RFC 6962 root or chain hash at that size. Taking either opens no door, since the two are
-    /// hashes of inputs that begin differently.
+    /// The RFC 6962 root or the chain hash at `size` entries. Accepting both is safe, because the
+    /// two hashes are domain-separated.
     pub hash: Hash,
 }
 
@@ -51,19 +50,20 @@ impl fmt::Display for Expectation {
     }
 }
 
-/// Not an expectation.
+/// An error from parsing an [`Expectation`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected SIZE:HASH, a number of entries and 64 lower-case hex digits")]
 pub struct ExpectationError;
 
-/// Takes an export piece by piece and says, at the first wrong byte, what is wrong.
+/// Verifies an export incrementally and stops at the first [`Finding`]. All later calls return the
+/// same finding.
 pub struct Verifier {
     key: Option<VerifierKey>,
     expected: Vec<Expectation>,
     stage: Stage,
-    /// The beginning of a line whose end has not come yet; never more than [`MAX_LINE`].
+    /// The current, incomplete line: at most [`MAX_LINE`] bytes.
     partial: Vec<u8>,
-    /// Lines taken so far.
+    /// The number of lines parsed.
     lines: u64,
     finding: Option<Finding>,
 }
@@ -75,8 +75,8 @@ enum Stage {
 }
 
 impl Verifier {
-    /// A verifier that trusts `audit_key` and whatever is `expected`. Without a key everything else
-    /// is still checked, but the checkpoint then is a finding.
+    /// Creates a verifier that trusts `audit_key` and `expected`. Without a key, the entries are
+    /// still checked, but the checkpoint fails with [`Finding::NoKey`].
     pub fn new(audit_key: Option<VerifierKey>, mut expected: Vec<Expectation>) -> Self {
         expected.sort_unstable();
         Self {
@@ -89,10 +89,7 @@ impl Verifier {
         }
     }
 
-    /// Takes the next bytes of an export file: a line with its newline, or any other piece.
-    ///
-    /// # Errors
-    /// The first [`Finding`], from then on again and again.
+    /// Verifies the next bytes of an export file. The chunks need not end at line boundaries.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), Finding> {
         self.once(|verifier| {
             for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -109,18 +106,12 @@ impl Verifier {
         })
     }
 
-    /// Begins a stream of steps that is not a file: which log the caller asked for.
-    ///
-    /// # Errors
-    /// [`Finding`].
+    /// Starts a stream of messages with the header of the requested log.
     pub fn push_header(&mut self, header: &Header) -> Result<(), Finding> {
         self.once(|verifier| verifier.header(header))
     }
 
-    /// Takes the next step as a node sent it.
-    ///
-    /// # Errors
-    /// [`Finding`].
+    /// Verifies the next entry of a stream from a node.
     pub fn push_step(&mut self, step: &ExportedStep) -> Result<(), Finding> {
         self.once(|verifier| {
             let step = Step::try_from(step);
@@ -129,18 +120,15 @@ impl Verifier {
         })
     }
 
-    /// Takes the checkpoint at the end.
-    ///
-    /// # Errors
-    /// [`Finding`].
+    /// Verifies the checkpoint at the end of a stream.
     pub fn push_checkpoint(&mut self, note: &str) -> Result<(), Finding> {
         self.once(|verifier| verifier.checkpoint(note))
     }
 
-    /// What was proven, once everything has been pushed.
+    /// Returns the report after the last input.
     ///
     /// # Errors
-    /// The first [`Finding`], one of which is that the end is missing.
+    /// The first [`Finding`]. A missing header or checkpoint is a finding too.
     pub fn finish(self) -> Result<Report, Finding> {
         if let Some(finding) = self.finding {
             return Err(finding);
@@ -232,15 +220,15 @@ impl Verifier {
     }
 }
 
-/// What has been walked of the chain, and what comes next.
+/// Recomputes the chain from the entries and compares the result with expectations and checkpoint.
 struct Walk {
     origin: Origin,
     head: Head,
     first_ms: Option<u64>,
     last_ms: Option<u64>,
-    /// Log index and position of the last step.
+    /// The log index and position of the previous entry.
     revision: Option<(u64, u32)>,
-    /// Sorted by size; the first `met` of them hold.
+    /// Sorted by size. The first `met` expectations have been verified.
     expected: Vec<Expectation>,
     met: usize,
 }
@@ -279,7 +267,7 @@ impl Walk {
         self.meet()
     }
 
-    /// Holds the log, at its present size, to what is expected of it there.
+    /// Checks the expectations for the current size of the log.
     fn meet(&mut self) -> Result<(), Finding> {
         while let Some(expected) = self.expected.get(self.met) {
             if expected.size != self.head.size {

@@ -1,13 +1,13 @@
-//! A target for each parser of bytes from outside: wire, disk, export, share, configuration,
-//! certificates, addresses.
+//! Fuzz targets for every parser of untrusted bytes: messages, files, exports, shares,
+//! configuration, certificates and addresses.
 //!
-//! A target is a function of bytes that must return, whatever they are: without a panic, within the
-//! memory that [`check`] allows, and, where there is an encoder, with what was read written and read
-//! again as the same. It starts from valid values ([`Target::seeds`]), among them the inputs that
-//! once broke something (`regressions/TARGET/`). `tests/it/brief.rs` runs each target for a second or
-//! two, the same every time; `scripts/fuzz` runs libFuzzer on them for as long as it is told to.
+//! For any input, a target must return without a panic and within the memory limit of [`check`]. If
+//! the format has an encoder, parsed values must survive a round trip. Fuzzing starts from
+//! [`Target::seeds`]: valid inputs, and past failures from `regressions/TARGET/`.
+//! `tests/it/smoke.rs` runs every target deterministically for a second or two, and `scripts/fuzz`
+//! runs libFuzzer for a chosen time.
 //!
-//! What is not here: protocols over several calls, and files that are a whole database (sled).
+//! Not covered: protocols that span several calls, and database files (sled).
 
 use std::path::PathBuf;
 
@@ -22,23 +22,24 @@ pub use targets::TARGETS;
 #[global_allocator]
 static ALLOCATED: PeakAlloc = PeakAlloc;
 
-/// A parser, or several that the first byte chooses among.
+/// A fuzz target: a parser, or several parsers selected by the first byte of the input.
 pub struct Target {
-    /// Its name, and its folder's.
+    /// The name of the target and of its corpus directory.
     pub name: &'static str,
-    /// What must hold for any bytes. Says whether they were taken for what they should be.
+    /// Parses the input and asserts the invariants. Returns whether the input was accepted.
     pub run: fn(&[u8]) -> bool,
-    /// Valid inputs: each is taken, or the target would test nothing.
+    /// Generates valid inputs. `run` must accept them all, or the target would not get past the
+    /// first check.
     pub valid: fn() -> Vec<Vec<u8>>,
-    /// Inputs tried in the brief run: one or two seconds of a debug build.
+    /// The number of inputs in the smoke test: a second or two in a debug build.
     pub brief: u32,
 }
 
 impl Target {
-    /// What mutation starts from: valid inputs, and those that once broke something.
+    /// The starting points for mutation: valid inputs and past failures.
     ///
     /// # Panics
-    /// If a file of `regressions` cannot be read.
+    /// If a file in `regressions` cannot be read.
     pub fn seeds(&self) -> Vec<Vec<u8>> {
         let mut seeds = (self.valid)();
         seeds.push(Vec::new());
@@ -52,16 +53,16 @@ impl Target {
     }
 }
 
-/// Memory that any input may take, in bytes: tables of fixed size, messages of errors.
+/// Memory allowed for any input, in bytes: covers fixed-size tables and error messages.
 const MEMORY_BASE: usize = 4 << 20;
-/// Memory that each byte of the input may take besides: an empty message in a list takes two bytes
-/// on the wire and up to some two hundred in memory, and a list doubles as it grows.
+/// Additional memory allowed per input byte. An empty message in a list takes two bytes on the wire
+/// and up to about 200 in memory, and a growing list doubles its capacity.
 const MEMORY_PER_BYTE: usize = 512;
 
-/// Runs `target` on `input`, and says whether the input was taken for valid.
+/// Runs `target` on `input` and returns whether the input was accepted.
 ///
 /// # Panics
-/// If the target does, or if it took more memory than an input of that length may.
+/// If the target panics or exceeds the memory limit.
 pub fn check(target: &Target, input: &[u8]) -> bool {
     ALLOCATED.reset_peak_usage();
     let before = ALLOCATED.current_usage();

@@ -1,30 +1,30 @@
-//! Changes valid inputs a little, so that most of what comes out gets past the first check. What
-//! fails is made small again by proptest.
+//! Mutates valid inputs slightly, so most results get past a parser's first check. Proptest shrinks
+//! failing inputs.
 
 use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
-/// Longest input that growing makes.
+/// Copying does not grow an input beyond this length.
 const LENGTH_MAX: usize = 1 << 16;
 
 #[derive(Clone, Debug)]
 enum Change {
     Flip(Index, u8),
     Set(Index, u8),
-    /// An interesting number, big-endian, of so many bytes.
+    /// Writes a boundary value, big-endian, with the given width in bytes.
     Number(Index, u64, usize),
-    /// As protobuf writes numbers.
+    /// Replaces a protobuf varint.
     Varint(Index, u64),
     Insert(Index, Vec<u8>),
     Remove(Index, Index),
     Truncate(Index),
-    /// Bytes from one place over those at another, or between them.
+    /// Copies a range to a position, overwriting (true) or inserting (false).
     Copy(Index, Index, Index, bool),
-    /// The end of another seed.
+    /// Replaces the tail with the tail of a seed.
     Splice(Index, Index, Index),
 }
 
-/// Inputs made from `seeds`, in a fixed order.
+/// Generates inputs by applying up to five mutations to a seed.
 pub fn inputs(seeds: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     let first = any::<Index>();
     (first, proptest::collection::vec(change(), 0..6)).prop_map(move |(first, changes)| {
@@ -111,7 +111,7 @@ fn apply(bytes: &mut Vec<u8>, change: &Change, seeds: &[Vec<u8>]) {
     }
 }
 
-/// Puts `value` over what is there, as far as that goes.
+/// Overwrites the bytes from `at` on with `value`, without growing the input.
 fn overwrite(bytes: &mut [u8], at: usize, value: &[u8]) {
     bytes.iter_mut().skip(at).zip(value).for_each(|(byte, value)| *byte = *value);
 }

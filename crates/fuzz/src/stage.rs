@@ -1,4 +1,5 @@
-//! What targets play on: one domain, founded from a seed, with its node open and a few records.
+//! The fixture of all targets: a deterministically initialized domain with a keyring and a few
+//! records.
 
 use std::sync::LazyLock;
 
@@ -9,7 +10,7 @@ use conclave_proto::{audit, record};
 use conclave_seal::{DomainId, Founding, FoundingInput, OperatorSplit, RaftId, SealKind, found};
 use conclave_store::{Kind, MemoryStore, Write};
 
-/// The domain that is founded from [`entropy`].
+/// The domain id that results from [`entropy`].
 pub(crate) const DOMAIN: DomainId =
     DomainId(0x9fe7_41d3_6fcd_b186_f608_c9b0_d221_8f15_u128.to_be_bytes());
 pub(crate) const ME: RaftId = RaftId(1);
@@ -76,7 +77,7 @@ pub(crate) fn caller(principal: &str) -> Caller {
     }
 }
 
-/// An entry with something in each field.
+/// A typical audit entry.
 pub(crate) fn audit_entry() -> audit::Entry {
     let pair = |name: &str| audit::Pair { name: name.to_owned(), value: "value".to_owned() };
     audit::Entry {

@@ -1,5 +1,5 @@
-//! Conditions: an operator, a key of the request, and values to compare with, read as the operator
-//! takes them. Which keys there are is not said here: a request that has no such key is told so.
+//! The `Condition` element. Values are parsed into the type that the operator compares. Any
+//! well-formed condition key is accepted, since a request may simply lack the key.
 
 use std::net::IpAddr;
 
@@ -12,38 +12,38 @@ use crate::json::Json;
 use crate::operator::{Operator, Takes};
 use crate::parts::one_or_many;
 
-/// One key under one operator.
+/// A comparison between a condition key of the request and a list of values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Condition {
-    /// How it compares.
+    /// The operator, such as `StringEquals`.
     pub operator: Operator,
-    /// What of the request, e.g. `kms:ViaService`.
+    /// The condition key, such as `kms:ViaService`.
     pub key: String,
-    /// With what: with any of these, or with none of them if the operator is a negated one.
+    /// The request must match any of the values, or no value if the operator is negated.
     pub values: Values,
 }
 
-/// Values of one condition, at least one.
+/// The values of a condition. Never empty.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Values {
-    /// For String* and Arn*.
+    /// For the `String*` and `Arn*` operators.
     Text(Vec<String>),
-    /// For Numeric*; each is finite.
+    /// For the `Numeric*` operators. Always finite.
     Number(Vec<f64>),
-    /// For Date*.
+    /// For the `Date*` operators.
     Date(Vec<OffsetDateTime>),
-    /// For Bool and Null.
+    /// For `Bool` and `Null`.
     Bool(Vec<bool>),
-    /// For IpAddress and NotIpAddress.
+    /// For `IpAddress` and `NotIpAddress`.
     Network(Vec<Network>),
 }
 
-/// A range of addresses: one address, or CIDR.
+/// A CIDR block or a single IP address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Network {
-    /// Its first bits say which.
+    /// The address. Only the first `prefix` bits are significant.
     pub address: IpAddr,
-    /// How many bits: at most 32 or 128.
+    /// The prefix length in bits: at most 32 for IPv4 and 128 for IPv6.
     pub prefix: u8,
 }
 
@@ -64,14 +64,14 @@ impl Network {
     }
 }
 
-/// Operators, under each keys, under each values.
+/// Parses `{OPERATOR: {KEY: VALUES, …}, …}`.
 pub(crate) fn conditions(at: String, json: Json) -> Result<Vec<Condition>, PolicyError> {
     let Json::Object(operators) = json else {
         return Err(Fault::Type { wanted: "an object", found: json.kind() }.at(&at));
     };
     let mut conditions = Vec::new();
     for (name, keys) in operators {
-        let unknown = || Fault::value(&name, "an operator of IAM").at(&at);
+        let unknown = || Fault::value(&name, "an IAM condition operator").at(&at);
         let operator = Operator::parse(&name).ok_or_else(unknown)?;
         let at = format!("{at}.{name}");
         let Json::Object(keys) = keys else {
@@ -92,7 +92,8 @@ pub(crate) fn conditions(at: String, json: Json) -> Result<Vec<Condition>, Polic
     Ok(conditions)
 }
 
-/// A prefix, a colon, a name; what follows in the name may be a tag's or a context's key, so anything.
+/// Whether `text` has the form `PREFIX:NAME`. The name is unrestricted, because it may contain a
+/// tag key or an encryption context key.
 fn is_key(text: &str) -> bool {
     text.split_once(':').is_some_and(|(prefix, name)| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
@@ -128,7 +129,7 @@ fn each<T>(
 }
 
 fn number(text: &str) -> Option<f64> {
-    // What Rust reads besides, "inf" and "NaN", is no number of IAM's.
+    // Rust also parses "inf" and "NaN", which IAM does not allow.
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
@@ -140,7 +141,7 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A day, from its beginning in UTC; a time with its offset; or seconds since 1970.
+/// Parses seconds since 1970, a date (as midnight UTC), or a date and time with an offset.
 fn date(text: &str) -> Option<OffsetDateTime> {
     if let Ok(seconds) = text.parse() {
         return OffsetDateTime::from_unix_timestamp(seconds).ok();

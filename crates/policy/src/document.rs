@@ -1,4 +1,4 @@
-//! The document: its version, its statements, and what each of those consists of.
+//! The policy document and its statements.
 
 use crate::condition::{Condition, conditions};
 use crate::error::{Fault, PolicyError};
@@ -7,65 +7,65 @@ use crate::parts::{Members, one_or_many, text, texts};
 use crate::pattern::Pattern;
 use crate::principal::{AccountId, Principal, principals};
 
-/// Longest document, in bytes, as AWS KMS has it.
+/// Maximum size of a document in bytes, as in AWS KMS.
 pub const POLICY_BYTES_MAX: usize = 32 << 10;
-/// Statements of one policy: each is looked at for each request.
+/// Maximum number of statements in a policy. Evaluating a request visits every statement.
 pub const STATEMENTS_MAX: usize = 100;
-/// Principals, actions, resources of one statement, or values of one condition.
+/// Maximum number of principals, actions or resources in a statement, and of values in a condition.
 pub const VALUES_MAX: usize = 1000;
 
 /// A policy document.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Policy {
-    /// The version of its language.
+    /// The version of the policy language.
     pub version: Version,
-    /// Its name, for people.
+    /// The `Id` element, a label for people.
     pub id: Option<String>,
-    /// At least one.
+    /// The statements. Never empty.
     pub statements: Vec<Statement>,
 }
 
-/// A version of the language.
+/// A version of the policy language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
-    /// 2008-10-17, which is meant where none is given: it has no policy variables.
+    /// 2008-10-17, the default. Has no policy variables.
     V2008,
     /// 2012-10-17.
     V2012,
 }
 
-/// One statement.
+/// A statement of a policy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Statement {
-    /// Its name, for people.
+    /// The `Sid` element, a label for people.
     pub sid: Option<String>,
-    /// What it does.
+    /// Allow or deny.
     pub effect: Effect,
-    /// To whom.
+    /// `Principal` or `NotPrincipal`.
     pub principals: Listed<Principal>,
-    /// For what: `*`, or `kms:` and a name with wildcards.
+    /// `Action` or `NotAction`: `*`, or `kms:` and an operation name with wildcards.
     pub actions: Listed<Pattern>,
-    /// On what: `*`, or ARNs with wildcards.
+    /// `Resource` or `NotResource`: `*`, or ARNs with wildcards.
     pub resources: Listed<Pattern>,
-    /// Only where all of them hold.
+    /// The statement applies only if all conditions hold.
     pub conditions: Vec<Condition>,
 }
 
-/// What a statement does.
+/// The `Effect` element of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Effect {
-    /// It lets, unless another denies.
+    /// Allows the request, unless a `Deny` statement applies.
     Allow,
-    /// It denies, whatever others allow.
+    /// Denies the request, overriding any `Allow`.
     Deny,
 }
 
-/// Those that are listed, or all but those.
+/// The values of an element that has a negated form, such as `Action` and `NotAction`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Listed<T> {
-    /// All but those.
+    /// True for the `Not…` form, which selects everything except the values.
     pub except: bool,
-    /// At least one.
+    /// The listed values. Never empty.
     pub of: Vec<T>,
 }
 
@@ -76,10 +76,10 @@ impl<T> Listed<T> {
 }
 
 impl Policy {
-    /// Reads a document.
+    /// Parses a policy document.
     ///
     /// # Errors
-    /// [`PolicyError`] for anything that is not wholly understood.
+    /// Fails if any part of the document is invalid or unknown.
     pub fn parse(document: &str) -> Result<Self, PolicyError> {
         if document.len() > POLICY_BYTES_MAX {
             return Err(PolicyError::TooLong { bytes: document.len() });
@@ -106,10 +106,10 @@ impl Policy {
         Ok(Self { version, id, statements })
     }
 
-    /// Whether every principal that is named is of `account`.
+    /// Checks that all principals in the policy belong to `account`.
     ///
     /// # Errors
-    /// [`PolicyError::Principal`] for the first that is not.
+    /// [`PolicyError::Principal`] for the first principal of a different account.
     pub fn check_account(&self, account: &str) -> Result<(), PolicyError> {
         let is_other = |of: &AccountId| of.as_str() != account;
         for (number, statement) in self.statements.iter().enumerate() {

@@ -1,101 +1,49 @@
-//! What can be wrong with a document, and where.
+//! Errors in policy documents. A `path` locates the invalid element, as in `Statement[0].Action`.
 
 use crate::document::POLICY_BYTES_MAX;
 
-/// Why something is no policy. `Display` is for whoever wrote it.
+/// The reason why a policy is invalid. The messages address the author of the policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum PolicyError {
-    /// More than a policy may have.
     #[error("The policy has {bytes} bytes; at most {POLICY_BYTES_MAX} are allowed")]
-    TooLong {
-        /// How many it has.
-        bytes: usize,
-    },
-    /// A character outside of Latin-1, or a control character.
+    TooLong { bytes: usize },
+    /// A control character, or a character outside Latin-1.
     #[error(
-        "The policy contains the character U+{code:04X}; write what is not tab, line end or \
+        "The policy contains the character U+{code:04X}; write all characters except tab, line end and \
          U+0020 to U+00FF as \\u escapes"
     )]
-    Character {
-        /// Unicode's number for it.
-        code: u32,
-    },
-    /// No JSON, an object that names a member twice, or too deep.
+    Character { code: u32 },
+    /// A syntax error, a duplicate member, or excessive nesting.
     #[error("This policy contains invalid Json: {reason}")]
-    Json {
-        /// What the parser said, with line and column.
-        reason: String,
-    },
-    /// A principal that is not of this domain, or none at all.
+    Json { reason: String },
+    /// A principal is malformed or belongs to a different account.
     #[error(
         "Policy contains a statement with one or more invalid principals. {at} names '{value}'"
     )]
-    Principal {
-        /// Where it stands.
-        at: String,
-        /// What was given, shortened.
-        value: String,
-    },
-    /// An element that breaks its rules.
+    Principal { at: String, value: String },
     #[error("{at}: {fault}")]
-    Element {
-        /// Where it stands: `Statement[0].Action`.
-        at: String,
-        /// What is wrong with it.
-        fault: Fault,
-    },
+    Element { at: String, fault: Fault },
 }
 
-/// What is wrong with an element of a policy.
+/// The defect of a single policy element.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Fault {
-    /// JSON of another type.
     #[error("expected {wanted}, found {found}")]
-    Type {
-        /// What it has to be.
-        wanted: &'static str,
-        /// What it is.
-        found: &'static str,
-    },
-    /// A member that there is not.
-    #[error("has the unknown member '{member}'; there are {known}")]
-    Unknown {
-        /// Its name, shortened.
-        member: String,
-        /// Those there are.
-        known: &'static str,
-    },
-    /// A member that has to be there.
+    Type { wanted: &'static str, found: &'static str },
+    #[error("has the unknown member '{member}'; expected {known}")]
+    Unknown { member: String, known: &'static str },
     #[error("{member} is missing")]
-    Missing {
-        /// Its name.
-        member: &'static str,
-    },
-    /// Two members that exclude each other.
+    Missing { member: &'static str },
     #[error("has both {one} and {other}; give one of them")]
-    Both {
-        /// The one.
-        one: &'static str,
-        /// The other.
-        other: &'static str,
-    },
-    /// A list or text without anything in it.
+    Both { one: &'static str, other: &'static str },
     #[error("is empty")]
     Empty,
-    /// A list with too much in it.
     #[error("has more than {max} elements")]
-    TooMany {
-        /// The most it may have.
-        max: usize,
-    },
-    /// A text that is none of those it can be.
+    TooMany { max: usize },
     #[error("'{value}' is not {wanted}")]
-    Value {
-        /// What was given, shortened.
-        value: String,
-        /// What it has to be.
-        wanted: &'static str,
-    },
+    Value { value: String, wanted: &'static str },
 }
 
 impl Fault {
@@ -104,12 +52,12 @@ impl Fault {
     }
 
     pub(crate) fn value(value: &str, wanted: &'static str) -> Self {
-        Self::Value { value: shown(value), wanted }
+        Self::Value { value: truncated(value), wanted }
     }
 }
 
-/// How much of what was given an error repeats.
-pub(crate) fn shown(text: &str) -> String {
+/// Truncates user input for quoting in an error.
+pub(crate) fn truncated(text: &str) -> String {
     const CHARS_MAX: usize = 64;
     text.chars().take(CHARS_MAX).collect()
 }

@@ -1,18 +1,18 @@
-//! JSON as it was written. `serde_json`'s own value takes the last of two members of one name; here
-//! that is an error, since two readers could otherwise take one policy for two.
+//! A JSON value that refuses duplicate members. `serde_json::Value` keeps the last duplicate, so
+//! two readers could interpret a policy differently.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, Error, MapAccess, SeqAccess, Visitor};
 
-use crate::error::{PolicyError, shown};
+use crate::error::{PolicyError, truncated};
 
 #[derive(Debug, PartialEq)]
 pub(crate) enum Json {
     Null,
     Bool(bool),
-    /// As text: what it counts depends on where it stands.
+    /// A number as text, because the meaning depends on the element.
     Number(String),
     Text(String),
     List(Vec<Json>),
@@ -20,12 +20,12 @@ pub(crate) enum Json {
 }
 
 impl Json {
-    /// Nested at most 128 deep, which is serde_json's own bound.
+    /// Parses JSON. `serde_json` limits the nesting depth to 128.
     pub(crate) fn parse(text: &str) -> Result<Self, PolicyError> {
         serde_json::from_str(text).map_err(|error| PolicyError::Json { reason: error.to_string() })
     }
 
-    /// For messages.
+    /// The name of the JSON type, for error messages.
     pub(crate) fn kind(&self) -> &'static str {
         match self {
             Self::Null => "null",
@@ -89,7 +89,7 @@ impl<'de> Visitor<'de> for Any {
         let mut object = BTreeMap::new();
         while let Some((name, value)) = access.next_entry::<String, Json>()? {
             if object.contains_key(&name) {
-                return Err(A::Error::custom(format!("duplicate member '{}'", shown(&name))));
+                return Err(A::Error::custom(format!("duplicate member '{}'", truncated(&name))));
             }
             object.insert(name, value);
         }

@@ -1,13 +1,12 @@
-//! Key policies: documents of AWS IAM, parsed once into checked types.
+//! Key policies: AWS IAM policy documents, parsed into checked types.
 //!
-//! [`Policy::parse`] reads a document, whole or not at all: what this version does not know is refused
-//! and never passed over, since whoever wrote it relies on it. What a policy says is asked of it in
-//! `question.rs`; so far that is one question, whether somebody could still change the policy.
+//! [`Policy::parse`] refuses unknown elements instead of ignoring them, because the author relies
+//! on every element. Evaluation is limited to [`Policy::allows_unconditionally`] so far, which
+//! serves the lockout check: can the caller still change the policy?
 //!
-//! It decides nothing by itself and knows neither keys nor callers: `conclave-kms` has those, and its
-//! `authorize.rs` is where a yes comes from. The language is that of
-//! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements.html>, of which
-//! policy variables (`${...}`) are kept as the text they are.
+//! The crate has no access to keys or callers; `conclave-kms` authorizes requests. The language is
+//! defined in <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_policies_elements.html>.
+//! Policy variables (`${...}`) are kept as literal text.
 
 mod condition;
 mod document;

@@ -1,28 +1,28 @@
-//! The operators of conditions, by the names of IAM.
+//! The condition operators of IAM.
 
-/// How a condition compares, with what its name may have before and after it.
+/// A condition operator with optional prefix and suffix, as in `ForAnyValue:StringLikeIfExists`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Operator {
-    /// `ForAnyValue:` or `ForAllValues:`, of keys that have many values.
+    /// The prefix for multivalued condition keys.
     pub quantifier: Option<Quantifier>,
-    /// The operator itself.
+    /// The base operator.
     pub comparison: Comparison,
-    /// `IfExists`: the condition holds where the request has no such key.
+    /// The suffix `IfExists`: the condition holds if the request lacks the key.
     pub if_exists: bool,
 }
 
-/// What is asked of a key's values.
+/// The set operator for a multivalued condition key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Quantifier {
-    /// At least one.
+    /// `ForAnyValue`: at least one value of the request matches.
     Any,
-    /// All, and so none at all.
+    /// `ForAllValues`: every value of the request matches. Also true if there are no values.
     All,
 }
 
 macro_rules! comparisons {
     ($($name:ident: $takes:ident,)*) => {
-        /// An operator of IAM.
+        /// A base operator of IAM.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[allow(missing_docs, reason = "the names say it")]
         pub enum Comparison {
@@ -30,10 +30,10 @@ macro_rules! comparisons {
         }
 
         impl Comparison {
-            /// Every one of them.
+            /// All base operators.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// As IAM spells it.
+            /// The name in policy documents.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*
@@ -49,7 +49,7 @@ macro_rules! comparisons {
     };
 }
 
-/// What values an operator compares with.
+/// The type of the values that an operator compares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Takes {
     Text,
@@ -101,7 +101,7 @@ impl Operator {
             None => (rest, false),
         };
         let comparison = Comparison::ALL.iter().copied().find(|known| known.name() == name)?;
-        // It asks itself whether there is such a key.
+        // `Null` already tests whether the key exists, so `NullIfExists` is invalid.
         let asked_twice = comparison == Comparison::Null && if_exists;
         (!asked_twice).then_some(Self { quantifier, comparison, if_exists })
     }

@@ -1,12 +1,13 @@
-//! Taking a document apart: members by name, each once and none left over, and lists that may be one.
+//! Helpers for parsing policy elements. Every helper takes the path of the element for error
+//! messages.
 
 use std::collections::BTreeMap;
 
 use crate::document::VALUES_MAX;
-use crate::error::{Fault, PolicyError, shown};
+use crate::error::{Fault, PolicyError, truncated};
 use crate::json::Json;
 
-/// An object whose members are taken one after another.
+/// Consumes the members of a JSON object by name, so unknown members are left over at the end.
 pub(crate) struct Members {
     at: String,
     left: BTreeMap<String, Json>,
@@ -28,7 +29,8 @@ impl Members {
         self.take(member).ok_or_else(|| Fault::Missing { member }.at(named(&self.at)))
     }
 
-    /// Exactly one of two members, and whether it is the second.
+    /// Takes exactly one of two members, such as `Action` and `NotAction`. Returns the value, the
+    /// member's name, and whether the member is the negated form.
     pub(crate) fn either(
         &mut self,
         one: &'static str,
@@ -42,24 +44,24 @@ impl Members {
         }
     }
 
-    /// Where a member stands.
+    /// The path of a member of this object.
     pub(crate) fn at(&self, member: &str) -> String {
         if self.at.is_empty() { member.to_owned() } else { format!("{}.{member}", self.at) }
     }
 
-    /// All that there may be has been taken.
+    /// Fails if a member is left over. `known` lists the allowed members for the error.
     pub(crate) fn end(self, known: &'static str) -> Result<(), PolicyError> {
         match self.left.into_keys().next() {
             None => Ok(()),
             Some(member) => {
-                let member = shown(&member);
+                let member = truncated(&member);
                 Err(Fault::Unknown { member, known }.at(named(&self.at)))
             }
         }
     }
 }
 
-/// The document itself stands nowhere.
+/// The path as shown in errors. The root of the document has an empty path.
 fn named(at: &str) -> &str {
     if at.is_empty() { "The policy" } else { at }
 }
@@ -71,7 +73,7 @@ pub(crate) fn text(at: &str, json: Json) -> Result<String, PolicyError> {
     }
 }
 
-/// One, or a list of them; never none.
+/// Accepts a single value or a list of 1 to `max` values.
 pub(crate) fn one_or_many(at: &str, json: Json, max: usize) -> Result<Vec<Json>, PolicyError> {
     match json {
         Json::List(list) if list.is_empty() => Err(Fault::Empty.at(at)),
@@ -81,7 +83,7 @@ pub(crate) fn one_or_many(at: &str, json: Json, max: usize) -> Result<Vec<Json>,
     }
 }
 
-/// One text, or a list of them, none of them empty.
+/// Accepts a non-empty string or a list of non-empty strings.
 pub(crate) fn texts(at: &str, json: Json) -> Result<Vec<String>, PolicyError> {
     let full = |json| match text(at, json)? {
         empty if empty.is_empty() => Err(Fault::Empty.at(at)),

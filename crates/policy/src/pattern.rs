@@ -1,8 +1,8 @@
-//! Texts with wildcards: `*` is any run of characters, `?` is any one.
+//! Wildcard patterns: `*` matches any sequence of characters, and `?` matches a single character.
 
 use std::str::Chars;
 
-/// A text that may have wildcards.
+/// A string that may contain wildcards.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Pattern(String);
 
@@ -11,23 +11,23 @@ impl Pattern {
         Self(text)
     }
 
-    /// As it was written.
+    /// The pattern as written in the policy.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 
-    /// Whether `text` is of this pattern.
+    /// Whether the pattern matches the whole of `text`.
     pub fn matches(&self, text: &str) -> bool {
         self.matches_by(text, |wanted, found| wanted == found)
     }
 
-    /// The same in either case, as actions are compared.
+    /// Like [`Pattern::matches`], but ignores ASCII case, as required for actions.
     pub fn matches_any_case(&self, text: &str) -> bool {
         self.matches_by(text, |wanted, found| wanted.eq_ignore_ascii_case(&found))
     }
 
-    /// Goes back only to the last `*`: a `*` that matched as little as it can leaves all that any
-    /// earlier one could have left. So the time is at most the product of the lengths.
+    /// Backtracks only to the most recent `*`, which can absorb any text that an earlier `*` could.
+    /// The running time is therefore at most the product of the two lengths.
     fn matches_by(&self, text: &str, same: impl Fn(char, char) -> bool) -> bool {
         let (mut pattern, mut left) = (self.0.chars(), text.chars());
         let mut star: Option<(Chars<'_>, Chars<'_>)> = None;
@@ -86,7 +86,7 @@ mod tests {
         assert!(!Pattern::new("KMS:enc*".to_owned()).matches("kms:Encrypt"));
     }
 
-    /// The worst there is within a policy's length comes to an end while somebody waits.
+    /// A pathological pattern must not take exponential time.
     #[test]
     fn many_stars_take_no_time_to_speak_of() {
         let pattern = Pattern::new("*a".repeat(1000) + "b");

@@ -1,10 +1,10 @@
-//! Whom a statement is about. A principal of the service is a *user* of IAM here: whoever a client
-//! certificate names NAME is `arn:aws:iam::ACCOUNT:user/NAME`.
+//! The `Principal` element of a key policy. Policies name callers as IAM *users*: the holder of a client
+//! certificate for NAME is `arn:aws:iam::ACCOUNT:user/NAME`.
 
 use std::fmt;
 
 use crate::document::{Listed, VALUES_MAX};
-use crate::error::{Fault, PolicyError, shown};
+use crate::error::{Fault, PolicyError, truncated};
 use crate::json::Json;
 use crate::parts::{Members, one_or_many, text};
 
@@ -12,33 +12,33 @@ const ARN_PREFIX: &str = "arn:aws:iam::";
 const NAME_BYTES_MAX: usize = 63;
 const ROLE_BYTES_MAX: usize = 576;
 
-/// Whether a certificate could carry the name: 1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a
-/// letter or digit.
+/// Whether a client certificate can carry this name: 1 to 63 characters of a-z, 0-9, '.', '_' and '-',
+/// beginning with a letter or digit.
 pub fn is_principal_name(text: &str) -> bool {
-    let alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
+    let is_alphanumeric = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit();
     text.len() <= NAME_BYTES_MAX
-        && text.bytes().next().is_some_and(alphanumeric)
-        && text.bytes().all(|byte| alphanumeric(byte) || b"._-".contains(&byte))
+        && text.bytes().next().is_some_and(is_alphanumeric)
+        && text.bytes().all(|byte| is_alphanumeric(byte) || b"._-".contains(&byte))
 }
 
-/// An account: 12 digits.
+/// An AWS account id: 12 digits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AccountId(String);
 
 impl AccountId {
-    /// Reads 12 digits; `None` for anything else.
+    /// Returns `None` unless `text` has exactly 12 digits.
     pub fn parse(text: &str) -> Option<Self> {
-        let digits = text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit());
-        digits.then(|| Self(text.to_owned()))
+        let is_account = text.len() == 12 && text.bytes().all(|byte| byte.is_ascii_digit());
+        is_account.then(|| Self(text.to_owned()))
     }
 
-    /// The digits.
+    /// The 12 digits.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// A principal of the service by its ARN.
+/// The ARN of an IAM user: `arn:aws:iam::ACCOUNT:user/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UserArn {
     account: AccountId,
@@ -46,19 +46,19 @@ pub struct UserArn {
 }
 
 impl UserArn {
-    /// Reads `arn:aws:iam::ACCOUNT:user/NAME`; `None` for anything else.
+    /// Returns `None` if `text` is not the ARN of a user, or if no certificate can carry the name.
     pub fn parse(text: &str) -> Option<Self> {
         let (account, name) = text.strip_prefix(ARN_PREFIX)?.split_once(":user/")?;
         let account = AccountId::parse(account)?;
         is_principal_name(name).then(|| Self { account, name: name.to_owned() })
     }
 
-    /// Whose it is.
+    /// The account of the user.
     pub fn account(&self) -> &AccountId {
         &self.account
     }
 
-    /// As the certificate has it.
+    /// The name in the user's certificate.
     pub fn name(&self) -> &str {
         &self.name
     }
@@ -70,20 +70,21 @@ impl fmt::Display for UserArn {
     }
 }
 
-/// Whom a statement names.
+/// A principal in a policy statement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Principal {
-    /// `*`
+    /// `*`: every caller.
     Everyone,
-    /// An account, by its digits or as `arn:aws:iam::ACCOUNT:root`: every principal, by its roles.
+    /// `ACCOUNT` or `arn:aws:iam::ACCOUNT:root`: every caller of the account.
     Account(AccountId),
-    /// One principal.
+    /// A single caller.
     User(UserArn),
-    /// A role of IAM. Nobody takes one on here, so it is nobody's name; documents may have it.
+    /// `arn:aws:iam::ACCOUNT:role/NAME`. Accepted, so that policies from AWS can be stored unchanged, but
+    /// never matches: callers cannot assume IAM roles here.
     Role {
-        /// Whose it is.
+        /// The account of the role.
         account: AccountId,
-        /// With its path.
+        /// The name, including the path.
         name: String,
     },
 }
@@ -99,16 +100,16 @@ impl Principal {
         if let Some(user) = UserArn::parse(text) {
             return Some(Self::User(user));
         }
-        let (account, rest) = text.strip_prefix(ARN_PREFIX)?.split_once(':')?;
+        let (account, resource) = text.strip_prefix(ARN_PREFIX)?.split_once(':')?;
         let account = AccountId::parse(account)?;
-        match rest.strip_prefix("role/") {
-            Some(name) if is_role(name) => Some(Self::Role { account, name: name.to_owned() }),
-            Some(_) => None,
-            None => (rest == "root").then_some(Self::Account(account)),
+        if resource == "root" {
+            return Some(Self::Account(account));
         }
+        let name = resource.strip_prefix("role/")?;
+        is_role_name(name).then(|| Self::Role { account, name: name.to_owned() })
     }
 
-    /// Whose it is; nobody's if it is everyone.
+    /// The account that the principal belongs to. `None` for `*`.
     pub fn account(&self) -> Option<&AccountId> {
         match self {
             Self::Everyone => None,
@@ -117,7 +118,8 @@ impl Principal {
         }
     }
 
-    pub(crate) fn is(&self, account: &str, name: &str) -> bool {
+    /// Whether the principal stands for the caller with this account and name.
+    pub(crate) fn matches(&self, account: &str, name: &str) -> bool {
         match self {
             Self::Everyone => true,
             Self::Account(named) => named.0 == account,
@@ -138,43 +140,41 @@ impl fmt::Display for Principal {
     }
 }
 
-fn is_role(name: &str) -> bool {
+fn is_role_name(name: &str) -> bool {
     (1..=ROLE_BYTES_MAX).contains(&name.len())
         && !name.starts_with('/')
         && !name.ends_with('/')
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+=,.@_-/".contains(&byte))
 }
 
-/// The principals of a statement: `"*"`, or an object of lists by type, of which there is one.
+/// Parses `"*"` or `{"AWS": …}`. Other types of principal (`Service`, `Federated`) are refused, since
+/// their callers have no client certificate.
 pub(crate) fn principals(statement: &mut Members) -> Result<Listed<Principal>, PolicyError> {
     let (json, member, except) = statement.either("Principal", "NotPrincipal")?;
     let at = statement.at(member);
-    let list = match json {
+    let mut types = match json {
         Json::Text(text) if text == "*" => {
             return Ok(Listed { except, of: vec![Principal::Everyone] });
         }
         Json::Text(text) => {
             return Err(Fault::value(&text, "'*' or an object with AWS in it").at(&at));
         }
-        Json::Object(_) => {
-            let mut types = Members::of(at, json)?;
-            let named = types.require("AWS")?;
-            let at = types.at("AWS");
-            // A service, a federated or a canonical user has no certificate.
-            types.end("AWS alone: no principal of this service is of another type")?;
-            (at, named)
-        }
+        Json::Object(_) => Members::of(at, json)?,
         other => {
             let fault = Fault::Type { wanted: "'*' or an object", found: other.kind() };
             return Err(fault.at(&at));
         }
     };
-    let (at, named) = list;
-    let principal = |json| {
-        let named = text(&at, json)?;
-        let invalid = || PolicyError::Principal { at: at.clone(), value: shown(&named) };
-        Principal::parse(&named).ok_or_else(invalid)
-    };
-    let of = one_or_many(&at, named, VALUES_MAX)?.into_iter().map(principal);
-    Ok(Listed { except, of: of.collect::<Result<_, _>>()? })
+    let names = types.require("AWS")?;
+    let at = types.at("AWS");
+    types.end("only AWS: other types of principal are not supported")?;
+    let mut of = Vec::new();
+    for json in one_or_many(&at, names, VALUES_MAX)? {
+        let name = text(&at, json)?;
+        let Some(principal) = Principal::parse(&name) else {
+            return Err(PolicyError::Principal { at, value: truncated(&name) });
+        };
+        of.push(principal);
+    }
+    Ok(Listed { except, of })
 }

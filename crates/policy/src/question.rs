@@ -1,14 +1,14 @@
-//! What a policy says to a question: the seed of its evaluation. Conditions are not looked into yet,
-//! so the one answer there is errs to the side of no.
+//! The beginnings of policy evaluation. Conditions are not evaluated yet, so the result errs on the
+//! side of denial.
 
 use crate::document::{Effect, Policy, Statement};
 
-/// Whether somebody may do something to something.
+/// A principal's request to perform an action on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Question<'a> {
-    /// The account, whose every principal its root stands for.
+    /// The caller's account. The account's root principal matches every caller of the account.
     pub account: &'a str,
-    /// Who asks: the name of a principal of that account.
+    /// The name of the caller.
     pub principal: &'a str,
     /// `kms:` and an operation's name.
     pub action: &'a str,
@@ -17,8 +17,8 @@ pub struct Question<'a> {
 }
 
 impl Policy {
-    /// Whether it allows this whatever the conditions: a statement without any allows it, and none
-    /// denies it, not even under conditions.
+    /// Whether the policy allows the request regardless of conditions: an `Allow` without
+    /// conditions matches, and no `Deny` matches, with or without conditions.
     pub fn allows_surely(&self, asked: &Question<'_>) -> bool {
         let about = |effect| {
             let statements = self.statements.iter();
@@ -30,9 +30,9 @@ impl Policy {
 }
 
 impl Statement {
-    /// Whether it is about this, its conditions aside.
+    /// Whether principal, action and resource match. Ignores the conditions.
     fn covers(&self, asked: &Question<'_>) -> bool {
-        self.principals.covers(|named| named.is(asked.account, asked.principal))
+        self.principals.covers(|named| named.matches(asked.account, asked.principal))
             && self.actions.covers(|action| action.matches_any_case(asked.action))
             && self.resources.covers(|resource| resource.matches(asked.resource))
     }

@@ -1,4 +1,5 @@
-//! What applying costs, and the state digest at a checkpoint. `cargo bench -p conclave-store`
+//! Benchmarks of applying a batch and of computing the state digest: `cargo bench -p
+//! conclave-store`.
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "a benchmark may end")]
 
@@ -14,9 +15,9 @@ mod common;
 
 use common::{DOMAIN, T, batch, register, txn};
 
-/// Records that there are before anything is measured.
+/// Number of records in the state before the measurement.
 const RECORDS: u64 = 10_000;
-/// Txns in a batch: what 64 clients make of it.
+/// Txns per batch, as with 64 concurrent clients.
 const TXNS: u64 = 64;
 
 fn record(number: u64) -> RecordId {
@@ -25,7 +26,7 @@ fn record(number: u64) -> RecordId {
     RecordId::new(Kind::Key, id)
 }
 
-/// A state with records, and the next log index.
+/// Returns a state with `RECORDS` records, and the next log index.
 fn stage() -> (State, u64) {
     let mut state = State::new(DOMAIN);
     state.apply(1, &register(1)).unwrap();
@@ -44,13 +45,13 @@ fn uses(first: u64) -> Command {
     batch(&(0..TXNS).map(|n| txn(first + n).reads(record(n), "blob")).collect::<Vec<_>>())
 }
 
-/// As a use is: its key is touched.
+/// A batch like real cryptographic requests: every txn reads a key and records the use.
 fn touches(first: u64) -> Command {
     let touch = |n| txn(first + n).reads(record(n), "blob").touches(record(n), 1);
     batch(&(0..TXNS).map(touch).collect::<Vec<_>>())
 }
 
-/// Everybody uses the same key.
+/// A batch in which all txns use a single key.
 fn one_key(first: u64) -> Command {
     let touch = |n| txn(first + n).reads(record(1), "blob").touches(record(1), 1);
     batch(&(0..TXNS).map(touch).collect::<Vec<_>>())
@@ -60,7 +61,7 @@ fn writes(first: u64) -> Command {
     batch(&(0..TXNS).map(|n| txn(first + n).puts(record(n * 97), "new")).collect::<Vec<_>>())
 }
 
-/// What makes the batch of a number.
+/// Builds a batch that starts at the given sequence number.
 type Make = fn(u64) -> Command;
 
 fn apply(c: &mut Criterion) {
@@ -94,8 +95,8 @@ fn digest(c: &mut Criterion) {
     for (name, make) in kinds {
         let (mut state, mut index) = stage();
         let mut sequence = RECORDS + 1;
-        // The clone that each measurement needs would hide what is measured: what changed is applied
-        // outside of the clock instead.
+        // Cloning the state for every round would dominate the result. Instead, every round applies
+        // the changes before the timer starts.
         c.bench_function(&format!("state digest, 64 of 10,000 {name}"), |b| {
             b.iter_custom(|rounds| {
                 let mut took = std::time::Duration::ZERO;

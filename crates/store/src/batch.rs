@@ -1,4 +1,5 @@
-//! Gathers txns into one batch: distinct guards are sent once, and the batch keeps its bounds.
+//! Collects txns into a batch, within the size limits. A guard that several txns share is sent only
+//! once.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use crate::guard::Guard;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
 use crate::{BodyError, Touch, TxnBody, TxnId, Write};
 
-/// A batch being gathered.
+/// A batch under construction.
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
     numbers: BTreeMap<Guard, u32>,
@@ -19,12 +20,12 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new() -> BatchBuilder {
         BatchBuilder::default()
     }
 
-    /// Adds a txn; on an error the batch is as it was before.
+    /// Adds a txn. An error leaves the batch unchanged.
     pub fn push(&mut self, id: TxnId, body: &TxnBody) -> Result<(), PushError> {
         body.validate()?;
         let new = body.all_guards().filter(|guard| !self.numbers.contains_key(guard)).count();
@@ -48,17 +49,18 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// How many txns it has.
+    /// The number of txns.
     pub fn len(&self) -> usize {
         self.txns.len()
     }
 
-    /// Whether it has none.
+    /// Whether the batch has no txns.
     pub fn is_empty(&self) -> bool {
         self.txns.is_empty()
     }
 
-    /// The batch, with what its proposer had applied and its audit head there.
+    /// Returns the batch, tagged with the proposer's applied index and the audit head at that
+    /// index.
     pub fn finish(self, proposer_index: u64, proposer_head: [u8; 32]) -> proto::Batch {
         proto::Batch {
             proposer_index,
@@ -78,13 +80,13 @@ impl BatchBuilder {
     }
 }
 
-/// Why a txn is not in the batch.
+/// The reason why a txn was not added to a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
-    /// Send this batch and put the txn into the next.
+    /// Send the batch, and add the txn to the next batch.
     #[error("the batch is full")]
     Full,
-    /// It fits no batch.
+    /// The txn is malformed, so no batch would accept it.
     #[error(transparent)]
     Invalid(#[from] BodyError),
 }

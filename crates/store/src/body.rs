@@ -1,6 +1,7 @@
-//! What one decision asks of the store: guards, writes, touches, one audit entry.
+//! The content of a txn (guards, writes, record uses and an audit entry) and its validation.
 //!
-//! The proposer gives it a [`TxnId`](crate::TxnId) and sends it in a [batch](crate::batch).
+//! The proposer assigns a [`TxnId`](crate::TxnId) and sends the txn in a
+//! [batch](crate::BatchBuilder).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,34 +19,35 @@ use crate::write::{OpRef, Touch, Write, WriteRef};
 use crate::writers::Mark;
 use crate::{Family, GuardDigest, RecordId};
 
-/// A txn before its proposer numbers it.
+/// A txn that has no id yet.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnBody {
-    /// When it was decided, in milliseconds of cluster time.
+    /// Cluster time of the decision, in milliseconds.
     pub now_ms: u64,
     /// The version of every record that the decision read. `None`: the record was absent.
     pub guards: BTreeMap<RecordId, Option<GuardDigest>>,
-    /// The version of every family that the decision listed. `None`: the family was empty.
+    /// The digest of every child set that the decision listed. `None`: the set was empty.
     pub scans: BTreeMap<Family, Option<GuardDigest>>,
-    /// Quotas, at least 1: the txn conflicts if the family has this many members or more. The writes of earlier txns count,
-    /// also in the same batch. The writes of this txn do not count. To add `n` members to a family of at most `most`, ask for
-    /// fewer than `most - n + 1`.
+    /// Quotas, at least 1: the txn conflicts unless the set has fewer children than the quota. The
+    /// writes of earlier txns count, also within a batch, but the txn's own writes do not. To add
+    /// `n` children to a set of at most `max`, use the quota `max - n + 1`.
     pub fewer: BTreeMap<Family, u32>,
-    /// Each record at most once.
+    /// At most one write per record.
     pub writes: Vec<Write>,
-    /// Uses to note, after the writes: what the txn itself creates is there, what it deletes is not.
-    /// The later one of a record stands.
+    /// Record uses, applied after the writes, so a txn can use a record that it creates. If a
+    /// record appears twice, the later use wins.
     pub touches: Vec<Touch>,
-    /// The one audit entry.
+    /// The audit entry. Every txn has exactly one.
     pub audit: SealedEntry,
-    /// A mutation's idempotency token.
+    /// The idempotency key of a mutation.
     pub token: Option<[u8; 32]>,
-    /// With a token: the sealed answer that a retry gets. Without an answer, the token is looked up and not remembered.
+    /// The encrypted response for retries. Requires an idempotency key. If the response is empty,
+    /// the key is looked up but not stored.
     pub answer: Vec<u8>,
 }
 
 impl TxnBody {
-    /// A txn that is audited and does nothing else.
+    /// Creates a txn that only appends an audit entry.
     pub const fn new(now_ms: u64, audit: SealedEntry) -> TxnBody {
         TxnBody {
             now_ms,
@@ -60,7 +62,7 @@ impl TxnBody {
         }
     }
 
-    /// Whether a replica would accept its shape. What passes here is never `MALFORMED` later.
+    /// Checks the txn as a replica would. A valid txn is never rejected as malformed later.
     pub fn validate(&self) -> Result<(), BodyError> {
         check_shape(&Shape {
             guards: self.guard_count(),
@@ -78,7 +80,7 @@ impl TxnBody {
         if bytes > MAX_BATCH_BYTES { Err(BodyError::TooLarge { bytes }) } else { Ok(()) }
     }
 
-    /// In the order in which they are checked.
+    /// The guards of all types, in the order of evaluation.
     pub(crate) fn all_guards(&self) -> impl Iterator<Item = Guard> + '_ {
         let records = self.guards.iter().map(|(id, digest)| Guard::Record(*id, *digest));
         let scans = self.scans.iter().map(|(family, digest)| Guard::Scan(*family, *digest));
@@ -90,7 +92,7 @@ impl TxnBody {
         self.guards.len() + self.scans.len() + self.fewer.len()
     }
 
-    /// An upper bound of what the txn adds to a batch's encoding, its guards' digests aside.
+    /// An upper bound of the txn's encoded size in a batch, without the shared guards.
     pub(crate) fn bytes_max(&self) -> usize {
         let blobs: usize = self.writes.iter().map(|it| it.blob().map_or(0, <[u8]>::len)).sum();
         TXN_BYTES
@@ -104,18 +106,18 @@ impl TxnBody {
     }
 }
 
-// Upper bounds of encoded sizes: tags and lengths at their longest, plus the fixed fields.
+// Upper bounds of encoded sizes: the fixed fields, plus the longest possible tags and lengths.
 /// A batch without txns: the proposer's index and head.
 pub(crate) const BATCH_BYTES: usize = 64;
 /// A guard: record id, kind and digest.
 pub(crate) const GUARD_BYTES: usize = 48;
 const GUARD_NUMBER_BYTES: usize = 3;
-/// Two record ids.
+/// A write without the blob: two record ids.
 const WRITE_BYTES: usize = 48;
 const TOUCH_BYTES: usize = 28;
 const TXN_BYTES: usize = 128;
 
-/// The checked writes and audit entry that go with a change of Raft's membership.
+/// Validates and encodes the writes and the audit entry that accompany a Raft membership change.
 pub fn member_change(
     writes: &[Write],
     audit: SealedEntry,
@@ -136,7 +138,7 @@ pub fn member_change(
     if bytes > MAX_BATCH_BYTES { Err(BodyError::TooLarge { bytes }) } else { Ok(change) }
 }
 
-/// The counts and lengths that have bounds.
+/// The parts of a txn that have size limits.
 pub(crate) struct Shape<'a> {
     pub(crate) guards: usize,
     pub(crate) writes: usize,
@@ -169,7 +171,7 @@ pub(crate) fn check_shape<'a>(shape: &Shape<'a>) -> Result<Sealed<'a>, BodyError
     Ok(Sealed { entry, commitment: check_sealed(entry)? })
 }
 
-/// An audit entry that can enter the chain.
+/// An encrypted audit entry with valid lengths, ready to be appended to the chain.
 #[derive(Clone, Copy)]
 pub(crate) struct Sealed<'a> {
     pub(crate) entry: &'a SealedEntry,
@@ -203,104 +205,43 @@ pub(crate) fn check_writes<'a>(
     Ok(())
 }
 
-/// Why a txn would be refused as malformed. The proposer is at fault.
+/// The reason why a txn is malformed. The proposer is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum BodyError {
-    /// It depends on too much.
-    #[error("a txn may have {MAX_GUARDS_PER_TXN} guards, not {count}")]
-    TooManyGuards {
-        /// How many it has.
-        count: usize,
-    },
-    /// It changes too much.
-    #[error("a txn may write {MAX_WRITES_PER_TXN} records, not {count}")]
-    TooManyWrites {
-        /// How many it has.
-        count: usize,
-    },
-    /// It notes too many uses.
-    #[error("a txn may note {MAX_TOUCHES_PER_TXN} uses, not {count}")]
-    TooManyTouches {
-        /// How many it has.
-        count: usize,
-    },
-    /// A quota that nothing could ever meet.
-    #[error("no family has fewer than no members, as is asked of {family}")]
-    FewerThanNone {
-        /// Which one.
-        family: Family,
-    },
-    /// One record is too large.
+    #[error("the txn has {count} guards; the limit is {MAX_GUARDS_PER_TXN}")]
+    TooManyGuards { count: usize },
+    #[error("the txn writes {count} records; the limit is {MAX_WRITES_PER_TXN}")]
+    TooManyWrites { count: usize },
+    #[error("the txn has {count} record uses; the limit is {MAX_TOUCHES_PER_TXN}")]
+    TooManyTouches { count: usize },
+    #[error("the quota for {family} is 0 and can never be met")]
+    FewerThanNone { family: Family },
     #[error("the blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
-    BlobTooLarge {
-        /// Whose blob it is.
-        record: RecordId,
-        /// Its length.
-        bytes: usize,
-    },
-    /// Two writes for one record.
-    #[error("a txn writes {record} twice")]
-    WrittenTwice {
-        /// The record.
-        record: RecordId,
-    },
-    /// A record whose parent would be itself.
-    #[error("a txn puts {record} under itself")]
-    UnderItself {
-        /// The record.
-        record: RecordId,
-    },
-    /// Neither none nor 32 bytes.
-    #[error("a token has 32 bytes, not {bytes}")]
-    TokenLength {
-        /// Its length.
-        bytes: usize,
-    },
-    /// Too long to be kept.
-    #[error("an answer may have {MAX_ANSWER} bytes, not {bytes}")]
-    AnswerTooLong {
-        /// Its length.
-        bytes: usize,
-    },
-    /// Nothing to remember the answer by.
-    #[error("an answer is kept under a token, and there is none")]
+    BlobTooLarge { record: RecordId, bytes: usize },
+    #[error("the txn writes {record} twice")]
+    WrittenTwice { record: RecordId },
+    #[error("the txn makes {record} its own parent")]
+    UnderItself { record: RecordId },
+    #[error("the idempotency key has {bytes} bytes instead of 32")]
+    TokenLength { bytes: usize },
+    #[error("the response for retries has {bytes} bytes; the limit is {MAX_ANSWER}")]
+    AnswerTooLong { bytes: usize },
+    #[error("the txn has a response for retries, but no idempotency key")]
     AnswerWithoutToken,
-    /// Nothing happens unaudited.
-    #[error("a txn carries exactly one audit entry")]
+    #[error("the txn has no audit entry")]
     NoAudit,
-    /// The audit entry is out of its bounds.
     #[error(transparent)]
     Audit(#[from] StepError),
-    /// Its encoding fits no batch.
     #[error("the txn may encode to {bytes} bytes, more than the {MAX_BATCH_BYTES} of a batch")]
-    TooLarge {
-        /// Upper bound of its encoding.
-        bytes: usize,
-    },
-    /// The batch has no such guard, or the guard is malformed.
-    #[error("guard {number} of the batch is missing or misshapen")]
-    Guard {
-        /// Position in the batch's list.
-        number: u32,
-    },
-    /// A write that names no record.
-    #[error("write {position} is misshapen")]
-    Write {
-        /// Position in the txn.
-        position: usize,
-    },
-    /// A touch that names no record.
-    #[error("touch {position} is misshapen")]
-    Touch {
-        /// Position in the txn.
-        position: usize,
-    },
-    /// The batch around it is out of bounds.
-    #[error("the batch has {txns} txns and {bytes} bytes")]
-    Batch {
-        /// How many txns.
-        txns: usize,
-        /// Encoded size.
-        bytes: usize,
-    },
+    TooLarge { bytes: usize },
+    #[error("guard {number} of the batch is missing or malformed")]
+    Guard { number: u32 },
+    #[error("write {position} is malformed")]
+    Write { position: usize },
+    #[error("record use {position} is malformed")]
+    Touch { position: usize },
+    /// The batch that contains the txn exceeds a limit.
+    #[error("the batch is too large: {txns} txns and {bytes} bytes")]
+    Batch { txns: usize, bytes: usize },
 }

@@ -1,10 +1,10 @@
-//! A Merkle tree of two levels over what is kept by record id, of which only what changed is hashed
-//! again.
+//! A two-level Merkle tree over a table keyed by record id. Only changed buckets are hashed again.
 //!
-//! Records fall into buckets by kind and the first twelve bits of their id, which is a contiguous
-//! range in order of id. A bucket's hash is over its leaves, the root over the hashes of all buckets
-//! that have any. It is never a sum of independent hashes, whose collisions can be computed. The
-//! leaves themselves stand elsewhere: whoever asks for a root says how a bucket's are written.
+//! A bucket is a contiguous range of ids: the records that share the kind and the first twelve bits
+//! of the id. A bucket hash covers the bucket's leaves, and the root covers the hashes of all
+//! non-empty buckets. A sum of independent hashes would not do, because an attacker can compute
+//! collisions. The tree stores no leaves: callers pass a function that encodes the leaves of a
+//! bucket.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::RangeInclusive;
@@ -13,30 +13,29 @@ use conclave_crypto::sha256;
 
 use crate::{Kind, RecordId};
 
-/// The records of one bucket.
+/// The record ids of a bucket.
 pub(crate) type Ids = RangeInclusive<RecordId>;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Tree {
     bucket_tag: &'static str,
     root_tag: &'static str,
-    /// Hashes of all buckets that are not empty, as of when they last were not dirty.
+    /// Cached hashes of the non-empty buckets. The hash of a dirty bucket is out of date.
     hashes: BTreeMap<Bucket, [u8; 32]>,
     dirty: BTreeSet<Bucket>,
 }
 
 impl Tree {
-    /// The tags keep what is hashed here apart from everything else that is.
+    /// Creates an empty tree. The tags provide domain separation for the hashes.
     pub(crate) const fn new(bucket_tag: &'static str, root_tag: &'static str) -> Tree {
         Tree { bucket_tag, root_tag, hashes: BTreeMap::new(), dirty: BTreeSet::new() }
     }
 
-    /// What is kept of this record has changed.
     pub(crate) fn changed(&mut self, id: &RecordId) {
         self.dirty.insert(Bucket::of(id));
     }
 
-    /// The root; remembers the hashes of the buckets that had changed.
+    /// Computes the root and caches the hashes of the dirty buckets.
     pub(crate) fn root(&mut self, leaves: impl Fn(Ids) -> Vec<u8>) -> [u8; 32] {
         for bucket in std::mem::take(&mut self.dirty) {
             match self.hash(bucket, &leaves) {
@@ -52,7 +51,7 @@ impl Tree {
         sha256(&[self.root_tag.as_bytes(), &bytes])
     }
 
-    /// The same without remembering.
+    /// Computes the root without updating the cache.
     pub(crate) fn peek_root(&self, leaves: impl Fn(Ids) -> Vec<u8>) -> [u8; 32] {
         self.clone().root(leaves)
     }
@@ -62,7 +61,8 @@ impl Tree {
         (!bytes.is_empty()).then(|| sha256(&[self.bucket_tag.as_bytes(), &bytes]))
     }
 
-    /// The bucket of each of `ids` is hashed or waits to be, and every clean hash is the bucket's.
+    /// Asserts that the bucket of every id is cached or dirty, and that clean buckets have correct
+    /// hashes.
     pub(crate) fn validate<'a>(
         &self,
         ids: impl Iterator<Item = &'a RecordId>,
@@ -78,7 +78,7 @@ impl Tree {
     }
 }
 
-/// Kind byte, then the first twelve bits of the id.
+/// A bucket number: the kind byte, then the first twelve bits of the id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Bucket(u32);
 
@@ -104,7 +104,7 @@ impl Bucket {
 mod tests {
     use super::*;
 
-    /// A bucket is a range, so that hashing it reads neither too much nor too little.
+    /// Hashing a bucket reads its id range, so the range must contain exactly the bucket's records.
     #[test]
     fn a_bucket_is_the_range_of_the_records_in_it() {
         let ids = [[0; 16], [0xff; 16], [0x12; 16], {

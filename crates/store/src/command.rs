@@ -1,9 +1,13 @@
-//! Reads a replicated command into checked types, before anything is changed by it.
+//! Parses a replicated command into checked types before the state changes.
 //!
-//! Three ways to be wrong, kept apart: a txn that is misshapen is refused, alone, the same on every
-//! replica; a registration that is misshapen has no effect; what this version does not understand
-//! is [`Fatal`], because another version may, and skipping it would part the replicas for ever.
-//! A leader calls [`check_command`] before it appends, so that nothing fatal enters the log.
+//! Invalid input is handled in three ways:
+//!
+//! - A malformed txn is rejected on every replica. The rest of the batch is applied.
+//! - A malformed session registration has no effect.
+//! - An unknown operation or record kind is [`Fatal`]. A newer version may understand the command,
+//!   so skipping it would make the replicas diverge permanently.
+//!
+//! The leader calls [`check_command`] before appending, so fatal commands stay out of the log.
 
 use conclave_proto::store as proto;
 use prost::Message;
@@ -14,50 +18,40 @@ use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
 use crate::write::{OpRef, Touch, WriteRef};
 use crate::{BodyError, FEATURE_LEVEL, Family, GuardDigest, RecordId, RecordIdError, TxnId};
 
-/// The node must stop: applying this would part it from the others.
+/// An error that stops the node, because applying the log entry would make the replica diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Fatal {
-    /// A newer version wrote this.
     #[error(
         "the log needs feature level {needed}, this version supports {FEATURE_LEVEL}; upgrade this node"
     )]
-    FeatureLevel {
-        /// What the command names.
-        needed: u32,
-    },
-    /// A command whose operation this version does not know.
-    #[error("the log holds an operation unknown to this version; upgrade this node")]
+    FeatureLevel { needed: u32 },
+    #[error("the Raft log contains an operation unknown to this version; upgrade this node")]
     UnknownOperation,
-    /// A write whose operation this version does not know.
-    #[error("the log holds a kind of write unknown to this version; upgrade this node")]
+    #[error("the Raft log contains a kind of write unknown to this version; upgrade this node")]
     UnknownWrite,
-    /// A record of a kind this version does not know.
-    #[error("the log holds records of kind {kind}, unknown to this version; upgrade this node")]
-    UnknownKind {
-        /// Its byte.
-        kind: u8,
-    },
-    /// The records of a membership change cannot be written, yet the change itself is in the log.
-    #[error("the log holds a misshapen membership change")]
+    #[error(
+        "the Raft log contains records of kind {kind}, unknown to this version; upgrade this node"
+    )]
+    UnknownKind { kind: u8 },
+    /// Raft's membership has changed, but the accompanying records cannot be written.
+    #[error("the Raft log contains a malformed membership change")]
     MemberChange(#[source] BodyError),
     /// The replica skipped or repeated a log entry.
-    #[error("log entry {index} follows {applied}: the replica lost its place; rebuild this node")]
-    OutOfOrder {
-        /// What was given.
-        index: u64,
-        /// The last entry applied.
-        applied: u64,
-    },
+    #[error(
+        "cannot apply Raft log entry {index} out of order, after entry {applied}; replace this node with `conclave node replace`"
+    )]
+    OutOfOrder { index: u64, applied: u64 },
 }
 
-/// Whether `command` may enter the log. Does not tell whether its txns will commit.
+/// Checks that `command` may enter the log. The txns may still conflict or be rejected.
 pub fn check_command(command: &proto::Command) -> Result<(), Fatal> {
     parse(command).map(|_| ())
 }
 
 pub(crate) enum Op<'a> {
     Batch(Vec<Txn<'a>>),
-    /// `None`: the nonce or the id is misshapen, and nothing is registered.
+    /// The Raft id and nonce of a new session. `None` if either is malformed.
     Register(Option<(u64, [u8; 16])>),
     Checkpoint,
     MemberChange {
@@ -113,7 +107,7 @@ fn parse_batch(batch: &proto::Batch) -> Result<Vec<Txn<'_>>, Fatal> {
     batch.txns.iter().map(parse_one).collect()
 }
 
-/// `None`: misshapen, which refuses the txns that name it.
+/// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
 fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
     use proto::guard::Family as Wire;
     let Some(on_family) = &guard.family else {
@@ -134,7 +128,7 @@ fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
     })
 }
 
-/// `None`: of another length than 16 bytes or none.
+/// Returns `Some(None)` for an empty field, and `None` if the length is otherwise not 16 bytes.
 fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
     match bytes {
         [] => Some(None),
@@ -142,7 +136,7 @@ fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
     }
 }
 
-/// `None`: absent, or its parent has another length than 17 bytes.
+/// Returns `None` if the message is absent or the parent id has the wrong length.
 fn parse_family(family: Option<&proto::Family>) -> Result<Option<Family>, Fatal> {
     let Some(family) = family else { return Ok(None) };
     unless_unknown(Family::parse(family))
@@ -150,7 +144,7 @@ fn parse_family(family: Option<&proto::Family>) -> Result<Option<Family>, Fatal>
 
 fn parse_txn<'a>(txn: &'a proto::Txn, guards: &[Option<Guard>]) -> Result<Content<'a>, Fault> {
     let (writes, touches) = (parse_writes(&txn.writes), parse_touches(&txn.touches));
-    // Both are looked at before either is refused, so that what is unknown is never passed over.
+    // A fatal error takes precedence: a malformed write must not hide an unknown record kind.
     let (writes, touches) = match (writes, touches) {
         (Err(Fault::Fatal(fatal)), _) | (_, Err(Fault::Fatal(fatal))) => return Err(fatal.into()),
         (writes, touches) => (writes?, touches?),
@@ -203,7 +197,7 @@ fn parse_member_change(change: &proto::MemberChange) -> Result<Op<'_>, Fatal> {
     })
 }
 
-/// Looks at every write before it refuses any, so that what is unknown is never passed over.
+/// Continues after a malformed write, because a later write may cause a fatal error.
 fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
     use proto::write::Op as Wire;
     let mut parsed = Vec::with_capacity(writes.len());
@@ -227,7 +221,7 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
     malformed.map_or(Ok(parsed), |error| Err(error.into()))
 }
 
-/// Looks at every touch before it refuses any, as with writes.
+/// Continues after a malformed use, because a later use may cause a fatal error.
 fn parse_touches(touches: &[proto::Touch]) -> Result<Vec<Touch>, Fault> {
     let mut parsed = Vec::with_capacity(touches.len());
     let mut malformed = None;
@@ -240,7 +234,7 @@ fn parse_touches(touches: &[proto::Touch]) -> Result<Vec<Touch>, Fault> {
     malformed.map_or(Ok(parsed), |error| Err(error.into()))
 }
 
-/// `None`: not 17 bytes.
+/// Returns `None` if the id has the wrong length.
 fn parse_record(bytes: &[u8]) -> Result<Option<RecordId>, Fatal> {
     unless_unknown(RecordId::parse(bytes))
 }

@@ -1,4 +1,4 @@
-//! Digests of blobs: the whole one that a blob is checked against, and the short one in a guard.
+//! Blob digests: the full digest for integrity checks, and the truncated digest for guards.
 
 use std::fmt;
 
@@ -9,12 +9,12 @@ use conclave_crypto::sha256;
 pub struct BlobDigest(pub [u8; 32]);
 
 impl BlobDigest {
-    /// The digest of `blob`.
+    /// Hashes `blob`.
     pub fn of(blob: &[u8]) -> BlobDigest {
         BlobDigest(sha256(&[blob]))
     }
 
-    /// Its first 16 bytes.
+    /// Truncates the digest for use in a guard.
     pub fn guard(&self) -> GuardDigest {
         let mut guard = [0; GuardDigest::LEN];
         guard.copy_from_slice(&self.0[..GuardDigest::LEN]);
@@ -22,7 +22,7 @@ impl BlobDigest {
     }
 }
 
-/// A [`BlobDigest`] truncated to 16 bytes, as guards carry it.
+/// The digest in a guard: a [`BlobDigest`] truncated to 16 bytes, or the digest of a child set.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct GuardDigest(pub [u8; GuardDigest::LEN]);
 
@@ -30,17 +30,17 @@ impl GuardDigest {
     /// Length in bytes.
     pub const LEN: usize = 16;
 
-    /// Reads exactly 16 bytes.
+    /// Parses exactly 16 bytes.
     pub fn parse(bytes: &[u8]) -> Result<GuardDigest, LengthError> {
         bytes.try_into().map(GuardDigest).map_err(|_| LengthError { length: bytes.len() })
     }
 }
 
-/// A guard digest of a length other than 16.
+/// A guard digest has the wrong length.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a guard digest has 16 bytes, not {length}")]
+#[error("the guard digest has {length} bytes instead of 16")]
 pub struct LengthError {
-    /// How many there were.
+    /// The actual length, in bytes.
     pub length: usize,
 }
 

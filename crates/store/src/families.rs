@@ -1,12 +1,12 @@
-//! Which records are under which parent: the sets that a txn can be guarded on as a whole.
+//! The parent-child relation between records, so that a txn can guard a whole set of records.
 //!
-//! A family is the records of one kind under one parent, as the aliases of a key are. Beside its
-//! members each has a *chain*, a digest over the changes of its membership in order of commit: it
-//! tells whether the set still is what somebody listed, whatever became of the members' blobs. A
-//! family without members has no chain and is forgotten, so one that fills again starts anew.
+//! A *child set* is all records of a kind under a parent, such as the aliases of a key. The *set
+//! digest* is a hash chain over the additions and removals, in commit order. An unchanged digest
+//! proves that a listing is still current; the children's blobs do not affect the digest. An empty
+//! set is dropped, so the hash chain restarts with the next child.
 //!
-//! A parent is but a name here. Nothing checks that there is such a record, and a record that is
-//! deleted leaves those under it where they are: the service guards what it wants to hold.
+//! A parent is only an id. The store does not check that the parent exists, and deleting a parent
+//! leaves the children in place. The KMS layer enforces such rules with guards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -17,15 +17,15 @@ use crate::buckets::{Ids, Tree};
 use crate::{GuardDigest, Kind, RecordId};
 
 const LINK_TAG: &[u8] = b"conclave/store/chain/v1";
-/// What the first link of a chain follows.
+/// The set digest before the first child is added.
 const START: GuardDigest = GuardDigest([0; GuardDigest::LEN]);
 
-/// The records of one kind under one parent.
+/// Identifies all records of a kind under a parent, such as the aliases of a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Family {
-    /// What they are under.
+    /// The parent, which need not exist.
     pub parent: RecordId,
-    /// What they are.
+    /// The kind of the children.
     pub kind: Kind,
 }
 
@@ -48,18 +48,18 @@ impl fmt::Debug for Family {
     }
 }
 
-/// All families, each way round.
+/// All child sets, indexed both by child and by parent.
 #[derive(Clone, Debug)]
 pub(crate) struct Families {
     parents: BTreeMap<RecordId, RecordId>,
-    /// Parent, then member.
+    /// Pairs of parent and child.
     members: BTreeSet<(RecordId, RecordId)>,
     chains: BTreeMap<Family, Chain>,
     parents_tree: Tree,
     chains_tree: Tree,
 }
 
-/// Of a family that has members.
+/// The size and digest of a non-empty child set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Chain {
     pub(crate) members: u32,
@@ -90,7 +90,7 @@ impl Families {
         self.chains.get(family).copied()
     }
 
-    /// In order of parent and kind.
+    /// All non-empty sets, ordered by parent and kind.
     pub(crate) fn chains(&self) -> impl Iterator<Item = (&Family, &Chain)> {
         self.chains.iter()
     }
@@ -99,7 +99,7 @@ impl Families {
         self.chains.len()
     }
 
-    /// At most `limit` members after `after`, in order of id.
+    /// Lists up to `limit` children with ids greater than `after`, in id order.
     pub(crate) fn list(
         &self,
         family: &Family,
@@ -112,7 +112,7 @@ impl Families {
         range.take(limit).map(|(_, member)| *member).collect()
     }
 
-    /// Puts a record under a parent, out of wherever it was.
+    /// Moves `child` under `parent`.
     pub(crate) fn put(&mut self, member: RecordId, parent: RecordId) {
         if self.parents.get(&member) == Some(&parent) {
             return;
@@ -128,7 +128,7 @@ impl Families {
         self.chains_tree.changed(&parent);
     }
 
-    /// Takes a record out of its family, if it is in one.
+    /// Detaches `child` from its parent, if any.
     pub(crate) fn remove(&mut self, member: &RecordId) {
         let Some(parent) = self.parents.remove(member) else { return };
         self.members.remove(&(parent, *member));
@@ -144,7 +144,7 @@ impl Families {
         self.chains_tree.changed(&parent);
     }
 
-    /// Sets the digest that a family's history led to; false if it has no members.
+    /// Sets the digest of a set from a snapshot. Returns false if the set is empty.
     pub(crate) fn restore_chain(&mut self, family: &Family, digest: GuardDigest) -> bool {
         let Some(chain) = self.chains.get_mut(family) else { return false };
         chain.digest = digest;
@@ -152,7 +152,8 @@ impl Families {
         true
     }
 
-    /// Over who is under whom, and over the chains; remembers what had changed.
+    /// Computes the Merkle roots of the parent links and of the set summaries, and updates the
+    /// caches.
     pub(crate) fn roots(&mut self) -> [[u8; 32]; 2] {
         let (parents, chains) = (&self.parents, &self.chains);
         [
@@ -161,7 +162,7 @@ impl Families {
         ]
     }
 
-    /// The same without remembering.
+    /// Computes both roots without updating the caches.
     pub(crate) fn peek_roots(&self) -> [[u8; 32]; 2] {
         [
             self.parents_tree.peek_root(|ids| parent_leaves(&self.parents, ids)),
@@ -236,7 +237,7 @@ mod tests {
         families.chain(&GRANTS).map(|chain| chain.digest)
     }
 
-    /// The chain tells every change of the set since it last was empty, and nothing else.
+    /// The digest reflects exactly the additions and removals since the set was last empty.
     #[test]
     fn a_chain_is_the_history_of_its_set() {
         let mut families = Families::default();
@@ -246,7 +247,7 @@ mod tests {
         families.put(grant(1), PARENT);
         assert_eq!(digest(&families), one, "it is under this parent already");
         families.put(RecordId::singleton(Kind::Alias), PARENT);
-        assert_eq!(digest(&families), one, "another family of the same parent");
+        assert_eq!(digest(&families), one, "another set of the same parent");
         families.put(grant(2), PARENT);
         let both = digest(&families);
         families.remove(&grant(2));
@@ -254,7 +255,7 @@ mod tests {
         families.put(grant(2), PARENT);
         let back = digest(&families);
         let all = BTreeSet::from([one, both, left, back].map(Option::unwrap));
-        assert_eq!(all.len(), 4, "one who left and came back is no reason to forget");
+        assert_eq!(all.len(), 4, "removing and adding a child again changes the digest");
         families.put(grant(1), RecordId::singleton(Kind::Domain));
         families.put(grant(2), RecordId::singleton(Kind::Domain));
         assert_eq!(digest(&families), None);

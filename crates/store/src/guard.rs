@@ -1,4 +1,4 @@
-//! What a decision rests on, as apply checks it.
+//! Guards: the preconditions of a txn, evaluated when the txn is applied.
 
 use std::fmt;
 
@@ -7,14 +7,14 @@ use conclave_proto::store::guard::Family as Wire;
 
 use crate::{Family, GuardDigest, Kind, RecordId, RecordIdError};
 
-/// A condition of a txn.
+/// A precondition of a txn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Guard {
-    /// The record has this digest; `None`: it is absent.
+    /// The record has the given digest. `None`: the record is absent.
     Record(RecordId, Option<GuardDigest>),
-    /// The family has had exactly these changes; `None`: it has no members.
+    /// The child set has the given digest. `None`: the set is empty.
     Scan(Family, Option<GuardDigest>),
-    /// The family has fewer members than this.
+    /// The child set has fewer children than the quota.
     Fewer(Family, u32),
 }
 
@@ -48,14 +48,14 @@ impl Guard {
     }
 }
 
-/// What the guard was on that failed.
+/// The guard that caused a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Guarded {
-    /// This record is another by now, or absent, or there.
+    /// The record was changed, created or deleted.
     Record(RecordId),
-    /// This family has other members by now, or had others in between.
+    /// A child was added or removed, even if only temporarily.
     Scan(Family),
-    /// This family has as many members as its quota allows.
+    /// The child set has reached its quota.
     Fewer(Family),
 }
 
@@ -63,7 +63,7 @@ impl fmt::Display for Guarded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Guarded::Record(record) => write!(f, "record {record}"),
-            Guarded::Scan(family) => write!(f, "the members of {family}"),
+            Guarded::Scan(family) => write!(f, "the set of {family}"),
             Guarded::Fewer(family) => write!(f, "the number of {family}"),
         }
     }
@@ -74,10 +74,10 @@ impl Family {
         proto::Family { parent: self.parent.to_bytes().to_vec(), kind: self.kind.byte().into() }
     }
 
-    /// Reads a message of [`Family::to_proto`].
+    /// The inverse of [`Self::to_proto`].
     pub(crate) fn parse(message: &proto::Family) -> Result<Family, RecordIdError> {
         let parent = RecordId::parse(&message.parent)?;
-        // Kinds are bytes: what is none is as far from being known as any.
+        // A kind is a single byte, so a larger number is reported as an unknown kind.
         let byte = u8::try_from(message.kind).unwrap_or(u8::MAX);
         let kind = Kind::from_byte(byte).ok_or(RecordIdError::UnknownKind { kind: byte })?;
         Ok(Family { parent, kind })

@@ -1,10 +1,10 @@
-//! The small named numbers and identifiers of the store.
+//! Identifiers of records, child sets and txns, and newtypes for time and log positions.
 
 use std::fmt;
 use std::ops::Bound;
 
-/// What a record is. Kinds below 32 are public: they stand in clear under fixed ids, and sealed
-/// nodes read them. The blobs of all others are sealed by their proposer.
+/// The type of a record. Kinds below 32 are public: stored unencrypted under fixed ids, so that
+/// sealed nodes can read them. The proposer encrypts the blobs of the remaining kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Kind {
@@ -20,34 +20,34 @@ pub enum Kind {
     ShareCounter = 5,
     /// A generation of the operator key.
     OperatorKey = 6,
-    /// Wraps of the domain keys under the root key.
+    /// The domain keys, wrapped under the root key.
     DomainKeys = 7,
     /// Public halves of the root, intake and audit keys.
     PublicKeys = 8,
-    /// The key that record ids of names are derived under.
+    /// The key for deriving record ids from names.
     IndexKey = 32,
-    /// A numbered key that audit entries are sealed under.
+    /// A numbered key that encrypts audit entries.
     AuditKey = 34,
-    /// The private half of the key that audit checkpoints are signed with.
+    /// The private key that signs audit checkpoints.
     AuditSigningKey = 35,
-    /// A key of the service, with its backing keys.
+    /// A KMS key with its backing keys.
     Key = 64,
     /// An alias of a key.
     Alias = 65,
     /// A principal and its policies.
     Principal = 66,
-    /// The policy of a key, under it.
+    /// A key policy, a child of the key.
     KeyPolicy = 67,
-    /// A grant, under its key.
+    /// A grant, a child of the key.
     Grant = 68,
-    /// Something that is to happen at a time: see [`RecordId::due`].
+    /// An action that runs at a given time: see [`RecordId::scheduled`].
     Due = 69,
-    /// What is left of something that was destroyed.
+    /// The marker that remains after an object is destroyed.
     Tombstone = 70,
 }
 
 impl Kind {
-    /// Every kind, in order of its byte.
+    /// All kinds, in ascending order.
     pub const ALL: [Kind; 18] = [
         Kind::Domain,
         Kind::Members,
@@ -69,22 +69,23 @@ impl Kind {
         Kind::Tombstone,
     ];
 
-    /// Whether records of this kind stand in clear.
+    /// Whether records of this kind are stored unencrypted.
     pub const fn is_public(self) -> bool {
         self.byte() < 32
     }
 
-    /// The kind's byte, first of a record id.
+    /// The first byte of an encoded record id.
     pub const fn byte(self) -> u8 {
         self as u8
     }
 
-    /// The kind of a byte; `None` if this version does not know it.
+    /// Returns `None` for a kind that is unknown to this version.
     pub fn from_byte(byte: u8) -> Option<Kind> {
         Kind::ALL.into_iter().find(|kind| kind.byte() == byte)
     }
 
-    /// The ids of this kind that come after `after`, of whatever kind that is; `None`: there are none.
+    /// The range of this kind's ids greater than `after`, which may be of any kind. `None` if the
+    /// range is empty.
     pub(crate) fn ids_after(
         self,
         after: Option<&RecordId>,
@@ -99,7 +100,7 @@ impl Kind {
     }
 }
 
-/// Names one record: its kind and 16 bytes. Ordered as its 17 bytes are.
+/// The id of a record: the kind and 16 bytes. Ids sort like their 17-byte encoding.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RecordId {
     kind: Kind,
@@ -110,25 +111,25 @@ impl RecordId {
     /// Length of an encoded record id.
     pub const LEN: usize = 17;
 
-    /// A record of `kind` under `id`.
+    /// Creates an id from its parts.
     pub const fn new(kind: Kind, id: [u8; 16]) -> RecordId {
         RecordId { kind, id }
     }
 
-    /// The one record of its kind: sixteen zero bytes.
+    /// The id of the only record of `kind`: sixteen zero bytes.
     pub const fn singleton(kind: Kind) -> RecordId {
         RecordId { kind, id: [0; 16] }
     }
 
-    /// A record known by a number, big-endian in the last eight bytes.
+    /// The id of a numbered record. The last eight bytes hold the number, big-endian.
     pub fn numbered(kind: Kind, number: u64) -> RecordId {
         let mut id = [0; 16];
         id[8..].copy_from_slice(&number.to_be_bytes());
         RecordId { kind, id }
     }
 
-    /// Something due at a time, told from what else is due then by `what`. Of all records of kind
-    /// [`Kind::Due`] the first in order of id is the first that is due.
+    /// The id of an action scheduled for `at`. Ids sort by time, so the first record is due first.
+    /// `suffix` distinguishes actions with equal times.
     pub fn due(at: TimeMs, what: [u8; 8]) -> RecordId {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&at.0.to_be_bytes());
@@ -136,13 +137,13 @@ impl RecordId {
         RecordId { kind: Kind::Due, id }
     }
 
-    /// The time of a [`RecordId::due`] record; `None` for any other kind.
+    /// The time of a [`RecordId::scheduled`] record. `None` for other kinds.
     pub fn due_at(&self) -> Option<TimeMs> {
         let at = self.id.first_chunk().filter(|_| self.kind == Kind::Due)?;
         Some(TimeMs(u64::from_be_bytes(*at)))
     }
 
-    /// Reads kind byte ‖ id.
+    /// Parses kind byte ‖ id.
     pub fn parse(bytes: &[u8]) -> Result<RecordId, RecordIdError> {
         let (&kind, id) = bytes.split_first().ok_or(RecordIdError::Length { length: 0 })?;
         let id = id.try_into().map_err(|_| RecordIdError::Length { length: bytes.len() })?;
@@ -150,7 +151,7 @@ impl RecordId {
         Ok(RecordId { kind, id })
     }
 
-    /// What the record is.
+    /// The type of the record.
     pub const fn kind(&self) -> Kind {
         self.kind
     }
@@ -160,13 +161,13 @@ impl RecordId {
         &self.id
     }
 
-    /// The number of a [`RecordId::numbered`] record; `None` if it cannot be one.
+    /// The number of a [`RecordId::numbered`] record. `None` unless the first eight bytes are zero.
     pub fn number(&self) -> Option<u64> {
         let number = u128::from_be_bytes(self.id);
         u64::try_from(number).ok()
     }
 
-    /// Kind byte ‖ id.
+    /// Encodes the id as kind byte ‖ id.
     pub fn to_bytes(self) -> [u8; RecordId::LEN] {
         let mut bytes = [0; RecordId::LEN];
         bytes[0] = self.kind.byte();
@@ -188,21 +189,15 @@ impl fmt::Debug for RecordId {
     }
 }
 
-/// Bytes that are not a record id.
+/// An error from parsing a record id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum RecordIdError {
-    /// Whoever sent this is at fault.
-    #[error("a record id has 17 bytes, not {length}")]
-    Length {
-        /// How many there were.
-        length: usize,
-    },
-    /// This version is too old for what it reads.
+    /// The sender is at fault.
+    #[error("the record id has {length} bytes instead of 17")]
+    Length { length: usize },
     #[error("record kind {kind} is unknown to this version; upgrade this node")]
-    UnknownKind {
-        /// The byte that names no kind here.
-        kind: u8,
-    },
+    UnknownKind { kind: u8 },
 }
 
 /// Milliseconds since the Unix epoch.
@@ -219,12 +214,12 @@ impl fmt::Display for LogIndex {
     }
 }
 
-/// Where a txn took effect: a Raft log entry, and the txn's position within its batch.
+/// The position at which a txn committed: a Raft log entry, and an offset in the entry's batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
-    /// The log entry.
+    /// The log entry that contains the batch.
     pub log_index: LogIndex,
-    /// Counted from 0 within it.
+    /// The offset in the batch, from 0.
     pub position: u32,
 }
 
@@ -234,12 +229,12 @@ impl fmt::Display for Revision {
     }
 }
 
-/// Names one txn for ever: a writer uses each of its sequence numbers once.
+/// The unique id of a txn. A session never reuses a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
-    /// Index of the log entry that registered the writer.
+    /// The session id: the index of the log entry that registered the session.
     pub writer: u64,
-    /// From 1.
+    /// The number of the txn in the session, from 1.
     pub sequence: u64,
 }
 
@@ -267,7 +262,7 @@ mod tests {
         assert_eq!(ids[4].to_string(), "Alias/00000000000000000000000000000000");
     }
 
-    /// What is due first comes first, which is what the kind is for.
+    /// The next due action is found by listing the first record.
     #[test]
     fn due_records_sort_by_time() {
         let due = |at, what| RecordId::due(TimeMs(at), [what; 8]);

@@ -1,15 +1,16 @@
-//! The replicated state machine: records and their families, guarded transactions, exactly-once windows, the audit head.
+//! The replicated state machine: records, child sets, guarded transactions (txns), client sessions
+//! and the head of the audit chain.
 //!
-//! A [`State`] is what every replica computes from the same log. [`State::apply`] is deterministic:
-//! it reads no clock, no disk and no randomness, and it iterates over nothing whose order is not
-//! fixed. Blobs are opaque and live outside, in whatever the replica keeps them in; the state holds
-//! each one's digest, so a sealed node applies like any other and a blob that rotted is recognised.
+//! Every replica computes the same [`State`] from the Raft log. [`State::apply`] is deterministic:
+//! no clock, no disk, no randomness, and no iteration in unspecified order. The state holds only
+//! the digest of a record; the replica stores the opaque blob. A sealed node can therefore apply
+//! the log like an open node, and a corrupted blob is detected.
 //!
-//! What this crate does not do: it decrypts nothing, knows no names, reaches no agreement (that is
-//! the replica's work) and decides nothing about keys (that is the service's).
+//! The crate never decrypts and knows no names. Consensus is in `conclave-replica`, and decisions
+//! about keys are in `conclave-kms`.
 //!
-//! Start reading at [`state`]; then [`command`] (what is refused, and what stops a node), and
-//! [`snapshot`] with [`restore`].
+//! Start reading at [`state`]. Then see [`TxnBody`] for the content of a txn, [`command`] for
+//! invalid input, and [`snapshot`] with [`restore`].
 
 pub mod batch;
 pub mod body;

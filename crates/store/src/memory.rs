@@ -1,7 +1,7 @@
-//! A [`State`] with its blobs in memory: for tests and simulation of what stands above the store.
+//! An in-memory store for testing and simulating the layers above.
 //!
-//! It applies the same commands as a replica does, one log entry each, without a cluster. Nothing
-//! is durable. It keeps every audit step, so that a test can read what was audited.
+//! The store applies commands like a replica, but without a cluster or a disk. All chain entries
+//! are kept, so tests can inspect the audit log.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::{
     member_change,
 };
 
-/// The whole store of one imagined node.
+/// A [`State`] together with its blobs and audit chain.
 #[derive(Clone, Debug)]
 pub struct MemoryStore {
     state: State,
@@ -26,7 +26,7 @@ pub struct MemoryStore {
 }
 
 impl MemoryStore {
-    /// An empty domain with one registered writer.
+    /// Creates an empty domain with a registered client session.
     pub fn new(domain_id: [u8; 16]) -> MemoryStore {
         let mut store = MemoryStore {
             state: State::new(domain_id),
@@ -42,12 +42,12 @@ impl MemoryStore {
         store
     }
 
-    /// A store with the content of a snapshot, and the audit steps that lead to the snapshot.
+    /// Creates a store from the content of a snapshot and the chain entries up to the snapshot.
     pub fn restored(state: State, blobs: BTreeMap<RecordId, Arc<[u8]>>, steps: Vec<Step>) -> Self {
         Self { state, blobs, steps, writer: 0, sequence: 0 }
     }
 
-    /// Commits one txn as a batch of its own, stamped `stamp_ms`.
+    /// Applies a batch with a single txn and the timestamp `stamp_ms`.
     pub fn commit(&mut self, body: TxnBody, stamp_ms: u64) -> Outcome {
         self.sequence += 1;
         let mut batch = BatchBuilder::new();
@@ -61,7 +61,7 @@ impl MemoryStore {
         outcome.map_or(Outcome::Rejected(Rejection::Unspecified), |(_, outcome)| outcome)
     }
 
-    /// Writes records without a guard, with an audit entry that says nothing: to set a stage.
+    /// Writes records without guards and with a dummy audit entry, to set up a test.
     pub fn write(&mut self, writes: Vec<Write>) {
         let audit = SealedEntry { key: 0, commitment: vec![0; 32], sealed: vec![0] };
         let change = member_change(&writes, audit).expect("a test writes within the limits");
@@ -86,12 +86,12 @@ impl MemoryStore {
         &self.state
     }
 
-    /// The state, for its digest.
+    /// Mutable access to the state, as [`State::state_digest`] requires.
     pub fn state_mut(&mut self) -> &mut State {
         &mut self.state
     }
 
-    /// Every step of the audit chain since the store was made.
+    /// The whole audit chain.
     pub fn steps(&self) -> &[Step] {
         &self.steps
     }

@@ -1,4 +1,4 @@
-//! How a txn ended, as a checked type and on the wire.
+//! The outcome of a txn, and its wire encoding.
 
 use std::sync::Arc;
 
@@ -8,31 +8,32 @@ pub use conclave_proto::store::Rejection;
 use crate::limits::MAX_ANSWER;
 use crate::{Family, Guarded, LogIndex, RecordId, Revision, TxnId};
 
-/// How a txn ended. Whoever asks again about the same txn gets the same.
+/// The result of applying a txn. A resent txn gets the original outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It took effect.
+    /// The txn took effect.
     Committed(Revision),
-    /// It had no effect: what it was decided by has changed.
+    /// The txn had no effect, because the decision is out of date.
     Conflict {
-        /// Once this is applied, decide again.
+        /// Decide again after applying this log entry.
         log_index: LogIndex,
-        /// The first guard that failed; `None`: the decision's time was too far from its batch's.
+        /// The first failed guard. `None`: the decision time was too far from the batch's
+        /// timestamp.
         on: Option<Guarded>,
     },
-    /// It had no effect: its token was already taken by a txn that committed.
+    /// The txn had no effect, because an earlier txn committed with the same idempotency key.
     Known {
-        /// Where that one took effect.
+        /// The revision of the earlier txn.
         revision: Revision,
-        /// Its sealed answer.
+        /// The encrypted response of the earlier txn.
         answer: Arc<[u8]>,
     },
-    /// It had no effect and never will.
+    /// The txn had no effect, and resending will not help.
     Rejected(Rejection),
 }
 
 impl Outcome {
-    /// The message that tells `txn`'s proposer.
+    /// Encodes the outcome for the proposer of `txn`.
     pub fn to_proto(&self, txn: TxnId) -> proto::Outcome {
         use proto::outcome::Result;
         let result = match self {
@@ -49,7 +50,7 @@ impl Outcome {
         proto::Outcome { writer: txn.writer, sequence: txn.sequence, result: Some(result) }
     }
 
-    /// Reads a message of [`Outcome::to_proto`].
+    /// The inverse of [`Outcome::to_proto`].
     pub fn from_proto(message: &proto::Outcome) -> Result<(TxnId, Outcome), OutcomeError> {
         use proto::outcome::Result;
         let outcome = match message.result.as_ref().ok_or(OutcomeError::Empty)? {
@@ -116,25 +117,16 @@ impl From<proto::Revision> for Revision {
     }
 }
 
-/// A message that is no outcome. Whoever sent it is at fault.
+/// An error from parsing an outcome. The sender is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum OutcomeError {
-    /// Nothing in it.
     #[error("the outcome is empty")]
     Empty,
-    /// What a conflict was on is no record and no family, or several.
-    #[error("the conflict names something else than one record or family")]
+    #[error("the conflict does not name exactly one valid record or child set")]
     Conflict,
-    /// More than an answer may hold.
-    #[error("the answer has {bytes} bytes, more than {MAX_ANSWER}")]
-    AnswerTooLong {
-        /// Its length.
-        bytes: usize,
-    },
-    /// A code this version does not know.
+    #[error("the stored response has {bytes} bytes, more than {MAX_ANSWER}")]
+    AnswerTooLong { bytes: usize },
     #[error("rejection code {code} is unknown to this version")]
-    UnknownRejection {
-        /// As sent.
-        code: u32,
-    },
+    UnknownRejection { code: u32 },
 }

@@ -1,5 +1,4 @@
-//! Which records there are, by digest, under which parents, last used when, and the state digest over
-//! all of that.
+//! The record table: blob digests, parents and last uses, and the state digest over all three.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +43,7 @@ impl Records {
         self.digests.iter()
     }
 
-    /// At most `limit` records of `kind` after `after`.
+    /// Lists up to `limit` records of `kind` with ids greater than `after`.
     pub(crate) fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
         let Some(range) = kind.ids_after(after) else { return Vec::new() };
         self.digests.range(range).take(limit).map(|(id, _)| *id).collect()
@@ -54,7 +53,7 @@ impl Records {
         &self.families
     }
 
-    /// For restoring chains; whatever else changes families goes through [`Records::put`].
+    /// Only for restoring set digests. Otherwise use [`Records::put`] and [`Records::delete`].
     pub(crate) fn families_mut(&mut self) -> &mut Families {
         &mut self.families
     }
@@ -63,7 +62,7 @@ impl Records {
         self.uses.get(id)
     }
 
-    /// Without a parent it stays where it is.
+    /// Creates or updates a record. If `parent` is `None`, the record keeps its current parent.
     pub(crate) fn put(&mut self, id: RecordId, digest: BlobDigest, parent: Option<RecordId>) {
         self.digests.insert(id, digest);
         self.tree.changed(&id);
@@ -79,15 +78,15 @@ impl Records {
         self.uses.remove(id);
     }
 
-    /// Notes a use, if there is such a record.
+    /// Sets the last use of a record. Ignored if the record does not exist.
     pub(crate) fn touch(&mut self, id: RecordId, last: LastUse) {
-        // What was used before is there, so a use of it costs one look.
+        // A record with a previous use must exist, so repeated uses need only a single lookup.
         if !self.uses.renew(&id, last) && self.digests.contains_key(&id) {
             self.uses.set(id, last);
         }
     }
 
-    /// Digest over everything here; remembers the hashes of what had changed.
+    /// Computes the state digest and updates the hash caches.
     pub(crate) fn digest(&mut self) -> [u8; 32] {
         let digests = &self.digests;
         let records = self.tree.root(|ids| leaves(digests, ids));
@@ -98,7 +97,7 @@ impl Records {
         sha256(&[STATE_TAG, &records, &parents, &chains, &self.uses.root()])
     }
 
-    /// The same without remembering.
+    /// Computes the state digest without updating the caches.
     pub(crate) fn peek_digest(&self) -> [u8; 32] {
         let records = self.tree.peek_root(|ids| leaves(&self.digests, ids));
         if self.is_plain() {
@@ -108,8 +107,8 @@ impl Records {
         sha256(&[STATE_TAG, &records, &parents, &chains, &self.uses.peek_root()])
     }
 
-    /// Whether there are records and nothing else: their root alone is the digest then, as it was
-    /// before there were families and last uses. The tags keep the two apart.
+    /// Whether there are no child sets and no last uses. The state digest is then the root of the
+    /// records alone, as in version 1 of the digest. The tags separate the two versions.
     fn is_plain(&self) -> bool {
         self.families.len() == 0 && self.uses.is_empty()
     }
@@ -119,8 +118,8 @@ impl Records {
         self.families.validate();
         self.uses.validate();
         let known = |id: &RecordId| self.digests.contains_key(id);
-        assert!(self.families.members().all(known), "a record that is not there has a parent");
-        assert!(self.uses.records().all(known), "a record that is not there has a last use");
+        assert!(self.families.members().all(known), "an absent record has a parent");
+        assert!(self.uses.records().all(known), "an absent record has a last use");
     }
 }
 

@@ -1,8 +1,8 @@
-//! Reads a snapshot's items back into a state, trusting none of them.
+//! Restores a state from untrusted snapshot items.
 //!
-//! Order, counts and bounds are checked item by item, and at the end the state digest that follows
-//! from the blobs against the one in the header. That the snapshot is of the right log position is
-//! for Raft to say, and that its audit head is the true one for the next checkpoint.
+//! Order, counts and limits are checked item by item. At the end, the state digest is computed from
+//! the blobs and compared with the header. Two checks happen elsewhere: Raft checks the log
+//! position, and the next checkpoint checks the audit head.
 
 use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD};
 use conclave_audit::{Head, HeadError};
@@ -19,10 +19,10 @@ use crate::{
     RecordIdError, Rejection, Revision, SegmentPosition, State, TimeMs,
 };
 
-/// Most bytes of what the replica keeps in a snapshot's header.
+/// Maximum size of the replica's Raft metadata in a snapshot header, in bytes.
 pub const MAX_RAFT_BYTES: usize = 64 << 10;
 
-/// A snapshot being read.
+/// Builds a [`State`] from the items of a snapshot.
 #[derive(Debug)]
 pub struct Restorer {
     state: State,
@@ -45,12 +45,12 @@ enum Stage {
 }
 
 impl Restorer {
-    /// Expects a snapshot of this domain.
+    /// Creates a restorer that accepts only snapshots of the given domain.
     pub fn new(domain_id: [u8; 16]) -> Restorer {
         Restorer::with_segment_bytes(domain_id, SEGMENT_BYTES)
     }
 
-    /// With audit segments of another size, as [`State::with_segment_bytes`].
+    /// Like [`Restorer::new`], with a custom audit segment size: see [`State::with_segment_bytes`].
     pub fn with_segment_bytes(domain_id: [u8; 16], bytes_max: u64) -> Restorer {
         Restorer {
             state: State::with_segment_bytes(domain_id, bytes_max),
@@ -63,7 +63,7 @@ impl Restorer {
         }
     }
 
-    /// Whose table of tokens is small enough for a test to fill.
+    /// Creates a restorer with an idempotency table small enough for a test to fill.
     #[cfg(test)]
     pub(crate) fn with_token_window(domain_id: [u8; 16], window: usize) -> Restorer {
         let mut restorer = Restorer::new(domain_id);
@@ -71,7 +71,8 @@ impl Restorer {
         restorer
     }
 
-    /// Takes the next item; gives back a record's blob, to be stored. After an error: start over.
+    /// Consumes the next item. For a record, returns the blob for the caller to store. Discard the
+    /// restorer after an error.
     pub fn push(
         &mut self,
         item: SnapshotItem,
@@ -91,23 +92,28 @@ impl Restorer {
         Ok(blob)
     }
 
-    /// The replica's bytes from the header, once that was read.
+    /// The replica's Raft metadata. `None` until the header has been read.
     pub fn raft(&self) -> Option<&[u8]> {
         self.header.as_ref().map(|header| header.raft.as_slice())
     }
 
-    /// The state, if the snapshot was whole and its blobs are those of its state digest.
+    /// Returns the state, if the snapshot is complete and matches its state digest.
     pub fn finish(mut self) -> Result<State, RestoreError> {
         let header = self.header.take().ok_or(RestoreError::Incomplete)?;
         if self.stage != Stage::Complete {
             return Err(RestoreError::Incomplete);
         }
         self.check_count("records", header.records, self.state.records.len() as u64)?;
-        // Each is there once and has members: so many chains leave no family without its own.
-        self.check_count("families", header.families, self.families)?;
-        self.check_count("families", header.families, self.state.records.families().len() as u64)?;
-        self.check_count("writers", header.writers, self.state.writers.len() as u64)?;
-        self.check_count("tokens", header.tokens, self.state.tokens.len() as u64)?;
+        // The restored sets are distinct and non-empty, so equal counts prove that every set got
+        // its digest.
+        self.check_count("child sets", header.families, self.families)?;
+        self.check_count(
+            "child sets",
+            header.families,
+            self.state.records.families().len() as u64,
+        )?;
+        self.check_count("sessions", header.writers, self.state.writers.len() as u64)?;
+        self.check_count("idempotency keys", header.tokens, self.state.tokens.len() as u64)?;
         if header.state_digest != self.state.state_digest() {
             return Err(RestoreError::StateDigest);
         }
@@ -118,9 +124,9 @@ impl Restorer {
         let (needs, name, next) = match item {
             Item::Header(_) => (Stage::Header, "header", Stage::Records),
             Item::Record(_) => (Stage::Records, "record", Stage::Records),
-            Item::Family(_) => (Stage::Families, "family", Stage::Families),
-            Item::Writer(_) => (Stage::Writers, "writer", Stage::Writers),
-            Item::Token(_) => (Stage::Tokens, "token", Stage::Tokens),
+            Item::Family(_) => (Stage::Families, "child set", Stage::Families),
+            Item::Writer(_) => (Stage::Writers, "session", Stage::Writers),
+            Item::Token(_) => (Stage::Tokens, "idempotency key", Stage::Tokens),
             Item::Trailer(_) => (Stage::Tokens, "trailer", Stage::Complete),
         };
         let begun = self.stage != Stage::Header;
@@ -147,12 +153,12 @@ impl Restorer {
         }
         within(header.feature_level >= 1, "feature_level")?;
         within(header.state_digest.len() == 32, "state_digest")?;
-        within(header.writers <= MAX_WRITERS as u64, "writers")?;
+        within(header.writers <= MAX_WRITERS as u64, "session count")?;
         let token_window = self.state.tokens.window() as u64;
-        within(header.tokens <= token_window, "tokens")?;
-        // Only a full table forgets, and it stays full.
+        within(header.tokens <= token_window, "idempotency key count")?;
+        // Only a full table evicts keys, and a full table stays full.
         let forgets = header.token_horizon_ms.is_some();
-        within(!forgets || header.tokens == token_window, "token_horizon_ms")?;
+        within(!forgets || header.tokens == token_window, "idempotency horizon")?;
         within(header.raft.len() <= MAX_RAFT_BYTES, "raft")?;
         let bytes_max = self.state.segment.bytes_max;
         let segment_bytes_max = bytes_max.max((FRAME_OVERHEAD + MAX_PAYLOAD) as u64);
@@ -209,19 +215,20 @@ impl Restorer {
         Ok((id, record.blob))
     }
 
-    /// The members are there already; what only their history tells is here.
+    /// Restores a set digest. The children came with the records, but the digest depends on the
+    /// history of the set.
     fn take_family(&mut self, item: &proto::SnapshotFamily) -> Result<(), RestoreError> {
         let wrong = |what| RestoreError::Family { what };
         let family = item.family.as_ref().ok_or_else(|| wrong("name"))?;
         let family = Family::parse(family)?;
         if self.last_family.is_some_and(|last| family <= last) {
-            return Err(RestoreError::Order { item: "family" });
+            return Err(RestoreError::Order { item: "child set" });
         }
         self.last_family = Some(family);
         self.families += 1;
-        let chain = GuardDigest::parse(&item.chain).map_err(|_| wrong("chain"))?;
+        let chain = GuardDigest::parse(&item.chain).map_err(|_| wrong("digest"))?;
         let has_members = self.state.records.families_mut().restore_chain(&family, chain);
-        if has_members { Ok(()) } else { Err(wrong("members")) }
+        if has_members { Ok(()) } else { Err(wrong("number of children")) }
     }
 
     fn take_writer(&mut self, item: &proto::SnapshotWriter) -> Result<(), RestoreError> {
@@ -243,7 +250,7 @@ impl Restorer {
                 return Err(wrong("Raft id"));
             }
             if self.state.writers.len() == MAX_WRITERS {
-                return Err(wrong("number"));
+                return Err(wrong("count"));
             }
             let window = Window::at(item.floor);
             self.state.writers.insert(item.writer, Writer { raft_id: item.raft_id, nonce, window });
@@ -257,7 +264,7 @@ impl Restorer {
         }
         let (marks, rest) = item.marks.as_chunks::<16>();
         if marks.len() != item.outcomes.len() || !rest.is_empty() {
-            return Err(wrong("number of marks"));
+            return Err(wrong("number of fingerprints"));
         }
         for (message, mark) in item.outcomes.iter().zip(marks) {
             let (txn, outcome) = Outcome::from_proto(message).map_err(|_| wrong("outcome"))?;
@@ -291,10 +298,10 @@ impl Restorer {
             return Err(wrong("time"));
         }
         if item.answer.len() > MAX_ANSWER {
-            return Err(wrong("answer"));
+            return Err(wrong("response"));
         }
         if tokens.get(&token).is_some() || tokens.len() == tokens.window() {
-            return Err(wrong("number"));
+            return Err(wrong("count"));
         }
         let answer = item.answer.as_slice().into();
         self.state.tokens.take(token, Taken { revision, time, answer });
@@ -312,7 +319,7 @@ impl Restorer {
     }
 }
 
-/// Whether a window can hold this outcome.
+/// Whether a session can contain `outcome` when the log is applied up to `applied`.
 fn remembered(outcome: &Outcome, applied: LogIndex) -> bool {
     match outcome {
         Outcome::Committed(revision) | Outcome::Known { revision, .. } => {
@@ -323,101 +330,50 @@ fn remembered(outcome: &Outcome, applied: LogIndex) -> bool {
     }
 }
 
-/// Why a snapshot is refused. Take another: from another member, or an older backup.
+/// The reason why a snapshot is refused. Use the snapshot of another member, or an older backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum RestoreError {
-    /// A newer version wrote it.
     #[error("the snapshot has format {found}, this version reads {FORMAT}; upgrade this node")]
-    Format {
-        /// As written.
-        found: u32,
-    },
-    /// The state needs a newer version.
+    Format { found: u32 },
     #[error(
         "the snapshot needs feature level {needed}, this version supports {FEATURE_LEVEL}; upgrade this node"
     )]
-    FeatureLevel {
-        /// As written.
-        needed: u32,
-    },
-    /// A record of a kind this version does not know, or no record id at all.
-    #[error("the snapshot holds something else than a known record")]
+    FeatureLevel { needed: u32 },
+    #[error("the snapshot contains an invalid or unknown record id")]
     Record(#[from] RecordIdError),
-    /// Empty, or of a kind this version does not know.
-    #[error("the snapshot holds an item unknown to this version; upgrade this node")]
+    /// The item is empty or has an unknown type.
+    #[error("the snapshot contains an item unknown to this version; upgrade this node")]
     UnknownItem,
-    /// Not this one.
-    #[error("the snapshot is of another domain; take one of this domain")]
+    #[error("the snapshot belongs to another domain; use a snapshot of this domain")]
     OtherDomain,
-    /// A field of the header is out of bounds.
-    #[error("the snapshot's header is damaged: {field}; take another snapshot")]
-    Header {
-        /// Its name.
-        field: &'static str,
-    },
-    /// The audit head cannot be one.
-    #[error("the snapshot's audit head is damaged; take another snapshot")]
+    #[error("the snapshot's header is damaged: invalid {field}; use another snapshot")]
+    Header { field: &'static str },
+    #[error("the snapshot's audit head is damaged; use another snapshot")]
     Head(#[from] HeadError),
-    /// Items must be in order, each kind after the one before.
-    #[error("the snapshot has a {item} out of order; take another snapshot")]
-    Order {
-        /// What it was.
-        item: &'static str,
-    },
-    /// No replica could have applied this.
+    #[error("the snapshot has an out-of-order {item}; use another snapshot")]
+    Order { item: &'static str },
     #[error("the snapshot's blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
-    BlobTooLarge {
-        /// Whose blob it is.
-        record: RecordId,
-        /// Its length.
-        bytes: usize,
-    },
-    /// No replica could have applied this.
-    #[error("the snapshot has {record} under itself; take another snapshot")]
-    UnderItself {
-        /// Which.
-        record: RecordId,
-    },
-    /// A last use of the future.
-    #[error("the snapshot's last use of {record} is damaged; take another snapshot")]
-    LastUse {
-        /// Of what.
-        record: RecordId,
-    },
-    /// A family's item contradicts itself or the records.
-    #[error("a family of the snapshot is damaged: {what}; take another snapshot")]
-    Family {
-        /// The part at fault.
-        what: &'static str,
-    },
-    /// A writer's item contradicts itself or another.
-    #[error("the snapshot's writer {writer} is damaged: {what}; take another snapshot")]
-    Writer {
-        /// Its id.
-        writer: u64,
-        /// The part at fault.
-        what: &'static str,
-    },
-    /// A token's item contradicts itself or another.
-    #[error("a token of the snapshot is damaged: {what}; take another snapshot")]
-    Token {
-        /// The part at fault.
-        what: &'static str,
-    },
-    /// Some are missing, or there are too many.
-    #[error("the snapshot promises {promised} {what} and has {found}; take another snapshot")]
-    Count {
-        /// Of what.
-        what: &'static str,
-        /// By header or trailer.
-        promised: u64,
-        /// In truth.
-        found: u64,
-    },
-    /// The trailer was not reached.
-    #[error("the snapshot was cut short; take another")]
+    BlobTooLarge { record: RecordId, bytes: usize },
+    #[error("the snapshot makes {record} its own parent; use another snapshot")]
+    UnderItself { record: RecordId },
+    /// The last use is later than the snapshot.
+    #[error("the snapshot's last use of {record} is damaged; use another snapshot")]
+    LastUse { record: RecordId },
+    #[error("a child set in the snapshot is damaged: invalid {what}; use another snapshot")]
+    Family { what: &'static str },
+    #[error(
+        "client session {writer} in the snapshot is damaged: invalid {what}; use another snapshot"
+    )]
+    Writer { writer: u64, what: &'static str },
+    #[error("an idempotency key in the snapshot is damaged: invalid {what}; use another snapshot")]
+    Token { what: &'static str },
+    #[error("the snapshot declares {promised} {what} but contains {found}; use another snapshot")]
+    Count { what: &'static str, promised: u64, found: u64 },
+    /// The trailer is missing.
+    #[error("the snapshot is truncated; use another snapshot")]
     Incomplete,
-    /// Blobs, families, last uses or header were altered.
-    #[error("the snapshot's records are not those of its state digest; take another snapshot")]
+    /// A blob, a child set, a last use or the header was altered.
+    #[error("the snapshot's records do not match its state digest; use another snapshot")]
     StateDigest,
 }

@@ -1,18 +1,18 @@
-//! Where in the audit history's segment files the next step goes. Rolls by bytes, at the same step
-//! on every replica, because it is counted here and not where the files are.
+//! The write position in the segment files of the audit log. The state machine counts the bytes, so
+//! all replicas roll over at the same chain entry.
 
 use crate::limits::SEGMENT_BYTES;
 
-/// The segment being written.
+/// The current segment of the audit log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SegmentPosition {
-    /// Its number, from 1.
+    /// The segment number, from 1.
     pub number: u64,
-    /// Index of its first step.
+    /// The index of the segment's first chain entry.
     pub first: u64,
-    /// Bytes of the frames in it.
+    /// The total size of the segment's frames.
     pub bytes: u64,
-    /// Bytes it may have before the next one begins; the same on every replica.
+    /// The size limit of a segment. Must be equal on all replicas.
     pub bytes_max: u64,
 }
 
@@ -21,7 +21,8 @@ impl SegmentPosition {
         SegmentPosition { number: 1, first: 0, bytes: 0, bytes_max }
     }
 
-    /// Counts a frame of the step at `index`; true if it begins a new segment.
+    /// Accounts for the frame of chain entry `index`. Returns true if the frame starts a new
+    /// segment.
     pub(crate) fn add(&mut self, index: u64, frame_bytes: u64) -> bool {
         let rolls = self.bytes > 0 && self.bytes + frame_bytes > self.bytes_max;
         if rolls {

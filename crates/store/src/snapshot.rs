@@ -1,9 +1,9 @@
-//! Writes the whole state as a stream of items, the same bytes on every replica.
+//! Serializes the state as a stream of items. All replicas produce identical bytes.
 //!
-//! Order: header, records by id with parent and last use, the chains of families, writers by id, tokens
-//! by commit, trailer. A writer whose window is long spans several items in a row, each with its id, Raft id, nonce and floor. The trailer counts
-//! the items before it. [`crate::restore`] reads this back; how items are framed and stored is the
-//! replica's affair.
+//! The order is: header, records by id (with parent and last use), set digests, sessions by id,
+//! idempotency keys in commit order, trailer. A session with many outcomes spans consecutive items,
+//! which repeat the session id, Raft id, nonce and floor. The trailer counts the preceding items.
+//! The replica frames and stores the items, and [`crate::restore`] reads them back.
 
 use conclave_proto::store as proto;
 use conclave_proto::store::SnapshotItem;
@@ -14,12 +14,12 @@ use crate::tokens::{Taken, Token};
 use crate::writers::Writer;
 use crate::{BlobDigest, LastUse, RecordId, State, TxnId};
 
-/// The format written, and the only one so far.
+/// The version of the snapshot format.
 pub const FORMAT: u32 = 1;
 
 impl State {
-    /// The items of a snapshot of this state. `raft` passes through the header; `blobs` gives each
-    /// record's blob as of this state, and is checked against the record's digest.
+    /// Returns the items of a snapshot. `raft` is copied into the header. `blobs` must return a
+    /// record's blob as of this state; the result is checked against the record's digest.
     pub fn snapshot_items<'a, E: 'a>(
         &'a self,
         raft: Vec<u8>,
@@ -116,21 +116,15 @@ fn token_item(token: &Token, taken: &Taken) -> Item {
     })
 }
 
-/// Why a snapshot could not be written. The node's own disk is at fault.
+/// An error from creating a snapshot. The local disk is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum SnapshotError<E> {
-    /// The blob could not be had.
     #[error("the blob of record {record} could not be read for a snapshot")]
-    Blob {
-        /// Whose blob it is.
-        record: RecordId,
-        /// What the reader said.
-        source: E,
-    },
-    /// The blob is not the one that was applied.
-    #[error("the blob of record {record} is damaged on this node's disk; rebuild the node")]
-    Damaged {
-        /// Whose blob it is.
-        record: RecordId,
-    },
+    Blob { record: RecordId, source: E },
+    /// The blob does not match the record's digest.
+    #[error(
+        "the blob of record {record} is damaged on this node's disk; replace the node with `conclave node replace`"
+    )]
+    Damaged { record: RecordId },
 }

@@ -1,10 +1,18 @@
-//! The state every replica computes from the same log, and `apply`, which computes it.
+//! The replicated state, and [`State::apply`], which computes the state from the log.
 //!
-//! A command is read whole before anything changes ([`crate::command`]), so a [`Fatal`] leaves the
-//! state as it was. What a txn goes through, in order: is its writer known, is it new, is it well
-//! shaped, is its token new, is it timely, do its guards hold. Only then does it take effect: its
-//! writes, its touches, one step of the audit chain, its token. However it ended is remembered for its
-//! writer. Guards are checked before the txn's own writes and after those of all txns before it.
+//! A command is parsed completely before the first change ([`crate::command`]), so a [`Fatal`]
+//! error leaves the state intact. A txn must pass these checks, in order:
+//!
+//! 1. The client session exists.
+//! 2. The txn is not a duplicate.
+//! 3. The txn is well-formed.
+//! 4. The idempotency key is new.
+//! 5. The decision time is close to cluster time.
+//! 6. All guards hold. Guards see the writes of all earlier txns, but not the txn's own writes.
+//!
+//! Then the txn commits: the writes and record uses are applied, the audit chain grows by an entry,
+//! and the idempotency key is stored. The session records the outcome of every new txn, committed
+//! or not.
 
 use std::sync::Arc;
 
@@ -29,10 +37,10 @@ use crate::{
     Revision, SegmentPosition, TimeMs, TxnId,
 };
 
-/// The newest commands this version can apply.
+/// The highest feature level of commands that this version can apply.
 pub const FEATURE_LEVEL: u32 = 1;
 
-/// Replicated state, blobs aside.
+/// The replicated state, without the blobs.
 #[derive(Clone, Debug)]
 pub struct State {
     pub(crate) domain_id: [u8; 16],
@@ -46,47 +54,49 @@ pub struct State {
     pub(crate) tokens: Tokens,
 }
 
-/// What applying one command did, for the replica to carry out: blobs to store, steps to append,
-/// proposers to answer.
+/// The effects of a command. The replica stores the blobs, appends the chain entries and responds
+/// to the proposers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Applied {
-    /// One for each txn of a batch, in order.
+    /// The outcome of every txn of a batch, in order.
     pub outcomes: Vec<proto::Outcome>,
-    /// Blobs to store or delete, in order: where a record appears twice, the later one stands.
+    /// Blobs to store or delete (`None`), in order. If a record appears twice, the later write
+    /// wins.
     pub writes: Vec<(RecordId, Option<Arc<[u8]>>)>,
-    /// Steps of the audit chain, each with the number of the segment it belongs to.
+    /// New entries of the audit chain, with their segment numbers.
     pub steps: Vec<(u64, Step)>,
-    /// Whether any of the steps began a new segment.
+    /// Whether a chain entry started a new segment.
     pub rolled: bool,
-    /// Of a checkpoint command.
+    /// The result of a checkpoint command.
     pub checkpoint: Option<CheckpointNote>,
-    /// Of a registration that was accepted.
+    /// The result of a successful session registration.
     pub registered: Option<Registered>,
 }
 
-/// What replicas compare: equal logs must have led to equal notes.
+/// The digests of the state at a checkpoint command. Replicas compare the digests to detect
+/// divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CheckpointNote {
-    /// The checkpoint command's log entry.
+    /// The log index of the command.
     pub index: LogIndex,
-    /// Over all records.
+    /// See [`State::state_digest`].
     pub state_digest: [u8; 32],
-    /// The audit chain's hash after its last step.
+    /// The hash at the head of the audit chain.
     pub head: [u8; 32],
 }
 
-/// A proposer's registration took effect.
+/// A newly registered client session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Registered {
-    /// Names its txns from now on.
+    /// The session id, part of every [`TxnId`] of the session.
     pub writer: u64,
-    /// Whose proposer it is.
+    /// The node that owns the session.
     pub raft_id: u64,
-    /// How it recognises its own.
+    /// The nonce by which the proposer recognizes its own registration.
     pub nonce: [u8; 16],
 }
 
-/// What changes when a txn commits or Raft's membership changes.
+/// The state changes of a committed txn or of a membership change.
 struct Effect<'a> {
     writes: &'a [WriteRef<'a>],
     touches: &'a [Touch],
@@ -94,12 +104,13 @@ struct Effect<'a> {
 }
 
 impl State {
-    /// A domain before its first log entry.
+    /// Creates the state of a domain before the first log entry.
     pub fn new(domain_id: [u8; 16]) -> State {
         State::with_segment_bytes(domain_id, crate::limits::SEGMENT_BYTES)
     }
 
-    /// With audit segments of another size. All replicas of a domain must use the same.
+    /// Like [`State::new`], with a custom audit segment size. The size must be equal on all
+    /// replicas of the domain.
     pub fn with_segment_bytes(domain_id: [u8; 16], bytes_max: u64) -> State {
         State {
             domain_id,
@@ -114,7 +125,8 @@ impl State {
         }
     }
 
-    /// Applies the log entry at `log_index`. On an error nothing has changed, and the node must stop.
+    /// Applies the log entry at `log_index`. After an error, the state is unchanged and the node
+    /// must stop.
     pub fn apply(&mut self, log_index: u64, command: &proto::Command) -> Result<Applied, Fatal> {
         let op = parse(command)?;
         self.advance(log_index)?;
@@ -155,7 +167,7 @@ impl State {
         Ok(applied)
     }
 
-    /// Passes a log entry that holds no command: a blank one or a change of membership.
+    /// Advances past a log entry without a command: a blank entry or a plain membership entry.
     pub fn apply_blank(&mut self, log_index: u64) -> Result<(), Fatal> {
         if (log_index, self.applied) == (0, LogIndex(0)) {
             return Ok(()); // The log's first entry, which forms the cluster.
@@ -163,11 +175,12 @@ impl State {
         self.advance(log_index)
     }
 
-    /// Goes on at a log entry far ahead, with nothing in between: how a state is taken out of a log
-    /// that others may have continued. `log_index` must be one that no log of the domain ever reached.
+    /// Jumps ahead to `log_index` without applying any entries. Detaches a recovered state from a
+    /// log that other nodes may have continued, so `log_index` must be beyond the end of every log
+    /// of the domain.
     ///
     /// # Errors
-    /// [`Fatal::OutOfOrder`] if it is not ahead.
+    /// [`Fatal::OutOfOrder`] unless `log_index` is greater than the applied index.
     pub fn skip_to(&mut self, log_index: u64) -> Result<(), Fatal> {
         if log_index <= self.applied.0 {
             return Err(Fatal::OutOfOrder { index: log_index, applied: self.applied.0 });
@@ -220,7 +233,8 @@ impl State {
         outcome
     }
 
-    /// What keeps a well-shaped new txn from taking effect.
+    /// Checks the idempotency key, decision time and guards of a new, well-formed txn. Returns
+    /// `None` if the txn can commit.
     fn obstacle(&self, txn: &Content<'_>) -> Option<Outcome> {
         if let Some(taken) = txn.token.and_then(|token| self.tokens.get(&token)) {
             let Taken { revision, answer, .. } = taken.clone();
@@ -246,7 +260,7 @@ impl State {
     }
 
     fn take_effect(&mut self, at: Revision, id: TxnId, effect: &Effect<'_>, applied: &mut Applied) {
-        // Whoever could change the domain's account would lock out every principal.
+        // The domain record is write-once: changing the account would lock out every principal.
         let is_fixed = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
         for &WriteRef { record, op } in effect.writes {
             if is_fixed(&record) && self.records.get(&record).is_some() {
@@ -301,94 +315,95 @@ impl State {
         }
     }
 
-    /// Digest over all records, which parents they are under, the families' chains and the last uses;
-    /// only what changed since the last time is hashed again.
+    /// Computes the digest over all records, parent links, set digests and last uses. Only the
+    /// parts changed since the previous call are hashed again.
     pub fn state_digest(&mut self) -> [u8; 32] {
         self.records.digest()
     }
 
-    /// The last log entry applied; 0 if none.
+    /// The index of the last applied log entry, initially 0.
     pub fn applied(&self) -> LogIndex {
         self.applied
     }
 
-    /// The domain whose state this is.
+    /// The id of the domain.
     pub fn domain_id(&self) -> &[u8; 16] {
         &self.domain_id
     }
 
-    /// What commands may need at most; a proposer never exceeds it.
+    /// The highest feature level that proposers may use in commands.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
     }
 
-    /// Cluster time: the highest stamp applied.
+    /// Cluster time: the highest timestamp of the applied commands.
     pub fn time(&self) -> TimeMs {
         self.time
     }
 
-    /// What the token table may have forgotten: every token that committed strictly after this
-    /// cluster time, in milliseconds, is still known. `None`: none was ever forgotten.
+    /// The commit time of the newest evicted idempotency key, in milliseconds of cluster time. All
+    /// keys committed strictly later are still known. `None` before the first eviction.
     pub fn token_horizon_ms(&self) -> Option<u64> {
         self.tokens.horizon().map(|time| time.0)
     }
 
-    /// The audit chain after its last step.
+    /// The head of the audit chain.
     pub fn head(&self) -> &Head {
         &self.head
     }
 
-    /// Where the next audit step goes, unless it rolls the segment.
+    /// The current segment of the audit log.
     pub fn segment(&self) -> SegmentPosition {
         self.segment
     }
 
-    /// Digest of a record's blob; `None` if there is no such record.
+    /// The digest of a record's blob. `None` if the record does not exist.
     pub fn digest(&self, id: &RecordId) -> Option<BlobDigest> {
         self.records.get(id)
     }
 
-    /// At most `limit` records of `kind` in order of id, from the first one after `after`.
+    /// Lists up to `limit` records of `kind` with ids greater than `after`, in id order.
     pub fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
         self.records.list(kind, after, limit)
     }
 
-    /// At most `limit` members of a family in order of id, from the first one after `after`.
+    /// Lists up to `limit` children with ids greater than `after`, in id order.
     pub fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
         self.records.families().list(family, after, limit)
     }
 
-    /// How many members a family has.
+    /// The number of children in a set.
     pub fn count(&self, family: &Family) -> u32 {
         self.records.families().chain(family).map_or(0, |chain| chain.members)
     }
 
-    /// A family's chain; `None` if it has no members.
+    /// The digest of a child set. `None` if the set is empty.
     pub fn scan_guard(&self, family: &Family) -> Option<GuardDigest> {
         self.records.families().chain(family).map(|chain| chain.digest)
     }
 
-    /// What a record is under; `None` if nothing, or if there is no such record.
+    /// The parent of a record. `None` if the record has no parent or does not exist.
     pub fn parent(&self, id: &RecordId) -> Option<RecordId> {
         self.records.families().parent(id)
     }
 
-    /// A record's last use; `None` if it was not used since it was made, or is not there.
+    /// The last use of a record. `None` if the record is unused since its creation or does not
+    /// exist.
     pub fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.records.last_use(id)
     }
 
-    /// How many records there are.
+    /// The number of records.
     pub fn records(&self) -> usize {
         self.records.len()
     }
 
-    /// Whether txns of this writer are accepted.
+    /// Whether the client session is still registered.
     pub fn knows_writer(&self, writer: u64) -> bool {
         self.writers.iter().any(|(id, _)| id == writer)
     }
 
-    /// Panics unless everything that always holds does. Reads the whole state.
+    /// Panics if an invariant is violated. Reads the whole state.
     pub fn validate(&self) {
         self.records.validate();
         self.writers.validate();
@@ -402,7 +417,8 @@ impl State {
         assert!(newest.is_none_or(|taken| taken.time <= self.time));
     }
 
-    /// In debug builds, while the state is small enough for it not to be felt.
+    /// Checks the invariants in debug builds, while the state is small enough for the check to be
+    /// cheap.
     fn debug_validate(&self) {
         if cfg!(debug_assertions) && self.records.len() <= 256 && self.tokens.len() <= 256 {
             self.validate();

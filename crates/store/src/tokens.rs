@@ -1,7 +1,8 @@
-//! The idempotency tokens taken lately, each with what a retry is answered.
+//! The idempotency keys of recent mutations, with the responses for retries.
 //!
-//! The table is bounded by count, so how far back it reaches depends on the load. Its *horizon* says
-//! what it may have forgotten: every token that committed strictly after it is still here.
+//! The table has a fixed capacity, so the time span covered depends on the load. The *horizon* is
+//! the commit time of the newest evicted key: all keys committed strictly later are still in the
+//! table.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -14,17 +15,17 @@ pub(crate) type Token = [u8; 32];
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Tokens {
     taken: BTreeMap<Token, Taken>,
-    /// In order of commit: the first falls out first.
+    /// The keys in commit order, which is also the order of eviction.
     order: VecDeque<Token>,
     window: usize,
-    /// When the newest token that fell out committed.
+    /// The commit time of the newest evicted key. `None` before the first eviction.
     horizon: Option<TimeMs>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Taken {
     pub(crate) revision: Revision,
-    /// Cluster time at which it committed: never less than that of the token before.
+    /// Cluster time of the commit. Never decreases from key to key.
     pub(crate) time: TimeMs,
     pub(crate) answer: Arc<[u8]>,
 }
@@ -48,17 +49,15 @@ impl Tokens {
         self.order.len()
     }
 
-    /// How many are remembered at most.
     pub(crate) fn window(&self) -> usize {
         self.window
     }
 
-    /// Every token that committed strictly after this is still known; `None`: all ever taken are.
     pub(crate) fn horizon(&self) -> Option<TimeMs> {
         self.horizon
     }
 
-    /// Before the first token of a snapshot is taken.
+    /// Sets the horizon from a snapshot. Call before inserting the first key.
     pub(crate) fn restore_horizon(&mut self, horizon: Option<TimeMs>) {
         self.horizon = horizon;
     }
@@ -71,9 +70,9 @@ impl Tokens {
         self.order.iter().filter_map(|token| self.taken.get_key_value(token))
     }
 
-    /// Remembers a token that [`Tokens::get`] does not know; the oldest fall out.
+    /// Inserts a key, which must be new. Evicts the oldest key if the table is full.
     pub(crate) fn take(&mut self, token: Token, taken: Taken) {
-        debug_assert!(!self.taken.contains_key(&token), "a token is taken once");
+        debug_assert!(!self.taken.contains_key(&token), "duplicate idempotency key");
         self.taken.insert(token, taken);
         self.order.push_back(token);
         while self.order.len() > self.window {
@@ -109,7 +108,7 @@ mod tests {
     const DOMAIN: [u8; 16] = [0xd0; 16];
     const WINDOW: usize = 3;
 
-    /// The table is bounded by count, forgets in order of commit, and says up to when.
+    /// A full table evicts in commit order and advances the horizon.
     #[test]
     fn the_oldest_fall_out() {
         let mut tokens = Tokens::with_window(2);
@@ -120,13 +119,14 @@ mod tests {
             tokens.validate();
             horizons.push(tokens.horizon().map(|time| time.0));
         }
-        // At first 10, when another token of time 10 is still known; strictly after 10 all are.
+        // The horizon reaches 10 while a key of time 10 remains: the guarantee covers only later
+        // keys.
         assert_eq!(horizons, [None, None, Some(10), Some(10), Some(20)]);
         assert_eq!(tokens.get(&[9; 32]), None);
         assert_eq!(tokens.iter().map(|(token, _)| token[0]).collect::<Vec<_>>(), [7, 6]);
     }
 
-    /// A state that forgets soon, with one writer.
+    /// A state with a session and a tiny idempotency table.
     fn state() -> State {
         let mut state = State { tokens: Tokens::with_window(WINDOW), ..State::new(DOMAIN) };
         let register = RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
@@ -138,7 +138,7 @@ mod tests {
         Command { feature_level: 1, time_ms, op: Some(op) }
     }
 
-    /// One txn for each token, decided in time.
+    /// A batch with a txn per idempotency key, all with a current decision time.
     fn batch(state: &State, time_ms: u64, tokens: &[u8]) -> Batch {
         let mut batch = BatchBuilder::new();
         for (position, token) in (0..).zip(tokens) {
@@ -171,7 +171,7 @@ mod tests {
         restorer.finish()
     }
 
-    /// A horizon survives a snapshot; one that contradicts the tokens is refused.
+    /// The horizon survives a snapshot. A horizon that contradicts the keys is refused.
     #[test]
     fn a_snapshot_holds_the_horizon() {
         let mut state = state();
@@ -200,7 +200,7 @@ mod tests {
         let wrong = Err(RestoreError::Token { what: "time" });
         assert_eq!(with(None, [20, 20, 30]), Ok(()));
         assert_eq!(with(Some(20), [20, 20, 30]), Ok(()));
-        assert_eq!(with(Some(21), [20, 20, 30]), wrong, "beyond the first token");
+        assert_eq!(with(Some(21), [20, 20, 30]), wrong, "later than the first key");
         assert_eq!(with(Some(10), [20, 19, 30]), wrong, "decreasing");
         assert_eq!(with(Some(10), [20, 20, 31]), wrong, "later than the state's own time");
     }
@@ -208,8 +208,8 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-        /// Nothing that committed after the horizon is forgotten, it is no later than it must be,
-        /// and a state restored midway goes on exactly like the one it was taken of.
+        /// The horizon is exactly the time of the newest evicted key, and a state restored midway
+        /// continues like the original.
         #[test]
         fn the_horizon_is_exact(
             batches in vec((0u64..20, vec(0u8..12, 0..4)), 1..20),

@@ -1,21 +1,21 @@
-//! When each record was last used, and for what.
+//! The time and operation of every record's last use.
 //!
-//! Noted for every use and read by few, so it is kept out of everything that a txn is guarded on,
-//! and nothing is hashed before the next state digest.
+//! Last uses are written often and read rarely. Therefore no guard covers them, and hashing is
+//! deferred until the next state digest.
 
 use std::collections::BTreeMap;
 
 use crate::buckets::{Ids, Tree};
 use crate::{RecordId, TimeMs};
 
-/// A record's last use: of the newest committed txn that touched it.
+/// The most recent committed [`RecordUse`](crate::RecordUse) of a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastUse {
-    /// Cluster time at which it was applied.
+    /// Cluster time of the commit.
     pub time: TimeMs,
-    /// The service's number of what was done.
+    /// The operation, as numbered by the KMS layer.
     pub operation: u32,
-    /// Index of the txn's step in the audit chain.
+    /// The index of the txn's entry in the audit chain.
     pub audit_index: u64,
 }
 
@@ -43,7 +43,8 @@ impl Uses {
         self.by_record.is_empty()
     }
 
-    /// Notes a use of a record that was used before; else false.
+    /// Replaces a previous use. Returns false, without inserting, if the record has no previous
+    /// use.
     pub(crate) fn renew(&mut self, id: &RecordId, last: LastUse) -> bool {
         let Some(noted) = self.by_record.get_mut(id) else { return false };
         *noted = last;
@@ -66,13 +67,13 @@ impl Uses {
         self.by_record.keys()
     }
 
-    /// Over all last uses; remembers what had changed.
+    /// Computes the Merkle root of all last uses and updates the cache.
     pub(crate) fn root(&mut self) -> [u8; 32] {
         let by_record = &self.by_record;
         self.tree.root(|ids| leaves(by_record, ids))
     }
 
-    /// The same without remembering.
+    /// Computes the root without updating the cache.
     pub(crate) fn peek_root(&self) -> [u8; 32] {
         self.tree.peek_root(|ids| leaves(&self.by_record, ids))
     }

@@ -1,66 +1,60 @@
-//! Reading the applied state, as every decision above the store does.
+//! Read access to the applied state, for the layers that decide requests.
 
 use std::error::Error;
 use std::sync::Arc;
 
 use crate::{BlobDigest, Family, GuardDigest, Kind, LastUse, LogIndex, RecordId};
 
-/// One consistent reading of applied state.
+/// A consistent view of the applied state.
 ///
-/// Whoever decides by what it reads here names it as a guard of its txn, so that a reading may be
-/// stale but never silently so.
+/// A view may be stale. A decision must add a guard to its txn for every read, so a stale read
+/// causes a conflict.
 pub trait View {
-    /// Digest of the record's blob; `None` if there is no such record.
+    /// The digest of the record's blob. `None` if the record does not exist.
     fn digest(&self, id: &RecordId) -> Option<BlobDigest>;
 
-    /// The record's blob, checked against its digest; `None` if there is no such record.
+    /// The record's blob, verified against the digest. `None` if the record does not exist.
     fn blob(&self, id: &RecordId) -> Result<Option<Arc<[u8]>>, ReadError>;
 
-    /// At most `limit` records of `kind` in order of id, from the first one after `after`.
+    /// Lists up to `limit` records of `kind` with ids greater than `after`, in id order.
     fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
-    /// At most `limit` members of the family in order of id, from the first one after `after`.
+    /// Lists up to `limit` children with ids greater than `after`, in id order.
     fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
-    /// How many members the family has.
+    /// The number of children in the set.
     fn count(&self, family: &Family) -> u32;
 
-    /// What a guard on the family's members as listed here holds; `None`: that it has none.
+    /// The digest for a guard on the child set. `None` if the set is empty.
     fn scan_guard(&self, family: &Family) -> Option<GuardDigest>;
 
-    /// When the record was last used; `None` if it was not since it was made, or is not there.
+    /// The last use of the record. `None` if the record is unused since its creation or does not
+    /// exist.
     fn last_use(&self, id: &RecordId) -> Option<LastUse>;
 
-    /// The last log entry this reading contains.
+    /// The index of the last log entry in the view.
     fn applied(&self) -> LogIndex;
 
-    /// What a guard on the record as read here holds; `None`: that it is absent.
+    /// The digest for a guard on the record. `None` if the record does not exist.
     fn guard(&self, id: &RecordId) -> Option<GuardDigest> {
         self.digest(id).map(|digest| digest.guard())
     }
 }
 
-/// The state holds a record whose blob cannot be had. The node must stop serving: its disk is at fault.
+/// The blob of an existing record is unreadable. The local disk is at fault, and the node must stop
+/// serving.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum ReadError {
-    /// The blob is gone from the node's disk.
-    #[error("the blob of record {record} is missing from this node's disk; rebuild the node")]
-    Missing {
-        /// Whose blob it is.
-        record: RecordId,
-    },
-    /// The blob is not the one that was applied.
-    #[error("the blob of record {record} is damaged on this node's disk; rebuild the node")]
-    Damaged {
-        /// Whose blob it is.
-        record: RecordId,
-    },
-    /// The disk refused.
+    #[error(
+        "the blob of record {record} is missing from this node's disk; replace the node with `conclave node replace`"
+    )]
+    Missing { record: RecordId },
+    /// The blob does not match the record's digest.
+    #[error(
+        "the blob of record {record} is damaged on this node's disk; replace the node with `conclave node replace`"
+    )]
+    Damaged { record: RecordId },
     #[error("the blob of record {record} could not be read")]
-    Storage {
-        /// Whose blob it is.
-        record: RecordId,
-        /// What the storage said.
-        source: Box<dyn Error + Send + Sync>,
-    },
+    Storage { record: RecordId, source: Box<dyn Error + Send + Sync> },
 }

@@ -1,46 +1,45 @@
-//! What a txn does to records: puts them, deletes them, notes that they were used.
+//! The operations of a txn on a record: put, delete, and recording a use.
 
 use conclave_proto::store as proto;
 
 use crate::RecordId;
 
-/// A change of one record.
+/// A put or deletion of a record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Write {
-    /// Which.
+    /// The record to write.
     pub record: RecordId,
-    /// What becomes of it.
+    /// Put or delete.
     pub op: WriteOp,
 }
 
-/// What becomes of a record.
+/// The operation of a [`Write`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WriteOp {
-    /// It has this blob from now on.
+    /// Creates the record or replaces its blob.
     Put {
-        /// Sealed, unless the record's kind is public.
+        /// The new content, encrypted unless the record's kind is public.
         blob: Vec<u8>,
-        /// What it is under from now on. `None`: what it is under already, if anything, so that
-        /// whoever seals a blob again need not know.
+        /// The new parent. `None` keeps the current parent, so re-encrypting a record does not
+        /// require knowing the parent.
         parent: Option<RecordId>,
     },
-    /// It is gone, from its family too, and its last use is forgotten. Those under it stay.
+    /// Deletes the record, with its parent link and last use. The record's children remain.
     Delete,
 }
 
 impl Write {
-    /// Gives a record a blob, and leaves it under the parent that it has.
+    /// Creates or updates a record without changing its parent.
     pub const fn put(record: RecordId, blob: Vec<u8>) -> Write {
         Write { record, op: WriteOp::Put { blob, parent: None } }
     }
 
-    /// Deletes a record. One that is not there stays so.
+    /// Deletes a record, if present.
     pub const fn delete(record: RecordId) -> Write {
         Write { record, op: WriteOp::Delete }
     }
 
-    /// The same, and puts the record under `parent`. Nothing is under anything once it is deleted,
-    /// so a deletion stays as it is.
+    /// Sets the parent of a put. Has no effect on a deletion, since a deleted record has no parent.
     #[must_use]
     pub fn under(mut self, new: RecordId) -> Write {
         if let WriteOp::Put { parent, .. } = &mut self.op {
@@ -49,7 +48,7 @@ impl Write {
         self
     }
 
-    /// The new blob; `None` of a deletion.
+    /// The new blob. `None` for a deletion.
     pub fn blob(&self) -> Option<&[u8]> {
         match &self.op {
             WriteOp::Put { blob, .. } => Some(blob),
@@ -78,7 +77,7 @@ impl Write {
     }
 }
 
-/// A [`Write`] whose blob is somebody else's.
+/// A [`Write`] that borrows the blob.
 #[derive(Clone, Copy)]
 pub(crate) struct WriteRef<'a> {
     pub(crate) record: RecordId,
@@ -91,13 +90,13 @@ pub(crate) enum OpRef<'a> {
     Delete,
 }
 
-/// Notes that a record was used, if it is there by the time of the txn. It changes no blob and
-/// nothing that anyone is guarded on, so it conflicts with nobody.
+/// Sets the last use of a record, if the record exists when the txn commits. No guard covers the
+/// last use, so a use never causes a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Touch {
-    /// Which.
+    /// The used record.
     pub record: RecordId,
-    /// The service's number of what was done with it.
+    /// The operation, as numbered by the KMS layer.
     pub operation: u32,
 }
 

@@ -1,4 +1,5 @@
-//! Registered writers and how their last txns ended: what makes a resent txn take effect once.
+//! Client sessions (Raft dissertation, section 6.3). The proposer of every node registers a
+//! session. The session retains recent outcomes, so a resent txn takes effect only once.
 
 use std::collections::BTreeMap;
 
@@ -7,7 +8,7 @@ use crate::{Outcome, TxnId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Writers {
-    /// By id, which is the index of the registering log entry: the first is the oldest.
+    /// The session id is the log index of the registration, so the oldest session comes first.
     by_id: BTreeMap<u64, Writer>,
 }
 
@@ -18,24 +19,25 @@ pub(crate) struct Writer {
     pub(crate) window: Window,
 }
 
-/// The start of the commitment of a txn's audit entry. The number of a txn is easy to guess, and its mark is random: a stolen
-/// member must not end the next txns of another node in advance.
+/// The first 16 bytes of a txn's audit commitment. Txn ids are predictable, but fingerprints are
+/// random, so a compromised member cannot plant outcomes for the future txns of another node.
 pub(crate) type Mark = [u8; 16];
 
-/// What is known about one txn.
+/// The result of looking up a txn in the session table.
 pub(crate) enum Recall<'a> {
-    /// Never seen.
+    /// The txn has not been applied yet.
     New,
-    /// Seen, and it ended so.
+    /// The txn was applied earlier, with this outcome.
     Ended(&'a Outcome),
-    /// Too old to tell.
+    /// The sequence number is too old to tell whether the txn was applied.
     Forgotten,
-    /// No such writer, or another txn has this number.
+    /// The session does not exist, or a txn with a different fingerprint has used the id.
     UnknownWriter,
 }
 
 impl Writers {
-    /// Adds a writer and drops the older ones of its Raft id, then the oldest past the bound.
+    /// Adds a session, replacing any earlier session of `raft_id`. Evicts the oldest session if the
+    /// table is full.
     pub(crate) fn register(&mut self, id: u64, raft_id: u64, nonce: [u8; 16]) {
         self.by_id.retain(|_, writer| writer.raft_id != raft_id);
         self.by_id.insert(id, Writer { raft_id, nonce, window: Window::default() });
@@ -87,12 +89,12 @@ impl Writers {
     }
 }
 
-/// The outcomes of a writer's last sequences. Batches may arrive out of order after a change of
-/// leader, so the window is by sequence and has holes.
+/// The most recent outcomes of a session, by sequence number. There may be gaps, because batches
+/// can arrive out of order after a leader change.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Window {
     outcomes: BTreeMap<u64, (Mark, Outcome)>,
-    /// Sequences at or below are forgotten.
+    /// The highest evicted sequence number. Txns at or below the floor are rejected.
     floor: u64,
     length: usize,
 }
@@ -155,7 +157,7 @@ mod tests {
     use super::*;
     use crate::Revision;
 
-    /// The floor moves up with what falls out, so that nothing forgotten is ever applied again.
+    /// Eviction raises the floor, so an evicted txn is never applied again.
     #[test]
     fn what_falls_out_of_the_window_is_below_the_floor() {
         let mut window = Window { length: 2, ..Window::default() };
@@ -173,7 +175,7 @@ mod tests {
         assert_eq!((window.floor(), window.len()), (2, 2));
     }
 
-    /// A node that starts again and again must not fill the table, nor push others out.
+    /// A node that restarts repeatedly must not fill the table or evict other nodes' sessions.
     #[test]
     fn a_raft_id_has_one_writer_and_the_table_is_bounded() {
         let mut writers = Writers::default();

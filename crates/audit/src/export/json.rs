@@ -1,4 +1,4 @@
-//! How bytes and keys stand in JSON: lower-case hex, and the key's own text.
+//! JSON representations of byte arrays and verifier keys.
 
 use std::fmt::Display;
 use std::str::FromStr;
@@ -6,8 +6,8 @@ use std::str::FromStr;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// Bytes as lower-case hex. Reading takes upper case too; comparing with what would be written
-/// refuses it.
+/// Bytes as lower-case hex. Deserializing also accepts upper case, which the check for a canonical
+/// line then refuses.
 pub(super) struct Bytes<const N: usize>(pub(super) [u8; N]);
 
 impl<const N: usize> Serialize for Bytes<N> {
@@ -25,7 +25,7 @@ impl<'de, const N: usize> Deserialize<'de> for Bytes<N> {
     }
 }
 
-/// Whatever has a text of its own.
+/// A value represented as a string, through `Display` and `FromStr`.
 pub(super) struct Text<T>(pub(super) T);
 
 impl<T: Display> Serialize for Text<T> {

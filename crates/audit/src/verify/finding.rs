@@ -1,157 +1,81 @@
-//! What can be wrong with an export.
+//! Verification failures.
 
 use super::Expectation;
 use crate::Hash;
 use crate::export::LineError;
 use crate::note::{NoteError, VerifierKey};
 
-/// The first thing that is wrong. Whatever came before it in the log is as it was committed only
-/// if the log's checkpoint, or an expectation, says so too.
+/// The first defect found in an export. The entries before the defect are authentic only if a
+/// checkpoint or an expectation confirms them.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Finding {
-    /// Nothing there, or no header first.
-    #[error("this is no audit export: it does not begin with a header")]
+    #[error("this is not an audit export: it does not begin with a header")]
     NoHeader,
-    /// The header cannot be read.
-    #[error("the export's header is wrong: {why}")]
-    Header {
-        /// What is wrong with it.
-        why: LineError,
-    },
-    /// A header in the midst of entries, as when files were joined.
-    #[error("a second header stands where entry {index} should: verify each export by itself")]
-    SecondHeader {
-        /// The entry that should stand there.
-        index: u64,
-    },
-    /// The key's name is no log's, or the checkpoint is another log's.
-    #[error("header, audit key and checkpoint do not name one and the same log")]
+    #[error("the export's header is invalid: {why}")]
+    Header { why: LineError },
+    /// A header between entries, as in concatenated files.
+    #[error("found a second header instead of entry {index}: verify each export separately")]
+    SecondHeader { index: u64 },
+    /// The key name is not a valid origin, or the checkpoint belongs to a different log.
+    #[error("header, audit key and checkpoint do not name the same log")]
     Origin,
-    /// Another log's export, or one that brings its own key along.
     #[error(
-        "the export names the audit key {named}, but the one given is {given}: it is another log's, or forged"
+        "the export names the audit key {named}, but the given key is {given}: the export belongs to another log or is forged"
     )]
-    OtherKey {
-        /// The auditor's.
-        given: VerifierKey,
-        /// The export's.
-        named: VerifierKey,
-    },
-    /// A line cannot be read.
-    #[error("entry {index} (line {line}) is wrong: {why}")]
-    Line {
-        /// From 1.
-        line: u64,
-        /// The entry that should stand there, or the log's size if that line is the last.
-        index: u64,
-        /// What is wrong with it.
-        why: LineError,
-    },
-    /// A step that a node sent cannot be read.
-    #[error("entry {index} is wrong: {why}")]
-    Step {
-        /// The entry that was expected.
-        index: u64,
-        /// What is wrong with it.
-        why: LineError,
-    },
-    /// Dropped, or put elsewhere.
-    #[error("entry {index} is missing or out of order: entry {found} stands in its place")]
-    Sequence {
-        /// The entry that should stand there.
-        index: u64,
-        /// The one that does.
-        found: u64,
-    },
-    /// Time goes backwards.
-    #[error("entry {index} is older than the one before it")]
-    Time {
-        /// Which entry.
-        index: u64,
-    },
-    /// Revisions only grow.
-    #[error("entry {index} has no later revision than the one before it")]
-    Revision {
-        /// Which entry.
-        index: u64,
-    },
-    /// The entry or its salt was altered.
-    #[error("entry {index} is not what was committed: it does not match its commitment")]
-    Commitment {
-        /// Which entry.
-        index: u64,
-    },
-    /// Something that the chain binds was altered.
-    #[error("entry {index} breaks the chain: its hash does not follow from what it says")]
-    Chain {
-        /// Which entry.
-        index: u64,
-    },
-    /// The log is not the one that was seen before.
+    OtherKey { given: VerifierKey, named: VerifierKey },
+    /// A line is invalid. Lines count from 1. For the last line, `index` is the size of the log.
+    #[error("entry {index} (line {line}) is invalid: {why}")]
+    Line { line: u64, index: u64, why: LineError },
+    /// An entry received from a node is invalid.
+    #[error("entry {index} is invalid: {why}")]
+    Step { index: u64, why: LineError },
+    #[error("entry {index} is missing or out of order: found entry {found} instead")]
+    Sequence { index: u64, found: u64 },
+    #[error("entry {index} is older than the previous entry")]
+    Time { index: u64 },
+    #[error("the revision of entry {index} is not higher than the previous revision")]
+    Revision { index: u64 },
+    /// The audit entry or its salt was altered.
+    #[error("entry {index} was altered: it does not match its commitment")]
+    Commitment { index: u64 },
+    /// A hashed field was altered.
+    #[error("entry {index} breaks the chain: its hash does not match its content")]
+    Chain { index: u64 },
+    /// The log contradicts an expectation.
     #[error(
-        "at {} entries {} was expected, but the tree root is {}: one of the first {} entries is not what it was",
+        "at {} entries {} was expected, but the tree root is {}: one of the first {} entries has changed",
         expected.size, hex::encode(expected.hash), hex::encode(root), expected.size
     )]
-    Expected {
-        /// What was expected.
-        expected: Expectation,
-        /// The root found.
-        root: Hash,
-    },
-    /// Shorter than the log was seen to be.
+    Expected { expected: Expectation, root: Hash },
+    /// The log is shorter than an expectation.
     #[error("the export is truncated: it ends after {size} entries, but {expected} were expected")]
-    Truncated {
-        /// The entries that were expected at least.
-        expected: u64,
-        /// The entries found.
-        size: u64,
-    },
-    /// The last line is missing.
+    Truncated { expected: u64, size: u64 },
     #[error("the export is truncated: no checkpoint follows its {size} entries")]
-    NoCheckpoint {
-        /// The entries found.
-        size: u64,
-    },
-    /// Nothing to check the checkpoint with.
+    NoCheckpoint { size: u64 },
     #[error(
         "no audit key was given, and an export cannot vouch for itself: pass the verifier key that `conclave operator init` printed (CONCLAVE_AUDIT_KEY), from where you keep it, not from the export"
     )]
     NoKey,
-    /// Nobody whom the auditor trusts signed the checkpoint.
-    #[error("the checkpoint is not one that the audit key signed: {why}")]
-    CheckpointSignature {
-        /// What is wrong with it.
-        why: NoteError,
-    },
-    /// Entries are missing at the end, or more than were signed.
+    #[error("the checkpoint cannot be verified with the audit key: {why}")]
+    CheckpointSignature { why: NoteError },
     #[error("the checkpoint was signed for {signed} entries, the export has {size}")]
-    CheckpointSize {
-        /// The entries signed for.
-        signed: u64,
-        /// The entries found.
-        size: u64,
-    },
-    /// The entries agree with each other, but not with what was signed.
-    #[error("the checkpoint was signed for other entries: its root is not that of these {size}")]
-    CheckpointRoot {
-        /// The entries found.
-        size: u64,
-    },
-    /// As for the root; both must hold.
+    CheckpointSize { signed: u64, size: u64 },
+    /// The entries form a consistent chain, but differ from the signed log.
     #[error(
-        "the checkpoint was signed for another chain: its head is not that of these {size} entries"
+        "the checkpoint was signed for other entries: its root does not match the {size} exported entries"
     )]
-    CheckpointHead {
-        /// The entries found.
-        size: u64,
-    },
-    /// The checkpoint is the end.
-    #[error("something follows the checkpoint: verify each export by itself")]
+    CheckpointRoot { size: u64 },
+    #[error(
+        "the checkpoint was signed for another chain: its head does not match the {size} exported entries"
+    )]
+    CheckpointHead { size: u64 },
+    #[error("unexpected data after the checkpoint: verify each export separately")]
     Trailing,
 }
 
 impl Finding {
-    /// The first bad entry, where the finding is about one.
+    /// The index of the first bad or missing entry, if known.
     pub fn index(&self) -> Option<u64> {
         match self {
             Self::SecondHeader { index }

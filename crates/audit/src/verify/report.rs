@@ -1,22 +1,22 @@
-//! What a verified export proves, in words that do not promise more.
+//! The report on a verified export. The wording must not promise more than the verification proves.
 
 use std::fmt;
 
 use crate::checkpoint::Checkpoint;
 use crate::note::VerifierKey;
 
-/// Everything that was proven.
+/// The result of a successful verification.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Report {
-    /// Size, root, head and time, as signed and as found.
+    /// The signed checkpoint, which matches the entries.
     pub checkpoint: Checkpoint,
     /// Cluster time of the first entry, milliseconds since the Unix epoch.
     pub first_ms: Option<u64>,
     /// Cluster time of the last entry.
     pub last_ms: Option<u64>,
-    /// The key that signed the checkpoint: the one that was given.
+    /// The auditor's key, which verified the checkpoint.
     pub signed_by: VerifierKey,
-    /// How many expectations were given; all of them were met.
+    /// The number of expectations given, all of them met.
     pub expectations_met: usize,
 }
 
@@ -74,7 +74,7 @@ mod tests {
         assert_eq!(Utc(0).to_string(), "1970-01-01T00:00:00.000Z");
         assert_eq!(Utc(951_782_400_001).to_string(), "2000-02-29T00:00:00.001Z");
         assert_eq!(Utc(1_767_225_599_999).to_string(), "2025-12-31T23:59:59.999Z");
-        // The largest time that fits must not overflow.
+        // The largest time must not cause a panic.
         assert!(Utc(u64::MAX).to_string().ends_with('Z'));
     }
 }

@@ -1,4 +1,4 @@
-//! The chain's hash and the tree over it.
+//! The hash chain and the Merkle tree.
 
 use crate::common::{self, DOMAIN};
 use conclave_audit::tree::{Frontier, leaf_hash, node_hash};
@@ -7,7 +7,7 @@ use conclave_audit::{
 };
 use conclave_crypto::sha256;
 
-/// Both from Python's hashlib over bytes put together there.
+/// Both values were computed independently with Python's hashlib.
 #[test]
 fn golden_hashes() {
     let genesis = Head::genesis(&DOMAIN).hash;
@@ -31,7 +31,7 @@ fn golden_hashes() {
     );
 }
 
-/// Whatever a step binds, changing it changes the hash.
+/// Changing any field of a chain entry changes the hash.
 #[test]
 fn a_step_binds_all_it_says() {
     let good = common::steps(3);
@@ -79,7 +79,7 @@ fn malformed_steps_are_refused_and_leave_the_head_alone() {
     assert!(head.follow(&good).is_ok());
 }
 
-/// A head kept in a snapshot goes on exactly like one that was never put down.
+/// A head restored from a snapshot continues exactly like the original.
 #[test]
 fn parts_round_trip_and_are_checked() {
     for size in 0..70 {

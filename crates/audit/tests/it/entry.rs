@@ -1,4 +1,4 @@
-//! An entry's canonical encoding: golden bytes, and what is refused.
+//! The canonical encoding of an audit entry: golden bytes and invalid input.
 
 use crate::common;
 use conclave_audit::entry::{MAX_ITEMS, MAX_TEXT};
@@ -59,12 +59,12 @@ fn other_encodings_are_refused() {
     let good = encode_entry(&common::entry(1));
     assert!(decode_entry(&good).is_ok());
     let refused = |bytes: Vec<u8>| decode_entry(&bytes).unwrap_err();
-    // A default written out, an unknown field, a field given twice.
+    // An explicit default, an unknown field, a duplicate field.
     for extra in ["1200", "a00601", "6801"] {
         let bytes = [good.clone(), hex::decode(extra).unwrap()].concat();
         assert_eq!(refused(bytes), EntryError::NotCanonical, "{extra}");
     }
-    // The time in more bytes than it needs.
+    // The time as an overlong varint.
     assert_eq!(refused(hex::decode("08ac82006802").unwrap()), EntryError::NotCanonical);
     assert_eq!(refused(b"\xff\xff".to_vec()), EntryError::NotAnEntry);
     // Text that is not UTF-8.
@@ -79,7 +79,7 @@ fn bounds_order_and_outcome_are_checked() {
         new_entry(entry)
     };
     assert!(entry(|e| e.reason = "x".repeat(MAX_TEXT)).is_ok());
-    // A long text is shortened: whoever gave the text would else leave no entry.
+    // A long string is truncated. An error would let the caller evade the audit log.
     let long = entry(|e| e.resources = vec!["é".repeat(MAX_TEXT)]).unwrap();
     let shown = &long.resources[0];
     assert!(shown.len() <= MAX_TEXT && shown.ends_with("é… (4096 bytes)"), "{shown}");
@@ -98,7 +98,7 @@ fn bounds_order_and_outcome_are_checked() {
         entry.outcome = outcome;
         assert_eq!(new_entry(entry).unwrap_err(), EntryError::Outcome { found: outcome });
     }
-    // What is only read must be sorted already.
+    // Decoding does not sort the pairs.
     let mut unsorted = common::entry(1);
     unsorted.parameters.reverse();
     let refused = decode_entry(&encode_entry(&unsorted)).unwrap_err();

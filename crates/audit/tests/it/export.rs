@@ -1,4 +1,4 @@
-//! Exports: what the lines look like, and that nothing can be changed in one unnoticed.
+//! The export format, and the detection of tampering.
 
 use crate::common::{self, TIME, audit_key, exported, head, lines, note, origin, step_line};
 use conclave_audit::export::{Header, Line, LineError, MAX_LINE};
@@ -42,7 +42,7 @@ fn a_good_export_is_proven() {
     assert_eq!(format!("{report}\n"), include_str!("../golden/report.txt"));
 }
 
-/// However the bytes come in, the verdict is the same.
+/// The result does not depend on the chunk size.
 #[test]
 fn pieces_do_not_matter() {
     let bytes = lines(4).concat();
@@ -79,13 +79,13 @@ fn a_stream_of_steps_is_proven_alike() {
     let mut steps = exported(2);
     steps[1].salt[0] ^= 1;
     verifier.push_step(&steps[0]).unwrap();
-    // A stream has no commitment beside the entry, so the chain is what breaks.
+    // A stream carries no commitments, so the altered salt shows up as a wrong chain hash.
     assert_eq!(verifier.push_step(&steps[1]), Err(Finding::Chain { index: 1 }));
     assert_eq!(verifier.push_checkpoint(&note(2)), Err(Finding::Chain { index: 1 }));
     assert_eq!(verifier.finish(), Err(Finding::Chain { index: 1 }));
 }
 
-/// The reason for this crate: one byte changed, dropped or slipped in, anywhere.
+/// The main guarantee of the crate: changing, removing or inserting any byte is detected.
 #[test]
 fn every_changed_byte_is_found() {
     let good = lines(4).concat();
@@ -115,7 +115,7 @@ fn every_changed_byte_is_found() {
     }
 }
 
-/// Every cut of the file is found, and names the first entry that is missing.
+/// Truncation at any byte is detected, and the finding names the first missing entry.
 #[test]
 fn every_cut_is_found() {
     let lines = lines(4);
@@ -145,7 +145,7 @@ fn dropped_and_swapped_entries_are_named() {
     }
 }
 
-/// Every member of entry n, altered as a careful forger would (in the one right spelling), names n.
+/// A careful forger keeps the line canonical. The finding still names the altered entry.
 #[test]
 fn altered_entries_are_named() {
     let changes: [fn(&mut Line); 13] = [
@@ -178,30 +178,31 @@ fn altered_entries_are_named() {
 fn step(line: &mut Line) -> &mut conclave_audit::export::Step {
     match line {
         Line::Step(step) => step,
-        _ => panic!("not a step"),
+        _ => panic!("not an entry"),
     }
 }
 
-/// Entry 1 altered, and everything after it hashed again: the entries agree, the signature does not.
+/// A forger alters entry 1 and recomputes all later hashes. The signed checkpoint reveals the
+/// forgery.
 #[test]
 fn a_rehashed_log_is_found() {
     let (steps, head) = rehashed(|step| step.salt[0] ^= 1);
     let mut forged = lines(4);
     (0..4).for_each(|i| forged[1 + i] = step_line(&steps[i]));
     assert_eq!(finding(&forged), Finding::CheckpointRoot { size: 4 });
-    // With a checkpoint of the forger's own, too.
+    // The forger also signs a new checkpoint.
     let key = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
     let checkpoint = Checkpoint::of(origin(), &head, TIME);
     forged[5] = Line::Checkpoint(checkpoint.sign(&key)).encode();
     assert_eq!(finding(&forged), Finding::CheckpointSignature { why: NoteError::OtherKey });
-    // And with the forger's key in the header, which nobody asked.
+    // The forger also replaces the key in the header, which the verifier does not trust.
     let named = VerifierKey::new(origin().as_str(), key.verifying_key()).unwrap();
     let header = Header { audit_key: named.clone(), domain: common::DOMAIN };
     forged[0] = Line::Header(header).encode();
     assert_eq!(finding(&forged), Finding::OtherKey { given: audit_key(), named });
     let mut verifier = Verifier::new(None, vec![]);
     assert_eq!(verifier.push(&forged.concat()), Err(Finding::NoKey));
-    // Even signed with the right key, it is not the log that was seen before.
+    // Even with the real signing key, the forgery contradicts an expectation.
     forged[0] = lines(4)[0].clone();
     forged[5] = Line::Checkpoint(checkpoint.sign(&common::signing_key())).encode();
     assert!(verify(&forged.concat(), &[expect(1)]).is_ok());
@@ -231,7 +232,7 @@ fn rehashed(change: fn(&mut ExportedStep)) -> (Vec<ExportedStep>, conclave_audit
     (steps, head)
 }
 
-/// Even what the domain signed has to be in order.
+/// Times and revisions must be in order even if all hashes are correct.
 #[test]
 fn times_and_revisions_do_not_go_back() {
     let refuse = |change: fn(&mut ExportedStep)| {
@@ -251,7 +252,7 @@ fn an_older_export_is_only_found_by_what_is_expected() {
     let report = verify(&older, &[]).unwrap();
     assert!(report.to_string().contains("Proven for the first 3 entries"));
     assert_eq!(verify(&older, &[expect(4)]), Err(Finding::Truncated { expected: 4, size: 3 }));
-    // Entries cut away, the newest checkpoint left.
+    // The last entry is removed, but the newest checkpoint stays.
     let mut cut = lines(4);
     cut.remove(4);
     let found = Finding::CheckpointSize { signed: 4, size: 3 };
@@ -312,7 +313,7 @@ fn an_endless_line_is_refused_before_it_fills_memory() {
     assert_eq!(refused, Some(Finding::Header { why: LineError::TooLong }));
 }
 
-/// The longest line there can be is within the limit: the largest entry, all of it escaped.
+/// The longest possible line is the largest entry with every byte escaped.
 #[test]
 fn the_largest_entry_fits_a_line() {
     let mut entry = common::entry(0);
@@ -324,7 +325,7 @@ fn the_largest_entry_fits_a_line() {
 }
 
 proptest::proptest! {
-    /// Any text an entry can hold survives the way through JSON, in one spelling.
+    /// Any string in an entry survives a round trip through JSON, with a canonical encoding.
     #[test]
     fn any_text_is_spelled_one_way(texts in proptest::array::uniform4(".*"), outcome in 1..4) {
         let [principal, reason, name, value] = texts;
@@ -338,7 +339,7 @@ proptest::proptest! {
         proptest::prop_assert!(self::step(&mut parsed).entry == entry);
     }
 
-    /// Whatever bytes come, there is a verdict.
+    /// Arbitrary bytes cause a finding, never a panic.
     #[test]
     fn no_bytes_upset_the_verifier(bytes: Vec<u8>, line in 0..6_usize, at: usize) {
         let mut lines = lines(4);

@@ -23,7 +23,7 @@ fn the_go_example_opens_and_is_signed_alike() {
     let seed = base64::engine::general_purpose::STANDARD.decode(GO_SEED).unwrap();
     let signer = SigningKey::from_seed(&Key::from_slice(&seed[1..]).unwrap());
     assert_eq!(note::sign(GO_TEXT, "PeterNeumann", &signer), go_note);
-    // Signed, but by nobody's log and about none.
+    // The signature is valid, but the text is not a checkpoint.
     assert_eq!(Checkpoint::verify(&go_note, &key), Err(NoteError::NotACheckpoint));
 }
 
@@ -87,7 +87,7 @@ fn golden_checkpoint() {
     );
 }
 
-/// A signature that is right does not make another spelling of a checkpoint a checkpoint.
+/// A valid signature does not excuse a non-canonical checkpoint.
 #[test]
 fn other_spellings_are_refused_though_signed() {
     let root = "AQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQE=";
@@ -130,10 +130,10 @@ fn every_changed_byte_of_a_note_is_found() {
         bytes.remove(at);
         assert!(refused(bytes), "byte {at} removed");
     }
-    // A second signature, though right, is one too many.
+    // A second signature is refused, even if valid.
     let line = &note[note.rfind("\n\n").unwrap() + 2..];
     assert_eq!(Checkpoint::verify(&format!("{note}{line}"), &key), Err(NoteError::Shape));
-    // Same name, other key.
+    // A different key under the expected name.
     let other = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
     let forged = Checkpoint::of(origin(), &head(3), 9).sign(&other);
     assert_eq!(Checkpoint::verify(&forged, &key), Err(NoteError::OtherKey));

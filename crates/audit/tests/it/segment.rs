@@ -1,4 +1,4 @@
-//! Segment files: golden bytes, torn ends, and damage that is never taken for content.
+//! Segment files: golden bytes, torn writes and damage.
 
 use crate::common;
 use conclave_audit::segment::{
@@ -79,7 +79,7 @@ fn reads_what_was_written_and_goes_on_as_the_file_grows() {
     assert_eq!(reader.next_frame().unwrap(), None);
 }
 
-/// Wherever a write stops, or the file system fills with zeroes, the end is torn there.
+/// A write interrupted at any byte is reported as torn, also if the file system pads with zeroes.
 #[test]
 fn every_cut_is_torn() {
     let (bytes, ends) = file(2, 3);
@@ -93,7 +93,8 @@ fn every_cut_is_torn() {
                     assert!(torn.len() < HEADER_LEN || cut == 0);
                     continue;
                 }
-                // A header that was cut and then filled up: the replica decides, as it knows what was durable.
+                // A partial header padded with zeroes. The replica decides, since only the replica
+                // knows the durable position.
                 Err(HeaderFault::Magic | HeaderFault::Checksum) => {
                     assert!(cut < HEADER_LEN && zeroes > 0);
                     continue;
@@ -112,8 +113,8 @@ fn every_cut_is_torn() {
     }
 }
 
-/// An end in which every third byte begins what reads as a long frame: no cut write leaves that. The
-/// search for readable frames takes it for damage at once, where summing each of them takes minutes.
+/// In this tail, every third byte starts the length of a large frame, which a torn write cannot
+/// cause. The reader reports damage quickly; checksumming every candidate would take minutes.
 #[test]
 fn an_end_full_of_false_lengths_is_damage_and_found_in_linear_time() {
     let (mut bytes, ends) = file(2, 3);
@@ -126,7 +127,7 @@ fn an_end_full_of_false_lengths_is_damage_and_found_in_linear_time() {
     );
 }
 
-/// One bit anywhere: never other content, and damage wherever something readable follows.
+/// A flipped bit never yields wrong content, and counts as damage if a readable frame follows.
 #[test]
 fn every_bit_flip_is_found() {
     let (bytes, ends) = file(2, 3);
@@ -162,7 +163,7 @@ fn whole_frames_in_the_wrong_place_are_damage() {
     let twice = [&bytes[..one], &bytes[HEADER_LEN..one]].concat();
     assert_eq!(read(&twice).unwrap().1, Err(damage(3, 2)));
 
-    // A checksum is no pardon: the payload must still be a step's one encoding.
+    // Even with a valid checksum, the payload must be a canonical chain entry.
     let mut odd = encode_frame(&common::steps(4)[3]);
     odd.extend_from_slice(&[0xa0, 0x06, 0x01]);
     let payload = odd.split_off(8);

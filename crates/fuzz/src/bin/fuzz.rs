@@ -1,4 +1,4 @@
-//! libFuzzer on the target that `CONCLAVE_FUZZ_TARGET` names; `scripts/fuzz` runs it.
+//! Runs libFuzzer on the target named by `CONCLAVE_FUZZ_TARGET`. Started by `scripts/fuzz`.
 #![no_main]
 
 use std::sync::LazyLock;

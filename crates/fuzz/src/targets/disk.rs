@@ -1,4 +1,4 @@
-//! Files: snapshots, audit segments, a node's folder.
+//! Targets for files: snapshots, audit segments and the data directory.
 
 use conclave_audit::segment::{Header, Reader, encode_frame, encode_header};
 use conclave_proto::audit::Step;
@@ -20,7 +20,7 @@ pub(super) const AUDIT_SEGMENT: Target =
 pub(super) const NODE_FOLDER: Target =
     Target { name: "node_folder", run: node_folder, valid: node_folders, brief: 4_000 };
 
-/// A whole file; or its items alone, framed here with the checksums that belong there.
+/// The input is a whole snapshot file, or bare items that get frames with valid checksums.
 fn snapshot_file(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     let framed;
@@ -54,16 +54,16 @@ fn snapshot_file(input: &[u8]) -> bool {
     let blob = |id: &_| blobs.get(id).cloned().ok_or(());
     let items: Result<Vec<_>, _> = state.snapshot_items(raft, blob).collect();
     let mut again = Restorer::new(DOMAIN.0);
-    for item in items.expect("what was restored can be written") {
-        again.push(item).expect("what was written is restored");
+    for item in items.expect("a restored state has a snapshot") {
+        again.push(item).expect("a fresh snapshot is valid");
     }
-    let mut again = again.finish().expect("what was written is restored");
+    let mut again = again.finish().expect("a fresh snapshot is valid");
     assert_eq!(again.state_digest(), state.state_digest());
     goes_on(&mut state);
     true
 }
 
-/// A state that was taken must be able to apply what comes next.
+/// A restored state must be able to apply further commands.
 fn goes_on(state: &mut State) {
     for command in [super::raft::batch(), checkpoint()] {
         let Some(next) = state.applied().0.checked_add(1) else { return };
@@ -81,7 +81,7 @@ fn checkpoint() -> Command {
     }
 }
 
-/// Payloads out of any bytes: each has its length, of two bytes, before it.
+/// Splits arbitrary bytes into payloads with two-byte length prefixes.
 fn payloads(mut bytes: &[u8]) -> Vec<&[u8]> {
     let mut payloads = Vec::new();
     while let Some((length, rest)) = bytes.split_first_chunk::<2>() {
@@ -128,7 +128,7 @@ fn snapshot_files() -> Vec<Vec<u8>> {
     ]
 }
 
-/// A whole segment; or a header's numbers and steps, framed here.
+/// The input is a whole segment, or header fields and chain entries that get valid checksums.
 fn audit_segment(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     let framed;
@@ -146,7 +146,7 @@ fn audit_segment(input: &[u8]) -> bool {
         match reader.next_frame() {
             Ok(Some(frame)) => {
                 let end = frame.end as usize;
-                assert!(encode_frame(&frame.step) == file[at..end], "a step has two frames");
+                assert!(encode_frame(&frame.step) == file[at..end], "the frame is not canonical");
                 at = end;
             }
             Ok(None) => {
@@ -191,7 +191,7 @@ fn audit_segments() -> Vec<Vec<u8>> {
     ]
 }
 
-/// The small files of a data folder, each with its length before it.
+/// The input holds the small files of a data directory, with length prefixes.
 fn node_folder(input: &[u8]) -> bool {
     let folder = tempfile::tempdir_in(scratch_folder()).expect("a scratch folder");
     let domain = folder.path().join("domains").join("07".repeat(16));
@@ -203,7 +203,7 @@ fn node_folder(input: &[u8]) -> bool {
         std::fs::write(path, bytes).expect("a file can be written");
     }
     let first = conclave_server::fuzzing::folder(folder.path());
-    assert_eq!(first, conclave_server::fuzzing::folder(folder.path()), "a start changed it");
+    assert_eq!(first, conclave_server::fuzzing::folder(folder.path()), "a second start differs");
     first
 }
 

@@ -1,4 +1,4 @@
-//! What auditors are given: exports, checkpoints, entries.
+//! Targets for the inputs of auditors: exports, checkpoints and entries.
 
 use conclave_audit::export::{Header, Line, Step};
 use conclave_audit::{
@@ -31,7 +31,7 @@ fn verifier_key() -> VerifierKey {
     VerifierKey::new(ORIGIN, signing_key().verifying_key()).expect("a name for a key")
 }
 
-/// A file: only the one export that the seed is may verify.
+/// Verifies an export file. Only the unmodified seed may pass.
 fn export_file(input: &[u8]) -> bool {
     for line in input.split_inclusive(|byte| *byte == b'\n') {
         if let Ok(line) = Line::parse(line) {
@@ -87,7 +87,7 @@ fn make_export() -> Vec<u8> {
     export
 }
 
-/// Notes, signed by us or not, and what an auditor types beside them.
+/// Parses signed notes, verifier keys, expectations and origins.
 fn checkpoint_note(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
@@ -97,7 +97,7 @@ fn checkpoint_note(input: &[u8]) -> bool {
             assert!(checkpoint.sign(&signing_key()) == text, "one checkpoint, two notes");
             true
         }
-        // Whatever else the key ever signs must not pass for a checkpoint.
+        // Arbitrary text must not pass as a checkpoint, even with a valid signature.
         1 => {
             let text = format!("{text}\n");
             let note = conclave_audit::note::sign(&text, ORIGIN, &signing_key());
@@ -134,7 +134,7 @@ fn notes() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Entries, canonical or not, and steps as nodes send them.
+/// Parses audit entries, canonical or not, and exported entries as sent by nodes.
 fn audit_entries(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     match which % 3 {
@@ -153,7 +153,7 @@ fn audit_entries(input: &[u8]) -> bool {
             let Some(sent) = message::<v1::ExportedStep>(bytes) else { return false };
             let Ok(step) = Step::try_from(&sent) else { return false };
             let line = Line::Step(Box::new(step)).encode();
-            assert!(Line::parse(&line).is_ok(), "a step that cannot be exported");
+            assert!(Line::parse(&line).is_ok(), "an accepted entry cannot be exported");
             true
         }
     }

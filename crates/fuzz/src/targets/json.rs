@@ -1,5 +1,4 @@
-//! What clients send over the AWS KMS protocol: a JSON body, by way of the message it stands for, to a
-//! checked request.
+//! The target for the AWS API: from a JSON body through the protobuf message to a checked request.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,7 +15,7 @@ use crate::Target;
 pub(super) const JSON_REQUEST: Target =
     Target { name: "json_request", run: json_request, valid: json_requests, brief: 24_000 };
 
-/// As `server::api::aws` reads it.
+/// Parses a body like the server's AWS API.
 fn read<M: DeserializeOwned>(body: &[u8]) -> Option<M> {
     let mut json = serde_json::Deserializer::from_slice(body);
     let message = M::deserialize(Object(&mut json)).ok()?;
@@ -29,14 +28,14 @@ where
 {
     let Some(message) = read::<M>(body) else { return false };
     let written = serde_json::to_vec(&message).expect("a message can be written");
-    let again = read::<M>(&written).expect("what was written can be read");
-    assert!(again == message, "a message changed when it was written");
+    let again = read::<M>(&written).expect("the encoder's output is valid");
+    assert!(again == message, "a message changed in a round trip");
     is_request(message)
 }
 
 macro_rules! requests {
     ($($request:ident $body:literal)*) => {
-        /// A good body of each; `CIPHERTEXT` stands for one.
+        /// A valid body for every request type. `CIPHERTEXT` is replaced with a real ciphertext.
         const BODIES: &[(&str, &str)] = &[$((stringify!($request), $body)),*];
 
         fn json_request(input: &[u8]) -> bool {
@@ -117,7 +116,7 @@ fn json_requests() -> Vec<Vec<u8>> {
     bodies.zip(0_u8..).map(|(body, which)| chosen(which, body.as_bytes())).collect()
 }
 
-/// By the table that is compared with what nodes answer.
+/// The operations come from the compatibility table, which is tested against real nodes.
 #[test]
 fn every_operation_that_is_offered_has_a_body() {
     let compatible = include_str!("../../../../docs/aws-compatibility.md");

@@ -1,4 +1,4 @@
-//! The targets, by where their bytes come from.
+//! The fuzz targets, grouped by the source of the input.
 
 use prost::Message;
 
@@ -40,27 +40,27 @@ pub const TARGETS: &[Target] = &[
     policy::KEY_POLICY,
 ];
 
-/// The message, if the bytes are one; written and read again it must be the same.
+/// Decodes a protobuf message and asserts that the message survives a round trip.
 fn message<M: Message + Default + PartialEq>(bytes: &[u8]) -> Option<M> {
     let message = M::decode(bytes).ok()?;
     let written = message.encode_to_vec();
-    let again = M::decode(written.as_slice()).expect("what was encoded decodes");
-    assert!(again == message, "a message changed when it was written");
+    let again = M::decode(written.as_slice()).expect("the encoder's output is valid");
+    assert!(again == message, "a message changed in a round trip");
     assert!(again.encode_to_vec() == written, "two encodings of one message");
     Some(message)
 }
 
-/// The first byte chooses, the rest is the input.
+/// Splits off the first byte, which selects among the parsers of a target.
 fn choose(input: &[u8]) -> (u8, &[u8]) {
     input.split_first().map_or((0, input), |(first, rest)| (*first, rest))
 }
 
-/// An input that [`choose`] takes apart.
+/// The inverse of [`split_selector`].
 fn chosen(which: u8, bytes: &[u8]) -> Vec<u8> {
     [&[which], bytes].concat()
 }
 
-/// A file with these bytes, in memory where the system has such a folder.
+/// Writes `bytes` to a temporary file, on a memory file system if available.
 fn scratch(bytes: &[u8]) -> tempfile::NamedTempFile {
     let file = tempfile::NamedTempFile::new_in(scratch_folder()).expect("a scratch file");
     std::fs::write(file.path(), bytes).expect("a scratch file can be written");

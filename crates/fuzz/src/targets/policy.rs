@@ -1,4 +1,4 @@
-//! Key policies.
+//! The target for key policies.
 
 use conclave_policy::{Policy, Question};
 
@@ -8,7 +8,7 @@ use crate::stage::ACCOUNT;
 pub(super) const KEY_POLICY: Target =
     Target { name: "key_policy", run: key_policy, valid: policies, brief: 18_000 };
 
-/// Has something of each kind.
+/// A policy with every type of element and condition value.
 pub(super) const DOCUMENT: &str = r#"{
   "Version": "2012-10-17", "Id": "a-policy",
   "Statement": [
@@ -24,7 +24,7 @@ pub(super) const DOCUMENT: &str = r#"{
   ]
 }"#;
 
-/// A document to what it says, and to what is refused of it.
+/// Parses and evaluates a policy. Errors must be short.
 fn key_policy(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
     match Policy::parse(text) {
@@ -38,7 +38,7 @@ fn key_policy(input: &[u8]) -> bool {
             true
         }
         Err(error) => {
-            assert!(error.to_string().len() < 1_024, "an endless refusal");
+            assert!(error.to_string().len() < 1_024, "the error message is too long");
             false
         }
     }

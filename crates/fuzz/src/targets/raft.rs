@@ -1,4 +1,4 @@
-//! What Raft replicates and keeps: commands, entries, the log's own records.
+//! Targets for Raft: commands, log entries and the records of the log files.
 
 use std::collections::BTreeMap;
 
@@ -24,7 +24,7 @@ pub(super) const RAFT_ENTRY: Target =
 pub(super) const LOG_RECORD: Target =
     Target { name: "log_record", run: log_record, valid: log_records, brief: 36_000 };
 
-/// Two commands in a row: what may enter the log is applied, and the state stays valid.
+/// Applies a command twice. Applying must agree with `check_command` and leave a valid state.
 fn store_command(input: &[u8]) -> bool {
     let Some(command) = message::<store::Command>(input) else { return false };
     let mut store = MemoryStore::new(DOMAIN.0);
@@ -45,7 +45,7 @@ pub(super) fn batch() -> store::Command {
     let grants = Family::new(key, Kind::Grant);
     let sealed = STAGE.founding.keyring.seal_entry(&audit_entry(), &mut entropy());
     let mut batch = BatchBuilder::new();
-    // A grant that comes, is changed where it is, and stays unless the family is full.
+    // Creates, updates and deletes a grant, under guards of all three types.
     for sequence in 1..=3 {
         let body = TxnBody {
             guards: BTreeMap::from([(RecordId::singleton(Kind::Members), None)]),
@@ -88,8 +88,8 @@ fn store_commands() -> Vec<Vec<u8>> {
 fn raft_entry(input: &[u8]) -> bool {
     let Ok(entry) = codec::decode_entry(Bytes::copy_from_slice(input)) else { return false };
     let written = codec::encode_entry(&entry);
-    let again = codec::decode_entry(written.clone().into()).expect("what was encoded decodes");
-    assert!(again == entry, "an entry changed when it was written");
+    let again = codec::decode_entry(written.clone().into()).expect("the encoder's output is valid");
+    assert!(again == entry, "an entry changed in a round trip");
     assert!(codec::encode_entry(&again) == written, "two encodings of one entry");
     true
 }
@@ -126,16 +126,16 @@ pub(super) fn valid_snapshot_meta() -> raft::SnapshotMeta {
     raft::SnapshotMeta { last_log_id: log_id, membership, snapshot_id: String::new() }
 }
 
-/// A snapshot's metadata: what is taken is written and taken again as the same.
+/// Parses snapshot metadata and asserts a round trip.
 pub(super) fn snapshot_meta(meta: &raft::SnapshotMeta) -> bool {
     let Ok(meta) = codec::snapshot_meta_from_proto(meta) else { return false };
     let again = codec::decode_snapshot_meta(&codec::encode_snapshot_meta(&meta));
-    assert!(again.is_ok_and(|again| again == meta), "metadata changed when it was written");
+    assert!(again.is_ok_and(|again| again == meta), "metadata changed in a round trip");
     true
 }
 
-/// A record of the log: of a kind from 0 to 7 with the checksum that belongs there, so that what
-/// lies behind it is reached; else bytes as a batch holds them.
+/// Parses a record of the Raft log. Selectors 0 to 7 are record kinds and get a valid checksum, to
+/// reach the parsers behind the checksum. Higher selectors parse the raw payload of a batch.
 fn log_record(input: &[u8]) -> bool {
     use conclave_replica::fuzzing::{log_payload, log_record};
     let (which, bytes) = choose(input);
@@ -154,7 +154,7 @@ fn log_records() -> Vec<Vec<u8>> {
         records.push(chosen(kind, &message(0x0a)));
     }
     records.push(chosen(4, &raft::Vote { term: 3, leader: 1, committed: true }.encode_to_vec()));
-    // An opening: purged, first, last, committed, history.
+    // The first record of a segment: purged, first, last, committed, history.
     let history = [&[0x32, 32], [7; 32].as_slice()].concat();
     let opening = [message(0x0a), vec![0x10, 10], message(0x1a), message(0x2a), history].concat();
     records.push(chosen(6, &opening));

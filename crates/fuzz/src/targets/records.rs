@@ -1,4 +1,4 @@
-//! Records of the store, sealed and public, and what nodes keep of their shares.
+//! Targets for encrypted records, public records and stored shares.
 
 use conclave_audit::decode_entry;
 use conclave_crypto::Key;
@@ -25,7 +25,8 @@ pub(super) const PUBLIC_RECORD: Target =
 
 const KEY_ID: [u8; 16] = [0x42; 16];
 
-/// Blobs that do not open, and plaintexts that nobody of this version wrote.
+/// Decrypts arbitrary ciphertexts, and runs requests against correctly encrypted arbitrary
+/// plaintexts.
 fn sealed_record(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     let keyring = &STAGE.founding.keyring;
@@ -100,7 +101,7 @@ fn ctx<'a>(
     }
 }
 
-/// Decides; what was decided must commit. Says whether the request was granted.
+/// Decides a request and asserts that the txn commits. Returns whether the request succeeded.
 fn judge(store: &MemoryStore, principal: &str, request: &Request) -> bool {
     let (cache, mut entropy, caller) = (Cache::new(), entropy(), caller(principal));
     let plan = decide_whole(&mut ctx(store, &cache, &mut entropy, &caller), request);
@@ -154,7 +155,7 @@ fn sealed_records() -> Vec<Vec<u8>> {
     ]
 }
 
-/// What stands in clear, and shares as disks and members have them.
+/// Parses public records, and shares as stored on disk or sent to members.
 fn public_record(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     let _ = aead::open(&conclave_crypto::Key::generate(&mut entropy()), b"", bytes);
@@ -182,7 +183,7 @@ fn public_record(input: &[u8]) -> bool {
             assert_eq!(keyring.open_entry(&sealed).map(|opened| opened.entry), Ok(entry));
             true
         }
-        // A keyring is built from records of these kinds, each of them wrong in its turn.
+        // Opens a keyring after replacing a record that the keyring depends on.
         kind => {
             let kind = if kind == 5 { Kind::DomainKeys } else { Kind::Domain };
             let mut store = STAGE.store.clone();
@@ -193,7 +194,7 @@ fn public_record(input: &[u8]) -> bool {
     }
 }
 
-/// What the stage's first node was dealt, as it comes over the wire.
+/// The encrypted share dealt to the fixture's first node, as sent over the wire.
 fn delivered() -> Vec<u8> {
     let founding = &STAGE.founding;
     let delivery = founding.deliveries.iter().find(|delivery| delivery.to == ME);
@@ -204,12 +205,12 @@ fn opened_delivery(bytes: &[u8]) -> Option<DealtShare> {
     open_delivery(&enrolment(ME.0), DOMAIN, &STAGE.founding.plan(), ME, bytes).ok()
 }
 
-/// The same share, as the node's disk holds it.
+/// The share of the fixture's first node, as stored on disk.
 pub(super) fn stored_share() -> Option<StoredShare> {
     stored(&opened_delivery(&delivered())?, STAGE.founding.plan())
 }
 
-/// A share as the node keeps it under the operators' seal.
+/// Wraps a share under the operator key for storage.
 pub(super) fn stored(own: &DealtShare, plan: Plan) -> Option<StoredShare> {
     let (number, share, entropy) = (plan.dealing.number, ("n1", &own.share), &mut entropy());
     let wrapped =

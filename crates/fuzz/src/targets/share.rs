@@ -1,4 +1,4 @@
-//! What people hold: operators' shares and ciphertexts.
+//! Targets for data kept by users: operator shares and ciphertexts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,7 +20,7 @@ pub(super) const CIPHERTEXT: Target =
 
 const PREFIX: &str = "conclave-operator-share-1:";
 
-/// A line of text; or a share's body, written down here with the checksum that belongs there.
+/// The input is the text of a share, or a binary body that gets the prefix and a valid checksum.
 fn operator_share(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     let text = match which % 2 {
@@ -42,7 +42,7 @@ fn operator_share(input: &[u8]) -> bool {
             true
         }
         Err(refused) => {
-            assert!(refused.to_string().len() < 300, "it repeats the text");
+            assert!(refused.to_string().len() < 300, "the error quotes the input");
             false
         }
     }
@@ -64,14 +64,14 @@ fn context(pairs: &[(&str, &str)]) -> EncryptionContext {
     EncryptionContext::parse(owned).expect("a context")
 }
 
-/// Of the plaintext `plaintext`.
+/// Encrypts a fixed plaintext with the encryption context `pairs`.
 pub(super) fn ciphertext_of(pairs: &[(&str, &str)]) -> Vec<u8> {
     let header = Header { key: KeyId::new([0x42; 16]), version: 1 };
     let plaintext = Secret::copy_from(b"plaintext");
     seal(header, &key(), &context(pairs), &plaintext, &mut entropy())
 }
 
-/// Only the very ciphertext that was made opens.
+/// Only the unmodified ciphertext may decrypt.
 fn ciphertext(input: &[u8]) -> bool {
     let Some(envelope) = Envelope::parse(input) else { return false };
     let made = ciphertext_of(&[]);

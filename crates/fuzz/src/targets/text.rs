@@ -1,4 +1,4 @@
-//! Configuration, certificates, names and addresses.
+//! Targets for configuration, certificates, names and addresses.
 
 use std::time::{Duration, SystemTime};
 
@@ -39,13 +39,13 @@ raft = { heartbeat_ms = 100, election_ms_min = 500, election_ms_max = 1000 }
     vec![shipped.as_bytes().to_vec(), short.as_bytes().to_vec()]
 }
 
-/// The files that certificates are made from do not change, or no finding could be had again.
+/// The certificates are checked in, so findings stay reproducible.
 const CA: &[u8] = include_bytes!("../../certificates/ca.pem");
 const NODE: &[u8] = include_bytes!("../../certificates/n1.pem");
 const NODE_KEY: &[u8] = include_bytes!("../../certificates/n1.key");
 const CLIENT: &[u8] = include_bytes!("../../certificates/alice.pem");
 
-/// A certificate to whom it names, to what people are shown, and to TLS.
+/// Parses a certificate as an identity, for display, and as TLS material.
 fn certificate(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     match which % 4 {
@@ -71,7 +71,7 @@ fn certificate(input: &[u8]) -> bool {
     }
 }
 
-/// Within the validity of the certificates here.
+/// A time at which the certificates above are valid.
 fn now() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000)
 }
@@ -87,7 +87,7 @@ fn certificates() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Each text to each of these; what is taken is written and taken again as the same.
+/// Runs all name and address parsers on the input. Accepted values must survive a round trip.
 fn names(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
     let mut taken = conclave_server::fuzzing::host_port(text) | KeyRef::parse(text).is_ok();
@@ -125,7 +125,7 @@ fn names(input: &[u8]) -> bool {
     taken
 }
 
-/// As keys are named on the wire.
+/// Formats a key id as in requests.
 pub(super) fn key_id(bytes: &[u8; 16]) -> String {
     KeyId::new(*bytes).to_string()
 }

@@ -1,4 +1,4 @@
-//! What clients and other nodes send.
+//! Targets for gRPC messages from clients and peers.
 
 use std::sync::LazyLock;
 
@@ -19,7 +19,7 @@ use super::{choose, chosen, message};
 use crate::Target;
 use crate::stage::{DOMAIN, ME, NOW_MS, STAGE, enrolment, entropy};
 
-/// Of the node that takes operator shares.
+/// The start key of the node that receives operator shares.
 static START_KEY: LazyLock<HpkePrivateKey> =
     LazyLock::new(|| HpkePrivateKey::generate(&mut SeededEntropy::from_number(7)));
 
@@ -39,7 +39,7 @@ pub(super) const PEER_REQUEST: Target =
 pub(super) const PEER_ANSWER: Target =
     Target { name: "peer_answer", run: peer_answer, valid: peer_answers, brief: 18_000 };
 
-/// Whether a message of either face passes all checks; what does not is refused in few words.
+/// Whether a message from the gRPC API or the AWS API is a valid request. Refusals must be short.
 pub(super) fn is_request<M>(message: M) -> bool
 where
     Request: TryFrom<M, Error = Refusal>,
@@ -50,13 +50,13 @@ where
             true
         }
         Err(refusal) => {
-            assert!(refusal.to_string().len() < 4_096, "an endless refusal");
+            assert!(refusal.to_string().len() < 4_096, "the error message is too long");
             false
         }
     }
 }
 
-/// A message of the native face to a checked request.
+/// Parses a message of the gRPC API into a checked request.
 fn kms_request(input: &[u8]) -> bool {
     fn take<M: Message + Default + PartialEq>(bytes: &[u8]) -> bool
     where
@@ -75,7 +75,7 @@ fn kms_request(input: &[u8]) -> bool {
     takers[usize::from(which) % takers.len()](bytes)
 }
 
-/// A request as the input of [`kms_request`].
+/// Encodes a request as an input of [`kms_request`].
 fn asking(operation: &str, request: &impl Message) -> Vec<u8> {
     macro_rules! names {
         ($($name:ident $method:ident $request:ident $response:ident;)*) => {
@@ -201,7 +201,7 @@ fn kms_requests() -> Vec<Vec<u8>> {
     ]
 }
 
-/// Ceremonies, audit listings and the headers of every call.
+/// Parses ceremony requests, audit filters and the headers common to all calls.
 fn cluster_request(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     match which % 5 {
@@ -223,7 +223,7 @@ fn cluster_request(input: &[u8]) -> bool {
             let record = STAGE.store.blob(&RecordId::singleton(Kind::OperatorKey));
             let record =
                 record.ok().flatten().and_then(|blob| OperatorKeyRecord::parse(&blob).ok());
-            seal.operator_key_changed(record.expect("the stage has an operator key"));
+            seal.operator_key_changed(record.expect("the fixture has an operator key"));
             let Ok((shares, _)) = decrypt_request(Method::Unseal, &sent.encrypted, &START_KEY)
             else {
                 return false;
@@ -284,7 +284,7 @@ fn cluster_requests() -> Vec<Vec<u8>> {
     ]
 }
 
-/// What a member takes from another.
+/// Parses a request from a peer.
 fn peer_request(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     match which % 6 {
@@ -387,7 +387,7 @@ fn peer_requests() -> Vec<Vec<u8>> {
     ]
 }
 
-/// What a member is answered by another.
+/// Parses a response from a peer.
 fn peer_answer(input: &[u8]) -> bool {
     let (which, bytes) = choose(input);
     match which % 3 {
@@ -418,7 +418,7 @@ fn peer_answer(input: &[u8]) -> bool {
             let own = epoch.share_of(DOMAIN, &root(), ME);
             let Ok(own) = own else { return false };
             let (asked, _) = ask(&own, DOMAIN, epoch.number, parties, &[0; 32], &mut entropy());
-            assert!(asked.receive(&sent, epoch).is_err(), "nobody answered that request");
+            assert!(asked.receive(&sent, epoch).is_err(), "a forged response was accepted");
             true
         }
     }
@@ -455,7 +455,7 @@ fn peer_answers() -> Vec<Vec<u8>> {
     ]
 }
 
-/// The root key of the stage: the first that its entropy gives.
+/// The root key of the fixture: the first key generated from [`entropy`].
 fn root() -> conclave_crypto::Key {
     conclave_crypto::Key::generate(&mut entropy())
 }

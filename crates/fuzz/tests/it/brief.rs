@@ -1,5 +1,5 @@
-//! Every target on a fixed sequence of inputs: the same on every machine, a second or two each.
-//! What it finds stays in `regressions/` for good, and is tried first.
+//! Runs every target on a deterministic sequence of inputs for a second or two. Past failures from
+//! `regressions/` run first.
 
 use conclave_fuzz::{TARGETS, Target, check, mutate};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};

@@ -1,4 +1,4 @@
-//! Each fuzz target, briefly.
+//! Smoke tests of the fuzz targets.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 

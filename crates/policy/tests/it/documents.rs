@@ -1,4 +1,4 @@
-//! Documents and what is said of them: tables, and that nothing at all makes the parser panic.
+//! Tables of valid and invalid documents, evaluation, and random input for the parser.
 
 use conclave_policy::{
     Comparison, Effect, POLICY_BYTES_MAX, Policy, Principal, Question, Values, Version,
@@ -12,7 +12,7 @@ const DEFAULT: &str = r#"{"Version": "2012-10-17", "Id": "key-default-1", "State
     "Sid": "Enable IAM User Permissions", "Effect": "Allow",
     "Principal": {"AWS": "arn:aws:iam::000000000001:root"}, "Action": "kms:*", "Resource": "*"}]}"#;
 
-/// One statement with everything that it needs but `without`, and `with` besides.
+/// A policy with a minimal statement, minus the elements in `without`, plus the JSON in `with`.
 fn statement(without: &[&str], with: &str) -> String {
     let parts = [
         ("Effect", r#""Effect": "Allow""#),
@@ -76,7 +76,7 @@ fn what_is_wrong_is_said() {
         (&statement(&[], r#""Sid": 1"#), "Statement[0].Sid: expected a string, found a number"),
         (
             &statement(&[], r#""Foo": 1"#),
-            "Statement[0]: has the unknown member 'Foo'; there are Sid,",
+            "Statement[0]: has the unknown member 'Foo'; expected Sid,",
         ),
         (&statement(&["Principal"], ""), "Statement[0]: Principal is missing"),
         (
@@ -118,7 +118,7 @@ fn what_is_wrong_is_said() {
         ),
         (
             &statement(&["Principal"], r#""Principal": {"AWS": "*", "Service": "a"}"#),
-            "Statement[0].Principal: has the unknown member 'Service'; there are AWS alone",
+            "Statement[0].Principal: has the unknown member 'Service'; expected only AWS",
         ),
         (
             &statement(&["Principal"], r#""Principal": {"AWS": []}"#),
@@ -181,14 +181,14 @@ fn every_form_that_there_is_is_taken() {
         let with = format!(r#""Principal": {{"AWS": {principal}}}"#);
         assert_eq!(told(&statement(&["Principal"], &with)), "ok", "{with}");
     }
-    let old = Policy::parse(&statement(&[], "")).expect("no version is the old one");
+    let old = Policy::parse(&statement(&[], "")).expect("the version is optional");
     assert_eq!(old.version, Version::V2008);
 }
 
 #[test]
 fn conditions_are_read_as_their_operator_takes_them() {
     for (condition, expected) in [
-        (r#"{"Foo": {"a:b": "c"}}"#, "Condition: 'Foo' is not an operator of IAM"),
+        (r#"{"Foo": {"a:b": "c"}}"#, "Condition: 'Foo' is not an IAM condition operator"),
         (r#"{"NullIfExists": {"a:b": true}}"#, "Condition: 'NullIfExists' is not"),
         (r#"{"ForSomeValues:Bool": {"a:b": true}}"#, "Condition: 'ForSomeValues:Bool' is not"),
         (r#"{"Bool": true}"#, "Condition.Bool: expected an object, found true or false"),
@@ -209,14 +209,14 @@ fn conditions_are_read_as_their_operator_takes_them() {
         assert!(told.starts_with(&format!("Statement[0].{expected}")), "{condition}\n{told}");
     }
     let with = r#""Condition": {"ForAllValues:NumericEqualsIfExists": {"a:b": [1, "2"]}}"#;
-    let policy = Policy::parse(&statement(&[], with)).expect("it is one");
+    let policy = Policy::parse(&statement(&[], with)).expect("a valid policy");
     let [condition] = policy.statements[0].conditions.as_slice() else { panic!("{policy:?}") };
     assert_eq!(condition.operator.comparison, Comparison::NumericEquals);
     assert!(condition.operator.if_exists && condition.operator.quantifier.is_some());
     assert_eq!(condition.values, Values::Number(vec![1.0, 2.0]));
 }
 
-/// Whether `uma`, of that account, surely may change the policy of that key.
+/// The lockout check: may `uma` change the key policy, regardless of conditions?
 #[test]
 fn who_surely_may() {
     let (allow, deny) = (r#""Effect": "Allow""#, r#""Effect": "Deny""#);
@@ -262,7 +262,7 @@ fn who_surely_may() {
     ];
     for (statements, expected) in cases {
         let document = format!(r#"{{"Statement": [{{{}}}]}}"#, statements.join("}, {"));
-        let policy = Policy::parse(&document).expect("each is one");
+        let policy = Policy::parse(&document).expect("a valid policy");
         let asked = Question {
             account: ACCOUNT,
             principal: "uma",
@@ -276,8 +276,8 @@ fn who_surely_may() {
 #[test]
 fn another_account_is_none_of_the_domain() {
     let with = r#""Principal": {"AWS": ["*", "000000000002"]}"#;
-    let policy = Policy::parse(&statement(&["Principal"], with)).expect("by itself it is one");
-    let error = policy.check_account(ACCOUNT).expect_err("it names another");
+    let policy = Policy::parse(&statement(&["Principal"], with)).expect("a valid policy");
+    let error = policy.check_account(ACCOUNT).expect_err("the account differs");
     assert_eq!(
         error.to_string(),
         "Policy contains a statement with one or more invalid principals. \
@@ -285,7 +285,7 @@ fn another_account_is_none_of_the_domain() {
     );
 }
 
-/// What looks like a policy, with anything in it.
+/// Random JSON built from the vocabulary of policies.
 fn json(depth: u32) -> impl Strategy<Value = String> {
     let names = [
         "Version",
@@ -341,7 +341,7 @@ fn json(depth: u32) -> impl Strategy<Value = String> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1024))]
 
-    /// Whatever comes in, something is said, and not at length.
+    /// Any input gives a policy or a short error, never a panic.
     #[test]
     fn no_input_panics(text in any::<String>(), document in json(6), condition in json(3)) {
         let with = format!(r#""Condition": {{"DateEquals": {{"a:b": {condition}}}}}"#);

@@ -1,4 +1,4 @@
-//! Key policies as documents, and their decisions.
+//! Parsing and evaluation of key policies.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 

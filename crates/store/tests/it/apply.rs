@@ -1,4 +1,4 @@
-//! What applying commands does: each test is a script of commands and everything they did.
+//! Applying commands. Every test is a script of commands with their complete effects.
 
 use std::slice::from_ref;
 
@@ -12,7 +12,7 @@ use conclave_store::{
     member_change,
 };
 
-/// The plain case: guards hold, so writes, a step and a revision.
+/// If the guards hold, the txn gets a revision, writes, and appends a chain entry.
 #[test]
 fn a_txn_takes_effect_whole() {
     let mut store = store();
@@ -24,13 +24,13 @@ fn a_txn_takes_effect_whole() {
             "txn 1/1 committed 3.0",
             "Key 2 = two",
             "Key 1 = nothing",
-            "step 1 of 1/1 at 3.0 in segment 1",
+            "entry 1 of 1/1 at 3.0 in segment 1",
         ],
     );
     assert_eq!(store.list(Kind::Key, None, 9), [key(2)]);
 }
 
-/// What was decided by stale reading has no effect at all, not even an audit step.
+/// A decision based on a stale read has no effect, not even on the audit chain.
 #[test]
 fn a_changed_record_conflicts() {
     let mut store = store();
@@ -51,7 +51,7 @@ fn a_changed_record_conflicts() {
     );
 }
 
-/// Within one batch the first of two rivals wins; the others go on.
+/// The first of two competing txns wins, and the rest of the batch continues.
 #[test]
 fn txns_see_the_writes_of_earlier_ones_in_their_batch() {
     let mut store = store();
@@ -69,59 +69,63 @@ fn txns_see_the_writes_of_earlier_ones_in_their_batch() {
             "txn 1/3 committed 3.2",
             "Key 1 = uno",
             "Key 3 = drei",
-            "step 1 of 1/1 at 3.0 in segment 1",
-            "step 2 of 1/3 at 3.2 in segment 1",
+            "entry 1 of 1/1 at 3.0 in segment 1",
+            "entry 2 of 1/3 at 3.2 in segment 1",
         ],
     );
 }
 
-/// A proposer whose leader vanished sends the same txn again, and must not act twice.
+/// A proposer resends a txn after losing the leader. The txn must not take effect twice.
 #[test]
 fn a_resent_txn_gets_its_first_outcome() {
     let mut store = store();
     let once = txn(1).puts(key(2), "two");
     let lost = txn(2).misses(key(2));
-    let effect = ["Key 2 = two", "step 1 of 1/1 at 3.0 in segment 1"];
+    let effect = ["Key 2 = two", "entry 1 of 1/1 at 3.0 in segment 1"];
     let ends = ["txn 1/1 committed 3.0", "txn 1/2 conflict 3 Key 2"];
     let both = batch(&[once.clone(), lost]);
     check(&mut store, &both, &[ends[0], ends[1], effect[0], effect[1]]);
     check(&mut store, &both, &ends);
-    // Even where the guard that failed would hold by now, or its content is another.
+    // The outcome stays, even when the failed guard would hold by now.
     check(
         &mut store,
         &batch(&[txn(3).deletes(key(2))]),
-        &["txn 1/3 committed 5.0", "Key 2 = nothing", "step 2 of 1/3 at 5.0 in segment 1"],
+        &["txn 1/3 committed 5.0", "Key 2 = nothing", "entry 2 of 1/3 at 5.0 in segment 1"],
     );
     check(&mut store, &both, &ends);
     check(&mut store, &batch(&[once.clone(), once]), &[ends[0], ends[0]]);
 }
 
-/// A client that retries through another node gets the first answer.
+/// A client that retries through another node gets the original response.
 #[test]
 fn a_known_token_gets_the_first_answer() {
     let mut store = store();
-    check(&mut store, &register(2), &["writer 3 of Raft id 2"]);
+    check(&mut store, &register(2), &["session 3 of Raft id 2"]);
     let create = txn(1).misses(key(2)).puts(key(2), "two").token(9, "created");
     check(
         &mut store,
         &batch(from_ref(&create)),
-        &["txn 1/1 committed 4.0", "Key 2 = two", "step 1 of 1/1 at 4.0 in segment 1"],
+        &["txn 1/1 committed 4.0", "Key 2 = two", "entry 1 of 1/1 at 4.0 in segment 1"],
     );
-    // Neither the guard nor the clock matters by now.
+    // Guards and decision time are not checked for a known idempotency key.
     let again = create.clone().by(3).at(NOW + 60_000).token(9, "second");
-    check(&mut store, &batch(from_ref(&again)), &["txn 3/1 known 4.0 created"]);
-    check(&mut store, &batch(&[again]), &["txn 3/1 known 4.0 created"]);
-    // A conflict takes no token.
+    check(&mut store, &batch(from_ref(&again)), &["txn 3/1 already applied 4.0 created"]);
+    check(&mut store, &batch(&[again]), &["txn 3/1 already applied 4.0 created"]);
+    // A conflicting txn does not store its idempotency key.
     let conflicting = txn(2).misses(key(2)).token(8, "no");
     check(&mut store, &batch(&[conflicting]), &["txn 1/2 conflict 7 Key 2"]);
     check(
         &mut store,
         &batch(&[txn(3).token(8, "yes"), txn(4).token(8, "no")]),
-        &["txn 1/3 committed 8.0", "txn 1/4 known 8.0 yes", "step 2 of 1/3 at 8.0 in segment 1"],
+        &[
+            "txn 1/3 committed 8.0",
+            "txn 1/4 already applied 8.0 yes",
+            "entry 2 of 1/3 at 8.0 in segment 1",
+        ],
     );
 }
 
-/// Five seconds either way; beyond, whoever decided had another idea of the time.
+/// The tolerated clock skew is five seconds in either direction.
 #[test]
 fn a_decision_too_far_from_its_stamp_conflicts() {
     let mut store = store();
@@ -135,13 +139,13 @@ fn a_decision_too_far_from_its_stamp_conflicts() {
             "txn 1/2 committed 3.1",
             "txn 1/3 committed 3.2",
             "txn 1/4 conflict 3 time",
-            "step 1 of 1/2 at 3.1 in segment 1",
-            "step 2 of 1/3 at 3.2 in segment 1",
+            "entry 1 of 1/2 at 3.1 in segment 1",
+            "entry 2 of 1/3 at 3.2 in segment 1",
         ],
     );
 }
 
-/// A leader whose clock is behind cannot turn time back, nor date an audit step before the last.
+/// A leader with a slow clock cannot turn back cluster time or the times in the audit chain.
 #[test]
 fn stamps_only_rise() {
     let mut store = store();
@@ -150,18 +154,18 @@ fn stamps_only_rise() {
     check(
         &mut store,
         &batch(&[txn(2), txn(3).at(NOW + 9_001)]),
-        &["txn 1/2 conflict 4 time", "txn 1/3 committed 4.1", "step 2 of 1/3 at 4.1 in segment 1"],
+        &["txn 1/2 conflict 4 time", "txn 1/3 committed 4.1", "entry 2 of 1/3 at 4.1 in segment 1"],
     );
     assert_eq!(store.steps().last().unwrap().time_ms, NOW + 9_000);
     assert_eq!(store.state().time().0, NOW + 9_000);
 }
 
-/// A node that started again must not be answered for the txns of its former life.
+/// A restarted node must not receive the outcomes of txns from before the restart.
 #[test]
 fn registering_drops_the_older_writer_of_the_same_raft_id() {
     let mut store = store();
-    check(&mut store, &register(2), &["writer 3 of Raft id 2"]);
-    check(&mut store, &register(1), &["writer 4 of Raft id 1"]);
+    check(&mut store, &register(2), &["session 3 of Raft id 2"]);
+    check(&mut store, &register(1), &["session 4 of Raft id 1"]);
     check(
         &mut store,
         &batch(&[txn(100), txn(1).by(3), txn(1).by(4), txn(1).by(99)]),
@@ -170,14 +174,14 @@ fn registering_drops_the_older_writer_of_the_same_raft_id() {
             "txn 3/1 committed 5.1",
             "txn 4/1 committed 5.2",
             "txn 99/1 rejected UnknownWriter",
-            "step 1 of 3/1 at 5.1 in segment 1",
-            "step 2 of 4/1 at 5.2 in segment 1",
+            "entry 1 of 3/1 at 5.1 in segment 1",
+            "entry 2 of 4/1 at 5.2 in segment 1",
         ],
     );
     assert!(!store.state().knows_writer(1) && store.state().knows_writer(4));
 }
 
-/// A registration nobody could recognise, or of no node, is passed over, the same everywhere.
+/// Every replica ignores a registration with an invalid nonce or Raft id.
 #[test]
 fn a_misshapen_registration_has_no_effect() {
     let mut store = store();
@@ -191,7 +195,7 @@ fn a_misshapen_registration_has_no_effect() {
     assert!(store.state().knows_writer(1));
 }
 
-/// Raft's membership is changed by the log itself, so nothing can refuse the records that go with it.
+/// The log entry itself changes Raft's membership, so the accompanying records cannot be rejected.
 #[test]
 fn a_membership_change_writes_and_is_audited() {
     let mut store = store();
@@ -200,14 +204,14 @@ fn a_membership_change_writes_and_is_audited() {
     check(
         &mut store,
         &command(NOW, Op::MemberChange(change)),
-        &["Members 0 = a, b", "step 1 of 0/3 at 3.0 in segment 1"],
+        &["Members 0 = a, b", "entry 1 of 0/3 at 3.0 in segment 1"],
     );
     let unaudited = proto::MemberChange { writes: vec![], audit: None };
     let fatal = store.apply(&command(NOW, Op::MemberChange(unaudited))).unwrap_err();
     assert!(matches!(fatal, Fatal::MemberChange(_)));
 }
 
-/// The note is what replicas compare: it follows from the records and the chain alone.
+/// Replicas compare checkpoints, so a checkpoint depends only on the records and the audit chain.
 #[test]
 fn a_checkpoint_notes_digest_and_head() {
     let mut store = store();
@@ -222,7 +226,8 @@ fn a_checkpoint_notes_digest_and_head() {
     assert!(back.state_digest == before.state_digest && back.head != changed.head);
 }
 
-/// A stolen member may end the next txn of another node in advance. The other node must not take this outcome for its own.
+/// A compromised member can propose a txn under the next id of another node. The victim must not
+/// mistake the outcome for its own.
 #[test]
 fn a_txn_does_not_get_the_outcome_of_another_with_its_number() {
     let mut store = store();
@@ -231,13 +236,13 @@ fn a_txn_does_not_get_the_outcome_of_another_with_its_number() {
     check(
         &mut store,
         &batch(&[planted.clone()]),
-        &["txn 1/1 committed 3.0", "step 1 of 1/1 at 3.0 in segment 1"],
+        &["txn 1/1 committed 3.0", "entry 1 of 1/1 at 3.0 in segment 1"],
     );
     check(&mut store, &batch(&[txn(1).puts(key(2), "two")]), &["txn 1/1 rejected UnknownWriter"]);
     check(&mut store, &batch(&[planted]), &["txn 1/1 committed 3.0"]);
 }
 
-/// A misshapen txn is refused alone, and stays refused.
+/// A malformed txn is rejected permanently, without affecting the rest of the batch.
 #[test]
 fn what_is_misshapen_is_rejected_alone() {
     type Spoil = fn(&mut proto::Txn);
@@ -265,14 +270,14 @@ fn what_is_misshapen_is_rejected_alone() {
         let batch = command(NOW, Op::Batch(batch));
         let ends = ["txn 1/1 rejected Malformed", "txn 1/2 committed 3.1"];
         println!("case {number}");
-        check(&mut store, &batch, &[ends[0], ends[1], "step 1 of 1/2 at 3.1 in segment 1"]);
+        check(&mut store, &batch, &[ends[0], ends[1], "entry 1 of 1/2 at 3.1 in segment 1"]);
         check(&mut store, &batch, &ends);
-        // Sequences are never used again, not even for something better.
+        // Not even a corrected txn can reuse the sequence number.
         check(&mut store, &common::batch(&[good]), &["txn 1/1 rejected UnknownWriter"]);
     }
 }
 
-/// Guards of no shape spoil only the txns that name them.
+/// The remaining txns of the batch still commit.
 #[test]
 fn a_misshapen_guard_spoils_the_txns_that_name_it() {
     for (record, digest) in
@@ -287,13 +292,13 @@ fn a_misshapen_guard_spoils_the_txns_that_name_it() {
             &[
                 "txn 1/1 rejected Malformed",
                 "txn 1/2 committed 3.1",
-                "step 1 of 1/2 at 3.1 in segment 1",
+                "entry 1 of 1/2 at 3.1 in segment 1",
             ],
         );
     }
 }
 
-/// A batch beyond its bounds is refused whole, except where the answer is already known.
+/// An oversized batch rejects all of its new txns.
 #[test]
 fn an_oversized_batch_is_rejected_whole() {
     let mut store = store();
@@ -310,13 +315,13 @@ fn an_oversized_batch_is_rejected_whole() {
     assert!(applied.steps.is_empty());
 }
 
-/// What another version may understand must not be passed over, and must not half happen.
+/// A command from a newer version must not be skipped or partly applied.
 #[test]
 fn what_this_version_does_not_know_stops_it() {
     let newer = proto::Command { feature_level: 2, ..batch(&[txn(1)]) };
     let nothing = proto::Command { op: None, ..batch(&[txn(1)]) };
     let spoil = |change: fn(&mut proto::Batch)| {
-        // The known txn ahead must not have taken effect either.
+        // The valid txn before the fatal txn must not take effect either.
         let mut batch = batch_of(&[txn(1), txn(2).reads(key(1), "one").puts(key(2), "two")]);
         change(&mut batch);
         command(NOW, Op::Batch(batch))
@@ -340,7 +345,7 @@ fn what_this_version_does_not_know_stops_it() {
     assert_eq!(check_command(&batch(&[txn(1)])), Ok(()));
 }
 
-/// A replica that lost its place in the log must not go on from another.
+/// A replica that skips or repeats a log entry must stop.
 #[test]
 fn log_entries_are_applied_in_order_and_once() {
     let mut state = State::new(DOMAIN);
@@ -353,7 +358,7 @@ fn log_entries_are_applied_in_order_and_once() {
     assert!(state.apply(2, &checkpoint()).is_ok());
 }
 
-/// Segments roll by bytes and at the same step everywhere; a step larger than one gets its own.
+/// Segments roll over by size. An entry larger than the limit gets a segment of its own.
 #[test]
 fn segments_roll_before_the_step_that_would_not_fit() {
     let mut state = State::with_segment_bytes(DOMAIN, 300);
@@ -371,7 +376,8 @@ fn segments_roll_before_the_step_that_would_not_fit() {
     assert!(!applied.rolled && applied.steps[0].0 == 4);
 }
 
-/// The window is long but has an end, and what fell out is refused rather than done again.
+/// A session retains a limited number of outcomes. An evicted txn is rejected instead of applied
+/// again.
 #[test]
 fn sequences_below_the_window_are_refused() {
     let mut store = MemoryStore::new(DOMAIN);
@@ -392,12 +398,12 @@ fn sequences_below_the_window_are_refused() {
             &format!("txn 1/{floor} rejected BelowWindow"),
             &format!("txn 1/{} conflict {first_kept} time", floor + 1),
             &format!("txn 1/{next} committed {at}.3"),
-            &format!("step 0 of 1/{next} at {at}.3 in segment 1"),
+            &format!("entry 0 of 1/{next} at {at}.3 in segment 1"),
         ],
     );
 }
 
-/// Upper crates test against this store, so it must behave as a replica's view does.
+/// Higher crates test against the memory store, which must therefore behave like a replica's view.
 #[test]
 fn the_memory_store_reads_what_was_committed() {
     let mut store = MemoryStore::new(DOMAIN);

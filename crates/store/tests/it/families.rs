@@ -1,4 +1,5 @@
-//! Families, quotas and last uses: each test is a script of commands and everything they did.
+//! Child sets, quotas and last uses. Every test is a script of commands with their complete
+//! effects.
 
 use crate::common::*;
 use conclave_proto::store as proto;
@@ -22,7 +23,7 @@ fn conflict(outcome: &str, index: u64) -> String {
     format!("txn 1/1 conflict {index} {outcome}")
 }
 
-/// Whoever listed a family is told of every change of its members, and of nothing else.
+/// A set guard fails if, and only if, a child was added or removed.
 #[test]
 fn a_scan_fails_when_the_members_changed() {
     let grants = grants_of(key(1));
@@ -42,7 +43,7 @@ fn a_scan_fails_when_the_members_changed() {
         store.apply(&batch(&[change])).unwrap();
         let shown = show(&store.apply(&batch(&[listed])));
         let expected = if conflicts {
-            "txn 1/1 conflict 5 scan Grant under Key 1"
+            "txn 1/1 conflict 5 set Grant under Key 1"
         } else {
             "txn 1/1 committed 5.0"
         };
@@ -50,7 +51,7 @@ fn a_scan_fails_when_the_members_changed() {
     }
 }
 
-/// A set that was listed as empty is guarded too, and one that is empty again is the one listed.
+/// A guard on an empty set fails when a child is added, and holds when the set is empty again.
 #[test]
 fn an_empty_family_is_a_reading_like_any_other() {
     let mut store = store();
@@ -62,9 +63,9 @@ fn an_empty_family_is_a_reading_like_any_other() {
         &batch(&[begun, none]),
         &[
             "txn 1/2 committed 3.0",
-            &conflict("scan Grant under Key 1", 3),
+            &conflict("set Grant under Key 1", 3),
             "Grant 1 = g1",
-            "step 1 of 1/2 at 3.0 in segment 1",
+            "entry 1 of 1/2 at 3.0 in segment 1",
         ],
     );
     let again = txn(4).deletes(grant(1));
@@ -74,8 +75,8 @@ fn an_empty_family_is_a_reading_like_any_other() {
     assert!(shown.starts_with("txn 1/4 committed 4.0\ntxn 1/3 committed 4.1"), "{shown}");
 }
 
-/// A quota is counted before the txn's own writes and after those of the txns before it: of rivals
-/// in one batch exactly as many commit as there is room for.
+/// A quota counts the writes of earlier txns in the batch, so competing txns cannot exceed the
+/// quota.
 #[test]
 fn a_quota_holds_within_a_batch() {
     let grants = grants_of(key(1));
@@ -91,17 +92,17 @@ fn a_quota_holds_within_a_batch() {
             "txn 1/1 committed 3.0",
             "txn 1/2 committed 3.1",
             "txn 1/3 committed 3.2",
-            "txn 1/4 conflict 3 fewer Grant under Key 1",
-            "txn 1/5 conflict 3 fewer Grant under Key 1",
+            "txn 1/4 conflict 3 quota Grant under Key 1",
+            "txn 1/5 conflict 3 quota Grant under Key 1",
         ]
     );
-    // One leaves, and there is room for whoever comes after it, in the same batch.
+    // A deletion makes room for a later txn of the batch.
     let shown = show(&store.apply(&batch(&[create(6), txn(7).deletes(grant(1)), create(8)])));
     let ends: Vec<_> = shown.lines().take(3).collect();
     assert_eq!(
         ends,
         [
-            "txn 1/6 conflict 4 fewer Grant under Key 1",
+            "txn 1/6 conflict 4 quota Grant under Key 1",
             "txn 1/7 committed 4.1",
             "txn 1/8 committed 4.2"
         ]
@@ -109,20 +110,20 @@ fn a_quota_holds_within_a_batch() {
     assert_eq!(store.count(&grants), 3);
 }
 
-/// The txn's own writes do not count, neither what it adds nor what it takes away.
+/// A quota ignores both the additions and the deletions of its own txn.
 #[test]
 fn a_quota_does_not_see_the_writes_of_its_own_txn() {
     let grants = grants_of(key(1));
     let mut store = granted();
     let swap = txn(1).fewer(grants, 2).deletes(grant(1)).puts_under(key(1), grant(3), "g3");
     let shown = show(&store.apply(&batch(&[swap])));
-    assert_eq!(shown, "txn 1/1 conflict 4 fewer Grant under Key 1");
+    assert_eq!(shown, "txn 1/1 conflict 4 quota Grant under Key 1");
     let three = (3..6).fold(txn(2).fewer(grants, 3), |t, n| t.puts_under(key(1), grant(n), "g"));
     assert!(show(&store.apply(&batch(&[three]))).starts_with("txn 1/2 committed"));
     assert_eq!(store.count(&grants), 5);
 }
 
-/// A new blob does not move its record: sealing again knows nothing of parents.
+/// A put keeps the parent, because re-encryption does not know about parents.
 #[test]
 fn a_record_stays_where_it_is_until_it_is_moved_or_deleted() {
     let (mut store, of_one, of_two) = (granted(), grants_of(key(1)), grants_of(key(2)));
@@ -139,13 +140,13 @@ fn a_record_stays_where_it_is_until_it_is_moved_or_deleted() {
     store.write(vec![Write::put(grant(2), b"moved".to_vec()).under(key(2))]);
     assert_eq!(listed(&store), [vec![grant(1)], vec![grant(2)]]);
     store.write(vec![Write::delete(key(2)), Write::delete(grant(1))]);
-    assert_eq!(listed(&store), [vec![], vec![grant(2)]], "a parent is but a name");
+    assert_eq!(listed(&store), [vec![], vec![grant(2)]], "a parent need not exist");
     store.write(vec![Write::put(grant(1), b"new".to_vec())]);
-    assert_eq!(listed(&store), [vec![], vec![grant(2)]], "who comes back is under nothing");
+    assert_eq!(listed(&store), [vec![], vec![grant(2)]], "a recreated record has no parent");
     assert_eq!(store.state().parent(&grant(2)), Some(key(2)));
 }
 
-/// A touch is noted with time and audit step, and disturbs nobody who read the record.
+/// A use records the time and audit index, and does not conflict with readers of the record.
 #[test]
 fn a_touch_notes_the_last_use_and_changes_nothing_else() {
     let mut store = granted();
@@ -162,8 +163,8 @@ fn a_touch_notes_the_last_use_and_changes_nothing_else() {
             "txn 1/1 committed 4.0",
             "txn 1/2 committed 4.1",
             "txn 1/3 conflict 4 Key 1",
-            "step 2 of 1/1 at 4.0 in segment 1",
-            "step 3 of 1/2 at 4.1 in segment 1",
+            "entry 2 of 1/1 at 4.0 in segment 1",
+            "entry 3 of 1/2 at 4.1 in segment 1",
         ],
     );
     let last = LastUse { time: TimeMs(NOW), operation: 9, audit_index: 3 };
@@ -171,7 +172,7 @@ fn a_touch_notes_the_last_use_and_changes_nothing_else() {
     assert_eq!(store.scan_guard(&grants_of(key(1))), before);
 }
 
-/// A record's uses go with it: another under the same id was not used yet.
+/// A record recreated under an old id starts without a last use.
 #[test]
 fn a_deletion_forgets_the_last_use() {
     let mut store = store();
@@ -187,8 +188,7 @@ fn a_deletion_forgets_the_last_use() {
     assert_eq!(store.last_use(&key(2)).map(|last| last.operation), Some(1));
 }
 
-/// Replicas that differ in a parent, a chain or a last use differ in their digest, and an undone
-/// difference leaves none behind.
+/// Parents, set digests and last uses all affect the state digest, and leave no trace once removed.
 #[test]
 fn the_state_digest_covers_families_and_uses() {
     let digest = |writes: &[T]| {
@@ -218,7 +218,7 @@ fn the_state_digest_covers_families_and_uses() {
     assert_eq!(digest(&[come(1), txn(1).deletes(grant(1)), txn(1).puts(grant(1), "g")]), plain);
 }
 
-/// Misshapen guards and touches spoil the txns that have them, and no other.
+/// A malformed guard, parent or use rejects only its own txn.
 #[test]
 fn what_is_misshapen_is_rejected_alone() {
     fn scan(batch: &mut proto::Batch) -> (&mut proto::Guard, proto::Scan) {
@@ -265,13 +265,13 @@ fn what_is_misshapen_is_rejected_alone() {
             &[
                 "txn 1/1 rejected Malformed",
                 "txn 1/2 committed 3.1",
-                "step 1 of 1/2 at 3.1 in segment 1",
+                "entry 1 of 1/2 at 3.1 in segment 1",
             ],
         );
     }
 }
 
-/// What another version may understand stops this one, wherever it stands.
+/// An unknown kind is fatal in every position, because a newer version may understand the kind.
 #[test]
 fn unknown_kinds_of_families_parents_and_touches_are_fatal() {
     type Spoil = fn(&mut proto::Batch);
@@ -286,7 +286,7 @@ fn unknown_kinds_of_families_parents_and_touches_are_fatal() {
         },
         |b| b.txns[0].writes[0].parent[0] = 77,
         |b| b.txns[0].touches[0].record[0] = 77,
-        // Though a write before it is misshapen.
+        // Fatal even after a malformed write.
         |b| {
             b.txns[0].writes[0].record.truncate(3);
             b.txns[0].touches[0].record[0] = 77;
@@ -302,7 +302,7 @@ fn unknown_kinds_of_families_parents_and_touches_are_fatal() {
     }
 }
 
-/// What a proposer would be refused for, it is told before it sends anything.
+/// The proposer detects a malformed txn before sending.
 #[test]
 fn a_body_is_checked_before_it_is_sent() {
     let grants = grants_of(key(1));
@@ -322,7 +322,7 @@ fn a_body_is_checked_before_it_is_sent() {
     assert_eq!(store.commit(wide, NOW), Outcome::Rejected(Rejection::Malformed));
 }
 
-/// Guards of every sort travel once, however many txns have them.
+/// Guards of every type are deduplicated within a batch.
 #[test]
 fn equal_guards_are_sent_once() {
     let (store, grants) = (granted(), grants_of(key(1)));

@@ -1,6 +1,7 @@
-//! Bytes that every later version must still write and read: a command, a state digest, a snapshot.
+//! Golden bytes of commands, state digests and snapshots, which all later versions must reproduce.
 //!
-//! If one of these fails, replicas of two versions would part. Change the feature level, not the file.
+//! A failure means that replicas of different versions would diverge. Change the feature level, not
+//! the golden file.
 
 use crate::common::*;
 use conclave_proto::store as proto;
@@ -8,7 +9,7 @@ use conclave_proto::store::command::Op;
 use conclave_store::{Kind, MemoryStore, RecordId, Restorer, Write, member_change};
 use prost::Message;
 
-/// Compares with the file's lines of hex; writes nothing.
+/// Compares with the hex lines of a golden file. Never updates the file.
 #[track_caller]
 fn check_golden(found: &[Vec<u8>], golden: &str) {
     let found: Vec<_> = found.iter().map(hex::encode).collect();
@@ -32,7 +33,7 @@ fn commands() -> Vec<proto::Command> {
     ]
 }
 
-/// What families, quotas and last uses added: the same forms otherwise.
+/// Commands with child sets, quotas and record uses.
 fn family_commands() -> Vec<proto::Command> {
     let grants = grants_of(key(2));
     let mut listed = txn(3).fewer(grants, 1).touches(key(2), 3);

@@ -1,4 +1,4 @@
-//! The state machine: commands, families, snapshots, golden bytes, and a model of the store.
+//! Tests of the state machine: commands, child sets, snapshots, golden bytes and a reference model.
 
 #![allow(unreachable_pub, clippy::unwrap_used, reason = "a failed helper fails its test")]
 

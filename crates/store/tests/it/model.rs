@@ -1,5 +1,5 @@
-//! The state machine against a naive model, and against itself: replayed, resent, restored midway,
-//! and fed with garbage.
+//! Property tests: the state machine against a naive model, and under replay, resending, restoring
+//! and garbage input.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use proptest::option;
 use proptest::prelude::*;
 use prost::Message;
 
-/// One log entry, small enough that txns collide all the time.
+/// A log entry. The value ranges are small, so txns collide often.
 #[derive(Clone, Debug)]
 enum Event {
     Batch(u64, Vec<T>),
@@ -30,10 +30,10 @@ enum Event {
 
 const BLOBS: [&str; 3] = ["a", "b", "c"];
 
-/// How many records there may be.
+/// The number of distinct record ids.
 const RECORDS: u8 = 5;
 
-/// Some ids in the same bucket and some in others, of two kinds.
+/// Record ids of two kinds. The first two share a Merkle bucket.
 fn record(n: u8) -> RecordId {
     match n {
         0 => key(1),
@@ -42,7 +42,7 @@ fn record(n: u8) -> RecordId {
     }
 }
 
-/// What a record may be under: one that may be there, and one that never is.
+/// Two parents: a record that may exist, and a record that never exists.
 fn parent(n: u8) -> RecordId {
     [key(1), RecordId::singleton(Kind::Domain)][usize::from(n % 2)]
 }
@@ -51,7 +51,7 @@ fn family(n: u8) -> Family {
     Family::new(parent(n), [Kind::Alias, Kind::Key][usize::from(n / 2 % 2)])
 }
 
-/// A chain after these changes, as its definition says: 1 joined, 2 left.
+/// Reference implementation of the set digest. Change 1 adds a child, change 2 removes a child.
 fn chain(changes: &[(u8, RecordId)]) -> Option<GuardDigest> {
     let start = GuardDigest([0; 16]);
     let digest = changes.iter().fold(start, |before, (change, member)| {
@@ -61,7 +61,7 @@ fn chain(changes: &[(u8, RecordId)]) -> Option<GuardDigest> {
     (!changes.is_empty()).then_some(digest)
 }
 
-/// A chain that families here have often: one or two members joined, one left.
+/// The digest of a short history, which is likely to match a real set.
 fn arb_chain() -> impl Strategy<Value = Option<GuardDigest>> {
     vec((1u8..3, 0..RECORDS), 0..3).prop_map(|changes| {
         let changes = changes.into_iter().map(|(change, member)| (change, record(member)));
@@ -99,7 +99,7 @@ fn arb_txn() -> impl Strategy<Value = T> {
                 let id = record(id);
                 t = match write {
                     None => t.deletes(id),
-                    // Key 1 under itself is refused before it is sent.
+                    // A record cannot be its own parent; the batch builder would refuse the txn.
                     Some((blob, Some(under))) if parent(under) != id => {
                         t.puts_under(parent(under), id, BLOBS[blob])
                     }
@@ -145,14 +145,14 @@ struct Taken {
     answer: Vec<u8>,
 }
 
-/// The rules once more, in the plainest way, without windows.
+/// A naive implementation of the state machine, without eviction.
 #[derive(Default)]
 struct Model {
     index: u64,
     time: u64,
     records: BTreeMap<RecordId, Vec<u8>>,
     parents: BTreeMap<RecordId, RecordId>,
-    /// Who joined and left each family since it last was empty.
+    /// The additions and removals of every set since the set was last empty.
     changes: BTreeMap<Family, Vec<(u8, RecordId)>>,
     uses: BTreeMap<RecordId, LastUse>,
     writers: BTreeMap<u64, u64>,
@@ -266,7 +266,7 @@ impl Model {
         }
     }
 
-    /// The state digest as its definition says, from nothing.
+    /// Reference implementation of the state digest, without caching.
     fn digest(&self) -> [u8; 32] {
         let records = self.records.iter().map(|(id, blob)| (*id, sha256(&[blob]).to_vec()));
         let records = root("bucket", "state", records);
@@ -295,7 +295,7 @@ impl Model {
     }
 }
 
-/// A tree of two levels over leaves that each begin with a record id, in their order.
+/// The root of a two-level Merkle tree. The leaves must be sorted by record id.
 fn root(bucket: &str, root: &str, leaves: impl Iterator<Item = (RecordId, Vec<u8>)>) -> [u8; 32] {
     let tag = |name: &str| format!("conclave/store/{name}/v1").into_bytes();
     let mut buckets: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
@@ -319,8 +319,8 @@ fn restored(store: &MemoryStore) -> (State, BTreeMap<RecordId, Vec<u8>>) {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Outcomes, records, steps and digest are those of the model; the state replayed is the same
-    /// state, and so is one that went through a snapshot on the way.
+    /// Outcomes, records, chain entries and digest match the model. Replaying the log gives an
+    /// equal state, also across a snapshot.
     #[test]
     fn agrees_with_the_model_and_with_itself(events in vec(arb_event(), 1..40), cut in 0usize..40) {
         let writers = BTreeMap::from([(1, 1)]);
@@ -376,7 +376,7 @@ proptest! {
         prop_assert_eq!(restored(&store).1, model.records);
     }
 
-    /// Resending everything, by the same writer, changes nothing but the log index.
+    /// Resending a batch in its session changes only the log index.
     #[test]
     fn resending_changes_nothing(txns in vec(arb_txn(), 1..20)) {
         let mut store = MemoryStore::new(DOMAIN);
@@ -391,7 +391,7 @@ proptest! {
         prop_assert_eq!(store.state_mut().state_digest(), digest);
     }
 
-    /// A txn that commits under its token never takes effect again, whoever sends it.
+    /// An idempotency key commits at most once, across all sessions.
     #[test]
     fn a_token_takes_effect_once(txns in vec(arb_txn(), 1..20)) {
         let mut store = MemoryStore::new(DOMAIN);
@@ -415,8 +415,8 @@ proptest! {
         }
     }
 
-    /// Bytes that are no command, or nearly one: refused or applied, never a panic, and a fatal
-    /// one changes nothing.
+    /// Corrupted or random commands never cause a panic, and a fatal command leaves the state
+    /// unchanged.
     #[test]
     fn garbage_never_panics(
         events in vec(arb_event(), 1..6),
@@ -443,7 +443,7 @@ proptest! {
         restored(&store);
     }
 
-    /// What the builder takes, every replica takes: its estimate of sizes is an upper bound.
+    /// The builder's size estimate is an upper bound, so replicas accept every built batch.
     #[test]
     fn a_built_batch_is_within_its_bounds(
         sizes in vec((0usize..20_000, 0usize..20, 0usize..20_000, 0u8..200), 1..200),
@@ -454,7 +454,7 @@ proptest! {
             let mut t = txn(sequence).puts(key(id), "").token(id, "");
             t.body.writes[0] = Write::put(key(id), vec![7; blob]).under(grant(id));
             if wide {
-                // Many small things of the longest sort, where estimates are tightest.
+                // The estimate is tightest for many small items with the longest encoding.
                 let more = (0u8..60).map(|n| Write::put(grant(n), vec![]).under(key(n)));
                 t.body.writes.extend(more);
                 t = (0..8).fold(t, |t, n| t.touches(grant(n), u32::MAX));

@@ -1,4 +1,4 @@
-//! Snapshots hold all of the state, and a damaged one is refused.
+//! A snapshot contains the whole state, and a damaged snapshot is refused.
 
 use crate::common::*;
 use conclave_proto::store as proto;
@@ -9,7 +9,7 @@ use conclave_store::{MemoryStore, RecordId, RestoreError, Restorer, SnapshotErro
 use proptest::prelude::*;
 use prost::Message;
 
-/// Two records, two writers with outcomes of every sort, one token.
+/// A store with two records, an idempotency key, and two sessions with outcomes of every type.
 fn varied() -> MemoryStore {
     let mut store = store();
     store.apply(&register(2)).unwrap();
@@ -45,7 +45,7 @@ fn a_restored_state_is_the_state() {
     assert_eq!(items_of(&restore(items(&empty)).unwrap(), &empty), items(&empty));
 }
 
-/// A full window of many outcomes must not make an item that no frame can carry.
+/// A session with many outcomes must not produce an item too large for a frame.
 #[test]
 fn a_long_window_spans_items() {
     let mut store = MemoryStore::new(DOMAIN);
@@ -65,7 +65,7 @@ fn a_long_window_spans_items() {
     assert_eq!(items_of(&restore(items.clone()).unwrap(), &store), items);
 }
 
-/// A disk that rotted must not spread by snapshot.
+/// Disk corruption must not spread through snapshots.
 #[test]
 fn a_blob_that_is_not_the_one_applied_makes_no_snapshot() {
     let store = varied();
@@ -77,7 +77,7 @@ fn a_blob_that_is_not_the_one_applied_makes_no_snapshot() {
     assert_eq!(error, Some(SnapshotError::Blob { record: key(1), source: "disk" }));
 }
 
-/// Every way to change one item's meaning is found, by a bound, a count or the digest.
+/// A limit, a count or the state digest detects every alteration below.
 #[test]
 fn what_is_altered_is_refused() {
     fn header(item: &mut Item) -> &mut proto::SnapshotHeader {
@@ -89,15 +89,15 @@ fn what_is_altered_is_refused() {
         record
     }
     fn writer(item: &mut Item) -> &mut proto::SnapshotWriter {
-        let Item::Writer(writer) = item else { panic!("no writer") };
+        let Item::Writer(writer) = item else { panic!("not a session") };
         writer
     }
     fn token(item: &mut Item) -> &mut proto::SnapshotToken {
-        let Item::Token(token) = item else { panic!("no token") };
+        let Item::Token(token) = item else { panic!("not an idempotency key") };
         token
     }
     type Alter = fn(&mut Item);
-    // Items: 0 header, 1 and 2 records, 3 and 4 writers, 5 token, 6 trailer.
+    // Items: 0 header, 1 and 2 records, 3 and 4 sessions, 5 idempotency key, 6 trailer.
     let altered: [(usize, Alter, &str); 34] = [
         (0, |i| header(i).format = 2, "Format"),
         (0, |i| header(i).feature_level = 2, "FeatureLevel"),
@@ -143,7 +143,7 @@ fn what_is_altered_is_refused() {
     }
 }
 
-/// Grants under two keys, one of them used; conflicts on a scan and a quota.
+/// A store with grants under two keys, a last use, and conflicts on a set guard and a quota.
 fn families() -> MemoryStore {
     let mut store = store();
     let grants = grants_of(key(1));
@@ -157,7 +157,7 @@ fn families() -> MemoryStore {
     store
 }
 
-/// Parents, chains with their history, last uses and what conflicts were on survive.
+/// Parents, set digests, last uses and failed guards survive a snapshot.
 #[test]
 fn families_and_uses_are_restored() {
     let store = families();
@@ -170,7 +170,7 @@ fn families_and_uses_are_restored() {
     assert_eq!(state.state_digest(), store.clone().state_mut().state_digest());
 }
 
-/// A family whose chain or members are not those of the state is refused.
+/// A snapshot with an altered parent, set digest or last use is refused.
 #[test]
 fn altered_families_are_refused() {
     fn record(item: &mut Item) -> &mut proto::SnapshotRecord {
@@ -178,14 +178,14 @@ fn altered_families_are_refused() {
         record
     }
     fn family(item: &mut Item) -> &mut proto::SnapshotFamily {
-        let Item::Family(family) = item else { panic!("no family") };
+        let Item::Family(family) = item else { panic!("not a child set") };
         family
     }
     fn last_use(item: &mut Item) -> &mut proto::LastUse {
         record(item).last_use.as_mut().unwrap()
     }
     type Alter = fn(&mut Item);
-    // Items: 0 header, 1 key 1, 2 grant 2, 3 grant 3, 4 and 5 families, 6 writer, 7 trailer.
+    // Items: 0 header, 1 key 1, 2 grant 2, 3 grant 3, 4 and 5 child sets, 6 session, 7 trailer.
     let altered: [(usize, Alter, &str); 16] = [
         (
             0,
@@ -225,11 +225,11 @@ fn altered_families_are_refused() {
         missing.remove(at);
         let Some(Item::Trailer(trailer)) = &mut missing[6].item else { panic!() };
         trailer.items -= 1;
-        assert!(matches!(restore(missing), Err(RestoreError::Count { what: "families", .. })));
+        assert!(matches!(restore(missing), Err(RestoreError::Count { what: "child sets", .. })));
     }
 }
 
-/// Items that are missing, doubled or swapped are found, wherever they are.
+/// A missing, duplicated or swapped item is detected at every position.
 #[test]
 fn order_and_completeness_are_enforced() {
     let whole = items(&varied());
@@ -258,7 +258,7 @@ fn order_and_completeness_are_enforced() {
 proptest! {
     #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Bytes from a peer or a backup: refused or a valid state, never a panic.
+    /// Corrupted bytes from a peer or a backup give an error or a valid state, never a panic.
     #[test]
     fn garbage_never_panics(
         flips in prop::collection::vec((0usize..7, any::<prop::sample::Index>(), any::<u8>()), 1..4),

@@ -1,4 +1,4 @@
-//! A small log: four entries that between them use every field, and the key that signs it.
+//! A small test log and its signing key. The four entries together use every field.
 
 use conclave_audit::export::{Header, Line, Step as ExportStep};
 use conclave_audit::{
@@ -68,7 +68,7 @@ pub(crate) fn entry(index: u64) -> Entry {
     new_entry(Entry { time_ms: TIME + index * 1000 - 3, outcome, ..entry }).expect("a good entry")
 }
 
-/// The chain's steps, as replicas keep them.
+/// The chain entries, as replicas store them.
 pub(crate) fn steps(count: u64) -> Vec<Step> {
     let mut head = Head::genesis(&DOMAIN);
     (0..count).map(|index| step(&mut head, index)).collect()
@@ -90,7 +90,7 @@ pub(crate) fn step(head: &mut Head, index: u64) -> Step {
         entry: Some(entry),
         hash: Vec::new(),
     };
-    step.hash = head.append(&StepData::from_proto(&step).expect("a good step")).to_vec();
+    step.hash = head.append(&StepData::from_proto(&step).expect("a valid entry")).to_vec();
     step
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn sealed(index: u64) -> Vec<u8> {
     [sha256(&[b"sealed", &index.to_be_bytes()]), salt(index + 1000)].concat()
 }
 
-/// The same steps, as a node exports them.
+/// The chain entries, as a node exports them.
 pub(crate) fn exported(count: u64) -> Vec<ExportedStep> {
     let export = |step: Step| ExportedStep {
         index: step.index,
@@ -123,7 +123,7 @@ pub(crate) fn exported(count: u64) -> Vec<ExportedStep> {
 pub(crate) fn head(count: u64) -> Head {
     let mut head = Head::genesis(&DOMAIN);
     for step in steps(count) {
-        head.follow(&step).expect("our own steps follow");
+        head.follow(&step).expect("the test chain is valid");
     }
     head
 }
@@ -133,10 +133,10 @@ pub(crate) fn note(count: u64) -> String {
 }
 
 pub(crate) fn step_line(step: &ExportedStep) -> Vec<u8> {
-    Line::Step(Box::new(ExportStep::try_from(step).expect("a good step"))).encode()
+    Line::Step(Box::new(ExportStep::try_from(step).expect("a valid entry"))).encode()
 }
 
-/// An export's lines: the header, one for each entry, the checkpoint.
+/// The lines of an export: header, entries and checkpoint.
 pub(crate) fn lines(count: u64) -> Vec<Vec<u8>> {
     let mut lines = vec![Line::Header(header()).encode()];
     lines.extend(exported(count).iter().map(step_line));

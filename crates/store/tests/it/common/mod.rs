@@ -1,5 +1,4 @@
-//! A small language for the store's tests: txns are built in one line, and what a command did is
-//! shown as text, whole.
+//! Test helpers: a builder for txns, and a text rendering of all effects of a command.
 
 use conclave_proto::audit::SealedEntry;
 use conclave_proto::store as proto;
@@ -12,10 +11,10 @@ use prost::Message;
 
 pub const DOMAIN: [u8; 16] = [0xd0; 16];
 pub const NOW: u64 = 1_700_000_000_000;
-/// The writer that every new `MemoryStore` has.
+/// The session of a new `MemoryStore`.
 pub const WRITER: u64 = 1;
 
-/// The grant whose id is sixteen times `n`.
+/// The grant with the id `[n; 16]`.
 pub fn grant(n: u8) -> RecordId {
     RecordId::new(Kind::Grant, [n; 16])
 }
@@ -25,7 +24,7 @@ pub fn grants_of(key: RecordId) -> Family {
     Family::new(key, Kind::Grant)
 }
 
-/// The record of kind key whose id is sixteen times `n`.
+/// The key with the id `[n; 16]`.
 pub fn key(n: u8) -> RecordId {
     RecordId::new(Kind::Key, [n; 16])
 }
@@ -38,14 +37,14 @@ pub fn guard_of(blob: &str) -> GuardDigest {
     BlobDigest::of(blob.as_bytes()).guard()
 }
 
-/// A txn being written down.
+/// A txn under construction.
 #[derive(Clone, Debug)]
 pub struct T {
     pub id: TxnId,
     pub body: TxnBody,
 }
 
-/// The default writer's txn of this sequence, decided at `NOW`.
+/// An empty txn of the default session, decided at `NOW`.
 pub fn txn(sequence: u64) -> T {
     let audit = sealed(sequence as u8);
     T { id: TxnId { writer: WRITER, sequence }, body: TxnBody::new(NOW, audit) }
@@ -80,7 +79,7 @@ impl T {
         self.body.writes.push(Write::delete(id));
         self
     }
-    /// Is guarded on the family as `store` has it.
+    /// Adds a guard on the current digest of the child set in `store`.
     pub fn scans(mut self, store: &MemoryStore, family: Family) -> T {
         self.body.scans.insert(family, store.scan_guard(&family));
         self
@@ -123,14 +122,14 @@ pub fn checkpoint() -> proto::Command {
     command(NOW, Op::Checkpoint(proto::Checkpoint { raft_id: 1 }))
 }
 
-/// A store with one writer and, at log index 2, key 1 = "one".
+/// A store with a session and, from log index 2, key 1 = "one".
 pub fn store() -> MemoryStore {
     let mut store = MemoryStore::new(DOMAIN);
     store.apply(&batch(&[txn(100).puts(key(1), "one")])).unwrap();
     store
 }
 
-/// Everything that applying did, one line each.
+/// Renders the effects of a command, a line per effect.
 pub fn show(applied: &Result<Applied, Fatal>) -> String {
     let applied = match applied {
         Ok(applied) => applied,
@@ -144,14 +143,14 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
             Outcome::Conflict { log_index, on } => {
                 let on = match on {
                     Some(Guarded::Record(record)) => short(record),
-                    Some(Guarded::Scan(family)) => format!("scan {}", short_family(family)),
-                    Some(Guarded::Fewer(family)) => format!("fewer {}", short_family(family)),
+                    Some(Guarded::Scan(family)) => format!("set {}", short_family(family)),
+                    Some(Guarded::Fewer(family)) => format!("quota {}", short_family(family)),
                     None => "time".to_owned(),
                 };
                 format!("conflict {log_index} {on}")
             }
             Outcome::Known { revision, answer } => {
-                format!("known {revision} {}", String::from_utf8_lossy(&answer))
+                format!("already applied {revision} {}", String::from_utf8_lossy(&answer))
             }
             Outcome::Rejected(rejection) => format!("rejected {rejection:?}"),
         };
@@ -163,7 +162,7 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
     }
     for (segment, step) in &applied.steps {
         lines.push(format!(
-            "step {} of {}/{} at {}.{} in segment {segment}",
+            "entry {} of {}/{} at {}.{} in segment {segment}",
             step.index, step.writer, step.sequence, step.log_index, step.position
         ));
     }
@@ -171,7 +170,7 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
         lines.push("rolled".into());
     }
     if let Some(registered) = applied.registered {
-        lines.push(format!("writer {} of Raft id {}", registered.writer, registered.raft_id));
+        lines.push(format!("session {} of Raft id {}", registered.writer, registered.raft_id));
     }
     if let Some(note) = applied.checkpoint {
         lines.push(format!("checkpoint at {}", note.index));
@@ -187,14 +186,14 @@ fn short_family(family: Family) -> String {
     format!("{:?} under {}", family.kind, short(family.parent))
 }
 
-/// Applies the command and compares everything it did.
+/// Applies the command and compares all effects with `expected`.
 #[track_caller]
 pub fn check(store: &mut MemoryStore, command: &proto::Command, expected: &[&str]) {
     let shown = show(&store.apply(command));
     assert_eq!(shown.lines().collect::<Vec<_>>(), expected, "\n{shown}");
 }
 
-/// All of a state, as the items of its snapshot.
+/// The whole state as snapshot items.
 pub fn items(store: &MemoryStore) -> Vec<proto::SnapshotItem> {
     items_of(store.state(), store)
 }
