@@ -200,7 +200,9 @@ fn readable_after(bytes: &[u8], index: u64) -> bool {
     let mut left = LOOKS_MIN + LOOKS_PER_BYTE * bytes.len();
     for start in 0..bytes.len() {
         let found = frame_payload(&bytes[start..]);
-        if matches!(found, Ok(payload) if decode_step(payload).is_some_and(|step| step.index > index))
+        if let Ok(payload) = found
+            && let Some(step) = decode_step(payload)
+            && step.index > index
         {
             return true;
         }

@@ -13,6 +13,7 @@ use std::path::PathBuf;
 
 use peak_alloc::PeakAlloc;
 
+mod input;
 pub mod mutate;
 mod stage;
 mod targets;

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use time::format_description::well_known::Iso8601;
 use time::{Date, OffsetDateTime, Time};
 
-use crate::document::VALUES_MAX;
+use crate::element::one_or_many;
 use crate::error::{Fault, PolicyError};
 use crate::json::Json;
+use crate::limits::VALUES_MAX;
 use crate::operator::{Operator, Takes};
-use crate::parts::one_or_many;
 
 /// A comparison between a condition key of the request and a list of values.
 #[derive(Debug, Clone, PartialEq)]
@@ -102,13 +102,14 @@ fn is_key(text: &str) -> bool {
 }
 
 fn values(at: &str, json: Json, takes: Takes) -> Result<Values, PolicyError> {
-    let scalar = |json| match json {
-        Json::Text(text) | Json::Number(text) => Ok(text),
-        Json::Bool(value) => Ok(value.to_string()),
-        other => Err(Fault::Type { wanted: "a string", found: other.kind() }.at(at)),
-    };
-    let given = one_or_many(at, json, VALUES_MAX)?.into_iter().map(scalar);
-    let given: Vec<String> = given.collect::<Result<_, _>>()?;
+    let mut given = Vec::new();
+    for json in one_or_many(at, json, VALUES_MAX)? {
+        match json {
+            Json::Text(text) | Json::Number(text) => given.push(text),
+            Json::Bool(value) => given.push(value.to_string()),
+            other => return Err(Fault::Type { wanted: "a string", found: other.kind() }.at(at)),
+        }
+    }
     Ok(match takes {
         Takes::Text => Values::Text(given),
         Takes::Number => Values::Number(each(at, &given, number, "a number")?),
@@ -124,8 +125,7 @@ fn each<T>(
     read: fn(&str) -> Option<T>,
     wanted: &'static str,
 ) -> Result<Vec<T>, PolicyError> {
-    let one = |text: &String| read(text).ok_or_else(|| Fault::value(text, wanted).at(at));
-    given.iter().map(one).collect()
+    given.iter().map(|text| read(text).ok_or_else(|| Fault::value(text, wanted).at(at))).collect()
 }
 
 fn number(text: &str) -> Option<f64> {

@@ -1,18 +1,12 @@
 //! The policy document and its statements.
 
 use crate::condition::{Condition, conditions};
+use crate::element::{Listed, Members, one_or_many, text, texts};
 use crate::error::{Fault, PolicyError};
 use crate::json::Json;
-use crate::parts::{Members, one_or_many, text, texts};
+use crate::limits::{POLICY_BYTES_MAX, STATEMENTS_MAX};
 use crate::pattern::Pattern;
-use crate::principal::{AccountId, Principal, principals};
-
-/// Maximum size of a document in bytes, as in AWS KMS.
-pub const POLICY_BYTES_MAX: usize = 32 << 10;
-/// Maximum number of statements in a policy. Evaluating a request visits every statement.
-pub const STATEMENTS_MAX: usize = 100;
-/// Maximum number of principals, actions or resources in a statement, and of values in a condition.
-pub const VALUES_MAX: usize = 1000;
+use crate::principal::{Principal, principals};
 
 /// A policy document.
 #[derive(Debug, Clone, PartialEq)]
@@ -60,21 +54,6 @@ pub enum Effect {
     Deny,
 }
 
-/// The values of an element that has a negated form, such as `Action` and `NotAction`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed<T> {
-    /// True for the `Not…` form, which selects everything except the values.
-    pub except: bool,
-    /// The listed values. Never empty.
-    pub of: Vec<T>,
-}
-
-impl<T> Listed<T> {
-    pub(crate) fn covers(&self, is: impl Fn(&T) -> bool) -> bool {
-        self.of.iter().any(is) != self.except
-    }
-}
-
 impl Policy {
     /// Parses a policy document.
     ///
@@ -99,9 +78,10 @@ impl Policy {
         };
         let id = members.take("Id").map(|json| text("Id", json)).transpose()?;
         let given = one_or_many("Statement", members.require("Statement")?, STATEMENTS_MAX)?;
-        let statements = given.into_iter().enumerate();
-        let statements = statements.map(|(number, json)| Statement::parse(number, json));
-        let statements = statements.collect::<Result<_, _>>()?;
+        let mut statements = Vec::new();
+        for (number, json) in given.into_iter().enumerate() {
+            statements.push(Statement::parse(number, json)?);
+        }
         members.end("Version, Id and Statement")?;
         Ok(Self { version, id, statements })
     }
@@ -111,11 +91,11 @@ impl Policy {
     /// # Errors
     /// [`PolicyError::Principal`] for the first principal of a different account.
     pub fn check_account(&self, account: &str) -> Result<(), PolicyError> {
-        let is_other = |of: &AccountId| of.as_str() != account;
         for (number, statement) in self.statements.iter().enumerate() {
-            let named = statement.principals.of.iter();
-            let mut foreign = named.filter(|principal| principal.account().is_some_and(is_other));
-            if let Some(principal) = foreign.next() {
+            for principal in &statement.principals.of {
+                if principal.account().is_none_or(|id| id.as_str() == account) {
+                    continue;
+                }
                 let member = if statement.principals.except { "NotPrincipal" } else { "Principal" };
                 return Err(PolicyError::Principal {
                     at: format!("Statement[{number}].{member}.AWS"),
@@ -139,10 +119,10 @@ impl Statement {
             other => return Err(Fault::value(other, "Allow or Deny").at(&at)),
         };
         let principals = principals(&mut members)?;
-        let (is_action, action) = (is_action, "'*', or kms: and letters with * and ?");
-        let actions = patterns(&mut members, "Action", "NotAction", is_action, action)?;
-        let (is_resource, resource) = (is_resource, "'*' or an ARN");
-        let resources = patterns(&mut members, "Resource", "NotResource", is_resource, resource)?;
+        let wanted = "'*', or kms: and letters with * and ?";
+        let actions = patterns(&mut members, "Action", "NotAction", is_action, wanted)?;
+        let wanted = "'*' or an ARN";
+        let resources = patterns(&mut members, "Resource", "NotResource", is_resource, wanted)?;
         let at = members.at("Condition");
         let conditions = match members.take("Condition") {
             None => Vec::new(),
@@ -159,17 +139,19 @@ impl Statement {
 fn patterns(
     statement: &mut Members,
     one: &'static str,
-    other: &'static str,
+    negated_name: &'static str,
     is_one: fn(&str) -> bool,
     wanted: &'static str,
 ) -> Result<Listed<Pattern>, PolicyError> {
-    let (json, member, except) = statement.either(one, other)?;
+    let (json, member, except) = statement.either(one, negated_name)?;
     let at = statement.at(member);
-    let checked = |text: String| match is_one(&text) {
-        true => Ok(Pattern::new(text)),
-        false => Err(Fault::value(&text, wanted).at(&at)),
-    };
-    let of = texts(&at, json)?.into_iter().map(checked).collect::<Result<_, _>>()?;
+    let mut of = Vec::new();
+    for text in texts(&at, json)? {
+        if !is_one(&text) {
+            return Err(Fault::value(&text, wanted).at(&at));
+        }
+        of.push(Pattern::new(text));
+    }
     Ok(Listed { except, of })
 }
 

@@ -1,6 +1,6 @@
 //! Errors in policy documents. A `path` locates the invalid element, as in `Statement[0].Action`.
 
-use crate::document::POLICY_BYTES_MAX;
+use crate::limits::POLICY_BYTES_MAX;
 
 /// The reason why a policy is invalid. The messages address the author of the policy.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -36,8 +36,8 @@ pub enum Fault {
     Unknown { member: String, known: &'static str },
     #[error("{member} is missing")]
     Missing { member: &'static str },
-    #[error("has both {one} and {other}; give one of them")]
-    Both { one: &'static str, other: &'static str },
+    #[error("has both {one} and {negated_name}; give one of them")]
+    Both { one: &'static str, negated_name: &'static str },
     #[error("is empty")]
     Empty,
     #[error("has more than {max} elements")]

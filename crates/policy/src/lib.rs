@@ -10,20 +10,21 @@
 
 mod condition;
 mod document;
+mod element;
 mod error;
+mod evaluate;
 mod json;
+mod limits;
 mod operator;
-mod parts;
 mod pattern;
 mod principal;
-mod question;
 
 pub use condition::{Condition, Network, Values};
-pub use document::{
-    Effect, Listed, POLICY_BYTES_MAX, Policy, STATEMENTS_MAX, Statement, VALUES_MAX, Version,
-};
+pub use document::{Effect, Policy, Statement, Version};
+pub use element::Listed;
 pub use error::{Fault, PolicyError};
+pub use evaluate::Question;
+pub use limits::{POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
 pub use operator::{Comparison, Operator, Quantifier};
 pub use pattern::Pattern;
 pub use principal::{AccountId, Principal, UserArn, is_principal_name};
-pub use question::Question;

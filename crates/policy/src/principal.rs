@@ -3,10 +3,10 @@
 
 use std::fmt;
 
-use crate::document::{Listed, VALUES_MAX};
+use crate::element::{Listed, Members, one_or_many, text};
 use crate::error::{Fault, PolicyError, truncated};
 use crate::json::Json;
-use crate::parts::{Members, one_or_many, text};
+use crate::limits::VALUES_MAX;
 
 const ARN_PREFIX: &str = "arn:aws:iam::";
 const NAME_BYTES_MAX: usize = 63;

@@ -12,11 +12,14 @@
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::body::{Sealed, Shape, check_shape, check_writes};
-use crate::guard::Guard;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
-use crate::write::{OpRef, Touch, WriteRef};
-use crate::{BodyError, FEATURE_LEVEL, Family, GuardDigest, RecordId, RecordIdError, TxnId};
+use crate::txn::body::{Sealed, Shape, check_shape, check_writes};
+use crate::txn::guard::Guard;
+use crate::txn::write::{OpRef, Touch, WriteRef};
+use crate::{BodyError, Family, GuardDigest, RecordId, RecordIdError, TxnId};
+
+/// The highest feature level of commands that this version can apply.
+pub const FEATURE_LEVEL: u32 = 1;
 
 /// An error that stops the node, because applying the log entry would make the replica diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -82,12 +85,16 @@ pub(crate) fn parse(command: &proto::Command) -> Result<Op<'_>, Fatal> {
     }
     Ok(match command.op.as_ref().ok_or(Fatal::UnknownOperation)? {
         Wire::Batch(batch) => Op::Batch(parse_batch(batch)?),
-        Wire::RegisterWriter(register) => {
-            let nonce = register.nonce.as_slice().try_into().ok();
-            Op::Register(nonce.filter(|_| register.raft_id != 0).map(|n| (register.raft_id, n)))
-        }
+        Wire::RegisterWriter(register) => match register.nonce.as_slice().try_into() {
+            Ok(nonce) if register.raft_id != 0 => Op::Register(Some((register.raft_id, nonce))),
+            _ => Op::Register(None),
+        },
         Wire::Checkpoint(_) => Op::Checkpoint,
-        Wire::MemberChange(change) => parse_member_change(change)?,
+        Wire::MemberChange(change) => match parse_member_change(change) {
+            Ok(parsed) => parsed,
+            Err(Fault::Fatal(fatal)) => return Err(fatal),
+            Err(Fault::Malformed(error)) => return Err(Fatal::MemberChange(error)),
+        },
     })
 }
 
@@ -95,16 +102,17 @@ fn parse_batch(batch: &proto::Batch) -> Result<Vec<Txn<'_>>, Fatal> {
     let guards = batch.guards.iter().map(parse_guard).collect::<Result<Vec<_>, Fatal>>()?;
     let (txns, bytes) = (batch.txns.len(), batch.encoded_len());
     let fits = txns <= MAX_TXNS_PER_BATCH && bytes <= MAX_BATCH_BYTES;
-    let parse_one = |txn| {
+    let mut parsed = Vec::new();
+    for txn in &batch.txns {
         let content = match parse_txn(txn, &guards) {
             Err(Fault::Fatal(fatal)) => return Err(fatal),
             _ if !fits => Err(BodyError::Batch { txns, bytes }),
             Err(Fault::Malformed(error)) => Err(error),
             Ok(content) => Ok(content),
         };
-        Ok(Txn { id: TxnId { writer: txn.writer, sequence: txn.sequence }, content })
-    };
-    batch.txns.iter().map(parse_one).collect()
+        parsed.push(Txn { id: TxnId { writer: txn.writer, sequence: txn.sequence }, content });
+    }
+    Ok(parsed)
 }
 
 /// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
@@ -158,13 +166,16 @@ fn parse_txn<'a>(txn: &'a proto::Txn, guards: &[Option<Guard>]) -> Result<Conten
         answer_bytes: txn.answer.len(),
     })?;
     check_writes(writes.iter().copied())?;
-    let guard = |&number: &u32| {
-        let guard = usize::try_from(number).ok().and_then(|at| guards.get(at).copied().flatten());
-        guard.ok_or(BodyError::Guard { number })
-    };
+    let mut txn_guards = Vec::with_capacity(txn.guards.len());
+    for &number in &txn.guards {
+        let Some(Some(guard)) = guards.get(number as usize) else {
+            return Err(BodyError::Guard { number }.into());
+        };
+        txn_guards.push(*guard);
+    }
     Ok(Content {
         now_ms: txn.now_ms,
-        guards: txn.guards.iter().map(guard).collect::<Result<_, _>>()?,
+        guards: txn_guards,
         writes,
         touches,
         audit,
@@ -173,28 +184,22 @@ fn parse_txn<'a>(txn: &'a proto::Txn, guards: &[Option<Guard>]) -> Result<Conten
     })
 }
 
-fn parse_member_change(change: &proto::MemberChange) -> Result<Op<'_>, Fatal> {
-    let parse = || {
-        let bytes = change.encoded_len();
-        if bytes > MAX_BATCH_BYTES {
-            return Err(BodyError::TooLarge { bytes }.into());
-        }
-        let writes = parse_writes(&change.writes)?;
-        let audit = check_shape(&Shape {
-            guards: 0,
-            writes: writes.len(),
-            touches: 0,
-            audit: change.audit.as_ref(),
-            token_bytes: 0,
-            answer_bytes: 0,
-        })?;
-        check_writes(writes.iter().copied())?;
-        Ok(Op::MemberChange { writes, audit })
-    };
-    parse().map_err(|fault| match fault {
-        Fault::Fatal(fatal) => fatal,
-        Fault::Malformed(error) => Fatal::MemberChange(error),
-    })
+fn parse_member_change(change: &proto::MemberChange) -> Result<Op<'_>, Fault> {
+    let bytes = change.encoded_len();
+    if bytes > MAX_BATCH_BYTES {
+        return Err(BodyError::TooLarge { bytes }.into());
+    }
+    let writes = parse_writes(&change.writes)?;
+    let audit = check_shape(&Shape {
+        guards: 0,
+        writes: writes.len(),
+        touches: 0,
+        audit: change.audit.as_ref(),
+        token_bytes: 0,
+        answer_bytes: 0,
+    })?;
+    check_writes(writes.iter().copied())?;
+    Ok(Op::MemberChange { writes, audit })
 }
 
 /// Continues after a malformed write, because a later write may cause a fatal error.

@@ -200,6 +200,34 @@ pub enum RecordIdError {
     UnknownKind { kind: u8 },
 }
 
+/// Identifies all records of a kind under a parent, such as the aliases of a key.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Family {
+    /// The parent, which need not exist.
+    pub parent: RecordId,
+    /// The kind of the children.
+    pub kind: Kind,
+}
+
+impl Family {
+    /// The records of `kind` under `parent`.
+    pub const fn new(parent: RecordId, kind: Kind) -> Family {
+        Family { parent, kind }
+    }
+}
+
+impl fmt::Display for Family {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} under {}", self.kind, self.parent)
+    }
+}
+
+impl fmt::Debug for Family {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, f)
+    }
+}
+
 /// Milliseconds since the Unix epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TimeMs(pub u64);

@@ -12,42 +12,32 @@
 //! Start reading at [`state`]. Then see [`TxnBody`] for the content of a txn, [`command`] for
 //! invalid input, and [`snapshot`] with [`restore`].
 
-pub mod batch;
-pub mod body;
-mod buckets;
 pub mod command;
 pub mod digest;
-pub mod families;
-pub mod guard;
 pub mod id;
 pub mod limits;
 pub mod memory;
-pub mod outcome;
-mod records;
 pub mod restore;
 mod segment;
 pub mod snapshot;
 pub mod state;
-mod tokens;
-pub mod uses;
+mod tables;
+mod txn;
 pub mod view;
-pub mod write;
-mod writers;
 
-pub use batch::{BatchBuilder, PushError};
-pub use body::{BodyError, TxnBody, member_change};
-pub use command::{Fatal, check_command};
+pub use command::{FEATURE_LEVEL, Fatal, check_command};
 pub use digest::{BlobDigest, GuardDigest, LengthError};
-pub use families::Family;
-pub use guard::Guarded;
-pub use id::{Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs, TxnId};
+pub use id::{Family, Kind, LogIndex, RecordId, RecordIdError, Revision, TimeMs, TxnId};
 pub use limits::MAX_GUARDS_PER_TXN;
 pub use memory::MemoryStore;
-pub use outcome::{Outcome, OutcomeError, Rejection};
 pub use restore::{RestoreError, Restorer};
 pub use segment::SegmentPosition;
 pub use snapshot::SnapshotError;
-pub use state::{Applied, CheckpointNote, FEATURE_LEVEL, Registered, State};
-pub use uses::LastUse;
+pub use state::{Applied, CheckpointNote, Registered, State};
+pub use tables::uses::LastUse;
+pub use txn::batch::{BatchBuilder, PushError};
+pub use txn::body::{BodyError, TxnBody, member_change};
+pub use txn::guard::Guarded;
+pub use txn::outcome::{Outcome, OutcomeError, Rejection};
+pub use txn::write::{Touch, Write, WriteOp};
 pub use view::{ReadError, View};
-pub use write::{Touch, Write, WriteOp};

@@ -57,8 +57,10 @@ impl MemoryStore {
         }
         let batch = batch.finish(self.state.applied().0, self.state.head().hash);
         let applied = self.apply_known(stamp_ms, proto::command::Op::Batch(batch));
-        let outcome = applied.outcomes.first().and_then(|o| Outcome::from_proto(o).ok());
-        outcome.map_or(Outcome::Rejected(Rejection::Unspecified), |(_, outcome)| outcome)
+        match applied.outcomes.first().map(Outcome::from_proto) {
+            Some(Ok((_, outcome))) => outcome,
+            _ => Outcome::Rejected(Rejection::Unspecified),
+        }
     }
 
     /// Writes records without guards and with a dummy audit entry, to set up a test.

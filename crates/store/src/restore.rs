@@ -12,8 +12,8 @@ use conclave_proto::store::snapshot_item::Item;
 
 use crate::limits::{MAX_ANSWER, MAX_BLOB_BYTES, MAX_WRITERS, SEGMENT_BYTES, WRITER_WINDOW};
 use crate::snapshot::FORMAT;
-use crate::tokens::Taken;
-use crate::writers::{Window, Writer};
+use crate::tables::idempotency::Taken;
+use crate::tables::sessions::{Window, Writer};
 use crate::{
     BlobDigest, FEATURE_LEVEL, Family, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
     RecordIdError, Rejection, Revision, SegmentPosition, State, TimeMs,
@@ -34,6 +34,7 @@ pub struct Restorer {
     families: u64,
 }
 
+/// The sections of a snapshot, in the required order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stage {
     Header,
@@ -67,7 +68,7 @@ impl Restorer {
     #[cfg(test)]
     pub(crate) fn with_token_window(domain_id: [u8; 16], window: usize) -> Restorer {
         let mut restorer = Restorer::new(domain_id);
-        restorer.state.tokens = crate::tokens::Tokens::with_window(window);
+        restorer.state.tokens = crate::tables::idempotency::Tokens::with_window(window);
         restorer
     }
 

@@ -10,8 +10,8 @@ use conclave_proto::store::SnapshotItem;
 use conclave_proto::store::snapshot_item::Item;
 
 use crate::limits::OUTCOMES_PER_ITEM;
-use crate::tokens::{Taken, Token};
-use crate::writers::Writer;
+use crate::tables::idempotency::{Taken, Token};
+use crate::tables::sessions::Writer;
 use crate::{BlobDigest, LastUse, RecordId, State, TxnId};
 
 /// The version of the snapshot format.
@@ -47,6 +47,7 @@ impl State {
         let tokens = self.tokens.iter().map(|(token, taken)| token_item(token, taken));
         let rest = families.chain(writers).chain(tokens);
         let items = header.map(Ok).chain(records).chain(rest.map(Ok));
+        // The final `None` becomes the trailer, which needs the count of the preceding items.
         let mut count = 0;
         items.map(Some).chain(std::iter::once(None)).map(move |item| {
             let item = match item {

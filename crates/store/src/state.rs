@@ -24,21 +24,18 @@ use conclave_proto::audit::Step;
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::body::Sealed;
-use crate::command::{Content, Op, Txn, parse};
-use crate::guard::Guard;
+use crate::command::{Content, FEATURE_LEVEL, Op, Txn, parse};
 use crate::limits::MAX_DECISION_SKEW_MS;
-use crate::records::Records;
-use crate::tokens::{Taken, Tokens};
-use crate::write::{OpRef, Touch, WriteRef};
-use crate::writers::{Recall, Writers};
+use crate::tables::idempotency::{Taken, Tokens};
+use crate::tables::records::Records;
+use crate::tables::sessions::{Recall, Writers};
+use crate::txn::body::Sealed;
+use crate::txn::guard::Guard;
+use crate::txn::write::{OpRef, Touch, WriteRef};
 use crate::{
     BlobDigest, Family, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId, Rejection,
     Revision, SegmentPosition, TimeMs, TxnId,
 };
-
-/// The highest feature level of commands that this version can apply.
-pub const FEATURE_LEVEL: u32 = 1;
 
 /// The replicated state, without the blobs.
 #[derive(Clone, Debug)]

@@ -1,6 +1,6 @@
 //! Verification failures.
 
-use super::Expectation;
+use super::expectation::Expectation;
 use crate::Hash;
 use crate::export::LineError;
 use crate::note::{NoteError, VerifierKey};

@@ -1,5 +1,6 @@
 //! Writes each target's seeds into `FOLDER/TARGET/`, and prints the targets' names. For scripts/fuzz.
 
+use std::io::Write as _;
 use std::path::PathBuf;
 
 fn main() -> std::io::Result<()> {
@@ -14,5 +15,3 @@ fn main() -> std::io::Result<()> {
     }
     Ok(())
 }
-
-use std::io::Write as _;

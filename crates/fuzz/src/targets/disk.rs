@@ -7,8 +7,8 @@ use conclave_proto::store::{Checkpoint, Command, SnapshotItem, command::Op};
 use conclave_store::{MemoryStore, Restorer, State, View};
 use prost::Message;
 
-use super::{choose, chosen, message, scratch, scratch_folder};
 use crate::Target;
+use crate::input::{choose, chosen, message, scratch, scratch_folder};
 use crate::stage::{DOMAIN, NOW_MS, STAGE, enrolment};
 
 pub(super) const SNAPSHOT_FILE: Target =

@@ -8,8 +8,8 @@ use conclave_audit::{
 use conclave_crypto::{Key, SigningKey};
 use conclave_proto::{audit, v1};
 
-use super::{choose, chosen, message};
 use crate::Target;
+use crate::input::{choose, chosen, message};
 use crate::stage::{DOMAIN, NOW_MS, audit_entry, entropy};
 
 pub(super) const EXPORT_FILE: Target =

@@ -9,8 +9,8 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::wire::is_request;
-use super::{choose, chosen};
 use crate::Target;
+use crate::input::{choose, chosen};
 
 pub(super) const JSON_REQUEST: Target =
     Target { name: "json_request", run: json_request, valid: json_requests, brief: 24_000 };

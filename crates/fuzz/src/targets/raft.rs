@@ -11,8 +11,8 @@ use conclave_store::{
 };
 use prost::Message;
 
-use super::{choose, chosen, message};
 use crate::Target;
+use crate::input::{choose, chosen, message};
 use crate::stage::{DOMAIN, NOW_MS, STAGE, audit_entry, entropy};
 
 pub(super) const STORE_COMMAND: Target =

@@ -13,8 +13,8 @@ use conclave_seal::{
 use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 use prost::Message;
 
-use super::{choose, chosen, message};
 use crate::Target;
+use crate::input::{choose, chosen, message};
 use crate::stage::{ACCOUNT, DOMAIN, ME, NOW_MS, STAGE, audit_entry, caller, enrolment, entropy};
 
 pub(super) const SEALED_RECORD: Target =

@@ -8,8 +8,8 @@ use conclave_kms::ciphertext::{Envelope, Header, seal};
 use conclave_kms::fields::EncryptionContext;
 use conclave_seal::operator_share::OperatorShare;
 
-use super::{choose, chosen};
 use crate::Target;
+use crate::input::{choose, chosen};
 use crate::stage::{STAGE, entropy};
 
 pub(super) const OPERATOR_SHARE: Target =

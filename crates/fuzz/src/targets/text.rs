@@ -9,8 +9,8 @@ use conclave_pki::{ClusterName, Identity, Kind, NodeName, TlsMaterial, inspect};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-use super::{choose, chosen};
 use crate::Target;
+use crate::input::{choose, chosen};
 
 pub(super) const CONFIG_TOML: Target =
     Target { name: "config_toml", run: config_toml, valid: configs, brief: 9_000 };

@@ -15,8 +15,8 @@ use conclave_store::{Family, Guarded, Kind, Outcome, RecordId, View, check_comma
 use prost::Message;
 
 use super::records::{stored, stored_share};
-use super::{choose, chosen, message};
 use crate::Target;
+use crate::input::{choose, chosen, message};
 use crate::stage::{DOMAIN, ME, NOW_MS, STAGE, enrolment, entropy};
 
 /// The start key of the node that receives operator shares.

@@ -3,8 +3,8 @@
 #![allow(unreachable_pub, clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod apply;
+mod child_sets;
 mod common;
-mod families;
 mod golden;
 mod model;
 mod snapshot;

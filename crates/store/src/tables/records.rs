@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use conclave_crypto::sha256;
 
-use crate::buckets::{Ids, Tree};
-use crate::families::Families;
-use crate::uses::{LastUse, Uses};
+use crate::tables::child_sets::Families;
+use crate::tables::merkle::{Ids, Tree};
+use crate::tables::uses::{LastUse, Uses};
 use crate::{BlobDigest, Kind, RecordId};
 
 const STATE_TAG: &[u8] = b"conclave/store/state/v2";

@@ -3,9 +3,24 @@
 
 use std::collections::BTreeMap;
 
-use crate::document::VALUES_MAX;
 use crate::error::{Fault, PolicyError, truncated};
 use crate::json::Json;
+use crate::limits::VALUES_MAX;
+
+/// The values of an element that has a negated form, such as `Action` and `NotAction`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed<T> {
+    /// True for the `Not…` form, which selects everything except the values.
+    pub except: bool,
+    /// The listed values. Never empty.
+    pub of: Vec<T>,
+}
+
+impl<T> Listed<T> {
+    pub(crate) fn covers(&self, is: impl Fn(&T) -> bool) -> bool {
+        self.of.iter().any(is) != self.except
+    }
+}
 
 /// Consumes the members of a JSON object by name, so unknown members are left over at the end.
 pub(crate) struct Members {
@@ -34,12 +49,12 @@ impl Members {
     pub(crate) fn either(
         &mut self,
         one: &'static str,
-        other: &'static str,
+        negated_name: &'static str,
     ) -> Result<(Json, &'static str, bool), PolicyError> {
-        match (self.take(one), self.take(other)) {
+        match (self.take(one), self.take(negated_name)) {
             (Some(json), None) => Ok((json, one, false)),
-            (None, Some(json)) => Ok((json, other, true)),
-            (Some(_), Some(_)) => Err(Fault::Both { one, other }.at(named(&self.at))),
+            (None, Some(json)) => Ok((json, negated_name, true)),
+            (Some(_), Some(_)) => Err(Fault::Both { one, negated_name }.at(named(&self.at))),
             (None, None) => Err(Fault::Missing { member: one }.at(named(&self.at))),
         }
     }
@@ -79,15 +94,19 @@ pub(crate) fn one_or_many(at: &str, json: Json, max: usize) -> Result<Vec<Json>,
         Json::List(list) if list.is_empty() => Err(Fault::Empty.at(at)),
         Json::List(list) if list.len() > max => Err(Fault::TooMany { max }.at(at)),
         Json::List(list) => Ok(list),
-        one => Ok(vec![one]),
+        single => Ok(vec![single]),
     }
 }
 
 /// Accepts a non-empty string or a list of non-empty strings.
 pub(crate) fn texts(at: &str, json: Json) -> Result<Vec<String>, PolicyError> {
-    let full = |json| match text(at, json)? {
-        empty if empty.is_empty() => Err(Fault::Empty.at(at)),
-        text => Ok(text),
-    };
-    one_or_many(at, json, VALUES_MAX)?.into_iter().map(full).collect()
+    let mut strings = Vec::new();
+    for json in one_or_many(at, json, VALUES_MAX)? {
+        let string = text(at, json)?;
+        if string.is_empty() {
+            return Err(Fault::Empty.at(at));
+        }
+        strings.push(string);
+    }
+    Ok(strings)
 }

@@ -9,44 +9,15 @@
 //! leaves the children in place. The KMS layer enforces such rules with guards.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 
 use conclave_crypto::sha256;
 
-use crate::buckets::{Ids, Tree};
-use crate::{GuardDigest, Kind, RecordId};
+use crate::tables::merkle::{Ids, Tree};
+use crate::{Family, GuardDigest, Kind, RecordId};
 
 const LINK_TAG: &[u8] = b"conclave/store/chain/v1";
 /// The set digest before the first child is added.
 const START: GuardDigest = GuardDigest([0; GuardDigest::LEN]);
-
-/// Identifies all records of a kind under a parent, such as the aliases of a key.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Family {
-    /// The parent, which need not exist.
-    pub parent: RecordId,
-    /// The kind of the children.
-    pub kind: Kind,
-}
-
-impl Family {
-    /// The records of `kind` under `parent`.
-    pub const fn new(parent: RecordId, kind: Kind) -> Family {
-        Family { parent, kind }
-    }
-}
-
-impl fmt::Display for Family {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} under {}", self.kind, self.parent)
-    }
-}
-
-impl fmt::Debug for Family {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        fmt::Display::fmt(self, f)
-    }
-}
 
 /// All child sets, indexed both by child and by parent.
 #[derive(Clone, Debug)]

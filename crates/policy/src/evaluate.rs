@@ -20,12 +20,14 @@ impl Policy {
     /// Whether the policy allows the request regardless of conditions: an `Allow` without
     /// conditions matches, and no `Deny` matches, with or without conditions.
     pub fn allows_surely(&self, asked: &Question<'_>) -> bool {
-        let about = |effect| {
-            let statements = self.statements.iter();
-            statements.filter(move |it| it.effect == effect && it.covers(asked))
-        };
-        about(Effect::Allow).any(|it| it.conditions.is_empty())
-            && about(Effect::Deny).next().is_none()
+        let mut allowed = false;
+        for statement in self.statements.iter().filter(|statement| statement.covers(asked)) {
+            match statement.effect {
+                Effect::Deny => return false,
+                Effect::Allow => allowed |= statement.conditions.is_empty(),
+            }
+        }
+        allowed
     }
 }
 

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use crate::limits::{MAX_WRITERS, WRITER_WINDOW};
+use crate::txn::body::Mark;
 use crate::{Outcome, TxnId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -18,10 +19,6 @@ pub(crate) struct Writer {
     pub(crate) nonce: [u8; 16],
     pub(crate) window: Window,
 }
-
-/// The first 16 bytes of a txn's audit commitment. Txn ids are predictable, but fingerprints are
-/// random, so a compromised member cannot plant outcomes for the future txns of another node.
-pub(crate) type Mark = [u8; 16];
 
 /// The result of looking up a txn in the session table.
 pub(crate) enum Recall<'a> {

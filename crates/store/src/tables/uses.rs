@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::buckets::{Ids, Tree};
+use crate::tables::merkle::{Ids, Tree};
 use crate::{RecordId, TimeMs};
 
 /// The most recent committed [`RecordUse`](crate::RecordUse) of a record.

@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use conclave_proto::store as proto;
 
-use crate::body::{BATCH_BYTES, GUARD_BYTES};
-use crate::guard::Guard;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
+use crate::txn::body::{BATCH_BYTES, GUARD_BYTES};
+use crate::txn::guard::Guard;
 use crate::{BodyError, Touch, TxnBody, TxnId, Write};
 
 /// A batch under construction.

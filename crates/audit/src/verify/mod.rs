@@ -5,55 +5,21 @@
 //! signed by the domain. The log may still have later entries. An [`Expectation`] from an
 //! independent source, such as another export or a client's log, can reveal the truncation.
 
-use std::fmt;
-use std::str::FromStr;
-
 use conclave_proto::v1::ExportedStep;
 
+use crate::Head;
 use crate::checkpoint::{Checkpoint, Origin};
 use crate::entry;
 use crate::export::{Header, Line, LineError, MAX_LINE, Step};
 use crate::note::VerifierKey;
-use crate::{Hash, Head};
 
+mod expectation;
 mod finding;
 mod report;
 
+pub use expectation::{Expectation, ExpectationError};
 pub use finding::Finding;
 pub use report::Report;
-
-/// A known earlier state of a log, written `SIZE:HASH`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Expectation {
-    /// The number of entries.
-    pub size: u64,
-    /// The RFC 6962 root or the chain hash at `size` entries. Accepting both is safe, because the
-    /// two hashes are domain-separated.
-    pub hash: Hash,
-}
-
-impl FromStr for Expectation {
-    type Err = ExpectationError;
-
-    fn from_str(text: &str) -> Result<Self, ExpectationError> {
-        let (size, digits) = text.split_once(':').ok_or(ExpectationError)?;
-        let mut hash = [0; 32];
-        hex::decode_to_slice(digits, &mut hash).map_err(|_| ExpectationError)?;
-        let parsed = Self { size: size.parse().map_err(|_| ExpectationError)?, hash };
-        if parsed.to_string() == text { Ok(parsed) } else { Err(ExpectationError) }
-    }
-}
-
-impl fmt::Display for Expectation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.size, hex::encode(self.hash))
-    }
-}
-
-/// An error from parsing an [`Expectation`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("expected SIZE:HASH, a number of entries and 64 lower-case hex digits")]
-pub struct ExpectationError;
 
 /// Verifies an export incrementally and stops at the first [`Finding`]. All later calls return the
 /// same finding.
@@ -144,6 +110,7 @@ impl Verifier {
         }
     }
 
+    /// Runs `check` unless an earlier check has failed, and stores the first finding.
     fn once(&mut self, take: impl FnOnce(&mut Self) -> Result<(), Finding>) -> Result<(), Finding> {
         if let Some(finding) = &self.finding {
             return Err(finding.clone());
@@ -185,14 +152,10 @@ impl Verifier {
             return Err(Finding::SecondHeader { index: self.size() });
         }
         let origin = header.audit_key.name().parse::<Origin>().map_err(|_| Finding::Origin)?;
-        match &self.key {
-            Some(key) if *key != header.audit_key => {
-                return Err(Finding::OtherKey {
-                    given: key.clone(),
-                    named: header.audit_key.clone(),
-                });
-            }
-            _ => {}
+        if let Some(key) = &self.key
+            && *key != header.audit_key
+        {
+            return Err(Finding::OtherKey { given: key.clone(), named: header.audit_key.clone() });
         }
         let walk = Walk::new(origin, Head::genesis(&header.domain), self.expected.clone())?;
         self.stage = Stage::Steps(walk);
@@ -282,7 +245,7 @@ impl Walk {
     }
 
     fn all_met(&self) -> Result<(), Finding> {
-        match self.expected.last().filter(|_| self.met < self.expected.len()) {
+        match self.expected[self.met..].last() {
             Some(last) => Err(Finding::Truncated { expected: last.size, size: self.head.size }),
             None => Ok(()),
         }

@@ -68,13 +68,12 @@ impl Outcome {
                     answer: known.answer.as_slice().into(),
                 }
             }
-            Result::Rejected(code) => {
-                let unknown = OutcomeError::UnknownRejection { code: *code };
-                match i32::try_from(*code).map(Rejection::try_from) {
-                    Ok(Ok(Rejection::Unspecified)) | Ok(Err(_)) | Err(_) => return Err(unknown),
-                    Ok(Ok(rejection)) => Outcome::Rejected(rejection),
+            Result::Rejected(code) => match i32::try_from(*code).map(Rejection::try_from) {
+                Ok(Ok(rejection)) if rejection != Rejection::Unspecified => {
+                    Outcome::Rejected(rejection)
                 }
-            }
+                _ => return Err(OutcomeError::UnknownRejection { code: *code }),
+            },
         };
         Ok((TxnId { writer: message.writer, sequence: message.sequence }, outcome))
     }

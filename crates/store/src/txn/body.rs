@@ -10,13 +10,12 @@ use conclave_proto::audit::SealedEntry;
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::guard::Guard;
 use crate::limits::{
     MAX_ANSWER, MAX_BATCH_BYTES, MAX_BLOB_BYTES, MAX_GUARDS_PER_TXN, MAX_TOUCHES_PER_TXN,
     MAX_WRITES_PER_TXN,
 };
-use crate::write::{OpRef, Touch, Write, WriteRef};
-use crate::writers::Mark;
+use crate::txn::guard::Guard;
+use crate::txn::write::{OpRef, Touch, Write, WriteRef};
 use crate::{Family, GuardDigest, RecordId};
 
 /// A txn that has no id yet.
@@ -177,6 +176,10 @@ pub(crate) struct Sealed<'a> {
     pub(crate) entry: &'a SealedEntry,
     pub(crate) commitment: [u8; 32],
 }
+
+/// The first 16 bytes of a txn's audit commitment. Txn ids are predictable, but fingerprints are
+/// random, so a compromised member cannot plant outcomes for the future txns of another node.
+pub(crate) type Mark = [u8; 16];
 
 impl Sealed<'_> {
     pub(crate) fn mark(&self) -> Mark {
