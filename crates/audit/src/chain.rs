@@ -12,20 +12,22 @@ use crate::{DomainId, Hash};
 
 /// Maximum size of an encrypted audit entry, in bytes. Every txn carries a single entry, so the
 /// limit bounds the growth rate of the log.
-pub const MAX_SEALED: usize = 64 * 1024;
+pub const MAX_ENCRYPTED: usize = 64 * 1024;
 
 /// Maximum number of entries in a chain: more than any domain will write, and far from overflow.
 pub const MAX_SIZE: u64 = 1 << 62;
 
 const GENESIS_TAG: &[u8] = b"conclave/audit/genesis/v1";
-const STEP_TAG: &[u8] = b"conclave/audit/step/v1";
+const ENTRY_TAG: &[u8] = b"conclave/audit/step/v1";
 
 /// The inputs to the hash of a chain entry, besides the index and the previous hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> StepData ChainFields
 pub struct StepData {
     /// Cluster time of the batch, milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// First half of the txn id: the proposer's client session.
+    //> writer session
     pub writer: u64,
     /// Second half of the txn id: the sequence number in the session.
     pub sequence: u64,
@@ -38,6 +40,7 @@ pub struct StepData {
     /// `SHA-256(salt ‖ entry)`.
     pub commitment: Hash,
     /// The digest of the ciphertext.
+    //> sealed_sha256 ciphertext_sha256
     pub sealed_sha256: Hash,
 }
 
@@ -46,14 +49,15 @@ impl StepData {
     ///
     /// # Errors
     /// Fails if the encrypted entry is missing or does not pass [`check_encrypted`].
-    pub fn from_proto(step: &Step) -> Result<Self, StepError> {
-        let entry = step.entry.as_ref().ok_or(StepError::NoEntry { index: step.index })?;
+    pub fn from_proto(chain_entry: &Step) -> Result<Self, StepError> {
+        let entry =
+            chain_entry.entry.as_ref().ok_or(StepError::NoEntry { index: chain_entry.index })?;
         Ok(Self {
-            time_ms: step.time_ms,
-            writer: step.writer,
-            sequence: step.sequence,
-            log_index: step.log_index,
-            position: step.position,
+            time_ms: chain_entry.time_ms,
+            writer: chain_entry.writer,
+            sequence: chain_entry.sequence,
+            log_index: chain_entry.log_index,
+            position: chain_entry.position,
             key: entry.key,
             commitment: check_sealed(entry)?,
             sealed_sha256: sha256(&[&entry.sealed]),
@@ -65,9 +69,10 @@ impl StepData {
 ///
 /// # Errors
 /// Fails if the commitment is not 32 bytes, or if the ciphertext is empty or too long.
+//> check_sealed check_encrypted
 pub fn check_sealed(entry: &SealedEntry) -> Result<Hash, StepError> {
-    if entry.sealed.is_empty() || entry.sealed.len() > MAX_SEALED {
-        return Err(StepError::SealedLength { len: entry.sealed.len() });
+    if entry.sealed.is_empty() || entry.sealed.len() > MAX_ENCRYPTED {
+        return Err(StepError::CiphertextLength { len: entry.sealed.len() });
     }
     let len = entry.commitment.len();
     entry.commitment.as_slice().try_into().map_err(|_| StepError::CommitmentLength { len })
@@ -75,9 +80,9 @@ pub fn check_sealed(entry: &SealedEntry) -> Result<Hash, StepError> {
 
 /// The hash of a chain entry: SHA-256 over the tag, the previous hash, the index and `data`.
 /// Integers are fixed-width and big-endian.
-pub fn step_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
+pub fn chain_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
     sha256(&[
-        STEP_TAG,
+        ENTRY_TAG,
         prev,
         &index.to_be_bytes(),
         &data.time_ms.to_be_bytes(),
@@ -96,12 +101,13 @@ pub fn step_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
 ///
 /// # Errors
 /// Fails if the entry is malformed, or has the wrong index or hash.
-pub fn check_step(prev: &Hash, expected: u64, step: &Step) -> Result<Hash, StepError> {
-    if step.index != expected {
-        return Err(StepError::Index { expected, found: step.index });
+//> check_step check_chain_entry
+pub fn check_step(prev: &Hash, expected: u64, chain_entry: &Step) -> Result<Hash, StepError> {
+    if chain_entry.index != expected {
+        return Err(StepError::Index { expected, found: chain_entry.index });
     }
-    let hash = step_hash(prev, expected, &StepData::from_proto(step)?);
-    match step.hash == hash {
+    let hash = chain_hash(prev, expected, &StepData::from_proto(chain_entry)?);
+    match chain_entry.hash == hash {
         true => Ok(hash),
         false => Err(StepError::Hash { index: expected }),
     }
@@ -148,7 +154,7 @@ impl Head {
 
     /// Appends a new entry and returns its hash.
     pub fn append(&mut self, data: &StepData) -> Hash {
-        self.hash = step_hash(&self.hash, self.size, data);
+        self.hash = chain_hash(&self.hash, self.size, data);
         self.frontier.push(self.size, &self.hash);
         self.size += 1;
         self.hash
@@ -158,8 +164,9 @@ impl Head {
     ///
     /// # Errors
     /// See [`check_chain_entry`]. An error leaves the head unchanged.
-    pub fn follow(&mut self, step: &Step) -> Result<Hash, StepError> {
-        self.hash = check_step(&self.hash, self.size, step)?;
+    //> follow verify_and_append
+    pub fn follow(&mut self, chain_entry: &Step) -> Result<Hash, StepError> {
+        self.hash = check_step(&self.hash, self.size, chain_entry)?;
         self.frontier.push(self.size, &self.hash);
         self.size += 1;
         Ok(self.hash)
@@ -174,13 +181,14 @@ impl Head {
 /// The reason why an entry cannot be appended to the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
+//> StepError ChainError
 pub enum StepError {
     #[error("entry {index} of the audit chain has no encrypted content")]
     NoEntry { index: u64 },
     #[error("the commitment of an audit entry has {len} bytes instead of 32")]
     CommitmentLength { len: usize },
-    #[error("an encrypted audit entry has {len} bytes instead of 1 to {MAX_SEALED}")]
-    SealedLength { len: usize },
+    #[error("an encrypted audit entry has {len} bytes instead of 1 to {MAX_ENCRYPTED}")]
+    CiphertextLength { len: usize },
     #[error("expected entry {expected} of the audit chain, found entry {found}")]
     Index { expected: u64, found: u64 },
     /// The entry, or an earlier entry, was altered after the commit.

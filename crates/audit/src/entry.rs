@@ -37,6 +37,7 @@ pub fn new_entry(mut entry: Entry) -> Result<Entry, EntryError> {
 }
 
 /// Truncates every string longer than [`MAX_TEXT`] and appends the original length.
+//> shorten_texts truncate_strings
 pub fn shorten_texts(entry: &mut Entry) {
     let single = [
         &mut entry.request_id,

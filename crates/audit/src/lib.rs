@@ -22,7 +22,7 @@ pub mod tree;
 pub mod verify;
 
 pub use chain::{
-    Head, HeadError, MAX_SEALED, StepData, StepError, check_sealed, check_step, step_hash,
+    Head, HeadError, MAX_ENCRYPTED, StepData, StepError, chain_hash, check_sealed, check_step,
 };
 pub use checkpoint::{Checkpoint, Origin};
 pub use entry::{EntryError, check_entry, commitment, decode_entry, encode_entry, new_entry};

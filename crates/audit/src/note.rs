@@ -83,9 +83,9 @@ impl FromStr for VerifierKey {
         let mut parts = text.splitn(3, '+');
         let (Some(name), Some(id), Some(public)) = (parts.next(), parts.next(), parts.next())
         else {
-            return Err(VerifierKeyError::Shape);
+            return Err(VerifierKeyError::Malformed);
         };
-        let public = STANDARD.decode(public).map_err(|_| VerifierKeyError::Shape)?;
+        let public = STANDARD.decode(public).map_err(|_| VerifierKeyError::Malformed)?;
         let Some((&ALGORITHM, public)) = public.split_first() else {
             return Err(VerifierKeyError::Algorithm);
         };
@@ -95,7 +95,7 @@ impl FromStr for VerifierKey {
             return Err(VerifierKeyError::Id);
         }
         // Name, id and key are checked above. The comparison also guarantees a unique text form.
-        if parsed.to_string() == text { Ok(parsed) } else { Err(VerifierKeyError::Shape) }
+        if parsed.to_string() == text { Ok(parsed) } else { Err(VerifierKeyError::Malformed) }
     }
 }
 
@@ -113,22 +113,22 @@ pub fn sign(text: &str, name: &str, key: &SigningKey) -> String {
 /// Fails unless the note is well-formed and has a single, valid signature by `key`.
 pub fn open<'a>(note: &'a str, key: &VerifierKey) -> Result<&'a str, NoteError> {
     if note.len() > MAX_NOTE {
-        return Err(NoteError::Shape);
+        return Err(NoteError::Malformed);
     }
     // The last blank line ends the text. Exactly one signature line must follow.
-    let split = note.rfind("\n\n").ok_or(NoteError::Shape)? + 1;
+    let split = note.rfind("\n\n").ok_or(NoteError::Malformed)? + 1;
     let (text, signatures) = (&note[..split], &note[split + 1..]);
     let line = signatures
         .strip_suffix('\n')
         .and_then(|line| line.strip_prefix(SIGNATURE_MARK))
         .filter(|line| !line.contains('\n'))
-        .ok_or(NoteError::Shape)?;
+        .ok_or(NoteError::Malformed)?;
     if text.chars().any(|c| c.is_control() && c != '\n') {
-        return Err(NoteError::Shape);
+        return Err(NoteError::Malformed);
     }
-    let (name, signature) = line.rsplit_once(' ').ok_or(NoteError::Shape)?;
-    let signature = STANDARD.decode(signature).map_err(|_| NoteError::Shape)?;
-    let (id, signature) = signature.split_first_chunk::<4>().ok_or(NoteError::Shape)?;
+    let (name, signature) = line.rsplit_once(' ').ok_or(NoteError::Malformed)?;
+    let signature = STANDARD.decode(signature).map_err(|_| NoteError::Malformed)?;
+    let (id, signature) = signature.split_first_chunk::<4>().ok_or(NoteError::Malformed)?;
     if name != key.name || *id != key.id() {
         return Err(NoteError::OtherKey);
     }
@@ -141,7 +141,7 @@ pub fn open<'a>(note: &'a str, key: &VerifierKey) -> Result<&'a str, NoteError> 
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum VerifierKeyError {
     #[error("a verifier key looks like NAME+0123abcd+BASE64, on one line; copy it whole")]
-    Shape,
+    Malformed,
     #[error("the name in a verifier key must not be empty or contain spaces or a plus sign")]
     Name,
     #[error("only Ed25519 verifier keys (type 1) are supported")]
@@ -157,7 +157,7 @@ pub enum VerifierKeyError {
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum NoteError {
     #[error("the note is malformed: expected text, a blank line and one signature line")]
-    Shape,
+    Malformed,
     /// The key name or the key id differs.
     #[error("the note is not signed with the given key")]
     OtherKey,

@@ -16,7 +16,7 @@ use conclave_proto::audit::Step;
 use prost::Message;
 
 use crate::DomainId;
-use crate::chain::{MAX_SEALED, MAX_SIZE, StepData};
+use crate::chain::{MAX_ENCRYPTED, MAX_SIZE, StepData};
 
 /// The first bytes of every segment file.
 pub const MAGIC: [u8; 8] = *b"CONCLAVA";
@@ -32,12 +32,12 @@ pub const FRAME_OVERHEAD: usize = 4 + 4;
 
 /// Maximum size of a payload: the ciphertext, plus ample room for the remaining fields of a chain
 /// entry.
-pub const MAX_PAYLOAD: usize = MAX_SEALED + 1024;
+pub const MAX_PAYLOAD: usize = MAX_ENCRYPTED + 1024;
 
 /// The work budget of [`has_later_frame`], in checksummed bytes: a factor on the remaining length,
 /// plus a constant, because even a short tail can contain a few large bogus lengths.
-const LOOKS_PER_BYTE: usize = 8;
-const LOOKS_MIN: usize = 64 * MAX_PAYLOAD;
+const SEARCH_BUDGET_PER_BYTE: usize = 8;
+const SEARCH_BUDGET_MIN: usize = 64 * MAX_PAYLOAD;
 
 /// The header of a segment file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,12 +87,12 @@ pub fn parse_header(file: &[u8]) -> Result<Header, HeaderFault> {
 }
 
 /// Encodes a chain entry as a frame.
-pub fn encode_frame(step: &Step) -> Vec<u8> {
-    let len = step.encoded_len();
+pub fn encode_frame(chain_entry: &Step) -> Vec<u8> {
+    let len = chain_entry.encoded_len();
     debug_assert!(len <= MAX_PAYLOAD, "a checked chain entry fits a frame");
     let mut frame = Vec::with_capacity(FRAME_OVERHEAD + len);
     frame.resize(FRAME_OVERHEAD, 0);
-    step.encode_raw(&mut frame);
+    chain_entry.encode_raw(&mut frame);
     let checksum = crc32c::crc32c(&frame[FRAME_OVERHEAD..]);
     frame[..4].copy_from_slice(&(len as u32).to_be_bytes());
     frame[4..FRAME_OVERHEAD].copy_from_slice(&checksum.to_be_bytes());
@@ -112,6 +112,7 @@ pub struct Reader<'a> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
     /// The chain entry. The hash is not verified yet.
+    //> step chain_entry
     pub step: Step,
     /// Offset of the byte after this frame, from the beginning of the file.
     pub end: u64,
@@ -151,43 +152,44 @@ impl<'a> Reader<'a> {
         let damage = |reason| Fault::Damage { offset, index, reason };
         let payload = match frame_payload(self.rest) {
             Ok(payload) => payload,
-            Err(reason) if readable_after(&self.rest[1..], index) => return Err(damage(reason)),
+            Err(reason) if has_later_frame(&self.rest[1..], index) => return Err(damage(reason)),
             Err(_) => return Err(Fault::Torn { offset, index }),
         };
-        let step = decode_step(payload).ok_or(damage(Reason::NotAStep))?;
-        if step.index != index {
-            return Err(damage(Reason::Index { found: step.index }));
+        let chain_entry = decode_chain_entry(payload).ok_or(damage(FrameDamage::InvalidPayload))?;
+        if chain_entry.index != index {
+            return Err(damage(FrameDamage::Index { found: chain_entry.index }));
         }
         let used = FRAME_OVERHEAD + payload.len();
         self.rest = &self.rest[used..];
         self.offset += used as u64;
         self.next_index += 1;
-        Ok(Some(Frame { step, end: self.offset }))
+        Ok(Some(Frame { step: chain_entry, end: self.offset }))
     }
 }
 
-fn frame_payload(bytes: &[u8]) -> Result<&[u8], Reason> {
+fn frame_payload(bytes: &[u8]) -> Result<&[u8], FrameDamage> {
     let Some((head, rest)) = bytes.split_at_checked(FRAME_OVERHEAD) else {
-        return Err(Reason::Short);
+        return Err(FrameDamage::Short);
     };
     let len = be_u32(&head[..4]) as usize;
     if len == 0 || len > MAX_PAYLOAD {
-        return Err(Reason::Length { found: len as u32 });
+        return Err(FrameDamage::Length { found: len as u32 });
     }
-    let payload = rest.get(..len).ok_or(Reason::Short)?;
+    let payload = rest.get(..len).ok_or(FrameDamage::Short)?;
     match be_u32(&head[4..]) == crc32c::crc32c(payload) {
         true => Ok(payload),
-        false => Err(Reason::Checksum),
+        false => Err(FrameDamage::Checksum),
     }
 }
 
 /// Decodes a well-formed, canonically encoded chain entry. The index must be below [`MAX_SIZE`], so
 /// incrementing cannot overflow.
-fn decode_step(payload: &[u8]) -> Option<Step> {
-    let step = Step::decode(payload).ok()?;
-    let sound =
-        step.hash.len() == 32 && step.index < MAX_SIZE && StepData::from_proto(&step).is_ok();
-    (sound && step.encode_to_vec() == payload).then_some(step)
+fn decode_chain_entry(payload: &[u8]) -> Option<Step> {
+    let chain_entry = Step::decode(payload).ok()?;
+    let is_valid = chain_entry.hash.len() == 32
+        && chain_entry.index < MAX_SIZE
+        && StepData::from_proto(&chain_entry).is_ok();
+    (is_valid && chain_entry.encode_to_vec() == payload).then_some(chain_entry)
 }
 
 /// Searches the bytes after an unreadable frame for a valid frame with a higher index. Also returns
@@ -196,20 +198,20 @@ fn decode_step(payload: &[u8]) -> Option<Step> {
 /// Any four bytes that look like a length cost a checksum over up to [`MAX_PAYLOAD`] bytes. Zeroes
 /// and leftover ciphertext contain few plausible lengths. Only crafted input exhausts the budget,
 /// and crafted input is damage, not a torn write.
-fn readable_after(bytes: &[u8], index: u64) -> bool {
-    let mut left = LOOKS_MIN + LOOKS_PER_BYTE * bytes.len();
+fn has_later_frame(bytes: &[u8], index: u64) -> bool {
+    let mut budget = SEARCH_BUDGET_MIN + SEARCH_BUDGET_PER_BYTE * bytes.len();
     for start in 0..bytes.len() {
         let found = frame_payload(&bytes[start..]);
         if let Ok(payload) = found
-            && let Some(step) = decode_step(payload)
-            && step.index > index
+            && let Some(chain_entry) = decode_chain_entry(payload)
+            && chain_entry.index > index
         {
             return true;
         }
-        if matches!(found, Ok(_) | Err(Reason::Checksum)) {
+        if matches!(found, Ok(_) | Err(FrameDamage::Checksum)) {
             let summed = be_u32(&bytes[start..start + 4]) as usize;
-            let Some(rest) = left.checked_sub(summed) else { return true };
-            left = rest;
+            let Some(rest) = budget.checked_sub(summed) else { return true };
+            budget = rest;
         }
     }
     false
@@ -226,6 +228,7 @@ fn be_u64(bytes: &[u8]) -> u64 {
 /// An error from reading a segment header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
+//> HeaderFault HeaderError
 pub enum HeaderFault {
     /// The file is too short, or contains only zeroes.
     #[error("the segment's header is incomplete (torn write)")]
@@ -241,6 +244,7 @@ pub enum HeaderFault {
 /// An error from reading a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
+//> Fault FrameError
 pub enum Fault {
     /// The last write was interrupted. The file is readable up to `offset` and can be truncated
     /// there.
@@ -248,13 +252,13 @@ pub enum Fault {
     Torn { offset: u64, index: u64 },
     /// The frame that starts at `offset` was corrupted after the write.
     #[error("the segment is damaged at byte {offset} (entry {index}): {reason}")]
-    Damage { offset: u64, index: u64, reason: Reason },
+    Damage { offset: u64, index: u64, reason: FrameDamage },
 }
 
 /// The defect of a damaged frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
-pub enum Reason {
+pub enum FrameDamage {
     #[error("the frame goes beyond the end of the file")]
     Short,
     #[error("invalid frame length {found}")]
@@ -262,7 +266,7 @@ pub enum Reason {
     #[error("the checksum does not match")]
     Checksum,
     #[error("the payload is not a valid chain entry")]
-    NotAStep,
+    InvalidPayload,
     #[error("found entry {found} instead")]
     Index { found: u64 },
 }

@@ -3,7 +3,7 @@
 use prost::Message;
 
 /// Decodes a protobuf message and asserts that the message survives a round trip.
-pub(crate) fn message<M: Message + Default + PartialEq>(bytes: &[u8]) -> Option<M> {
+pub(crate) fn decode_message<M: Message + Default + PartialEq>(bytes: &[u8]) -> Option<M> {
     let message = M::decode(bytes).ok()?;
     let written = message.encode_to_vec();
     let again = M::decode(written.as_slice()).expect("the encoder's output is valid");
@@ -13,23 +13,23 @@ pub(crate) fn message<M: Message + Default + PartialEq>(bytes: &[u8]) -> Option<
 }
 
 /// Splits off the first byte, which selects among the parsers of a target.
-pub(crate) fn choose(input: &[u8]) -> (u8, &[u8]) {
+pub(crate) fn split_selector(input: &[u8]) -> (u8, &[u8]) {
     input.split_first().map_or((0, input), |(first, rest)| (*first, rest))
 }
 
 /// The inverse of [`split_selector`].
-pub(crate) fn chosen(which: u8, bytes: &[u8]) -> Vec<u8> {
-    [&[which], bytes].concat()
+pub(crate) fn with_selector(selector: u8, bytes: &[u8]) -> Vec<u8> {
+    [&[selector], bytes].concat()
 }
 
 /// Writes `bytes` to a temporary file, on a memory file system if available.
-pub(crate) fn scratch(bytes: &[u8]) -> tempfile::NamedTempFile {
-    let file = tempfile::NamedTempFile::new_in(scratch_folder()).expect("a scratch file");
+pub(crate) fn temp_file(bytes: &[u8]) -> tempfile::NamedTempFile {
+    let file = tempfile::NamedTempFile::new_in(temp_dir()).expect("a scratch file");
     std::fs::write(file.path(), bytes).expect("a scratch file can be written");
     file
 }
 
-pub(crate) fn scratch_folder() -> std::path::PathBuf {
+pub(crate) fn temp_dir() -> std::path::PathBuf {
     let shm = std::path::Path::new("/dev/shm");
     if shm.is_dir() { shm.to_owned() } else { std::env::temp_dir() }
 }

@@ -13,9 +13,9 @@ use std::path::PathBuf;
 
 use peak_alloc::PeakAlloc;
 
+mod fixture;
 mod input;
 pub mod mutate;
-mod stage;
 mod targets;
 
 pub use targets::TARGETS;
@@ -33,7 +33,7 @@ pub struct Target {
     /// first check.
     pub valid: fn() -> Vec<Vec<u8>>,
     /// The number of inputs in the smoke test: a second or two in a debug build.
-    pub brief: u32,
+    pub smoke_cases: u32,
 }
 
 impl Target {
@@ -44,8 +44,8 @@ impl Target {
     pub fn seeds(&self) -> Vec<Vec<u8>> {
         let mut seeds = (self.valid)();
         seeds.push(Vec::new());
-        let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("regressions").join(self.name);
-        let files = folder.read_dir().into_iter().flatten();
+        let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("regressions").join(self.name);
+        let files = dir.read_dir().into_iter().flatten();
         let mut paths: Vec<PathBuf> =
             files.map(|file| file.expect("a folder that is there can be read").path()).collect();
         paths.sort();
@@ -67,9 +67,9 @@ const MEMORY_PER_BYTE: usize = 512;
 pub fn check(target: &Target, input: &[u8]) -> bool {
     ALLOCATED.reset_peak_usage();
     let before = ALLOCATED.current_usage();
-    let taken = (target.run)(input);
+    let accepted = (target.run)(input);
     let took = ALLOCATED.peak_usage().saturating_sub(before);
     let allowed = MEMORY_BASE + MEMORY_PER_BYTE * input.len();
     assert!(took <= allowed, "{} bytes of input took {took} bytes of memory", input.len());
-    taken
+    accepted
 }

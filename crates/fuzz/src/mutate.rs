@@ -8,7 +8,7 @@ use proptest::sample::{Index, select};
 const LENGTH_MAX: usize = 1 << 16;
 
 #[derive(Clone, Debug)]
-enum Change {
+enum Mutation {
     Flip(Index, u8),
     Set(Index, u8),
     /// Writes a boundary value, big-endian, with the given width in bytes.
@@ -27,16 +27,16 @@ enum Change {
 /// Generates inputs by applying up to five mutations to a seed.
 pub fn inputs(seeds: Vec<Vec<u8>>) -> impl Strategy<Value = Vec<u8>> {
     let first = any::<Index>();
-    (first, proptest::collection::vec(change(), 0..6)).prop_map(move |(first, changes)| {
+    (first, proptest::collection::vec(mutation(), 0..6)).prop_map(move |(first, mutations)| {
         let mut bytes = first.get(&seeds).clone();
-        for change in &changes {
-            apply(&mut bytes, change, &seeds);
+        for mutation in &mutations {
+            apply(&mut bytes, mutation, &seeds);
         }
         bytes
     })
 }
 
-fn change() -> impl Strategy<Value = Change> {
+fn mutation() -> impl Strategy<Value = Mutation> {
     let at = any::<Index>;
     let number = || {
         let edges: Vec<u64> = [0, 7, 8, 15, 16, 31, 32, 63, 64]
@@ -47,33 +47,35 @@ fn change() -> impl Strategy<Value = Change> {
         select(edges)
     };
     prop_oneof![
-        (at(), 0..8_u8).prop_map(|(at, bit)| Change::Flip(at, bit)),
-        (at(), any::<u8>()).prop_map(|(at, byte)| Change::Set(at, byte)),
-        (at(), number(), select(vec![1, 2, 4, 8])).prop_map(|(at, n, w)| Change::Number(at, n, w)),
-        (at(), number()).prop_map(|(at, n)| Change::Varint(at, n)),
+        (at(), 0..8_u8).prop_map(|(at, bit)| Mutation::Flip(at, bit)),
+        (at(), any::<u8>()).prop_map(|(at, byte)| Mutation::Set(at, byte)),
+        (at(), number(), select(vec![1, 2, 4, 8]))
+            .prop_map(|(at, n, w)| Mutation::Number(at, n, w)),
+        (at(), number()).prop_map(|(at, n)| Mutation::Varint(at, n)),
         (at(), proptest::collection::vec(any::<u8>(), 1..40))
-            .prop_map(|(at, bytes)| Change::Insert(at, bytes)),
-        (at(), at()).prop_map(|(from, to)| Change::Remove(from, to)),
-        at().prop_map(Change::Truncate),
-        (at(), at(), at(), any::<bool>()).prop_map(|(a, b, to, over)| Change::Copy(a, b, to, over)),
-        (at(), at(), at()).prop_map(|(seed, from, at)| Change::Splice(seed, from, at)),
+            .prop_map(|(at, bytes)| Mutation::Insert(at, bytes)),
+        (at(), at()).prop_map(|(from, to)| Mutation::Remove(from, to)),
+        at().prop_map(Mutation::Truncate),
+        (at(), at(), at(), any::<bool>())
+            .prop_map(|(a, b, to, over)| Mutation::Copy(a, b, to, over)),
+        (at(), at(), at()).prop_map(|(seed, from, at)| Mutation::Splice(seed, from, at)),
     ]
 }
 
-fn apply(bytes: &mut Vec<u8>, change: &Change, seeds: &[Vec<u8>]) {
+fn apply(bytes: &mut Vec<u8>, mutation: &Mutation, seeds: &[Vec<u8>]) {
     let length = bytes.len();
     let place = |at: &Index| at.index(length + 1);
     let range = |a: &Index, b: &Index| place(a).min(place(b))..place(a).max(place(b));
-    match change {
-        Change::Flip(at, bit) => {
+    match mutation {
+        Mutation::Flip(at, bit) => {
             let at = place(at);
             bytes.iter_mut().skip(at).take(1).for_each(|byte| *byte ^= 1 << bit);
         }
-        Change::Set(at, value) => overwrite(bytes, place(at), &[*value]),
-        Change::Number(at, number, width) => {
+        Mutation::Set(at, value) => overwrite(bytes, place(at), &[*value]),
+        Mutation::Number(at, number, width) => {
             overwrite(bytes, place(at), &number.to_be_bytes()[8 - width..]);
         }
-        Change::Varint(at, number) => {
+        Mutation::Varint(at, number) => {
             let at = place(at);
             let end = bytes[at..].iter().position(|byte| byte & 0x80 == 0);
             let end = end.map_or(bytes.len(), |length| at + length + 1);
@@ -81,19 +83,19 @@ fn apply(bytes: &mut Vec<u8>, change: &Change, seeds: &[Vec<u8>]) {
             prost::encoding::encode_varint(*number, &mut varint);
             bytes.splice(at..end, varint);
         }
-        Change::Insert(at, inserted) => {
+        Mutation::Insert(at, inserted) => {
             let at = place(at);
             bytes.splice(at..at, inserted.iter().copied());
         }
-        Change::Remove(a, b) => {
+        Mutation::Remove(a, b) => {
             let range = range(a, b);
             bytes.drain(range);
         }
-        Change::Truncate(at) => {
+        Mutation::Truncate(at) => {
             let at = place(at);
             bytes.truncate(at);
         }
-        Change::Copy(a, b, to, over) => {
+        Mutation::Copy(a, b, to, over) => {
             let (copy, to) = (bytes[range(a, b)].to_vec(), place(to));
             if *over {
                 overwrite(bytes, to, &copy);
@@ -101,7 +103,7 @@ fn apply(bytes: &mut Vec<u8>, change: &Change, seeds: &[Vec<u8>]) {
                 bytes.splice(to..to, copy);
             }
         }
-        Change::Splice(seed, from, at) => {
+        Mutation::Splice(seed, from, at) => {
             let other = seed.get(seeds);
             let from = from.index(other.len() + 1);
             let at = place(at);

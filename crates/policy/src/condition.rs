@@ -7,10 +7,10 @@ use time::format_description::well_known::Iso8601;
 use time::{Date, OffsetDateTime, Time};
 
 use crate::element::one_or_many;
-use crate::error::{Fault, PolicyError};
+use crate::error::{ElementError, PolicyError};
 use crate::json::Json;
 use crate::limits::VALUES_MAX;
-use crate::operator::{Operator, Takes};
+use crate::operator::{Operator, ValueType};
 
 /// A comparison between a condition key of the request and a list of values.
 #[derive(Debug, Clone, PartialEq)]
@@ -65,27 +65,28 @@ impl Network {
 }
 
 /// Parses `{OPERATOR: {KEY: VALUES, …}, …}`.
-pub(crate) fn conditions(at: String, json: Json) -> Result<Vec<Condition>, PolicyError> {
+pub(crate) fn parse_conditions(path: String, json: Json) -> Result<Vec<Condition>, PolicyError> {
     let Json::Object(operators) = json else {
-        return Err(Fault::Type { wanted: "an object", found: json.kind() }.at(&at));
+        return Err(ElementError::Type { expected: "an object", found: json.kind() }.at(&path));
     };
     let mut conditions = Vec::new();
     for (name, keys) in operators {
-        let unknown = || Fault::value(&name, "an IAM condition operator").at(&at);
+        let unknown = || ElementError::value(&name, "an IAM condition operator").at(&path);
         let operator = Operator::parse(&name).ok_or_else(unknown)?;
-        let at = format!("{at}.{name}");
+        let path = format!("{path}.{name}");
         let Json::Object(keys) = keys else {
-            return Err(Fault::Type { wanted: "an object", found: keys.kind() }.at(&at));
+            return Err(ElementError::Type { expected: "an object", found: keys.kind() }.at(&path));
         };
         if keys.is_empty() {
-            return Err(Fault::Empty.at(&at));
+            return Err(ElementError::Empty.at(&path));
         }
         for (key, json) in keys {
             if !is_key(&key) {
-                let wanted = "the name of a condition key, like kms:ViaService";
-                return Err(Fault::value(&key, wanted).at(&at));
+                let expected = "the name of a condition key, like kms:ViaService";
+                return Err(ElementError::value(&key, expected).at(&path));
             }
-            let values = values(&format!("{at}.{key}"), json, operator.comparison.takes())?;
+            let values =
+                parse_values(&format!("{path}.{key}"), json, operator.comparison.value_type())?;
             conditions.push(Condition { operator, key, values });
         }
     }
@@ -101,39 +102,50 @@ fn is_key(text: &str) -> bool {
     })
 }
 
-fn values(at: &str, json: Json, takes: Takes) -> Result<Values, PolicyError> {
+fn parse_values(path: &str, json: Json, value_type: ValueType) -> Result<Values, PolicyError> {
     let mut given = Vec::new();
-    for json in one_or_many(at, json, VALUES_MAX)? {
+    for json in one_or_many(path, json, VALUES_MAX)? {
         match json {
             Json::Text(text) | Json::Number(text) => given.push(text),
             Json::Bool(value) => given.push(value.to_string()),
-            other => return Err(Fault::Type { wanted: "a string", found: other.kind() }.at(at)),
+            other => {
+                return Err(
+                    ElementError::Type { expected: "a string", found: other.kind() }.at(path)
+                );
+            }
         }
     }
-    Ok(match takes {
-        Takes::Text => Values::Text(given),
-        Takes::Number => Values::Number(each(at, &given, number, "a number")?),
-        Takes::Date => Values::Date(each(at, &given, date, "a date as ISO 8601 or in seconds")?),
-        Takes::Bool => Values::Bool(each(at, &given, truth, "true or false")?),
-        Takes::Network => Values::Network(each(at, &given, Network::parse, "an address or CIDR")?),
+    Ok(match value_type {
+        ValueType::Text => Values::Text(given),
+        ValueType::Number => Values::Number(parse_all(path, &given, parse_number, "a number")?),
+        ValueType::Date => {
+            Values::Date(parse_all(path, &given, parse_date, "a date as ISO 8601 or in seconds")?)
+        }
+        ValueType::Bool => Values::Bool(parse_all(path, &given, parse_bool, "true or false")?),
+        ValueType::Network => {
+            Values::Network(parse_all(path, &given, Network::parse, "an address or CIDR")?)
+        }
     })
 }
 
-fn each<T>(
-    at: &str,
+fn parse_all<T>(
+    path: &str,
     given: &[String],
     read: fn(&str) -> Option<T>,
-    wanted: &'static str,
+    expected: &'static str,
 ) -> Result<Vec<T>, PolicyError> {
-    given.iter().map(|text| read(text).ok_or_else(|| Fault::value(text, wanted).at(at))).collect()
+    given
+        .iter()
+        .map(|text| read(text).ok_or_else(|| ElementError::value(text, expected).at(path)))
+        .collect()
 }
 
-fn number(text: &str) -> Option<f64> {
+fn parse_number(text: &str) -> Option<f64> {
     // Rust also parses "inf" and "NaN", which IAM does not allow.
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         _ if text.eq_ignore_ascii_case("true") => Some(true),
         _ if text.eq_ignore_ascii_case("false") => Some(false),
@@ -142,7 +154,7 @@ fn truth(text: &str) -> Option<bool> {
 }
 
 /// Parses seconds since 1970, a date (as midnight UTC), or a date and time with an offset.
-fn date(text: &str) -> Option<OffsetDateTime> {
+fn parse_date(text: &str) -> Option<OffsetDateTime> {
     if let Ok(seconds) = text.parse() {
         return OffsetDateTime::from_unix_timestamp(seconds).ok();
     }

@@ -1,12 +1,12 @@
 //! The policy document and its statements.
 
-use crate::condition::{Condition, conditions};
-use crate::element::{Listed, Members, one_or_many, text, texts};
-use crate::error::{Fault, PolicyError};
+use crate::condition::{Condition, parse_conditions};
+use crate::element::{ObjectReader, Selector, one_or_many, parse_string, parse_strings};
+use crate::error::{ElementError, PolicyError};
 use crate::json::Json;
 use crate::limits::{POLICY_BYTES_MAX, STATEMENTS_MAX};
 use crate::pattern::Pattern;
-use crate::principal::{Principal, principals};
+use crate::principal::{Principal, parse_principals};
 
 /// A policy document.
 #[derive(Debug, Clone, PartialEq)]
@@ -34,20 +34,20 @@ pub struct Statement {
     /// The `Sid` element, a label for people.
     pub sid: Option<String>,
     /// Allow or deny.
-    pub effect: Effect,
+    pub effect: StatementEffect,
     /// `Principal` or `NotPrincipal`.
-    pub principals: Listed<Principal>,
+    pub principals: Selector<Principal>,
     /// `Action` or `NotAction`: `*`, or `kms:` and an operation name with wildcards.
-    pub actions: Listed<Pattern>,
+    pub actions: Selector<Pattern>,
     /// `Resource` or `NotResource`: `*`, or ARNs with wildcards.
-    pub resources: Listed<Pattern>,
+    pub resources: Selector<Pattern>,
     /// The statement applies only if all conditions hold.
     pub conditions: Vec<Condition>,
 }
 
 /// The `Effect` element of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
+pub enum StatementEffect {
     /// Allows the request, unless a `Deny` statement applies.
     Allow,
     /// Denies the request, overriding any `Allow`.
@@ -67,22 +67,26 @@ impl Policy {
         if let Some(other) = document.chars().find(|c| !allowed(c)) {
             return Err(PolicyError::Character { code: other.into() });
         }
-        let mut members = Members::of(String::new(), Json::parse(document)?)?;
+        let mut members = ObjectReader::new(String::new(), Json::parse(document)?)?;
         let version = match members.take("Version") {
             None => Version::V2008,
-            Some(json) => match text("Version", json)?.as_str() {
+            Some(json) => match parse_string("Version", json)?.as_str() {
                 "2008-10-17" => Version::V2008,
                 "2012-10-17" => Version::V2012,
-                other => return Err(Fault::value(other, "2012-10-17 or 2008-10-17").at("Version")),
+                other => {
+                    return Err(
+                        ElementError::value(other, "2012-10-17 or 2008-10-17").at("Version")
+                    );
+                }
             },
         };
-        let id = members.take("Id").map(|json| text("Id", json)).transpose()?;
+        let id = members.take("Id").map(|json| parse_string("Id", json)).transpose()?;
         let given = one_or_many("Statement", members.require("Statement")?, STATEMENTS_MAX)?;
         let mut statements = Vec::new();
         for (number, json) in given.into_iter().enumerate() {
             statements.push(Statement::parse(number, json)?);
         }
-        members.end("Version, Id and Statement")?;
+        members.finish("Version, Id and Statement")?;
         Ok(Self { version, id, statements })
     }
 
@@ -92,13 +96,14 @@ impl Policy {
     /// [`PolicyError::Principal`] for the first principal of a different account.
     pub fn check_account(&self, account: &str) -> Result<(), PolicyError> {
         for (number, statement) in self.statements.iter().enumerate() {
-            for principal in &statement.principals.of {
+            for principal in &statement.principals.values {
                 if principal.account().is_none_or(|id| id.as_str() == account) {
                     continue;
                 }
-                let member = if statement.principals.except { "NotPrincipal" } else { "Principal" };
+                let member =
+                    if statement.principals.negated { "NotPrincipal" } else { "Principal" };
                 return Err(PolicyError::Principal {
-                    at: format!("Statement[{number}].{member}.AWS"),
+                    path: format!("Statement[{number}].{member}.AWS"),
                     value: principal.to_string(),
                 });
             }
@@ -109,26 +114,27 @@ impl Policy {
 
 impl Statement {
     fn parse(number: usize, json: Json) -> Result<Self, PolicyError> {
-        let mut members = Members::of(format!("Statement[{number}]"), json)?;
-        let at = members.at("Sid");
-        let sid = members.take("Sid").map(|json| text(&at, json)).transpose()?;
-        let at = members.at("Effect");
-        let effect = match text(&at, members.require("Effect")?)?.as_str() {
-            "Allow" => Effect::Allow,
-            "Deny" => Effect::Deny,
-            other => return Err(Fault::value(other, "Allow or Deny").at(&at)),
+        let mut members = ObjectReader::new(format!("Statement[{number}]"), json)?;
+        let path = members.path_of("Sid");
+        let sid = members.take("Sid").map(|json| parse_string(&path, json)).transpose()?;
+        let path = members.path_of("Effect");
+        let effect = match parse_string(&path, members.require("Effect")?)?.as_str() {
+            "Allow" => StatementEffect::Allow,
+            "Deny" => StatementEffect::Deny,
+            other => return Err(ElementError::value(other, "Allow or Deny").at(&path)),
         };
-        let principals = principals(&mut members)?;
-        let wanted = "'*', or kms: and letters with * and ?";
-        let actions = patterns(&mut members, "Action", "NotAction", is_action, wanted)?;
-        let wanted = "'*' or an ARN";
-        let resources = patterns(&mut members, "Resource", "NotResource", is_resource, wanted)?;
-        let at = members.at("Condition");
+        let principals = parse_principals(&mut members)?;
+        let expected = "'*', or kms: and letters with * and ?";
+        let actions = parse_patterns(&mut members, "Action", "NotAction", is_action, expected)?;
+        let expected = "'*' or an ARN";
+        let resources =
+            parse_patterns(&mut members, "Resource", "NotResource", is_resource, expected)?;
+        let path = members.path_of("Condition");
         let conditions = match members.take("Condition") {
             None => Vec::new(),
-            Some(json) => conditions(at, json)?,
+            Some(json) => parse_conditions(path, json)?,
         };
-        members.end(
+        members.finish(
             "Sid, Effect, Principal, NotPrincipal, Action, NotAction, Resource, NotResource and \
              Condition",
         )?;
@@ -136,23 +142,23 @@ impl Statement {
     }
 }
 
-fn patterns(
-    statement: &mut Members,
-    one: &'static str,
+fn parse_patterns(
+    statement: &mut ObjectReader,
+    name: &'static str,
     negated_name: &'static str,
-    is_one: fn(&str) -> bool,
-    wanted: &'static str,
-) -> Result<Listed<Pattern>, PolicyError> {
-    let (json, member, except) = statement.either(one, negated_name)?;
-    let at = statement.at(member);
-    let mut of = Vec::new();
-    for text in texts(&at, json)? {
-        if !is_one(&text) {
-            return Err(Fault::value(&text, wanted).at(&at));
+    is_valid: fn(&str) -> bool,
+    expected: &'static str,
+) -> Result<Selector<Pattern>, PolicyError> {
+    let (json, member, negated) = statement.take_either(name, negated_name)?;
+    let path = statement.path_of(member);
+    let mut values = Vec::new();
+    for text in parse_strings(&path, json)? {
+        if !is_valid(&text) {
+            return Err(ElementError::value(&text, expected).at(&path));
         }
-        of.push(Pattern::new(text));
+        values.push(Pattern::new(text));
     }
-    Ok(Listed { except, of })
+    Ok(Selector { negated, values })
 }
 
 fn is_action(text: &str) -> bool {

@@ -19,40 +19,40 @@ pub enum PolicyError {
     Json { reason: String },
     /// A principal is malformed or belongs to a different account.
     #[error(
-        "Policy contains a statement with one or more invalid principals. {at} names '{value}'"
+        "Policy contains a statement with one or more invalid principals. {path} names '{value}'"
     )]
-    Principal { at: String, value: String },
-    #[error("{at}: {fault}")]
-    Element { at: String, fault: Fault },
+    Principal { path: String, value: String },
+    #[error("{path}: {error}")]
+    Element { path: String, error: ElementError },
 }
 
 /// The defect of a single policy element.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
-pub enum Fault {
-    #[error("expected {wanted}, found {found}")]
-    Type { wanted: &'static str, found: &'static str },
+pub enum ElementError {
+    #[error("expected {expected}, found {found}")]
+    Type { expected: &'static str, found: &'static str },
     #[error("has the unknown member '{member}'; expected {known}")]
     Unknown { member: String, known: &'static str },
     #[error("{member} is missing")]
     Missing { member: &'static str },
-    #[error("has both {one} and {negated_name}; give one of them")]
-    Both { one: &'static str, negated_name: &'static str },
+    #[error("has both {name} and {negated_name}; give one of them")]
+    Both { name: &'static str, negated_name: &'static str },
     #[error("is empty")]
     Empty,
     #[error("has more than {max} elements")]
     TooMany { max: usize },
-    #[error("'{value}' is not {wanted}")]
-    Value { value: String, wanted: &'static str },
+    #[error("'{value}' is not {expected}")]
+    Value { value: String, expected: &'static str },
 }
 
-impl Fault {
-    pub(crate) fn at(self, at: &str) -> PolicyError {
-        PolicyError::Element { at: at.to_owned(), fault: self }
+impl ElementError {
+    pub(crate) fn at(self, path: &str) -> PolicyError {
+        PolicyError::Element { path: path.to_owned(), error: self }
     }
 
-    pub(crate) fn value(value: &str, wanted: &'static str) -> Self {
-        Self::Value { value: truncated(value), wanted }
+    pub(crate) fn value(value: &str, expected: &'static str) -> Self {
+        Self::Value { value: truncated(value), expected }
     }
 }
 

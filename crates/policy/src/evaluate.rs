@@ -1,10 +1,11 @@
 //! The beginnings of policy evaluation. Conditions are not evaluated yet, so the result errs on the
 //! side of denial.
 
-use crate::document::{Effect, Policy, Statement};
+use crate::document::{Policy, Statement, StatementEffect};
 
 /// A principal's request to perform an action on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Question AccessRequest
 pub struct Question<'a> {
     /// The caller's account. The account's root principal matches every caller of the account.
     pub account: &'a str,
@@ -19,12 +20,13 @@ pub struct Question<'a> {
 impl Policy {
     /// Whether the policy allows the request regardless of conditions: an `Allow` without
     /// conditions matches, and no `Deny` matches, with or without conditions.
-    pub fn allows_surely(&self, asked: &Question<'_>) -> bool {
+    //> allows_surely allows_unconditionally
+    pub fn allows_surely(&self, request: &Question<'_>) -> bool {
         let mut allowed = false;
-        for statement in self.statements.iter().filter(|statement| statement.covers(asked)) {
+        for statement in self.statements.iter().filter(|statement| statement.matches(request)) {
             match statement.effect {
-                Effect::Deny => return false,
-                Effect::Allow => allowed |= statement.conditions.is_empty(),
+                StatementEffect::Deny => return false,
+                StatementEffect::Allow => allowed |= statement.conditions.is_empty(),
             }
         }
         allowed
@@ -33,9 +35,9 @@ impl Policy {
 
 impl Statement {
     /// Whether principal, action and resource match. Ignores the conditions.
-    fn covers(&self, asked: &Question<'_>) -> bool {
-        self.principals.covers(|named| named.matches(asked.account, asked.principal))
-            && self.actions.covers(|action| action.matches_any_case(asked.action))
-            && self.resources.covers(|resource| resource.matches(asked.resource))
+    fn matches(&self, request: &Question<'_>) -> bool {
+        self.principals.matches(|named| named.matches(request.account, request.principal))
+            && self.actions.matches(|action| action.matches_ignore_case(request.action))
+            && self.resources.matches(|resource| resource.matches(request.resource))
     }
 }

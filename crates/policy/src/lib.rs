@@ -20,9 +20,9 @@ mod pattern;
 mod principal;
 
 pub use condition::{Condition, Network, Values};
-pub use document::{Effect, Policy, Statement, Version};
-pub use element::Listed;
-pub use error::{Fault, PolicyError};
+pub use document::{Policy, Statement, StatementEffect, Version};
+pub use element::Selector;
+pub use error::{ElementError, PolicyError};
 pub use evaluate::Question;
 pub use limits::{POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
 pub use operator::{Comparison, Operator, Quantifier};

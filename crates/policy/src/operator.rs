@@ -21,7 +21,7 @@ pub enum Quantifier {
 }
 
 macro_rules! comparisons {
-    ($($name:ident: $takes:ident,)*) => {
+    ($($name:ident: $value_type:ident,)*) => {
         /// A base operator of IAM.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[allow(missing_docs, reason = "the names say it")]
@@ -40,9 +40,9 @@ macro_rules! comparisons {
                 }
             }
 
-            pub(crate) fn takes(self) -> Takes {
+            pub(crate) fn value_type(self) -> ValueType {
                 match self {
-                    $(Self::$name => Takes::$takes,)*
+                    $(Self::$name => ValueType::$value_type,)*
                 }
             }
         }
@@ -51,7 +51,7 @@ macro_rules! comparisons {
 
 /// The type of the values that an operator compares.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Takes {
+pub(crate) enum ValueType {
     Text,
     Number,
     Date,
@@ -102,7 +102,7 @@ impl Operator {
         };
         let comparison = Comparison::ALL.iter().copied().find(|known| known.name() == name)?;
         // `Null` already tests whether the key exists, so `NullIfExists` is invalid.
-        let asked_twice = comparison == Comparison::Null && if_exists;
-        (!asked_twice).then_some(Self { quantifier, comparison, if_exists })
+        let is_redundant = comparison == Comparison::Null && if_exists;
+        (!is_redundant).then_some(Self { quantifier, comparison, if_exists })
     }
 }

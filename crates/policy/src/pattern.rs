@@ -18,29 +18,29 @@ impl Pattern {
 
     /// Whether the pattern matches the whole of `text`.
     pub fn matches(&self, text: &str) -> bool {
-        self.matches_by(text, |wanted, found| wanted == found)
+        self.matches_by(text, |expected, found| expected == found)
     }
 
     /// Like [`Pattern::matches`], but ignores ASCII case, as required for actions.
-    pub fn matches_any_case(&self, text: &str) -> bool {
-        self.matches_by(text, |wanted, found| wanted.eq_ignore_ascii_case(&found))
+    pub fn matches_ignore_case(&self, text: &str) -> bool {
+        self.matches_by(text, |expected, found| expected.eq_ignore_ascii_case(&found))
     }
 
     /// Backtracks only to the most recent `*`, which can absorb any text that an earlier `*` could.
     /// The running time is therefore at most the product of the two lengths.
     fn matches_by(&self, text: &str, same: impl Fn(char, char) -> bool) -> bool {
-        let (mut pattern, mut left) = (self.0.chars(), text.chars());
+        let (mut pattern, mut remaining) = (self.0.chars(), text.chars());
         let mut star: Option<(Chars<'_>, Chars<'_>)> = None;
         loop {
             let fits = match pattern.next() {
                 Some('*') => {
-                    star = Some((pattern.clone(), left.clone()));
+                    star = Some((pattern.clone(), remaining.clone()));
                     true
                 }
-                Some(wanted) => {
-                    left.next().is_some_and(|found| wanted == '?' || same(wanted, found))
+                Some(expected) => {
+                    remaining.next().is_some_and(|found| expected == '?' || same(expected, found))
                 }
-                None if left.next().is_none() => return true,
+                None if remaining.next().is_none() => return true,
                 None => false,
             };
             if fits {
@@ -50,7 +50,7 @@ impl Pattern {
             if tried.next().is_none() {
                 return false;
             }
-            (pattern, left) = (after.clone(), tried.clone());
+            (pattern, remaining) = (after.clone(), tried.clone());
         }
     }
 }
@@ -82,13 +82,13 @@ mod tests {
             let pattern = Pattern::new(pattern.to_owned());
             assert_eq!(pattern.matches(text), matches, "{pattern:?} {text}");
         }
-        assert!(Pattern::new("KMS:enc*".to_owned()).matches_any_case("kms:Encrypt"));
+        assert!(Pattern::new("KMS:enc*".to_owned()).matches_ignore_case("kms:Encrypt"));
         assert!(!Pattern::new("KMS:enc*".to_owned()).matches("kms:Encrypt"));
     }
 
     /// A pathological pattern must not take exponential time.
     #[test]
-    fn many_stars_take_no_time_to_speak_of() {
+    fn many_stars_match_quickly() {
         let pattern = Pattern::new("*a".repeat(1000) + "b");
         assert!(!pattern.matches(&"a".repeat(2000)));
     }

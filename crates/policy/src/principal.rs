@@ -3,8 +3,8 @@
 
 use std::fmt;
 
-use crate::element::{Listed, Members, one_or_many, text};
-use crate::error::{Fault, PolicyError, truncated};
+use crate::element::{ObjectReader, Selector, one_or_many, parse_string};
+use crate::error::{ElementError, PolicyError, truncated};
 use crate::json::Json;
 use crate::limits::VALUES_MAX;
 
@@ -149,32 +149,34 @@ fn is_role_name(name: &str) -> bool {
 
 /// Parses `"*"` or `{"AWS": …}`. Other types of principal (`Service`, `Federated`) are refused, since
 /// their callers have no client certificate.
-pub(crate) fn principals(statement: &mut Members) -> Result<Listed<Principal>, PolicyError> {
-    let (json, member, except) = statement.either("Principal", "NotPrincipal")?;
-    let at = statement.at(member);
+pub(crate) fn parse_principals(
+    statement: &mut ObjectReader,
+) -> Result<Selector<Principal>, PolicyError> {
+    let (json, member, negated) = statement.take_either("Principal", "NotPrincipal")?;
+    let path = statement.path_of(member);
     let mut types = match json {
         Json::Text(text) if text == "*" => {
-            return Ok(Listed { except, of: vec![Principal::Everyone] });
+            return Ok(Selector { negated, values: vec![Principal::Everyone] });
         }
         Json::Text(text) => {
-            return Err(Fault::value(&text, "'*' or an object with AWS in it").at(&at));
+            return Err(ElementError::value(&text, "'*' or an object with AWS in it").at(&path));
         }
-        Json::Object(_) => Members::of(at, json)?,
+        Json::Object(_) => ObjectReader::new(path, json)?,
         other => {
-            let fault = Fault::Type { wanted: "'*' or an object", found: other.kind() };
-            return Err(fault.at(&at));
+            let error = ElementError::Type { expected: "'*' or an object", found: other.kind() };
+            return Err(error.at(&path));
         }
     };
     let names = types.require("AWS")?;
-    let at = types.at("AWS");
-    types.end("only AWS: other types of principal are not supported")?;
-    let mut of = Vec::new();
-    for json in one_or_many(&at, names, VALUES_MAX)? {
-        let name = text(&at, json)?;
+    let path = types.path_of("AWS");
+    types.finish("only AWS: other types of principal are not supported")?;
+    let mut values = Vec::new();
+    for json in one_or_many(&path, names, VALUES_MAX)? {
+        let name = parse_string(&path, json)?;
         let Some(principal) = Principal::parse(&name) else {
-            return Err(PolicyError::Principal { at, value: truncated(&name) });
+            return Err(PolicyError::Principal { path, value: truncated(&name) });
         };
-        of.push(principal);
+        values.push(principal);
     }
-    Ok(Listed { except, of })
+    Ok(Selector { negated, values })
 }

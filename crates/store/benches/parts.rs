@@ -13,7 +13,7 @@ use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_mai
 #[allow(dead_code, reason = "the tests need more of the helpers")]
 mod common;
 
-use common::{DOMAIN, T, batch, register, txn};
+use common::{DOMAIN, TestTxn, batch, register, txn};
 
 /// Number of records in the state before the measurement.
 const RECORDS: u64 = 10_000;
@@ -27,12 +27,12 @@ fn record(number: u64) -> RecordId {
 }
 
 /// Returns a state with `RECORDS` records, and the next log index.
-fn stage() -> (State, u64) {
+fn populated_state() -> (State, u64) {
     let mut state = State::new(DOMAIN);
     state.apply(1, &register(1)).unwrap();
     let mut index = 2;
     for first in (0..RECORDS).step_by(1000) {
-        let puts: Vec<T> =
+        let puts: Vec<TestTxn> =
             (first..first + 1000).map(|n| txn(n + 1).puts(record(n), "blob")).collect();
         state.apply(index, &batch(&puts)).unwrap();
         index += 1;
@@ -41,20 +41,20 @@ fn stage() -> (State, u64) {
     (state, index)
 }
 
-fn uses(first: u64) -> Command {
+fn reads(first: u64) -> Command {
     batch(&(0..TXNS).map(|n| txn(first + n).reads(record(n), "blob")).collect::<Vec<_>>())
 }
 
 /// A batch like real cryptographic requests: every txn reads a key and records the use.
-fn touches(first: u64) -> Command {
-    let touch = |n| txn(first + n).reads(record(n), "blob").touches(record(n), 1);
-    batch(&(0..TXNS).map(touch).collect::<Vec<_>>())
+fn uses(first: u64) -> Command {
+    let record_use = |n| txn(first + n).reads(record(n), "blob").uses(record(n), 1);
+    batch(&(0..TXNS).map(record_use).collect::<Vec<_>>())
 }
 
 /// A batch in which all txns use a single key.
 fn one_key(first: u64) -> Command {
-    let touch = |n| txn(first + n).reads(record(1), "blob").touches(record(1), 1);
-    batch(&(0..TXNS).map(touch).collect::<Vec<_>>())
+    let record_use = |n| txn(first + n).reads(record(1), "blob").uses(record(1), 1);
+    batch(&(0..TXNS).map(record_use).collect::<Vec<_>>())
 }
 
 fn writes(first: u64) -> Command {
@@ -65,11 +65,15 @@ fn writes(first: u64) -> Command {
 type Make = fn(u64) -> Command;
 
 fn apply(c: &mut Criterion) {
-    let (mut state, mut index) = stage();
+    let (mut state, mut index) = populated_state();
     let mut group = c.benchmark_group("apply a batch of 64");
     group.throughput(Throughput::Elements(TXNS));
-    let kinds: [(&str, Make); 4] =
-        [("uses", uses), ("touches", touches), ("touches of one key", one_key), ("writes", writes)];
+    let kinds: [(&str, Make); 4] = [
+        ("uses", reads),
+        ("recorded uses", uses),
+        ("recorded uses of one key", one_key),
+        ("writes", writes),
+    ];
     for (number, (name, make)) in (0u64..).zip(kinds) {
         let mut sequence = RECORDS + 1 + (number << 40);
         group.bench_function(name, |b| {
@@ -86,14 +90,14 @@ fn apply(c: &mut Criterion) {
         });
     }
     group.finish();
-    let command = uses(1);
+    let command = reads(1);
     c.bench_function("check a batch of 64", |b| b.iter(|| check_command(black_box(&command))));
 }
 
 fn digest(c: &mut Criterion) {
-    let kinds: [(&str, Make); 2] = [("changed", writes), ("touched", touches)];
+    let kinds: [(&str, Make); 2] = [("changed", writes), ("used", uses)];
     for (name, make) in kinds {
-        let (mut state, mut index) = stage();
+        let (mut state, mut index) = populated_state();
         let mut sequence = RECORDS + 1;
         // Cloning the state for every round would dominate the result. Instead, every round applies
         // the changes before the timer starts.

@@ -13,9 +13,9 @@ use conclave_proto::store as proto;
 use prost::Message;
 
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
-use crate::txn::body::{Sealed, Shape, check_shape, check_writes};
+use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
 use crate::txn::guard::Guard;
-use crate::txn::write::{OpRef, Touch, WriteRef};
+use crate::txn::write::{Touch, WriteOpRef, WriteRef};
 use crate::{BodyError, Family, GuardDigest, RecordId, RecordIdError, TxnId};
 
 /// The highest feature level of commands that this version can apply.
@@ -52,65 +52,68 @@ pub fn check_command(command: &proto::Command) -> Result<(), Fatal> {
     parse(command).map(|_| ())
 }
 
-pub(crate) enum Op<'a> {
-    Batch(Vec<Txn<'a>>),
+pub(crate) enum ParsedCommand<'a> {
+    Batch(Vec<ParsedTxn<'a>>),
     /// The Raft id and nonce of a new session. `None` if either is malformed.
     Register(Option<(u64, [u8; 16])>),
     Checkpoint,
     MemberChange {
         writes: Vec<WriteRef<'a>>,
-        audit: Sealed<'a>,
+        audit: CheckedEntry<'a>,
     },
 }
 
-pub(crate) struct Txn<'a> {
+pub(crate) struct ParsedTxn<'a> {
     pub(crate) id: TxnId,
-    pub(crate) content: Result<Content<'a>, BodyError>,
+    pub(crate) content: Result<TxnContent<'a>, BodyError>,
 }
 
-pub(crate) struct Content<'a> {
+pub(crate) struct TxnContent<'a> {
     pub(crate) now_ms: u64,
     pub(crate) guards: Vec<Guard>,
     pub(crate) writes: Vec<WriteRef<'a>>,
-    pub(crate) touches: Vec<Touch>,
-    pub(crate) audit: Sealed<'a>,
-    pub(crate) token: Option<[u8; 32]>,
-    pub(crate) answer: &'a [u8],
+    pub(crate) uses: Vec<Touch>,
+    pub(crate) audit: CheckedEntry<'a>,
+    pub(crate) idempotency_key: Option<[u8; 32]>,
+    pub(crate) response: &'a [u8],
 }
 
-pub(crate) fn parse(command: &proto::Command) -> Result<Op<'_>, Fatal> {
+pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal> {
     use proto::command::Op as Wire;
     if command.feature_level > FEATURE_LEVEL {
         return Err(Fatal::FeatureLevel { needed: command.feature_level });
     }
     Ok(match command.op.as_ref().ok_or(Fatal::UnknownOperation)? {
-        Wire::Batch(batch) => Op::Batch(parse_batch(batch)?),
+        Wire::Batch(batch) => ParsedCommand::Batch(parse_batch(batch)?),
         Wire::RegisterWriter(register) => match register.nonce.as_slice().try_into() {
-            Ok(nonce) if register.raft_id != 0 => Op::Register(Some((register.raft_id, nonce))),
-            _ => Op::Register(None),
+            Ok(nonce) if register.raft_id != 0 => {
+                ParsedCommand::Register(Some((register.raft_id, nonce)))
+            }
+            _ => ParsedCommand::Register(None),
         },
-        Wire::Checkpoint(_) => Op::Checkpoint,
+        Wire::Checkpoint(_) => ParsedCommand::Checkpoint,
         Wire::MemberChange(change) => match parse_member_change(change) {
             Ok(parsed) => parsed,
-            Err(Fault::Fatal(fatal)) => return Err(fatal),
-            Err(Fault::Malformed(error)) => return Err(Fatal::MemberChange(error)),
+            Err(ParseError::Fatal(fatal)) => return Err(fatal),
+            Err(ParseError::Malformed(error)) => return Err(Fatal::MemberChange(error)),
         },
     })
 }
 
-fn parse_batch(batch: &proto::Batch) -> Result<Vec<Txn<'_>>, Fatal> {
+fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
     let guards = batch.guards.iter().map(parse_guard).collect::<Result<Vec<_>, Fatal>>()?;
     let (txns, bytes) = (batch.txns.len(), batch.encoded_len());
     let fits = txns <= MAX_TXNS_PER_BATCH && bytes <= MAX_BATCH_BYTES;
     let mut parsed = Vec::new();
     for txn in &batch.txns {
         let content = match parse_txn(txn, &guards) {
-            Err(Fault::Fatal(fatal)) => return Err(fatal),
+            Err(ParseError::Fatal(fatal)) => return Err(fatal),
             _ if !fits => Err(BodyError::Batch { txns, bytes }),
-            Err(Fault::Malformed(error)) => Err(error),
+            Err(ParseError::Malformed(error)) => Err(error),
             Ok(content) => Ok(content),
         };
-        parsed.push(Txn { id: TxnId { writer: txn.writer, sequence: txn.sequence }, content });
+        let id = TxnId { writer: txn.writer, sequence: txn.sequence };
+        parsed.push(ParsedTxn { id, content });
     }
     Ok(parsed)
 }
@@ -118,21 +121,25 @@ fn parse_batch(batch: &proto::Batch) -> Result<Vec<Txn<'_>>, Fatal> {
 /// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
 fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
     use proto::guard::Family as Wire;
-    let Some(on_family) = &guard.family else {
+    let Some(set_guard) = &guard.family else {
         let Some(record) = parse_record(&guard.record)? else { return Ok(None) };
         return Ok(parse_digest(&guard.digest).map(|digest| Guard::Record(record, digest)));
     };
-    let family = match on_family {
-        Wire::Scan(scan) => parse_family(scan.family.as_ref())?,
-        Wire::Fewer(fewer) => parse_family(fewer.family.as_ref())?,
+    let set = match set_guard {
+        Wire::Scan(unchanged) => parse_child_set(unchanged.family.as_ref())?,
+        Wire::Fewer(count_below) => parse_child_set(count_below.family.as_ref())?,
     };
-    let Some(family) = family else { return Ok(None) };
+    let Some(set) = set else { return Ok(None) };
     if !guard.record.is_empty() || !guard.digest.is_empty() {
         return Ok(None);
     }
-    Ok(match on_family {
-        Wire::Scan(scan) => parse_digest(&scan.digest).map(|digest| Guard::Scan(family, digest)),
-        Wire::Fewer(fewer) => (fewer.than > 0).then_some(Guard::Fewer(family, fewer.than)),
+    Ok(match set_guard {
+        Wire::Scan(unchanged) => {
+            parse_digest(&unchanged.digest).map(|digest| Guard::SetUnchanged(set, digest))
+        }
+        Wire::Fewer(count_below) => {
+            (count_below.than > 0).then_some(Guard::CountBelow(set, count_below.than))
+        }
     })
 }
 
@@ -145,25 +152,30 @@ fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
 }
 
 /// Returns `None` if the message is absent or the parent id has the wrong length.
-fn parse_family(family: Option<&proto::Family>) -> Result<Option<Family>, Fatal> {
-    let Some(family) = family else { return Ok(None) };
-    unless_unknown(Family::parse(family))
+fn parse_child_set(set: Option<&proto::Family>) -> Result<Option<Family>, Fatal> {
+    let Some(set) = set else { return Ok(None) };
+    fatal_if_unknown_kind(Family::parse(set))
 }
 
-fn parse_txn<'a>(txn: &'a proto::Txn, guards: &[Option<Guard>]) -> Result<Content<'a>, Fault> {
-    let (writes, touches) = (parse_writes(&txn.writes), parse_touches(&txn.touches));
+fn parse_txn<'a>(
+    txn: &'a proto::Txn,
+    guards: &[Option<Guard>],
+) -> Result<TxnContent<'a>, ParseError> {
+    let (writes, uses) = (parse_writes(&txn.writes), parse_uses(&txn.touches));
     // A fatal error takes precedence: a malformed write must not hide an unknown record kind.
-    let (writes, touches) = match (writes, touches) {
-        (Err(Fault::Fatal(fatal)), _) | (_, Err(Fault::Fatal(fatal))) => return Err(fatal.into()),
-        (writes, touches) => (writes?, touches?),
+    let (writes, uses) = match (writes, uses) {
+        (Err(ParseError::Fatal(fatal)), _) | (_, Err(ParseError::Fatal(fatal))) => {
+            return Err(fatal.into());
+        }
+        (writes, uses) => (writes?, uses?),
     };
-    let audit = check_shape(&Shape {
+    let audit = check_sizes(&TxnSizes {
         guards: txn.guards.len(),
         writes: writes.len(),
-        touches: touches.len(),
+        uses: uses.len(),
         audit: txn.audit.as_ref(),
-        token_bytes: txn.token.len(),
-        answer_bytes: txn.answer.len(),
+        idempotency_key_bytes: txn.token.len(),
+        response_bytes: txn.answer.len(),
     })?;
     check_writes(writes.iter().copied())?;
     let mut txn_guards = Vec::with_capacity(txn.guards.len());
@@ -173,37 +185,37 @@ fn parse_txn<'a>(txn: &'a proto::Txn, guards: &[Option<Guard>]) -> Result<Conten
         };
         txn_guards.push(*guard);
     }
-    Ok(Content {
+    Ok(TxnContent {
         now_ms: txn.now_ms,
         guards: txn_guards,
         writes,
-        touches,
+        uses,
         audit,
-        token: txn.token.as_slice().try_into().ok(),
-        answer: &txn.answer,
+        idempotency_key: txn.token.as_slice().try_into().ok(),
+        response: &txn.answer,
     })
 }
 
-fn parse_member_change(change: &proto::MemberChange) -> Result<Op<'_>, Fault> {
+fn parse_member_change(change: &proto::MemberChange) -> Result<ParsedCommand<'_>, ParseError> {
     let bytes = change.encoded_len();
     if bytes > MAX_BATCH_BYTES {
         return Err(BodyError::TooLarge { bytes }.into());
     }
     let writes = parse_writes(&change.writes)?;
-    let audit = check_shape(&Shape {
+    let audit = check_sizes(&TxnSizes {
         guards: 0,
         writes: writes.len(),
-        touches: 0,
+        uses: 0,
         audit: change.audit.as_ref(),
-        token_bytes: 0,
-        answer_bytes: 0,
+        idempotency_key_bytes: 0,
+        response_bytes: 0,
     })?;
     check_writes(writes.iter().copied())?;
-    Ok(Op::MemberChange { writes, audit })
+    Ok(ParsedCommand::MemberChange { writes, audit })
 }
 
 /// Continues after a malformed write, because a later write may cause a fatal error.
-fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
+fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, ParseError> {
     use proto::write::Op as Wire;
     let mut parsed = Vec::with_capacity(writes.len());
     let mut malformed = None;
@@ -214,8 +226,8 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
             bytes => parse_record(bytes)?.map(Some),
         };
         let op = match (write.op.as_ref().ok_or(Fatal::UnknownWrite)?, parent) {
-            (Wire::Put(blob), Some(parent)) => Some(OpRef::Put { blob, parent }),
-            (Wire::Delete(true), Some(None)) => Some(OpRef::Delete),
+            (Wire::Put(blob), Some(parent)) => Some(WriteOpRef::Put { blob, parent }),
+            (Wire::Delete(true), Some(None)) => Some(WriteOpRef::Delete),
             _ => None,
         };
         match (record, op) {
@@ -227,13 +239,13 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
 }
 
 /// Continues after a malformed use, because a later use may cause a fatal error.
-fn parse_touches(touches: &[proto::Touch]) -> Result<Vec<Touch>, Fault> {
-    let mut parsed = Vec::with_capacity(touches.len());
+fn parse_uses(uses: &[proto::Touch]) -> Result<Vec<Touch>, ParseError> {
+    let mut parsed = Vec::with_capacity(uses.len());
     let mut malformed = None;
-    for (position, touch) in touches.iter().enumerate() {
-        match parse_record(&touch.record)? {
-            Some(record) => parsed.push(Touch { record, operation: touch.operation }),
-            None => malformed = malformed.or(Some(BodyError::Touch { position })),
+    for (position, record_use) in uses.iter().enumerate() {
+        match parse_record(&record_use.record)? {
+            Some(record) => parsed.push(Touch { record, operation: record_use.operation }),
+            None => malformed = malformed.or(Some(BodyError::RecordUse { position })),
         }
     }
     malformed.map_or(Ok(parsed), |error| Err(error.into()))
@@ -241,10 +253,10 @@ fn parse_touches(touches: &[proto::Touch]) -> Result<Vec<Touch>, Fault> {
 
 /// Returns `None` if the id has the wrong length.
 fn parse_record(bytes: &[u8]) -> Result<Option<RecordId>, Fatal> {
-    unless_unknown(RecordId::parse(bytes))
+    fatal_if_unknown_kind(RecordId::parse(bytes))
 }
 
-fn unless_unknown<T>(parsed: Result<T, RecordIdError>) -> Result<Option<T>, Fatal> {
+fn fatal_if_unknown_kind<T>(parsed: Result<T, RecordIdError>) -> Result<Option<T>, Fatal> {
     match parsed {
         Ok(parsed) => Ok(Some(parsed)),
         Err(RecordIdError::Length { .. }) => Ok(None),
@@ -252,19 +264,19 @@ fn unless_unknown<T>(parsed: Result<T, RecordIdError>) -> Result<Option<T>, Fata
     }
 }
 
-enum Fault {
+enum ParseError {
     Fatal(Fatal),
     Malformed(BodyError),
 }
 
-impl From<Fatal> for Fault {
+impl From<Fatal> for ParseError {
     fn from(fatal: Fatal) -> Self {
-        Fault::Fatal(fatal)
+        ParseError::Fatal(fatal)
     }
 }
 
-impl From<BodyError> for Fault {
+impl From<BodyError> for ParseError {
     fn from(error: BodyError) -> Self {
-        Fault::Malformed(error)
+        ParseError::Malformed(error)
     }
 }

@@ -41,6 +41,7 @@ pub enum Kind {
     /// A grant, a child of the key.
     Grant = 68,
     /// An action that runs at a given time: see [`RecordId::scheduled`].
+    //> Due ScheduledAction
     Due = 69,
     /// The marker that remains after an object is destroyed.
     Tombstone = 70,
@@ -130,10 +131,11 @@ impl RecordId {
 
     /// The id of an action scheduled for `at`. Ids sort by time, so the first record is due first.
     /// `suffix` distinguishes actions with equal times.
-    pub fn due(at: TimeMs, what: [u8; 8]) -> RecordId {
+    //> due scheduled
+    pub fn due(at: TimeMs, suffix: [u8; 8]) -> RecordId {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&at.0.to_be_bytes());
-        id[8..].copy_from_slice(&what);
+        id[8..].copy_from_slice(&suffix);
         RecordId { kind: Kind::Due, id }
     }
 
@@ -202,6 +204,7 @@ pub enum RecordIdError {
 
 /// Identifies all records of a kind under a parent, such as the aliases of a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+//> Family ChildSet
 pub struct Family {
     /// The parent, which need not exist.
     pub parent: RecordId,
@@ -261,6 +264,7 @@ impl fmt::Display for Revision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
     /// The session id: the index of the log entry that registered the session.
+    //> writer session
     pub writer: u64,
     /// The number of the txn in the session, from 1.
     pub sequence: u64,
@@ -292,8 +296,8 @@ mod tests {
 
     /// The next due action is found by listing the first record.
     #[test]
-    fn due_records_sort_by_time() {
-        let due = |at, what| RecordId::due(TimeMs(at), [what; 8]);
+    fn scheduled_actions_sort_by_time() {
+        let due = |at, suffix| RecordId::due(TimeMs(at), [suffix; 8]);
         let ids = [due(0, 9), due(255, 0), due(256, 0), due(256, 1), due(u64::MAX, 0)];
         assert!(ids.is_sorted());
         assert_eq!(ids.map(|id| id.due_at().unwrap().0), [0, 255, 256, 256, u64::MAX]);
@@ -301,7 +305,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_record_id_says_whose_fault_it_is() {
+    fn wrong_length_and_unknown_kind_are_distinct_errors() {
         assert_eq!(RecordId::parse(&[]), Err(RecordIdError::Length { length: 0 }));
         assert_eq!(RecordId::parse(&[1; 18]), Err(RecordIdError::Length { length: 18 }));
         assert_eq!(RecordId::parse(&[200; 17]), Err(RecordIdError::UnknownKind { kind: 200 }));

@@ -33,7 +33,7 @@ pub use memory::MemoryStore;
 pub use restore::{RestoreError, Restorer};
 pub use segment::SegmentPosition;
 pub use snapshot::SnapshotError;
-pub use state::{Applied, CheckpointNote, Registered, State};
+pub use state::{ApplyEffects, CheckpointNote, Registered, State};
 pub use tables::uses::LastUse;
 pub use txn::batch::{BatchBuilder, PushError};
 pub use txn::body::{BodyError, TxnBody, member_change};

@@ -16,7 +16,7 @@ pub const MAX_BLOB_BYTES: usize = 64 << 10;
 
 /// Size of the encrypted response stored with an idempotency key, in bytes.
 /// [`MAX_IDEMPOTENCY_KEYS`] responses must fit in memory.
-pub const MAX_ANSWER: usize = 256;
+pub const MAX_RESPONSE_BYTES: usize = 256;
 
 /// Guards per txn. A decision depends on the principal, policies, the key and grants.
 pub const MAX_GUARDS_PER_TXN: usize = 64;
@@ -25,21 +25,22 @@ pub const MAX_GUARDS_PER_TXN: usize = 64;
 pub const MAX_WRITES_PER_TXN: usize = 64;
 
 /// Record uses per txn. ReEncrypt uses two keys.
-pub const MAX_TOUCHES_PER_TXN: usize = 8;
+pub const MAX_USES_PER_TXN: usize = 8;
 
 /// Difference between a txn's decision time and the timestamp of the batch, in milliseconds.
 pub const MAX_DECISION_SKEW_MS: u64 = 5_000;
 
 /// Outcomes retained per client session. No proposer has more txns in flight.
+//> WRITER_WINDOW MAX_OUTCOMES_PER_SESSION
 pub const WRITER_WINDOW: usize = 65_536;
 
 /// Idempotency keys retained: two minutes at 1,000 mutations a second. Clients stop retrying after
 /// 30 s.
-pub const TOKEN_WINDOW: usize = 131_072;
+pub const MAX_IDEMPOTENCY_KEYS: usize = 131_072;
 
 /// Client sessions retained. A Raft id has at most one session; the sessions of removed nodes are
 /// evicted first.
-pub const MAX_WRITERS: usize = 256;
+pub const MAX_SESSIONS: usize = 256;
 
 /// Size at which the audit log rolls over to a new segment, in bytes.
 pub const SEGMENT_BYTES: u64 = 16 << 20;

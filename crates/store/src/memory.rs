@@ -10,8 +10,8 @@ use conclave_proto::audit::{SealedEntry, Step};
 use conclave_proto::store as proto;
 
 use crate::{
-    Applied, BatchBuilder, BlobDigest, FEATURE_LEVEL, Family, Fatal, GuardDigest, Kind, LastUse,
-    LogIndex, Outcome, ReadError, RecordId, Rejection, State, TxnBody, TxnId, View, Write,
+    ApplyEffects, BatchBuilder, BlobDigest, FEATURE_LEVEL, Family, Fatal, GuardDigest, Kind,
+    LastUse, LogIndex, Outcome, ReadError, RecordId, Rejection, State, TxnBody, TxnId, View, Write,
     member_change,
 };
 
@@ -20,8 +20,8 @@ use crate::{
 pub struct MemoryStore {
     state: State,
     blobs: BTreeMap<RecordId, Arc<[u8]>>,
-    steps: Vec<Step>,
-    writer: u64,
+    chain_entries: Vec<Step>,
+    session: u64,
     sequence: u64,
 }
 
@@ -31,32 +31,36 @@ impl MemoryStore {
         let mut store = MemoryStore {
             state: State::new(domain_id),
             blobs: BTreeMap::new(),
-            steps: Vec::new(),
-            writer: 0,
+            chain_entries: Vec::new(),
+            session: 0,
             sequence: 0,
         };
         let register = proto::RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
         let op = proto::command::Op::RegisterWriter(register);
-        store.writer =
-            store.apply_known(0, op).registered.map_or(0, |registered| registered.writer);
+        store.session =
+            store.apply_valid(0, op).registered.map_or(0, |registered| registered.writer);
         store
     }
 
     /// Creates a store from the content of a snapshot and the chain entries up to the snapshot.
-    pub fn restored(state: State, blobs: BTreeMap<RecordId, Arc<[u8]>>, steps: Vec<Step>) -> Self {
-        Self { state, blobs, steps, writer: 0, sequence: 0 }
+    pub fn restored(
+        state: State,
+        blobs: BTreeMap<RecordId, Arc<[u8]>>,
+        chain_entries: Vec<Step>,
+    ) -> Self {
+        Self { state, blobs, chain_entries, session: 0, sequence: 0 }
     }
 
     /// Applies a batch with a single txn and the timestamp `stamp_ms`.
     pub fn commit(&mut self, body: TxnBody, stamp_ms: u64) -> Outcome {
         self.sequence += 1;
         let mut batch = BatchBuilder::new();
-        let id = TxnId { writer: self.writer, sequence: self.sequence };
+        let id = TxnId { writer: self.session, sequence: self.sequence };
         if batch.push(id, &body).is_err() {
             return Outcome::Rejected(Rejection::Malformed);
         }
         let batch = batch.finish(self.state.applied().0, self.state.head().hash);
-        let applied = self.apply_known(stamp_ms, proto::command::Op::Batch(batch));
+        let applied = self.apply_valid(stamp_ms, proto::command::Op::Batch(batch));
         match applied.outcomes.first().map(Outcome::from_proto) {
             Some(Ok((_, outcome))) => outcome,
             _ => Outcome::Rejected(Rejection::Unspecified),
@@ -67,11 +71,11 @@ impl MemoryStore {
     pub fn write(&mut self, writes: Vec<Write>) {
         let audit = SealedEntry { key: 0, commitment: vec![0; 32], sealed: vec![0] };
         let change = member_change(&writes, audit).expect("a test writes within the limits");
-        self.apply_known(0, proto::command::Op::MemberChange(change));
+        self.apply_valid(0, proto::command::Op::MemberChange(change));
     }
 
     /// Applies any command at the next log index.
-    pub fn apply(&mut self, command: &proto::Command) -> Result<Applied, Fatal> {
+    pub fn apply(&mut self, command: &proto::Command) -> Result<ApplyEffects, Fatal> {
         let applied = self.state.apply(self.state.applied().0 + 1, command)?;
         for (id, blob) in &applied.writes {
             match blob {
@@ -79,7 +83,7 @@ impl MemoryStore {
                 None => self.blobs.remove(id),
             };
         }
-        self.steps.extend(applied.steps.iter().map(|(_, step)| step.clone()));
+        self.chain_entries.extend(applied.steps.iter().map(|(_, chain_entry)| chain_entry.clone()));
         Ok(applied)
     }
 
@@ -94,11 +98,12 @@ impl MemoryStore {
     }
 
     /// The whole audit chain.
+    //> steps chain_entries
     pub fn steps(&self) -> &[Step] {
-        &self.steps
+        &self.chain_entries
     }
 
-    fn apply_known(&mut self, time_ms: u64, op: proto::command::Op) -> Applied {
+    fn apply_valid(&mut self, time_ms: u64, op: proto::command::Op) -> ApplyEffects {
         let command = proto::Command { feature_level: FEATURE_LEVEL, time_ms, op: Some(op) };
         self.apply(&command).expect("commands made of checked types are not fatal")
     }
@@ -122,16 +127,16 @@ impl View for MemoryStore {
         self.state.list(kind, after, limit)
     }
 
-    fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.state.family(family, after, limit)
+    fn family(&self, set: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.state.family(set, after, limit)
     }
 
-    fn count(&self, family: &Family) -> u32 {
-        self.state.count(family)
+    fn count(&self, set: &Family) -> u32 {
+        self.state.count(set)
     }
 
-    fn scan_guard(&self, family: &Family) -> Option<GuardDigest> {
-        self.state.scan_guard(family)
+    fn scan_guard(&self, set: &Family) -> Option<GuardDigest> {
+        self.state.scan_guard(set)
     }
 
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {

@@ -10,10 +10,12 @@ use conclave_proto::store as proto;
 use conclave_proto::store::SnapshotItem;
 use conclave_proto::store::snapshot_item::Item;
 
-use crate::limits::{MAX_ANSWER, MAX_BLOB_BYTES, MAX_WRITERS, SEGMENT_BYTES, WRITER_WINDOW};
+use crate::limits::{
+    MAX_BLOB_BYTES, MAX_RESPONSE_BYTES, MAX_SESSIONS, SEGMENT_BYTES, WRITER_WINDOW,
+};
 use crate::snapshot::FORMAT;
-use crate::tables::idempotency::Taken;
-use crate::tables::sessions::{Window, Writer};
+use crate::tables::idempotency::StoredResponse;
+use crate::tables::sessions::{RecentOutcomes, Session};
 use crate::{
     BlobDigest, FEATURE_LEVEL, Family, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
     RecordIdError, Rejection, Revision, SegmentPosition, State, TimeMs,
@@ -27,21 +29,21 @@ pub const MAX_RAFT_BYTES: usize = 64 << 10;
 pub struct Restorer {
     state: State,
     header: Option<proto::SnapshotHeader>,
-    stage: Stage,
+    section: Section,
     items: u64,
     last_record: Option<RecordId>,
-    last_family: Option<Family>,
-    families: u64,
+    last_set: Option<Family>,
+    child_sets: u64,
 }
 
 /// The sections of a snapshot, in the required order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Stage {
+enum Section {
     Header,
     Records,
-    Families,
-    Writers,
-    Tokens,
+    ChildSets,
+    Sessions,
+    IdempotencyKeys,
     Complete,
 }
 
@@ -56,19 +58,20 @@ impl Restorer {
         Restorer {
             state: State::with_segment_bytes(domain_id, bytes_max),
             header: None,
-            stage: Stage::Header,
+            section: Section::Header,
             items: 0,
             last_record: None,
-            last_family: None,
-            families: 0,
+            last_set: None,
+            child_sets: 0,
         }
     }
 
     /// Creates a restorer with an idempotency table small enough for a test to fill.
     #[cfg(test)]
-    pub(crate) fn with_token_window(domain_id: [u8; 16], window: usize) -> Restorer {
+    pub(crate) fn with_idempotency_capacity(domain_id: [u8; 16], capacity: usize) -> Restorer {
         let mut restorer = Restorer::new(domain_id);
-        restorer.state.tokens = crate::tables::idempotency::Tokens::with_window(window);
+        restorer.state.idempotency_keys =
+            crate::tables::idempotency::IdempotencyTable::with_capacity(capacity);
         restorer
     }
 
@@ -79,15 +82,15 @@ impl Restorer {
         item: SnapshotItem,
     ) -> Result<Option<(RecordId, Vec<u8>)>, RestoreError> {
         let item = item.item.ok_or(RestoreError::UnknownItem)?;
-        self.enter(&item)?;
+        self.enter_section(&item)?;
         let mut blob = None;
         match item {
-            Item::Header(header) => self.take_header(header)?,
-            Item::Record(record) => blob = Some(self.take_record(record)?),
-            Item::Family(family) => self.take_family(&family)?,
-            Item::Writer(writer) => self.take_writer(&writer)?,
-            Item::Token(token) => self.take_token(&token)?,
-            Item::Trailer(trailer) => self.check_count("items", trailer.items, self.items)?,
+            Item::Header(header) => self.restore_header(header)?,
+            Item::Record(record) => blob = Some(self.restore_record(record)?),
+            Item::Family(set) => self.restore_child_set(&set)?,
+            Item::Writer(session) => self.restore_session(&session)?,
+            Item::Token(key) => self.restore_idempotency_key(&key)?,
+            Item::Trailer(trailer) => check_count("items", trailer.items, self.items)?,
         }
         self.items += 1;
         Ok(blob)
@@ -101,46 +104,46 @@ impl Restorer {
     /// Returns the state, if the snapshot is complete and matches its state digest.
     pub fn finish(mut self) -> Result<State, RestoreError> {
         let header = self.header.take().ok_or(RestoreError::Incomplete)?;
-        if self.stage != Stage::Complete {
+        if self.section != Section::Complete {
             return Err(RestoreError::Incomplete);
         }
-        self.check_count("records", header.records, self.state.records.len() as u64)?;
+        let State { records, sessions, idempotency_keys: keys, .. } = &self.state;
+        check_count("records", header.records, records.len() as u64)?;
         // The restored sets are distinct and non-empty, so equal counts prove that every set got
         // its digest.
-        self.check_count("child sets", header.families, self.families)?;
-        self.check_count(
-            "child sets",
-            header.families,
-            self.state.records.families().len() as u64,
-        )?;
-        self.check_count("sessions", header.writers, self.state.writers.len() as u64)?;
-        self.check_count("idempotency keys", header.tokens, self.state.tokens.len() as u64)?;
+        check_count("child sets", header.families, self.child_sets)?;
+        check_count("child sets", header.families, records.child_sets().len() as u64)?;
+        check_count("sessions", header.writers, sessions.len() as u64)?;
+        check_count("idempotency keys", header.tokens, keys.len() as u64)?;
         if header.state_digest != self.state.state_digest() {
             return Err(RestoreError::StateDigest);
         }
         Ok(self.state)
     }
 
-    fn enter(&mut self, item: &Item) -> Result<(), RestoreError> {
-        let (needs, name, next) = match item {
-            Item::Header(_) => (Stage::Header, "header", Stage::Records),
-            Item::Record(_) => (Stage::Records, "record", Stage::Records),
-            Item::Family(_) => (Stage::Families, "child set", Stage::Families),
-            Item::Writer(_) => (Stage::Writers, "session", Stage::Writers),
-            Item::Token(_) => (Stage::Tokens, "idempotency key", Stage::Tokens),
-            Item::Trailer(_) => (Stage::Tokens, "trailer", Stage::Complete),
+    fn enter_section(&mut self, item: &Item) -> Result<(), RestoreError> {
+        let (required, name, next) = match item {
+            Item::Header(_) => (Section::Header, "header", Section::Records),
+            Item::Record(_) => (Section::Records, "record", Section::Records),
+            Item::Family(_) => (Section::ChildSets, "child set", Section::ChildSets),
+            Item::Writer(_) => (Section::Sessions, "session", Section::Sessions),
+            Item::Token(_) => {
+                (Section::IdempotencyKeys, "idempotency key", Section::IdempotencyKeys)
+            }
+            Item::Trailer(_) => (Section::IdempotencyKeys, "trailer", Section::Complete),
         };
-        let begun = self.stage != Stage::Header;
-        let fits = if needs == Stage::Header { !begun } else { begun && self.stage <= needs };
+        let begun = self.section != Section::Header;
+        let fits =
+            if required == Section::Header { !begun } else { begun && self.section <= required };
         if !fits {
             return Err(RestoreError::Order { item: name });
         }
-        self.stage = next;
+        self.section = next;
         Ok(())
     }
 
-    fn take_header(&mut self, header: proto::SnapshotHeader) -> Result<(), RestoreError> {
-        let within = |holds: bool, field| {
+    fn restore_header(&mut self, header: proto::SnapshotHeader) -> Result<(), RestoreError> {
+        let require = |holds: bool, field| {
             if holds { Ok(()) } else { Err(RestoreError::Header { field }) }
         };
         if header.format != FORMAT {
@@ -152,22 +155,22 @@ impl Restorer {
         if header.domain_id != self.state.domain_id {
             return Err(RestoreError::OtherDomain);
         }
-        within(header.feature_level >= 1, "feature_level")?;
-        within(header.state_digest.len() == 32, "state_digest")?;
-        within(header.writers <= MAX_WRITERS as u64, "session count")?;
-        let token_window = self.state.tokens.window() as u64;
-        within(header.tokens <= token_window, "idempotency key count")?;
+        require(header.feature_level >= 1, "feature_level")?;
+        require(header.state_digest.len() == 32, "state_digest")?;
+        require(header.writers <= MAX_SESSIONS as u64, "session count")?;
+        let key_capacity = self.state.idempotency_keys.capacity() as u64;
+        require(header.tokens <= key_capacity, "idempotency key count")?;
         // Only a full table evicts keys, and a full table stays full.
-        let forgets = header.token_horizon_ms.is_some();
-        within(!forgets || header.tokens == token_window, "idempotency horizon")?;
-        within(header.raft.len() <= MAX_RAFT_BYTES, "raft")?;
+        let has_evicted = header.token_horizon_ms.is_some();
+        require(!has_evicted || header.tokens == key_capacity, "idempotency horizon")?;
+        require(header.raft.len() <= MAX_RAFT_BYTES, "raft")?;
         let bytes_max = self.state.segment.bytes_max;
         let segment_bytes_max = bytes_max.max((FRAME_OVERHEAD + MAX_PAYLOAD) as u64);
         let empty = header.segment_first == header.audit_size;
-        within(header.segment >= 1, "segment")?;
-        within(header.segment_first <= header.audit_size, "segment_first")?;
-        within(header.segment_bytes <= segment_bytes_max, "segment_bytes")?;
-        within((header.segment_bytes == 0) == empty, "segment_bytes")?;
+        require(header.segment >= 1, "segment")?;
+        require(header.segment_first <= header.audit_size, "segment_first")?;
+        require(header.segment_bytes <= segment_bytes_max, "segment_bytes")?;
+        require((header.segment_bytes == 0) == empty, "segment_bytes")?;
 
         self.state.applied = LogIndex(header.applied_index);
         self.state.feature_level = header.feature_level;
@@ -180,12 +183,12 @@ impl Restorer {
             bytes: header.segment_bytes,
             bytes_max,
         };
-        self.state.tokens.restore_horizon(header.token_horizon_ms.map(TimeMs));
+        self.state.idempotency_keys.restore_horizon(header.token_horizon_ms.map(TimeMs));
         self.header = Some(header);
         Ok(())
     }
 
-    fn take_record(
+    fn restore_record(
         &mut self,
         record: proto::SnapshotRecord,
     ) -> Result<(RecordId, Vec<u8>), RestoreError> {
@@ -203,7 +206,7 @@ impl Restorer {
             bytes => Some(RecordId::parse(bytes)?),
         };
         if parent == Some(id) {
-            return Err(RestoreError::UnderItself { record: id });
+            return Err(RestoreError::OwnParent { record: id });
         }
         self.state.records.put(id, BlobDigest::of(&record.blob), parent);
         if let Some(proto::LastUse { time_ms, operation, audit_index }) = record.last_use {
@@ -211,117 +214,114 @@ impl Restorer {
             if time > self.state.time || audit_index >= self.state.head.size {
                 return Err(RestoreError::LastUse { record: id });
             }
-            self.state.records.touch(id, LastUse { time, operation, audit_index });
+            self.state.records.record_use(id, LastUse { time, operation, audit_index });
         }
         Ok((id, record.blob))
     }
 
     /// Restores a set digest. The children came with the records, but the digest depends on the
     /// history of the set.
-    fn take_family(&mut self, item: &proto::SnapshotFamily) -> Result<(), RestoreError> {
-        let wrong = |what| RestoreError::Family { what };
-        let family = item.family.as_ref().ok_or_else(|| wrong("name"))?;
-        let family = Family::parse(family)?;
-        if self.last_family.is_some_and(|last| family <= last) {
+    fn restore_child_set(&mut self, item: &proto::SnapshotFamily) -> Result<(), RestoreError> {
+        let invalid = |field| RestoreError::ChildSet { field };
+        let set = item.family.as_ref().ok_or_else(|| invalid("name"))?;
+        let set = Family::parse(set)?;
+        if self.last_set.is_some_and(|last| set <= last) {
             return Err(RestoreError::Order { item: "child set" });
         }
-        self.last_family = Some(family);
-        self.families += 1;
-        let chain = GuardDigest::parse(&item.chain).map_err(|_| wrong("digest"))?;
-        let has_members = self.state.records.families_mut().restore_chain(&family, chain);
-        if has_members { Ok(()) } else { Err(wrong("number of children")) }
+        self.last_set = Some(set);
+        self.child_sets += 1;
+        let digest = GuardDigest::parse(&item.chain).map_err(|_| invalid("digest"))?;
+        let has_children = self.state.records.child_sets_mut().restore_digest(&set, digest);
+        if has_children { Ok(()) } else { Err(invalid("number of children")) }
     }
 
-    fn take_writer(&mut self, item: &proto::SnapshotWriter) -> Result<(), RestoreError> {
-        let wrong = |what| RestoreError::Writer { writer: item.writer, what };
-        let nonce = item.nonce.as_slice().try_into().map_err(|_| wrong("nonce"))?;
-        let continued = self.state.writers.last_id() == Some(item.writer);
+    fn restore_session(&mut self, item: &proto::SnapshotWriter) -> Result<(), RestoreError> {
+        let invalid = |field| RestoreError::Session { session: item.writer, field };
+        let nonce = item.nonce.as_slice().try_into().map_err(|_| invalid("nonce"))?;
+        let continued = self.state.sessions.last_id() == Some(item.writer);
         if continued {
             if item.outcomes.is_empty() {
-                return Err(wrong("empty continuation"));
+                return Err(invalid("empty continuation"));
             }
         } else {
-            if self.state.writers.last_id().is_some_and(|last| item.writer < last) {
-                return Err(wrong("order"));
+            if self.state.sessions.last_id().is_some_and(|last| item.writer < last) {
+                return Err(invalid("order"));
             }
             if item.writer == 0 || item.writer > self.state.applied.0 {
-                return Err(wrong("id"));
+                return Err(invalid("id"));
             }
-            if item.raft_id == 0 || self.state.writers.has_raft_id(item.raft_id) {
-                return Err(wrong("Raft id"));
+            if item.raft_id == 0 || self.state.sessions.has_raft_id(item.raft_id) {
+                return Err(invalid("Raft id"));
             }
-            if self.state.writers.len() == MAX_WRITERS {
-                return Err(wrong("count"));
+            if self.state.sessions.len() == MAX_SESSIONS {
+                return Err(invalid("count"));
             }
-            let window = Window::at(item.floor);
-            self.state.writers.insert(item.writer, Writer { raft_id: item.raft_id, nonce, window });
+            let recent = RecentOutcomes::with_floor(item.floor);
+            let session = Session { raft_id: item.raft_id, nonce, recent };
+            self.state.sessions.insert(item.writer, session);
         }
         let applied = self.state.applied;
-        let writer = self.state.writers.get_mut(item.writer).ok_or_else(|| wrong("id"))?;
-        if (writer.raft_id, writer.nonce, writer.window.floor())
+        let session = self.state.sessions.get_mut(item.writer).ok_or_else(|| invalid("id"))?;
+        if (session.raft_id, session.nonce, session.recent.floor())
             != (item.raft_id, nonce, item.floor)
         {
-            return Err(wrong("continuation"));
+            return Err(invalid("continuation"));
         }
-        let (marks, rest) = item.marks.as_chunks::<16>();
-        if marks.len() != item.outcomes.len() || !rest.is_empty() {
-            return Err(wrong("number of fingerprints"));
+        let (fingerprints, rest) = item.marks.as_chunks::<16>();
+        if fingerprints.len() != item.outcomes.len() || !rest.is_empty() {
+            return Err(invalid("number of fingerprints"));
         }
-        for (message, mark) in item.outcomes.iter().zip(marks) {
-            let (txn, outcome) = Outcome::from_proto(message).map_err(|_| wrong("outcome"))?;
-            let after = writer.window.last().unwrap_or(item.floor);
-            if txn.writer != item.writer || txn.sequence <= after || !remembered(&outcome, applied)
+        for (message, fingerprint) in item.outcomes.iter().zip(fingerprints) {
+            let (txn, outcome) = Outcome::from_proto(message).map_err(|_| invalid("outcome"))?;
+            let after = session.recent.last().unwrap_or(item.floor);
+            if txn.writer != item.writer
+                || txn.sequence <= after
+                || !is_possible_outcome(&outcome, applied)
             {
-                return Err(wrong("outcome"));
+                return Err(invalid("outcome"));
             }
-            if writer.window.len() == WRITER_WINDOW {
-                return Err(wrong("number of outcomes"));
+            if session.recent.len() == WRITER_WINDOW {
+                return Err(invalid("number of outcomes"));
             }
-            writer.window.remember(txn.sequence, *mark, outcome);
+            session.recent.record_outcome(txn.sequence, *fingerprint, outcome);
         }
         Ok(())
     }
 
-    fn take_token(&mut self, item: &proto::SnapshotToken) -> Result<(), RestoreError> {
-        let wrong = |what| RestoreError::Token { what };
-        let token = item.token.as_slice().try_into().map_err(|_| wrong("length"))?;
-        let revision: Revision = item.revision.ok_or_else(|| wrong("revision"))?.into();
+    fn restore_idempotency_key(&mut self, item: &proto::SnapshotToken) -> Result<(), RestoreError> {
+        let invalid = |field| RestoreError::IdempotencyKey { field };
+        let key = item.token.as_slice().try_into().map_err(|_| invalid("length"))?;
+        let revision: Revision = item.revision.ok_or_else(|| invalid("revision"))?.into();
         let time = TimeMs(item.time_ms);
-        let tokens = &self.state.tokens;
-        let newest = tokens.newest();
+        let keys = &self.state.idempotency_keys;
+        let newest = keys.newest();
         if revision.log_index > self.state.applied
             || newest.is_some_and(|newest| revision <= newest.revision)
         {
-            return Err(wrong("revision"));
+            return Err(invalid("revision"));
         }
-        let earliest = newest.map(|newest| newest.time).or(tokens.horizon());
+        let earliest = newest.map(|newest| newest.time).or(keys.horizon());
         if time > self.state.time || earliest.is_some_and(|earliest| time < earliest) {
-            return Err(wrong("time"));
+            return Err(invalid("time"));
         }
-        if item.answer.len() > MAX_ANSWER {
-            return Err(wrong("response"));
+        if item.answer.len() > MAX_RESPONSE_BYTES {
+            return Err(invalid("response"));
         }
-        if tokens.get(&token).is_some() || tokens.len() == tokens.window() {
-            return Err(wrong("count"));
+        if keys.get(&key).is_some() || keys.len() == keys.capacity() {
+            return Err(invalid("count"));
         }
-        let answer = item.answer.as_slice().into();
-        self.state.tokens.take(token, Taken { revision, time, answer });
+        let response = item.answer.as_slice().into();
+        self.state.idempotency_keys.insert(key, StoredResponse { revision, time, response });
         Ok(())
-    }
-
-    fn check_count(
-        &self,
-        what: &'static str,
-        promised: u64,
-        found: u64,
-    ) -> Result<(), RestoreError> {
-        let equal = promised == found;
-        if equal { Ok(()) } else { Err(RestoreError::Count { what, promised, found }) }
     }
 }
 
+fn check_count(field: &'static str, declared: u64, found: u64) -> Result<(), RestoreError> {
+    if declared == found { Ok(()) } else { Err(RestoreError::Count { field, declared, found }) }
+}
+
 /// Whether a session can contain `outcome` when the log is applied up to `applied`.
-fn remembered(outcome: &Outcome, applied: LogIndex) -> bool {
+fn is_possible_outcome(outcome: &Outcome, applied: LogIndex) -> bool {
     match outcome {
         Outcome::Committed(revision) | Outcome::Known { revision, .. } => {
             revision.log_index <= applied
@@ -357,20 +357,20 @@ pub enum RestoreError {
     #[error("the snapshot's blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
     BlobTooLarge { record: RecordId, bytes: usize },
     #[error("the snapshot makes {record} its own parent; use another snapshot")]
-    UnderItself { record: RecordId },
+    OwnParent { record: RecordId },
     /// The last use is later than the snapshot.
     #[error("the snapshot's last use of {record} is damaged; use another snapshot")]
     LastUse { record: RecordId },
-    #[error("a child set in the snapshot is damaged: invalid {what}; use another snapshot")]
-    Family { what: &'static str },
+    #[error("a child set in the snapshot is damaged: invalid {field}; use another snapshot")]
+    ChildSet { field: &'static str },
     #[error(
-        "client session {writer} in the snapshot is damaged: invalid {what}; use another snapshot"
+        "client session {session} in the snapshot is damaged: invalid {field}; use another snapshot"
     )]
-    Writer { writer: u64, what: &'static str },
-    #[error("an idempotency key in the snapshot is damaged: invalid {what}; use another snapshot")]
-    Token { what: &'static str },
-    #[error("the snapshot declares {promised} {what} but contains {found}; use another snapshot")]
-    Count { what: &'static str, promised: u64, found: u64 },
+    Session { session: u64, field: &'static str },
+    #[error("an idempotency key in the snapshot is damaged: invalid {field}; use another snapshot")]
+    IdempotencyKey { field: &'static str },
+    #[error("the snapshot declares {declared} {field} but contains {found}; use another snapshot")]
+    Count { field: &'static str, declared: u64, found: u64 },
     /// The trailer is missing.
     #[error("the snapshot is truncated; use another snapshot")]
     Incomplete,

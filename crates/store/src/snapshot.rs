@@ -10,8 +10,8 @@ use conclave_proto::store::SnapshotItem;
 use conclave_proto::store::snapshot_item::Item;
 
 use crate::limits::OUTCOMES_PER_ITEM;
-use crate::tables::idempotency::{Taken, Token};
-use crate::tables::sessions::Writer;
+use crate::tables::idempotency::{IdempotencyKey, StoredResponse};
+use crate::tables::sessions::Session;
 use crate::{BlobDigest, LastUse, RecordId, State, TxnId};
 
 /// The version of the snapshot format.
@@ -39,13 +39,13 @@ impl State {
                 last_use: self.last_use(id).map(last_use_to_proto),
             }))
         });
-        let families = self.records.families().chains().map(|(family, chain)| {
-            let (family, chain) = (Some(family.to_proto()), chain.digest.0.to_vec());
-            Item::Family(proto::SnapshotFamily { family, chain })
+        let sets = self.records.child_sets().summaries().map(|(set, summary)| {
+            let (set, chain) = (Some(set.to_proto()), summary.digest.0.to_vec());
+            Item::Family(proto::SnapshotFamily { family: set, chain })
         });
-        let writers = self.writers.iter().flat_map(|(id, writer)| writer_items(id, writer));
-        let tokens = self.tokens.iter().map(|(token, taken)| token_item(token, taken));
-        let rest = families.chain(writers).chain(tokens);
+        let sessions = self.sessions.iter().flat_map(|(id, session)| session_items(id, session));
+        let keys = self.idempotency_keys.iter().map(|(key, stored)| idempotency_item(key, stored));
+        let rest = sets.chain(sessions).chain(keys);
         let items = header.map(Ok).chain(records).chain(rest.map(Ok));
         // The final `None` becomes the trailer, which needs the count of the preceding items.
         let mut count = 0;
@@ -71,14 +71,14 @@ impl State {
             audit_frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
             state_digest: self.records.peek_digest().to_vec(),
             records: self.records.len() as u64,
-            writers: self.writers.len() as u64,
-            tokens: self.tokens.len() as u64,
+            writers: self.sessions.len() as u64,
+            tokens: self.idempotency_keys.len() as u64,
             raft,
             segment: self.segment.number,
             segment_first: self.segment.first,
             segment_bytes: self.segment.bytes,
             token_horizon_ms: self.token_horizon_ms(),
-            families: self.records.families().len() as u64,
+            families: self.records.child_sets().len() as u64,
         }
     }
 }
@@ -88,32 +88,32 @@ fn last_use_to_proto(last: LastUse) -> proto::LastUse {
     proto::LastUse { time_ms: time.0, operation, audit_index }
 }
 
-fn writer_items(id: u64, writer: &Writer) -> impl Iterator<Item = Item> + '_ {
-    let items = writer.window.len().div_ceil(OUTCOMES_PER_ITEM).max(1);
-    let mut ended = writer.window.iter();
+fn session_items(id: u64, session: &Session) -> impl Iterator<Item = Item> + '_ {
+    let items = session.recent.len().div_ceil(OUTCOMES_PER_ITEM).max(1);
+    let mut remaining = session.recent.iter();
     (0..items).map(move |_| {
-        let (mut marks, mut outcomes) = (Vec::new(), Vec::new());
-        for (sequence, (mark, outcome)) in ended.by_ref().take(OUTCOMES_PER_ITEM) {
-            marks.extend_from_slice(mark);
+        let (mut fingerprints, mut outcomes) = (Vec::new(), Vec::new());
+        for (sequence, (fingerprint, outcome)) in remaining.by_ref().take(OUTCOMES_PER_ITEM) {
+            fingerprints.extend_from_slice(fingerprint);
             outcomes.push(outcome.to_proto(TxnId { writer: id, sequence }));
         }
         Item::Writer(proto::SnapshotWriter {
             writer: id,
-            raft_id: writer.raft_id,
-            nonce: writer.nonce.to_vec(),
+            raft_id: session.raft_id,
+            nonce: session.nonce.to_vec(),
             outcomes,
-            floor: writer.window.floor(),
-            marks,
+            floor: session.recent.floor(),
+            marks: fingerprints,
         })
     })
 }
 
-fn token_item(token: &Token, taken: &Taken) -> Item {
+fn idempotency_item(key: &IdempotencyKey, stored: &StoredResponse) -> Item {
     Item::Token(proto::SnapshotToken {
-        token: token.to_vec(),
-        revision: Some(taken.revision.into()),
-        answer: taken.answer.to_vec(),
-        time_ms: taken.time.0,
+        token: key.to_vec(),
+        revision: Some(stored.revision.into()),
+        answer: stored.response.to_vec(),
+        time_ms: stored.time.0,
     })
 }
 

@@ -24,14 +24,14 @@ use conclave_proto::audit::Step;
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::command::{Content, FEATURE_LEVEL, Op, Txn, parse};
+use crate::command::{FEATURE_LEVEL, ParsedCommand, ParsedTxn, TxnContent, parse};
 use crate::limits::MAX_DECISION_SKEW_MS;
-use crate::tables::idempotency::{Taken, Tokens};
+use crate::tables::idempotency::{IdempotencyTable, StoredResponse};
 use crate::tables::records::Records;
-use crate::tables::sessions::{Recall, Writers};
-use crate::txn::body::Sealed;
+use crate::tables::sessions::{SessionTable, TxnLookup};
+use crate::txn::body::CheckedEntry;
 use crate::txn::guard::Guard;
-use crate::txn::write::{OpRef, Touch, WriteRef};
+use crate::txn::write::{Touch, WriteOpRef, WriteRef};
 use crate::{
     BlobDigest, Family, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId, Rejection,
     Revision, SegmentPosition, TimeMs, TxnId,
@@ -47,20 +47,21 @@ pub struct State {
     pub(crate) head: Head,
     pub(crate) segment: SegmentPosition,
     pub(crate) records: Records,
-    pub(crate) writers: Writers,
-    pub(crate) tokens: Tokens,
+    pub(crate) sessions: SessionTable,
+    pub(crate) idempotency_keys: IdempotencyTable,
 }
 
 /// The effects of a command. The replica stores the blobs, appends the chain entries and responds
 /// to the proposers.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Applied {
+pub struct ApplyEffects {
     /// The outcome of every txn of a batch, in order.
     pub outcomes: Vec<proto::Outcome>,
     /// Blobs to store or delete (`None`), in order. If a record appears twice, the later write
     /// wins.
     pub writes: Vec<(RecordId, Option<Arc<[u8]>>)>,
     /// New entries of the audit chain, with their segment numbers.
+    //> steps chain_entries
     pub steps: Vec<(u64, Step)>,
     /// Whether a chain entry started a new segment.
     pub rolled: bool,
@@ -73,6 +74,7 @@ pub struct Applied {
 /// The digests of the state at a checkpoint command. Replicas compare the digests to detect
 /// divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//> CheckpointNote StateCheckpoint
 pub struct CheckpointNote {
     /// The log index of the command.
     pub index: LogIndex,
@@ -84,8 +86,10 @@ pub struct CheckpointNote {
 
 /// A newly registered client session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//> Registered RegisteredSession
 pub struct Registered {
     /// The session id, part of every [`TxnId`] of the session.
+    //> writer session
     pub writer: u64,
     /// The node that owns the session.
     pub raft_id: u64,
@@ -94,10 +98,10 @@ pub struct Registered {
 }
 
 /// The state changes of a committed txn or of a membership change.
-struct Effect<'a> {
+struct StateUpdate<'a> {
     writes: &'a [WriteRef<'a>],
-    touches: &'a [Touch],
-    audit: &'a Sealed<'a>,
+    uses: &'a [Touch],
+    audit: &'a CheckedEntry<'a>,
 }
 
 impl State {
@@ -117,45 +121,49 @@ impl State {
             head: Head::genesis(&domain_id),
             segment: SegmentPosition::new(bytes_max),
             records: Records::default(),
-            writers: Writers::default(),
-            tokens: Tokens::default(),
+            sessions: SessionTable::default(),
+            idempotency_keys: IdempotencyTable::default(),
         }
     }
 
     /// Applies the log entry at `log_index`. After an error, the state is unchanged and the node
     /// must stop.
-    pub fn apply(&mut self, log_index: u64, command: &proto::Command) -> Result<Applied, Fatal> {
+    pub fn apply(
+        &mut self,
+        log_index: u64,
+        command: &proto::Command,
+    ) -> Result<ApplyEffects, Fatal> {
         let op = parse(command)?;
         self.advance(log_index)?;
         self.time = self.time.max(TimeMs(command.time_ms));
-        let mut applied = Applied::default();
+        let mut applied = ApplyEffects::default();
         match op {
-            Op::Batch(txns) => {
+            ParsedCommand::Batch(txns) => {
                 for (position, txn) in (0u32..).zip(&txns) {
-                    let at = Revision { log_index: self.applied, position };
-                    let outcome = self.apply_txn(at, txn, &mut applied);
+                    let revision = Revision { log_index: self.applied, position };
+                    let outcome = self.apply_txn(revision, txn, &mut applied);
                     applied.outcomes.push(outcome.to_proto(txn.id));
                 }
             }
-            Op::Register(Some((raft_id, nonce))) => {
-                self.writers.register(log_index, raft_id, nonce);
+            ParsedCommand::Register(Some((raft_id, nonce))) => {
+                self.sessions.register(log_index, raft_id, nonce);
                 applied.registered = Some(Registered { writer: log_index, raft_id, nonce });
             }
-            Op::Register(None) => {}
-            Op::Checkpoint => {
+            ParsedCommand::Register(None) => {}
+            ParsedCommand::Checkpoint => {
                 applied.checkpoint = Some(CheckpointNote {
                     index: self.applied,
                     state_digest: self.state_digest(),
                     head: self.head.hash,
                 });
             }
-            Op::MemberChange { writes, audit } => {
-                let at = Revision { log_index: self.applied, position: 0 };
+            ParsedCommand::MemberChange { writes, audit } => {
+                let revision = Revision { log_index: self.applied, position: 0 };
                 let id = TxnId { writer: 0, sequence: log_index };
-                self.take_effect(
-                    at,
+                self.apply_update(
+                    revision,
                     id,
-                    &Effect { writes: &writes, touches: &[], audit: &audit },
+                    &StateUpdate { writes: &writes, uses: &[], audit: &audit },
                     &mut applied,
                 );
             }
@@ -194,81 +202,106 @@ impl State {
         Ok(())
     }
 
-    fn apply_txn(&mut self, at: Revision, txn: &Txn<'_>, applied: &mut Applied) -> Outcome {
-        let mark = txn.content.as_ref().map_or([0; 16], |content| content.audit.mark());
-        match self.writers.recall(txn.id, &mark) {
-            Recall::UnknownWriter => return Outcome::Rejected(Rejection::UnknownWriter),
-            Recall::Forgotten => return Outcome::Rejected(Rejection::BelowWindow),
-            Recall::Ended(outcome @ Outcome::Committed(_)) if Bug::AppliedTwice.is_active() => {
+    fn apply_txn(
+        &mut self,
+        revision: Revision,
+        txn: &ParsedTxn<'_>,
+        applied: &mut ApplyEffects,
+    ) -> Outcome {
+        let fingerprint =
+            txn.content.as_ref().map_or([0; 16], |content| content.audit.fingerprint());
+        match self.sessions.lookup(txn.id, &fingerprint) {
+            TxnLookup::UnknownSession => return Outcome::Rejected(Rejection::UnknownWriter),
+            TxnLookup::Evicted => return Outcome::Rejected(Rejection::BelowWindow),
+            TxnLookup::Duplicate(outcome @ Outcome::Committed(_))
+                if Bug::AppliedTwice.is_active() =>
+            {
                 let outcome = outcome.clone();
-                if let Ok(Content { writes, touches, audit, .. }) = &txn.content {
-                    self.take_effect(at, txn.id, &Effect { writes, touches, audit }, applied);
+                if let Ok(TxnContent { writes, uses, audit, .. }) = &txn.content {
+                    self.apply_update(
+                        revision,
+                        txn.id,
+                        &StateUpdate { writes, uses, audit },
+                        applied,
+                    );
                 }
                 return outcome;
             }
-            Recall::Ended(outcome) => return outcome.clone(),
-            Recall::New => {}
+            TxnLookup::Duplicate(outcome) => return outcome.clone(),
+            TxnLookup::New => {}
         }
         let outcome = match &txn.content {
             Err(_) => Outcome::Rejected(Rejection::Malformed),
-            Ok(content) => match self.obstacle(content) {
-                Some(obstacle) => obstacle,
+            Ok(content) => match self.failed_precondition(content) {
+                Some(outcome) => outcome,
                 None => {
-                    let Content { writes, touches, audit, .. } = content;
-                    self.take_effect(at, txn.id, &Effect { writes, touches, audit }, applied);
-                    if let Some(token) = content.token
-                        && !content.answer.is_empty()
+                    let TxnContent { writes, uses, audit, .. } = content;
+                    self.apply_update(
+                        revision,
+                        txn.id,
+                        &StateUpdate { writes, uses, audit },
+                        applied,
+                    );
+                    if let Some(key) = content.idempotency_key
+                        && !content.response.is_empty()
                     {
-                        let answer = content.answer.into();
-                        self.tokens.take(token, Taken { revision: at, time: self.time, answer });
+                        let response = content.response.into();
+                        self.idempotency_keys
+                            .insert(key, StoredResponse { revision, time: self.time, response });
                     }
-                    Outcome::Committed(at)
+                    Outcome::Committed(revision)
                 }
             },
         };
-        self.writers.remember(txn.id, mark, outcome.clone());
+        self.sessions.record_outcome(txn.id, fingerprint, outcome.clone());
         outcome
     }
 
     /// Checks the idempotency key, decision time and guards of a new, well-formed txn. Returns
     /// `None` if the txn can commit.
-    fn obstacle(&self, txn: &Content<'_>) -> Option<Outcome> {
-        if let Some(taken) = txn.token.and_then(|token| self.tokens.get(&token)) {
-            let Taken { revision, answer, .. } = taken.clone();
-            return Some(Outcome::Known { revision, answer });
+    fn failed_precondition(&self, txn: &TxnContent<'_>) -> Option<Outcome> {
+        if let Some(stored) = txn.idempotency_key.and_then(|key| self.idempotency_keys.get(&key)) {
+            let StoredResponse { revision, response, .. } = stored.clone();
+            return Some(Outcome::Known { revision, answer: response });
         }
         let log_index = self.applied;
         if txn.now_ms.abs_diff(self.time.0) > MAX_DECISION_SKEW_MS {
             return Some(Outcome::Conflict { log_index, on: None });
         }
-        let failed = txn.guards.iter().find(|guard| !self.holds(guard));
+        let failed = txn.guards.iter().find(|guard| !self.guard_holds(guard));
         let failed = failed.filter(|_| !Bug::GuardSkipped.is_active());
-        failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard.on()) })
+        failed.map(|guard| Outcome::Conflict { log_index, on: Some(guard.as_failed()) })
     }
 
-    fn holds(&self, guard: &Guard) -> bool {
+    fn guard_holds(&self, guard: &Guard) -> bool {
         match guard {
             Guard::Record(record, digest) => {
                 self.records.get(record).map(|digest| digest.guard()) == *digest
             }
-            Guard::Scan(family, digest) => self.scan_guard(family) == *digest,
-            Guard::Fewer(family, than) => self.count(family) < *than,
+            Guard::SetUnchanged(set, digest) => self.scan_guard(set) == *digest,
+            Guard::CountBelow(set, quota) => self.count(set) < *quota,
         }
     }
 
-    fn take_effect(&mut self, at: Revision, id: TxnId, effect: &Effect<'_>, applied: &mut Applied) {
+    fn apply_update(
+        &mut self,
+        revision: Revision,
+        id: TxnId,
+        update: &StateUpdate<'_>,
+        applied: &mut ApplyEffects,
+    ) {
         // The domain record is write-once: changing the account would lock out every principal.
-        let is_fixed = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
-        for &WriteRef { record, op } in effect.writes {
-            if is_fixed(&record) && self.records.get(&record).is_some() {
+        let is_write_once = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
+        for &WriteRef { record, op } in update.writes {
+            if is_write_once(&record) && self.records.get(&record).is_some() {
                 continue;
             }
             let blob = match op {
-                OpRef::Put { blob, parent } => {
+                WriteOpRef::Put { blob, parent } => {
                     self.records.put(record, BlobDigest::of(blob), parent);
                     Some(blob.into())
                 }
-                OpRef::Delete => {
+                WriteOpRef::Delete => {
                     self.records.delete(&record);
                     None
                 }
@@ -276,16 +309,16 @@ impl State {
             applied.writes.push((record, blob));
         }
         let (time, audit_index) = (self.time, self.head.size);
-        for &Touch { record, operation } in effect.touches {
-            self.records.touch(record, LastUse { time, operation, audit_index });
+        for &Touch { record, operation } in update.uses {
+            self.records.record_use(record, LastUse { time, operation, audit_index });
         }
-        let step = self.extend_chain(at, id, effect.audit);
-        let frame_bytes = FRAME_OVERHEAD + step.encoded_len();
-        applied.rolled |= self.segment.add(step.index, frame_bytes as u64);
-        applied.steps.push((self.segment.number, step));
+        let chain_entry = self.extend_chain(revision, id, update.audit);
+        let frame_bytes = FRAME_OVERHEAD + chain_entry.encoded_len();
+        applied.rolled |= self.segment.add(chain_entry.index, frame_bytes as u64);
+        applied.steps.push((self.segment.number, chain_entry));
     }
 
-    fn extend_chain(&mut self, at: Revision, id: TxnId, audit: &Sealed<'_>) -> Step {
+    fn extend_chain(&mut self, revision: Revision, id: TxnId, audit: &CheckedEntry<'_>) -> Step {
         let (index, mut time_ms) = (self.head.size, self.time.0);
         if Bug::ForkedAuditLog.is_active() && index == 300 {
             time_ms += u64::from(std::process::id());
@@ -294,8 +327,8 @@ impl State {
             time_ms,
             writer: id.writer,
             sequence: id.sequence,
-            log_index: at.log_index.0,
-            position: at.position,
+            log_index: revision.log_index.0,
+            position: revision.position,
             key: audit.entry.key,
             commitment: audit.commitment,
             sealed_sha256: sha256(&[&audit.entry.sealed]),
@@ -305,8 +338,8 @@ impl State {
             time_ms,
             writer: id.writer,
             sequence: id.sequence,
-            log_index: at.log_index.0,
-            position: at.position,
+            log_index: revision.log_index.0,
+            position: revision.position,
             entry: Some(audit.entry.clone()),
             hash: hash.to_vec(),
         }
@@ -340,8 +373,9 @@ impl State {
 
     /// The commit time of the newest evicted idempotency key, in milliseconds of cluster time. All
     /// keys committed strictly later are still known. `None` before the first eviction.
+    //> token_horizon_ms idempotency_horizon_ms
     pub fn token_horizon_ms(&self) -> Option<u64> {
-        self.tokens.horizon().map(|time| time.0)
+        self.idempotency_keys.horizon().map(|time| time.0)
     }
 
     /// The head of the audit chain.
@@ -365,23 +399,25 @@ impl State {
     }
 
     /// Lists up to `limit` children with ids greater than `after`, in id order.
-    pub fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.records.families().list(family, after, limit)
+    //> family children
+    pub fn family(&self, set: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.records.child_sets().list(set, after, limit)
     }
 
     /// The number of children in a set.
-    pub fn count(&self, family: &Family) -> u32 {
-        self.records.families().chain(family).map_or(0, |chain| chain.members)
+    pub fn count(&self, set: &Family) -> u32 {
+        self.records.child_sets().summary(set).map_or(0, |summary| summary.count)
     }
 
     /// The digest of a child set. `None` if the set is empty.
-    pub fn scan_guard(&self, family: &Family) -> Option<GuardDigest> {
-        self.records.families().chain(family).map(|chain| chain.digest)
+    //> scan_guard set_digest
+    pub fn scan_guard(&self, set: &Family) -> Option<GuardDigest> {
+        self.records.child_sets().summary(set).map(|summary| summary.digest)
     }
 
     /// The parent of a record. `None` if the record has no parent or does not exist.
     pub fn parent(&self, id: &RecordId) -> Option<RecordId> {
-        self.records.families().parent(id)
+        self.records.child_sets().parent(id)
     }
 
     /// The last use of a record. `None` if the record is unused since its creation or does not
@@ -396,28 +432,29 @@ impl State {
     }
 
     /// Whether the client session is still registered.
-    pub fn knows_writer(&self, writer: u64) -> bool {
-        self.writers.iter().any(|(id, _)| id == writer)
+    pub fn has_session(&self, session: u64) -> bool {
+        self.sessions.iter().any(|(id, _)| id == session)
     }
 
     /// Panics if an invariant is violated. Reads the whole state.
     pub fn validate(&self) {
         self.records.validate();
-        self.writers.validate();
-        self.tokens.validate();
+        self.sessions.validate();
+        self.idempotency_keys.validate();
         assert!(self.segment.number >= 1 && self.segment.first <= self.head.size);
         assert!((self.segment.bytes == 0) == (self.segment.first == self.head.size));
         assert!((1..=FEATURE_LEVEL).contains(&self.feature_level));
-        assert!(self.writers.iter().all(|(id, _)| id <= self.applied.0));
-        let newest = self.tokens.newest();
-        assert!(newest.is_none_or(|taken| taken.revision.log_index <= self.applied));
-        assert!(newest.is_none_or(|taken| taken.time <= self.time));
+        assert!(self.sessions.iter().all(|(id, _)| id <= self.applied.0));
+        let newest = self.idempotency_keys.newest();
+        assert!(newest.is_none_or(|stored| stored.revision.log_index <= self.applied));
+        assert!(newest.is_none_or(|stored| stored.time <= self.time));
     }
 
     /// Checks the invariants in debug builds, while the state is small enough for the check to be
     /// cheap.
     fn debug_validate(&self) {
-        if cfg!(debug_assertions) && self.records.len() <= 256 && self.tokens.len() <= 256 {
+        if cfg!(debug_assertions) && self.records.len() <= 256 && self.idempotency_keys.len() <= 256
+        {
             self.validate();
         }
     }

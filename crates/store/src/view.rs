@@ -20,13 +20,15 @@ pub trait View {
     fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
     /// Lists up to `limit` children with ids greater than `after`, in id order.
-    fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
+    //> family children
+    fn family(&self, set: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
     /// The number of children in the set.
-    fn count(&self, family: &Family) -> u32;
+    fn count(&self, set: &Family) -> u32;
 
     /// The digest for a guard on the child set. `None` if the set is empty.
-    fn scan_guard(&self, family: &Family) -> Option<GuardDigest>;
+    //> scan_guard set_digest
+    fn scan_guard(&self, set: &Family) -> Option<GuardDigest>;
 
     /// The last use of the record. `None` if the record is unused since its creation or does not
     /// exist.

@@ -30,6 +30,7 @@ pub enum Line {
     /// The first line.
     Header(Header),
     /// An entry of the log.
+    //> Step Entry
     Step(Box<Step>),
     /// The last line: a signed note.
     Checkpoint(String),
@@ -47,6 +48,7 @@ pub struct Header {
 
 /// A decrypted audit entry, with all inputs to its chain hash.
 #[derive(Clone, PartialEq)]
+//> Step DecryptedEntry
 pub struct Step {
     /// The position in the log, from 0.
     pub index: u64,
@@ -65,7 +67,7 @@ impl Line {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = match self {
             Self::Header(header) => to_json(&HeaderLine::from(header)),
-            Self::Step(step) => to_json(&StepLine::from(step.as_ref())),
+            Self::Step(exported) => to_json(&EntryLine::from(exported.as_ref())),
             Self::Checkpoint(note) => to_json(&CheckpointLine { checkpoint: note.clone() }),
         };
         bytes.push(b'\n');
@@ -78,7 +80,7 @@ impl Line {
     /// Fails if the line is invalid or differs from the output of [`Line::encode`].
     pub fn parse(bytes: &[u8]) -> Result<Self, LineError> {
         let line = if bytes.starts_with(br#"{"index":"#) {
-            Self::Step(Box::new(from_json::<StepLine>(bytes)?.try_into()?))
+            Self::Step(Box::new(from_json::<EntryLine>(bytes)?.try_into()?))
         } else if bytes.starts_with(br#"{"checkpoint":"#) {
             Self::Checkpoint(from_json::<CheckpointLine>(bytes)?.checkpoint)
         } else {
@@ -107,23 +109,23 @@ impl TryFrom<&ExportedStep> for Step {
 
     /// Parses an entry received from a node. The message has no commitment, so the commitment is
     /// computed.
-    fn try_from(step: &ExportedStep) -> Result<Self, LineError> {
-        let salt = digest("salt", &step.salt)?;
+    fn try_from(exported: &ExportedStep) -> Result<Self, LineError> {
+        let salt = digest("salt", &exported.salt)?;
         Ok(Self {
-            index: step.index,
+            index: exported.index,
             data: StepData {
-                time_ms: step.time_ms,
-                writer: step.writer,
-                sequence: step.sequence,
-                log_index: step.log_index,
-                position: step.position,
-                key: step.key,
-                commitment: entry::commitment(&salt, &step.entry),
-                sealed_sha256: digest("sealed_sha256", &step.sealed_sha256)?,
+                time_ms: exported.time_ms,
+                writer: exported.writer,
+                sequence: exported.sequence,
+                log_index: exported.log_index,
+                position: exported.position,
+                key: exported.key,
+                commitment: entry::commitment(&salt, &exported.entry),
+                sealed_sha256: digest("sealed_sha256", &exported.sealed_sha256)?,
             },
-            entry: entry::decode_entry(&step.entry)?,
+            entry: entry::decode_entry(&exported.entry)?,
             salt,
-            hash: digest("hash", &step.hash)?,
+            hash: digest("hash", &exported.hash)?,
         })
     }
 }
@@ -187,7 +189,7 @@ struct CheckpointLine {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StepLine {
+struct EntryLine {
     index: u64,
     time_ms: u64,
     writer: u64,
@@ -208,29 +210,29 @@ struct Revision {
     position: u32,
 }
 
-impl From<&Step> for StepLine {
-    fn from(step: &Step) -> Self {
-        let data = &step.data;
+impl From<&Step> for EntryLine {
+    fn from(exported: &Step) -> Self {
+        let data = &exported.data;
         Self {
-            index: step.index,
+            index: exported.index,
             time_ms: data.time_ms,
             writer: data.writer,
             sequence: data.sequence,
             revision: Revision { log_index: data.log_index, position: data.position },
             key: data.key,
-            entry: EntryObject::from(&step.entry),
-            salt: Bytes(step.salt),
+            entry: EntryObject::from(&exported.entry),
+            salt: Bytes(exported.salt),
             commitment: Bytes(data.commitment),
             sealed_sha256: Bytes(data.sealed_sha256),
-            hash: Bytes(step.hash),
+            hash: Bytes(exported.hash),
         }
     }
 }
 
-impl TryFrom<StepLine> for Step {
+impl TryFrom<EntryLine> for Step {
     type Error = LineError;
 
-    fn try_from(line: StepLine) -> Result<Self, LineError> {
+    fn try_from(line: EntryLine) -> Result<Self, LineError> {
         let entry = Entry::from(line.entry);
         entry::check_entry(&entry)?;
         Ok(Self {

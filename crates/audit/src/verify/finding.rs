@@ -12,8 +12,8 @@ use crate::note::{NoteError, VerifierKey};
 pub enum Finding {
     #[error("this is not an audit export: it does not begin with a header")]
     NoHeader,
-    #[error("the export's header is invalid: {why}")]
-    Header { why: LineError },
+    #[error("the export's header is invalid: {reason}")]
+    Header { reason: LineError },
     /// A header between entries, as in concatenated files.
     #[error("found a second header instead of entry {index}: verify each export separately")]
     SecondHeader { index: u64 },
@@ -25,11 +25,11 @@ pub enum Finding {
     )]
     OtherKey { given: VerifierKey, named: VerifierKey },
     /// A line is invalid. Lines count from 1. For the last line, `index` is the size of the log.
-    #[error("entry {index} (line {line}) is invalid: {why}")]
-    Line { line: u64, index: u64, why: LineError },
+    #[error("entry {index} (line {line}) is invalid: {reason}")]
+    Line { line: u64, index: u64, reason: LineError },
     /// An entry received from a node is invalid.
-    #[error("entry {index} is invalid: {why}")]
-    Step { index: u64, why: LineError },
+    #[error("entry {index} is invalid: {reason}")]
+    Entry { index: u64, reason: LineError },
     #[error("entry {index} is missing or out of order: found entry {found} instead")]
     Sequence { index: u64, found: u64 },
     #[error("entry {index} is older than the previous entry")]
@@ -57,8 +57,8 @@ pub enum Finding {
         "no audit key was given, and an export cannot vouch for itself: pass the verifier key that `conclave operator init` printed (CONCLAVE_AUDIT_KEY), from where you keep it, not from the export"
     )]
     NoKey,
-    #[error("the checkpoint cannot be verified with the audit key: {why}")]
-    CheckpointSignature { why: NoteError },
+    #[error("the checkpoint cannot be verified with the audit key: {reason}")]
+    CheckpointSignature { reason: NoteError },
     #[error("the checkpoint was signed for {signed} entries, the export has {size}")]
     CheckpointSize { signed: u64, size: u64 },
     /// The entries form a consistent chain, but differ from the signed log.
@@ -80,7 +80,7 @@ impl Finding {
         match self {
             Self::SecondHeader { index }
             | Self::Line { index, .. }
-            | Self::Step { index, .. }
+            | Self::Entry { index, .. }
             | Self::Sequence { index, .. }
             | Self::Time { index }
             | Self::Revision { index }

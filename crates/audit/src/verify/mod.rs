@@ -26,7 +26,7 @@ pub use report::Report;
 pub struct Verifier {
     key: Option<VerifierKey>,
     expected: Vec<Expectation>,
-    stage: Stage,
+    state: VerifierState,
     /// The current, incomplete line: at most [`MAX_LINE`] bytes.
     partial: Vec<u8>,
     /// The number of lines parsed.
@@ -34,9 +34,9 @@ pub struct Verifier {
     finding: Option<Finding>,
 }
 
-enum Stage {
+enum VerifierState {
     Header,
-    Steps(Walk),
+    Entries(ChainVerifier),
     Done(Box<Report>),
 }
 
@@ -48,7 +48,7 @@ impl Verifier {
         Self {
             key: audit_key,
             expected,
-            stage: Stage::Header,
+            state: VerifierState::Header,
             partial: Vec::new(),
             lines: 0,
             finding: None,
@@ -57,7 +57,7 @@ impl Verifier {
 
     /// Verifies the next bytes of an export file. The chunks need not end at line boundaries.
     pub fn push(&mut self, bytes: &[u8]) -> Result<(), Finding> {
-        self.once(|verifier| {
+        self.run_check(|verifier| {
             for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
                 if verifier.partial.len() + piece.len() > MAX_LINE {
                     return Err(verifier.bad_line(LineError::TooLong));
@@ -65,7 +65,7 @@ impl Verifier {
                 verifier.partial.extend_from_slice(piece);
                 if piece.ends_with(b"\n") {
                     let line = std::mem::take(&mut verifier.partial);
-                    verifier.line(&line)?;
+                    verifier.verify_line(&line)?;
                 }
             }
             Ok(())
@@ -74,21 +74,23 @@ impl Verifier {
 
     /// Starts a stream of messages with the header of the requested log.
     pub fn push_header(&mut self, header: &Header) -> Result<(), Finding> {
-        self.once(|verifier| verifier.header(header))
+        self.run_check(|verifier| verifier.verify_header(header))
     }
 
     /// Verifies the next entry of a stream from a node.
-    pub fn push_step(&mut self, step: &ExportedStep) -> Result<(), Finding> {
-        self.once(|verifier| {
-            let step = Step::try_from(step);
-            let step = step.map_err(|why| Finding::Step { index: verifier.size(), why })?;
-            verifier.step(&step)
+    //> push_step push_entry
+    pub fn push_step(&mut self, exported: &ExportedStep) -> Result<(), Finding> {
+        self.run_check(|verifier| {
+            let exported = Step::try_from(exported);
+            let exported =
+                exported.map_err(|reason| Finding::Entry { index: verifier.size(), reason })?;
+            verifier.verify_entry(&exported)
         })
     }
 
     /// Verifies the checkpoint at the end of a stream.
     pub fn push_checkpoint(&mut self, note: &str) -> Result<(), Finding> {
-        self.once(|verifier| verifier.checkpoint(note))
+        self.run_check(|verifier| verifier.verify_checkpoint(note))
     }
 
     /// Returns the report after the last input.
@@ -99,56 +101,61 @@ impl Verifier {
         if let Some(finding) = self.finding {
             return Err(finding);
         }
-        match self.stage {
-            Stage::Done(_) if !self.partial.is_empty() => Err(Finding::Trailing),
-            Stage::Done(report) => Ok(*report),
-            Stage::Header => Err(Finding::NoHeader),
-            Stage::Steps(walk) => {
-                walk.all_met()?;
-                Err(Finding::NoCheckpoint { size: walk.head.size })
+        match self.state {
+            VerifierState::Done(_) if !self.partial.is_empty() => Err(Finding::Trailing),
+            VerifierState::Done(report) => Ok(*report),
+            VerifierState::Header => Err(Finding::NoHeader),
+            VerifierState::Entries(chain) => {
+                chain.check_not_truncated()?;
+                Err(Finding::NoCheckpoint { size: chain.head.size })
             }
         }
     }
 
     /// Runs `check` unless an earlier check has failed, and stores the first finding.
-    fn once(&mut self, take: impl FnOnce(&mut Self) -> Result<(), Finding>) -> Result<(), Finding> {
+    fn run_check(
+        &mut self,
+        check: impl FnOnce(&mut Self) -> Result<(), Finding>,
+    ) -> Result<(), Finding> {
         if let Some(finding) = &self.finding {
             return Err(finding.clone());
         }
-        take(self).inspect_err(|finding| self.finding = Some(finding.clone()))
+        check(self).inspect_err(|finding| self.finding = Some(finding.clone()))
     }
 
-    fn line(&mut self, bytes: &[u8]) -> Result<(), Finding> {
-        if matches!(self.stage, Stage::Done(_)) {
+    fn verify_line(&mut self, bytes: &[u8]) -> Result<(), Finding> {
+        if matches!(self.state, VerifierState::Done(_)) {
             return Err(Finding::Trailing);
         }
-        let line = Line::parse(bytes).map_err(|why| self.bad_line(why))?;
+        let line = Line::parse(bytes).map_err(|reason| self.bad_line(reason))?;
         self.lines += 1;
         match line {
-            Line::Header(header) => self.header(&header),
-            Line::Step(step) => self.step(&step),
-            Line::Checkpoint(note) => self.checkpoint(&note),
+            Line::Header(header) => self.verify_header(&header),
+            Line::Step(exported) => self.verify_entry(&exported),
+            Line::Checkpoint(note) => self.verify_checkpoint(&note),
         }
     }
 
-    fn bad_line(&self, why: LineError) -> Finding {
-        match self.stage {
-            Stage::Header => Finding::Header { why },
-            Stage::Steps(_) => Finding::Line { line: self.lines + 1, index: self.size(), why },
-            Stage::Done(_) => Finding::Trailing,
+    fn bad_line(&self, reason: LineError) -> Finding {
+        match self.state {
+            VerifierState::Header => Finding::Header { reason },
+            VerifierState::Entries(_) => {
+                Finding::Line { line: self.lines + 1, index: self.size(), reason }
+            }
+            VerifierState::Done(_) => Finding::Trailing,
         }
     }
 
     fn size(&self) -> u64 {
-        match &self.stage {
-            Stage::Header => 0,
-            Stage::Steps(walk) => walk.head.size,
-            Stage::Done(report) => report.checkpoint.size,
+        match &self.state {
+            VerifierState::Header => 0,
+            VerifierState::Entries(chain) => chain.head.size,
+            VerifierState::Done(report) => report.checkpoint.size,
         }
     }
 
-    fn header(&mut self, header: &Header) -> Result<(), Finding> {
-        if !matches!(self.stage, Stage::Header) {
+    fn verify_header(&mut self, header: &Header) -> Result<(), Finding> {
+        if !matches!(self.state, VerifierState::Header) {
             return Err(Finding::SecondHeader { index: self.size() });
         }
         let origin = header.audit_key.name().parse::<Origin>().map_err(|_| Finding::Origin)?;
@@ -157,34 +164,35 @@ impl Verifier {
         {
             return Err(Finding::OtherKey { given: key.clone(), named: header.audit_key.clone() });
         }
-        let walk = Walk::new(origin, Head::genesis(&header.domain), self.expected.clone())?;
-        self.stage = Stage::Steps(walk);
+        let chain =
+            ChainVerifier::new(origin, Head::genesis(&header.domain), self.expected.clone())?;
+        self.state = VerifierState::Entries(chain);
         Ok(())
     }
 
-    fn step(&mut self, step: &Step) -> Result<(), Finding> {
-        match &mut self.stage {
-            Stage::Header => Err(Finding::NoHeader),
-            Stage::Steps(walk) => walk.step(step),
-            Stage::Done(_) => Err(Finding::Trailing),
+    fn verify_entry(&mut self, exported: &Step) -> Result<(), Finding> {
+        match &mut self.state {
+            VerifierState::Header => Err(Finding::NoHeader),
+            VerifierState::Entries(chain) => chain.verify_entry(exported),
+            VerifierState::Done(_) => Err(Finding::Trailing),
         }
     }
 
-    fn checkpoint(&mut self, note: &str) -> Result<(), Finding> {
-        let walk = match &self.stage {
-            Stage::Header => return Err(Finding::NoHeader),
-            Stage::Steps(walk) => walk,
-            Stage::Done(_) => return Err(Finding::Trailing),
+    fn verify_checkpoint(&mut self, note: &str) -> Result<(), Finding> {
+        let chain = match &self.state {
+            VerifierState::Header => return Err(Finding::NoHeader),
+            VerifierState::Entries(chain) => chain,
+            VerifierState::Done(_) => return Err(Finding::Trailing),
         };
         let key = self.key.as_ref().ok_or(Finding::NoKey)?;
-        let report = walk.end(note, key)?;
-        self.stage = Stage::Done(Box::new(report));
+        let report = chain.verify_checkpoint(note, key)?;
+        self.state = VerifierState::Done(Box::new(report));
         Ok(())
     }
 }
 
 /// Recomputes the chain from the entries and compares the result with expectations and checkpoint.
-struct Walk {
+struct ChainVerifier {
     origin: Origin,
     head: Head,
     first_ms: Option<u64>,
@@ -196,18 +204,18 @@ struct Walk {
     met: usize,
 }
 
-impl Walk {
+impl ChainVerifier {
     fn new(origin: Origin, head: Head, expected: Vec<Expectation>) -> Result<Self, Finding> {
         let (first_ms, last_ms, revision) = (None, None, None);
-        let mut walk = Self { origin, head, first_ms, last_ms, revision, expected, met: 0 };
-        walk.meet()?;
-        Ok(walk)
+        let mut chain = Self { origin, head, first_ms, last_ms, revision, expected, met: 0 };
+        chain.check_expectations()?;
+        Ok(chain)
     }
 
-    fn step(&mut self, step: &Step) -> Result<(), Finding> {
-        let (index, data) = (self.head.size, &step.data);
-        if step.index != index {
-            return Err(Finding::Sequence { index, found: step.index });
+    fn verify_entry(&mut self, exported: &Step) -> Result<(), Finding> {
+        let (index, data) = (self.head.size, &exported.data);
+        if exported.index != index {
+            return Err(Finding::Sequence { index, found: exported.index });
         }
         if let Some(before) = self.last_ms
             && data.time_ms < before
@@ -218,20 +226,22 @@ impl Walk {
         if self.revision.is_some_and(|before| revision <= before) {
             return Err(Finding::Revision { index });
         }
-        if entry::commitment(&step.salt, &entry::encode_entry(&step.entry)) != data.commitment {
+        if entry::commitment(&exported.salt, &entry::encode_entry(&exported.entry))
+            != data.commitment
+        {
             return Err(Finding::Commitment { index });
         }
-        if self.head.append(data) != step.hash {
+        if self.head.append(data) != exported.hash {
             return Err(Finding::Chain { index });
         }
         self.first_ms.get_or_insert(data.time_ms);
         self.last_ms = Some(data.time_ms);
         self.revision = Some(revision);
-        self.meet()
+        self.check_expectations()
     }
 
     /// Checks the expectations for the current size of the log.
-    fn meet(&mut self) -> Result<(), Finding> {
+    fn check_expectations(&mut self) -> Result<(), Finding> {
         while let Some(expected) = self.expected.get(self.met) {
             if expected.size != self.head.size {
                 break;
@@ -244,18 +254,18 @@ impl Walk {
         Ok(())
     }
 
-    fn all_met(&self) -> Result<(), Finding> {
+    fn check_not_truncated(&self) -> Result<(), Finding> {
         match self.expected[self.met..].last() {
             Some(last) => Err(Finding::Truncated { expected: last.size, size: self.head.size }),
             None => Ok(()),
         }
     }
 
-    fn end(&self, note: &str, key: &VerifierKey) -> Result<Report, Finding> {
-        self.all_met()?;
+    fn verify_checkpoint(&self, note: &str, key: &VerifierKey) -> Result<Report, Finding> {
+        self.check_not_truncated()?;
         let size = self.head.size;
         let checkpoint = Checkpoint::verify(note, key);
-        let checkpoint = checkpoint.map_err(|why| Finding::CheckpointSignature { why })?;
+        let checkpoint = checkpoint.map_err(|reason| Finding::CheckpointSignature { reason })?;
         if checkpoint.origin != self.origin {
             return Err(Finding::Origin);
         }

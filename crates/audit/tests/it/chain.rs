@@ -3,7 +3,7 @@
 use crate::common::{self, DOMAIN};
 use conclave_audit::tree::{Frontier, leaf_hash, node_hash};
 use conclave_audit::{
-    Hash, Head, HeadError, MAX_SEALED, StepData, StepError, check_step, step_hash,
+    Hash, Head, HeadError, MAX_ENCRYPTED, StepData, StepError, chain_hash, check_step,
 };
 use conclave_crypto::sha256;
 
@@ -26,15 +26,15 @@ fn golden_hashes() {
         sealed_sha256: [8; 32],
     };
     assert_eq!(
-        hex::encode(step_hash(&genesis, 1, &data)),
+        hex::encode(chain_hash(&genesis, 1, &data)),
         "50aab98d248c44a822a18d44e1669bd82088ff73792fb9bbc60a6ea54f7b0521"
     );
 }
 
 /// Changing any field of a chain entry changes the hash.
 #[test]
-fn a_step_binds_all_it_says() {
-    let good = common::steps(3);
+fn the_chain_hash_covers_every_field() {
+    let good = common::chain_entries(3);
     let prev: Hash = good[1].hash.clone().try_into().unwrap();
     assert!(check_step(&prev, 2, &good[2]).is_ok());
     let changes: [fn(&mut conclave_proto::audit::Step); 9] = [
@@ -49,23 +49,23 @@ fn a_step_binds_all_it_says() {
         |s| s.hash[0] ^= 1,
     ];
     for change in changes {
-        let mut step = good[2].clone();
-        change(&mut step);
-        assert_eq!(check_step(&prev, 2, &step), Err(StepError::Hash { index: 2 }));
+        let mut chain_entry = good[2].clone();
+        change(&mut chain_entry);
+        assert_eq!(check_step(&prev, 2, &chain_entry), Err(StepError::Hash { index: 2 }));
     }
     assert_eq!(check_step(&[0; 32], 2, &good[2]), Err(StepError::Hash { index: 2 }));
     assert_eq!(check_step(&prev, 3, &good[2]), Err(StepError::Index { expected: 3, found: 2 }));
 }
 
 #[test]
-fn malformed_steps_are_refused_and_leave_the_head_alone() {
+fn malformed_entries_are_refused_and_leave_the_head_alone() {
     let mut head = common::head(2);
     let before = head.clone();
-    let good = common::steps(3).remove(2);
+    let good = common::chain_entries(3).remove(2);
     let mut refuse = |change: fn(&mut conclave_proto::audit::Step)| {
-        let mut step = good.clone();
-        change(&mut step);
-        let refused = head.follow(&step).unwrap_err();
+        let mut chain_entry = good.clone();
+        change(&mut chain_entry);
+        let refused = head.follow(&chain_entry).unwrap_err();
         assert_eq!(head, before);
         refused
     };
@@ -73,9 +73,9 @@ fn malformed_steps_are_refused_and_leave_the_head_alone() {
     let short = refuse(|s| s.entry.as_mut().unwrap().commitment.truncate(31));
     assert_eq!(short, StepError::CommitmentLength { len: 31 });
     let empty = refuse(|s| s.entry.as_mut().unwrap().sealed.clear());
-    assert_eq!(empty, StepError::SealedLength { len: 0 });
-    let long = refuse(|s| s.entry.as_mut().unwrap().sealed = vec![0; MAX_SEALED + 1]);
-    assert_eq!(long, StepError::SealedLength { len: MAX_SEALED + 1 });
+    assert_eq!(empty, StepError::CiphertextLength { len: 0 });
+    let long = refuse(|s| s.entry.as_mut().unwrap().sealed = vec![0; MAX_ENCRYPTED + 1]);
+    assert_eq!(long, StepError::CiphertextLength { len: MAX_ENCRYPTED + 1 });
     assert!(head.follow(&good).is_ok());
 }
 
@@ -87,7 +87,7 @@ fn parts_round_trip_and_are_checked() {
         let frontier: Vec<Vec<u8>> = head.frontier().iter().map(|node| node.to_vec()).collect();
         let mut again = Head::from_parts(head.size, &head.hash, &frontier).unwrap();
         assert_eq!(again, head);
-        let next = StepData::from_proto(&common::step(&mut head.clone(), size)).unwrap();
+        let next = StepData::from_proto(&common::append_entry(&mut head.clone(), size)).unwrap();
         assert_eq!(again.append(&next), head.append(&next));
         assert_eq!(again.root(), head.root());
     }
@@ -114,7 +114,8 @@ fn naive_root(leaves: &[Vec<u8>]) -> Hash {
 
 #[test]
 fn roots_equal_the_definition() {
-    let leaves: Vec<Vec<u8>> = common::steps(200).into_iter().map(|step| step.hash).collect();
+    let leaves: Vec<Vec<u8>> =
+        common::chain_entries(200).into_iter().map(|chain_entry| chain_entry.hash).collect();
     let mut frontier = Frontier::default();
     assert_eq!(frontier.root(), naive_root(&[]));
     for (size, leaf) in leaves.iter().enumerate() {

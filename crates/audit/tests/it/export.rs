@@ -1,6 +1,6 @@
 //! The export format, and the detection of tampering.
 
-use crate::common::{self, TIME, audit_key, exported, head, lines, note, origin, step_line};
+use crate::common::{self, TIME, audit_key, entry_line, exported, head, lines, note, origin};
 use conclave_audit::export::{Header, Line, LineError, MAX_LINE};
 use conclave_audit::{
     Checkpoint, Expectation, Finding, NoteError, Report, StepData, Verifier, VerifierKey,
@@ -55,7 +55,7 @@ fn pieces_do_not_matter() {
 }
 
 #[test]
-fn a_stream_of_steps_is_proven_alike() {
+fn a_stream_is_verified_like_a_file() {
     let sent = ExportHeader {
         origin: origin().to_string(),
         domain_id: common::DOMAIN.to_vec(),
@@ -70,17 +70,17 @@ fn a_stream_of_steps_is_proven_alike() {
 
     let mut verifier = Verifier::new(Some(audit_key()), vec![expect(2)]);
     verifier.push_header(&header).unwrap();
-    exported(4).iter().for_each(|step| verifier.push_step(step).unwrap());
+    exported(4).iter().for_each(|sent| verifier.push_step(sent).unwrap());
     verifier.push_checkpoint(&note(4)).unwrap();
     assert_eq!(verifier.finish().unwrap().checkpoint.size, 4);
 
     let mut verifier = Verifier::new(Some(audit_key()), vec![]);
     verifier.push_header(&common::header()).unwrap();
-    let mut steps = exported(2);
-    steps[1].salt[0] ^= 1;
-    verifier.push_step(&steps[0]).unwrap();
+    let mut entries = exported(2);
+    entries[1].salt[0] ^= 1;
+    verifier.push_step(&entries[0]).unwrap();
     // A stream carries no commitments, so the altered salt shows up as a wrong chain hash.
-    assert_eq!(verifier.push_step(&steps[1]), Err(Finding::Chain { index: 1 }));
+    assert_eq!(verifier.push_step(&entries[1]), Err(Finding::Chain { index: 1 }));
     assert_eq!(verifier.push_checkpoint(&note(2)), Err(Finding::Chain { index: 1 }));
     assert_eq!(verifier.finish(), Err(Finding::Chain { index: 1 }));
 }
@@ -149,19 +149,19 @@ fn dropped_and_swapped_entries_are_named() {
 #[test]
 fn altered_entries_are_named() {
     let changes: [fn(&mut Line); 13] = [
-        |line| step(line).data.time_ms += 1,
-        |line| step(line).data.writer += 1,
-        |line| step(line).data.sequence += 1,
-        |line| step(line).data.log_index += 50,
-        |line| step(line).data.position += 2,
-        |line| step(line).data.key += 1,
-        |line| step(line).data.commitment[0] ^= 1,
-        |line| step(line).data.sealed_sha256[0] ^= 1,
-        |line| step(line).hash[0] ^= 1,
-        |line| step(line).salt[0] ^= 1,
-        |line| step(line).entry.principal.push('x'),
-        |line| step(line).entry.time_ms += 1,
-        |line| step(line).entry.decided_by.push("more".into()),
+        |line| entry_of(line).data.time_ms += 1,
+        |line| entry_of(line).data.writer += 1,
+        |line| entry_of(line).data.sequence += 1,
+        |line| entry_of(line).data.log_index += 50,
+        |line| entry_of(line).data.position += 2,
+        |line| entry_of(line).data.key += 1,
+        |line| entry_of(line).data.commitment[0] ^= 1,
+        |line| entry_of(line).data.sealed_sha256[0] ^= 1,
+        |line| entry_of(line).hash[0] ^= 1,
+        |line| entry_of(line).salt[0] ^= 1,
+        |line| entry_of(line).entry.principal.push('x'),
+        |line| entry_of(line).entry.time_ms += 1,
+        |line| entry_of(line).entry.decided_by.push("more".into()),
     ];
     for index in 0..4 {
         for (number, change) in changes.iter().enumerate() {
@@ -175,9 +175,9 @@ fn altered_entries_are_named() {
     }
 }
 
-fn step(line: &mut Line) -> &mut conclave_audit::export::Step {
+fn entry_of(line: &mut Line) -> &mut conclave_audit::export::Step {
     match line {
-        Line::Step(step) => step,
+        Line::Step(sent) => sent,
         _ => panic!("not an entry"),
     }
 }
@@ -186,15 +186,15 @@ fn step(line: &mut Line) -> &mut conclave_audit::export::Step {
 /// forgery.
 #[test]
 fn a_rehashed_log_is_found() {
-    let (steps, head) = rehashed(|step| step.salt[0] ^= 1);
+    let (entries, head) = rehashed(|sent| sent.salt[0] ^= 1);
     let mut forged = lines(4);
-    (0..4).for_each(|i| forged[1 + i] = step_line(&steps[i]));
+    (0..4).for_each(|i| forged[1 + i] = entry_line(&entries[i]));
     assert_eq!(finding(&forged), Finding::CheckpointRoot { size: 4 });
     // The forger also signs a new checkpoint.
     let key = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
     let checkpoint = Checkpoint::of(origin(), &head, TIME);
     forged[5] = Line::Checkpoint(checkpoint.sign(&key)).encode();
-    assert_eq!(finding(&forged), Finding::CheckpointSignature { why: NoteError::OtherKey });
+    assert_eq!(finding(&forged), Finding::CheckpointSignature { reason: NoteError::OtherKey });
     // The forger also replaces the key in the header, which the verifier does not trust.
     let named = VerifierKey::new(origin().as_str(), key.verifying_key()).unwrap();
     let header = Header { audit_key: named.clone(), domain: common::DOMAIN };
@@ -211,39 +211,39 @@ fn a_rehashed_log_is_found() {
 }
 
 fn rehashed(change: fn(&mut ExportedStep)) -> (Vec<ExportedStep>, conclave_audit::Head) {
-    let mut steps = exported(4);
-    change(&mut steps[1]);
+    let mut entries = exported(4);
+    change(&mut entries[1]);
     let mut head = conclave_audit::Head::genesis(&common::DOMAIN);
-    for step in &mut steps {
-        let salt = step.salt.as_slice().try_into().expect("32 bytes");
-        step.hash = head
+    for sent in &mut entries {
+        let salt = sent.salt.as_slice().try_into().expect("32 bytes");
+        sent.hash = head
             .append(&StepData {
-                time_ms: step.time_ms,
-                writer: step.writer,
-                sequence: step.sequence,
-                log_index: step.log_index,
-                position: step.position,
-                key: step.key,
-                commitment: commitment(&salt, &step.entry),
-                sealed_sha256: step.sealed_sha256.as_slice().try_into().expect("32 bytes"),
+                time_ms: sent.time_ms,
+                writer: sent.writer,
+                sequence: sent.sequence,
+                log_index: sent.log_index,
+                position: sent.position,
+                key: sent.key,
+                commitment: commitment(&salt, &sent.entry),
+                sealed_sha256: sent.sealed_sha256.as_slice().try_into().expect("32 bytes"),
             })
             .to_vec();
     }
-    (steps, head)
+    (entries, head)
 }
 
 /// Times and revisions must be in order even if all hashes are correct.
 #[test]
 fn times_and_revisions_do_not_go_back() {
     let refuse = |change: fn(&mut ExportedStep)| {
-        let (steps, _) = rehashed(change);
+        let (entries, _) = rehashed(change);
         let mut forged = lines(4);
-        (0..4).for_each(|i| forged[1 + i] = step_line(&steps[i]));
+        (0..4).for_each(|i| forged[1 + i] = entry_line(&entries[i]));
         finding(&forged)
     };
-    assert_eq!(refuse(|step| step.time_ms -= 1), Finding::Time { index: 1 });
-    assert_eq!(refuse(|step| step.position = 0), Finding::Revision { index: 1 });
-    assert_eq!(refuse(|step| step.log_index -= 1), Finding::Revision { index: 1 });
+    assert_eq!(refuse(|sent| sent.time_ms -= 1), Finding::Time { index: 1 });
+    assert_eq!(refuse(|sent| sent.position = 0), Finding::Revision { index: 1 });
+    assert_eq!(refuse(|sent| sent.log_index -= 1), Finding::Revision { index: 1 });
 }
 
 #[test]
@@ -310,7 +310,7 @@ fn nothing_may_follow_or_be_joined() {
 fn an_endless_line_is_refused_before_it_fills_memory() {
     let mut verifier = Verifier::new(Some(audit_key()), vec![]);
     let refused = (0..1000).find_map(|_| verifier.push(&[b'x'; 4096]).err());
-    assert_eq!(refused, Some(Finding::Header { why: LineError::TooLong }));
+    assert_eq!(refused, Some(Finding::Header { reason: LineError::TooLong }));
 }
 
 /// The longest possible line is the largest entry with every byte escaped.
@@ -319,9 +319,9 @@ fn the_largest_entry_fits_a_line() {
     let mut entry = common::entry(0);
     entry.parameters =
         vec![common::pair("a", &"\u{1}".repeat(conclave_audit::entry::MAX_ENTRY - 100))];
-    let step = ExportedStep { entry: encode_entry(&entry), ..exported(1).remove(0) };
-    assert!(decode_entry(&step.entry).is_ok());
-    assert!(step_line(&step).len() < MAX_LINE);
+    let sent = ExportedStep { entry: encode_entry(&entry), ..exported(1).remove(0) };
+    assert!(decode_entry(&sent.entry).is_ok());
+    assert!(entry_line(&sent).len() < MAX_LINE);
 }
 
 proptest::proptest! {
@@ -331,17 +331,17 @@ proptest::proptest! {
         let [principal, reason, name, value] = texts;
         let parameters = vec![common::pair(&name, &value)];
         let entry = Entry { principal, reason, parameters, outcome, ..common::entry(1) };
-        let step = ExportedStep { entry: encode_entry(&entry), ..exported(1).remove(0) };
-        let line = step_line(&step);
+        let sent = ExportedStep { entry: encode_entry(&entry), ..exported(1).remove(0) };
+        let line = entry_line(&sent);
         proptest::prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
         let mut parsed = Line::parse(&line).unwrap();
         proptest::prop_assert_eq!(&parsed.encode(), &line);
-        proptest::prop_assert!(self::step(&mut parsed).entry == entry);
+        proptest::prop_assert!(self::entry_of(&mut parsed).entry == entry);
     }
 
     /// Arbitrary bytes cause a finding, never a panic.
     #[test]
-    fn no_bytes_upset_the_verifier(bytes: Vec<u8>, line in 0..6_usize, at: usize) {
+    fn arbitrary_bytes_cause_a_finding(bytes: Vec<u8>, line in 0..6_usize, at: usize) {
         let mut lines = lines(4);
         let at = at % lines[line].len();
         lines[line].splice(at..at, bytes.iter().copied());

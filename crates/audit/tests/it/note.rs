@@ -30,9 +30,9 @@ fn the_go_example_opens_and_is_signed_alike() {
 #[test]
 fn malformed_verifier_keys_are_refused() {
     let cases = [
-        ("", VerifierKeyError::Shape),
-        ("PeterNeumann+c74f20a3", VerifierKeyError::Shape),
-        ("PeterNeumann+c74f20a3+!!", VerifierKeyError::Shape),
+        ("", VerifierKeyError::Malformed),
+        ("PeterNeumann+c74f20a3", VerifierKeyError::Malformed),
+        ("PeterNeumann+c74f20a3+!!", VerifierKeyError::Malformed),
         ("+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW", VerifierKeyError::Name),
         (
             "Peter Neumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10TW",
@@ -52,7 +52,7 @@ fn malformed_verifier_keys_are_refused() {
         ),
         (
             "PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izWy10==",
-            VerifierKeyError::Shape,
+            VerifierKeyError::Malformed,
         ),
     ];
     for (text, error) in cases {
@@ -132,7 +132,7 @@ fn every_changed_byte_of_a_note_is_found() {
     }
     // A second signature is refused, even if valid.
     let line = &note[note.rfind("\n\n").unwrap() + 2..];
-    assert_eq!(Checkpoint::verify(&format!("{note}{line}"), &key), Err(NoteError::Shape));
+    assert_eq!(Checkpoint::verify(&format!("{note}{line}"), &key), Err(NoteError::Malformed));
     // A different key under the expected name.
     let other = SigningKey::from_seed(&Key::from_slice(&[8; 32]).unwrap());
     let forged = Checkpoint::of(origin(), &head(3), 9).sign(&other);

@@ -2,7 +2,7 @@
 
 use crate::common;
 use conclave_audit::segment::{
-    Fault, HEADER_LEN, Header, HeaderFault, MAX_PAYLOAD, Reader, Reason, encode_frame,
+    Fault, FrameDamage, HEADER_LEN, Header, HeaderFault, MAX_PAYLOAD, Reader, encode_frame,
     encode_header, parse_header,
 };
 use conclave_proto::audit::{SealedEntry, Step};
@@ -22,7 +22,7 @@ fn golden_bytes() {
     assert_eq!(hex::encode(encode_header(&HEADER)), header);
     assert_eq!(parse_header(&hex::decode(header).unwrap()).unwrap(), HEADER);
 
-    let step = Step {
+    let chain_entry = Step {
         index: 2,
         time_ms: 3,
         writer: 4,
@@ -32,7 +32,7 @@ fn golden_bytes() {
         entry: Some(SealedEntry { key: 1, commitment: vec![8; 32], sealed: vec![9] }),
         hash: vec![10; 32],
     };
-    let frame = hex::encode(encode_frame(&step));
+    let frame = hex::encode(encode_frame(&chain_entry));
     let payload = format!(
         "080210031804200528063007{}{}{}4220{}",
         "3a27",
@@ -47,8 +47,8 @@ fn golden_bytes() {
 fn file(first: u64, count: u64) -> (Vec<u8>, Vec<u64>) {
     let mut bytes = encode_header(&Header { first_index: first, ..HEADER }).to_vec();
     let mut ends = Vec::new();
-    for step in &common::steps(first + count)[first as usize..] {
-        bytes.extend_from_slice(&encode_frame(step));
+    for chain_entry in &common::chain_entries(first + count)[first as usize..] {
+        bytes.extend_from_slice(&encode_frame(chain_entry));
         ends.push(bytes.len() as u64);
     }
     (bytes, ends)
@@ -56,15 +56,15 @@ fn file(first: u64, count: u64) -> (Vec<u8>, Vec<u64>) {
 
 fn read(bytes: &[u8]) -> Result<(Vec<Step>, Result<(), Fault>), HeaderFault> {
     let (_, mut reader) = Reader::open(bytes)?;
-    let mut steps = Vec::new();
+    let mut entries = Vec::new();
     Ok(loop {
         match reader.next_frame() {
             Ok(Some(frame)) => {
                 assert_eq!(frame.end, reader.offset());
-                steps.push(frame.step);
+                entries.push(frame.step);
             }
-            Ok(None) => break (steps, Ok(())),
-            Err(fault) => break (steps, Err(fault)),
+            Ok(None) => break (entries, Ok(())),
+            Err(error) => break (entries, Err(error)),
         }
     })
 }
@@ -72,7 +72,7 @@ fn read(bytes: &[u8]) -> Result<(Vec<Step>, Result<(), Fault>), HeaderFault> {
 #[test]
 fn reads_what_was_written_and_goes_on_as_the_file_grows() {
     let (bytes, ends) = file(2, 3);
-    assert_eq!(read(&bytes).unwrap(), (common::steps(5)[2..].to_vec(), Ok(())));
+    assert_eq!(read(&bytes).unwrap(), (common::chain_entries(5)[2..].to_vec(), Ok(())));
     let at = ends[0] as usize;
     let mut reader = Reader::resume(&bytes[at..ends[1] as usize], ends[0], 3);
     assert_eq!(reader.next_frame().unwrap().unwrap().end, ends[1]);
@@ -83,7 +83,7 @@ fn reads_what_was_written_and_goes_on_as_the_file_grows() {
 #[test]
 fn every_cut_is_torn() {
     let (bytes, ends) = file(2, 3);
-    let steps = common::steps(5)[2..].to_vec();
+    let entries = common::chain_entries(5)[2..].to_vec();
     for cut in 0..bytes.len() {
         for zeroes in [0, 1, 7, 200] {
             let torn = [&bytes[..cut], &vec![0; zeroes]].concat();
@@ -104,10 +104,10 @@ fn every_cut_is_torn() {
             };
             let offset = if whole == 0 { HEADER_LEN as u64 } else { ends[whole - 1] };
             if zeroes == 0 && cut as u64 == offset {
-                assert_eq!(read, (steps[..whole].to_vec(), Ok(())));
+                assert_eq!(read, (entries[..whole].to_vec(), Ok(())));
             } else if torn != bytes[..torn.len().min(bytes.len())] {
-                let fault = Fault::Torn { offset, index: 2 + whole as u64 };
-                assert_eq!(read, (steps[..whole].to_vec(), Err(fault)));
+                let error = Fault::Torn { offset, index: 2 + whole as u64 };
+                assert_eq!(read, (entries[..whole].to_vec(), Err(error)));
             }
         }
     }
@@ -119,8 +119,8 @@ fn every_cut_is_torn() {
 fn an_end_full_of_false_lengths_is_damage_and_found_in_linear_time() {
     let (mut bytes, ends) = file(2, 3);
     bytes.extend([0xff, 0, 0].iter().cycle().take(64 << 20));
-    let (steps, end) = read(&bytes).unwrap();
-    assert_eq!(steps.len(), 3);
+    let (entries, end) = read(&bytes).unwrap();
+    assert_eq!(entries.len(), 3);
     assert!(
         matches!(end, Err(Fault::Damage { offset, index: 5, .. }) if offset == ends[2]),
         "{end:?}"
@@ -131,7 +131,7 @@ fn an_end_full_of_false_lengths_is_damage_and_found_in_linear_time() {
 #[test]
 fn every_bit_flip_is_found() {
     let (bytes, ends) = file(2, 3);
-    let steps = common::steps(5)[2..].to_vec();
+    let entries = common::chain_entries(5)[2..].to_vec();
     for bit in 0..bytes.len() * 8 {
         let mut flipped = bytes.clone();
         flipped[bit / 8] ^= 1 << (bit % 8);
@@ -141,7 +141,7 @@ fn every_bit_flip_is_found() {
         };
         let hit = ends.iter().filter(|end| **end <= (bit / 8) as u64).count();
         let offset = if hit == 0 { HEADER_LEN as u64 } else { ends[hit - 1] };
-        assert_eq!(read, steps[..hit], "bit {bit}");
+        assert_eq!(read, entries[..hit], "bit {bit}");
         match end {
             Err(Fault::Damage { offset: at, index, .. }) => {
                 assert_eq!((at, index), (offset, 2 + hit as u64), "bit {bit}");
@@ -157,14 +157,17 @@ fn whole_frames_in_the_wrong_place_are_damage() {
     let (bytes, ends) = file(2, 3);
     let (one, two) = (ends[0] as usize, ends[1] as usize);
     let dropped = [&bytes[..one], &bytes[two..]].concat();
-    let damage =
-        |index, found| Fault::Damage { offset: ends[0], index, reason: Reason::Index { found } };
+    let damage = |index, found| Fault::Damage {
+        offset: ends[0],
+        index,
+        reason: FrameDamage::Index { found },
+    };
     assert_eq!(read(&dropped).unwrap().1, Err(damage(3, 4)));
     let twice = [&bytes[..one], &bytes[HEADER_LEN..one]].concat();
     assert_eq!(read(&twice).unwrap().1, Err(damage(3, 2)));
 
     // Even with a valid checksum, the payload must be a canonical chain entry.
-    let mut odd = encode_frame(&common::steps(4)[3]);
+    let mut odd = encode_frame(&common::chain_entries(4)[3]);
     odd.extend_from_slice(&[0xa0, 0x06, 0x01]);
     let payload = odd.split_off(8);
     let frame = [
@@ -173,28 +176,31 @@ fn whole_frames_in_the_wrong_place_are_damage() {
         &payload,
     ]
     .concat();
-    let fault = read(&[&bytes[..one], &frame].concat()).unwrap().1;
-    assert_eq!(fault, Err(Fault::Damage { offset: ends[0], index: 3, reason: Reason::NotAStep }));
+    let error = read(&[&bytes[..one], &frame].concat()).unwrap().1;
+    assert_eq!(
+        error,
+        Err(Fault::Damage { offset: ends[0], index: 3, reason: FrameDamage::InvalidPayload })
+    );
 }
 
 #[test]
-fn the_largest_step_fits_a_frame() {
-    let mut step = common::steps(1).remove(0);
+fn the_largest_entry_fits_a_frame() {
+    let mut chain_entry = common::chain_entries(1).remove(0);
     let most = Step {
         time_ms: u64::MAX,
         writer: u64::MAX,
         sequence: u64::MAX,
         log_index: u64::MAX,
         position: u32::MAX,
-        ..step.clone()
+        ..chain_entry.clone()
     };
-    let entry = step.entry.take().unwrap();
-    let sealed = vec![1; conclave_audit::MAX_SEALED];
-    let step = Step { entry: Some(SealedEntry { key: u32::MAX, sealed, ..entry }), ..most };
-    let frame = encode_frame(&step);
+    let entry = chain_entry.entry.take().unwrap();
+    let sealed = vec![1; conclave_audit::MAX_ENCRYPTED];
+    let chain_entry = Step { entry: Some(SealedEntry { key: u32::MAX, sealed, ..entry }), ..most };
+    let frame = encode_frame(&chain_entry);
     assert!(frame.len() <= MAX_PAYLOAD);
     let mut reader = Reader::resume(&frame, 0, 0);
-    assert_eq!(reader.next_frame().unwrap().unwrap().step, step);
+    assert_eq!(reader.next_frame().unwrap().unwrap().step, chain_entry);
 }
 
 #[test]

@@ -66,7 +66,7 @@ def policies_that_are_none():
         policy(Action="s3:*"): "Statement[0].Action: 's3:*' is not",
         policy(Principal=foreign): principals,
         policy(Principal={"AWS": "nobody"}): principals,
-        policy(Condition={"Foo": {}}): "Statement[0].Condition: 'Foo' is not an operator of IAM",
+        policy(Condition={"Foo": {}}): "Statement[0].Condition: 'Foo' is not an IAM condition operator",
         policy(Effect="Deny"): LOCKOUT,
         policy(Action="kms:Encrypt"): LOCKOUT,
     }.items():

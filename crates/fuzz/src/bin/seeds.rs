@@ -4,12 +4,12 @@ use std::io::Write as _;
 use std::path::PathBuf;
 
 fn main() -> std::io::Result<()> {
-    let folder = std::env::args_os().nth(1).map_or_else(|| PathBuf::from("corpus"), PathBuf::from);
+    let dir = std::env::args_os().nth(1).map_or_else(|| PathBuf::from("corpus"), PathBuf::from);
     for target in conclave_fuzz::TARGETS {
-        let folder = folder.join(target.name);
-        std::fs::create_dir_all(&folder)?;
+        let dir = dir.join(target.name);
+        std::fs::create_dir_all(&dir)?;
         for (number, seed) in target.seeds().iter().enumerate() {
-            std::fs::write(folder.join(format!("seed-{number:03}")), seed)?;
+            std::fs::write(dir.join(format!("seed-{number:03}")), seed)?;
         }
         writeln!(std::io::stdout(), "{}", target.name)?;
     }

@@ -8,30 +8,38 @@ use conclave_store::{MemoryStore, Restorer, State, View};
 use prost::Message;
 
 use crate::Target;
-use crate::input::{choose, chosen, message, scratch, scratch_folder};
-use crate::stage::{DOMAIN, NOW_MS, STAGE, enrolment};
+use crate::fixture::{DOMAIN, FIXTURE, NOW_MS, enrolment};
+use crate::input::{decode_message, split_selector, temp_dir, temp_file, with_selector};
 
 pub(super) const SNAPSHOT_FILE: Target =
-    Target { name: "snapshot_file", run: snapshot_file, valid: snapshot_files, brief: 9_000 };
+    Target { name: "snapshot_file", run: snapshot_file, valid: snapshot_files, smoke_cases: 9_000 };
 
-pub(super) const AUDIT_SEGMENT: Target =
-    Target { name: "audit_segment", run: audit_segment, valid: audit_segments, brief: 12_000 };
+pub(super) const AUDIT_SEGMENT: Target = Target {
+    name: "audit_segment",
+    run: audit_segment,
+    valid: audit_segments,
+    smoke_cases: 12_000,
+};
 
-pub(super) const NODE_FOLDER: Target =
-    Target { name: "node_folder", run: node_folder, valid: node_folders, brief: 4_000 };
+pub(super) const DATA_DIRECTORY: Target = Target {
+    name: "data_directory",
+    run: data_directory,
+    valid: data_directories,
+    smoke_cases: 4_000,
+};
 
 /// The input is a whole snapshot file, or bare items that get frames with valid checksums.
 fn snapshot_file(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
+    let (selector, bytes) = split_selector(input);
     let framed;
-    let file = match which % 2 {
+    let file = match selector % 2 {
         0 => bytes,
         _ => {
             framed = in_frames(&payloads(bytes));
             &framed
         }
     };
-    let file = scratch(file);
+    let file = temp_file(file);
     let mut restorer = Some(Restorer::new(DOMAIN.0));
     let mut blobs = std::collections::BTreeMap::new();
     let read = conclave_replica::fuzzing::snapshot_items(file.path(), |item| {
@@ -59,12 +67,12 @@ fn snapshot_file(input: &[u8]) -> bool {
     }
     let mut again = again.finish().expect("a fresh snapshot is valid");
     assert_eq!(again.state_digest(), state.state_digest());
-    goes_on(&mut state);
+    assert_can_apply(&mut state);
     true
 }
 
 /// A restored state must be able to apply further commands.
-fn goes_on(state: &mut State) {
+fn assert_can_apply(state: &mut State) {
     for command in [super::raft::batch(), checkpoint()] {
         let Some(next) = state.applied().0.checked_add(1) else { return };
         let applied = state.apply(next, &command);
@@ -117,22 +125,22 @@ fn snapshot_files() -> Vec<Vec<u8>> {
         let items = store.state().snapshot_items(raft, blob);
         items.map_while(Result::ok).map(|item: SnapshotItem| item.encode_to_vec()).collect()
     };
-    let mut busy = STAGE.store.clone();
+    let mut busy = FIXTURE.store.clone();
     let _ = busy.apply(&super::raft::batch());
     let (busy, empty) = (items_of(&busy), items_of(&MemoryStore::new(DOMAIN.0)));
     let slices: Vec<&[u8]> = busy.iter().map(Vec::as_slice).collect();
     vec![
-        chosen(0, &in_frames(&slices)),
-        chosen(1, &with_lengths(slices)),
-        chosen(1, &with_lengths(empty.iter().map(Vec::as_slice))),
+        with_selector(0, &in_frames(&slices)),
+        with_selector(1, &with_lengths(slices)),
+        with_selector(1, &with_lengths(empty.iter().map(Vec::as_slice))),
     ]
 }
 
 /// The input is a whole segment, or header fields and chain entries that get valid checksums.
 fn audit_segment(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
+    let (selector, bytes) = split_selector(input);
     let framed;
-    let file = match which % 2 {
+    let file = match selector % 2 {
         0 => bytes,
         _ => {
             framed = as_segment(bytes);
@@ -153,8 +161,8 @@ fn audit_segment(input: &[u8]) -> bool {
                 assert_eq!(at, file.len());
                 return true;
             }
-            Err(fault) => {
-                assert_eq!(reader.next_frame(), Err(fault));
+            Err(error) => {
+                assert_eq!(reader.next_frame(), Err(error));
                 return false;
             }
         }
@@ -168,9 +176,11 @@ fn as_segment(bytes: &[u8]) -> Vec<u8> {
     let header = Header { number: number(0), first_index: number(8), domain: DOMAIN.0 };
     let mut file = encode_header(&header).to_vec();
     for payload in payloads(bytes.get(16..).unwrap_or_default()) {
-        match message::<Step>(payload) {
-            Some(step) if step.encoded_len() <= conclave_audit::segment::MAX_PAYLOAD => {
-                file.extend_from_slice(&encode_frame(&step));
+        match decode_message::<Step>(payload) {
+            Some(chain_entry)
+                if chain_entry.encoded_len() <= conclave_audit::segment::MAX_PAYLOAD =>
+            {
+                file.extend_from_slice(&encode_frame(&chain_entry));
             }
             _ => file.extend_from_slice(payload),
         }
@@ -179,35 +189,35 @@ fn as_segment(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn audit_segments() -> Vec<Vec<u8>> {
-    let steps = STAGE.store.steps();
+    let chain_entries = FIXTURE.store.steps();
     let header = Header { number: 1, first_index: 0, domain: DOMAIN.0 };
-    let frames: Vec<u8> = steps.iter().flat_map(encode_frame).collect();
-    let encoded: Vec<Vec<u8>> = steps.iter().map(Message::encode_to_vec).collect();
+    let frames: Vec<u8> = chain_entries.iter().flat_map(encode_frame).collect();
+    let encoded: Vec<Vec<u8>> = chain_entries.iter().map(Message::encode_to_vec).collect();
     let numbers = [1_u64.to_be_bytes(), 0_u64.to_be_bytes()].concat();
     let payloads = with_lengths(encoded.iter().map(Vec::as_slice));
     vec![
-        chosen(0, &[encode_header(&header).as_slice(), &frames].concat()),
-        chosen(1, &[numbers, payloads].concat()),
+        with_selector(0, &[encode_header(&header).as_slice(), &frames].concat()),
+        with_selector(1, &[numbers, payloads].concat()),
     ]
 }
 
 /// The input holds the small files of a data directory, with length prefixes.
-fn node_folder(input: &[u8]) -> bool {
-    let folder = tempfile::tempdir_in(scratch_folder()).expect("a scratch folder");
-    let domain = folder.path().join("domains").join("07".repeat(16));
+fn data_directory(input: &[u8]) -> bool {
+    let dir = tempfile::tempdir_in(temp_dir()).expect("a scratch folder");
+    let domain = dir.path().join("domains").join("07".repeat(16));
     std::fs::create_dir_all(domain.join("shares")).expect("a folder can be made");
     let files = payloads(input);
     let paths =
-        [folder.path().join("enrolment"), domain.join("identity"), domain.join("shares").join("1")];
+        [dir.path().join("enrolment"), domain.join("identity"), domain.join("shares").join("1")];
     for (path, bytes) in paths.iter().zip(&files) {
         std::fs::write(path, bytes).expect("a file can be written");
     }
-    let first = conclave_server::fuzzing::folder(folder.path());
-    assert_eq!(first, conclave_server::fuzzing::folder(folder.path()), "a second start differs");
+    let first = conclave_server::fuzzing::folder(dir.path());
+    assert_eq!(first, conclave_server::fuzzing::folder(dir.path()), "a second start differs");
     first
 }
 
-fn node_folders() -> Vec<Vec<u8>> {
+fn data_directories() -> Vec<Vec<u8>> {
     let enrolment =
         seal::Enrolment { format: 1, private_key: enrolment(1).to_secret().expose().to_vec() };
     let identity = seal::NodeIdentity {

@@ -9,17 +9,17 @@ use conclave_crypto::{Key, SigningKey};
 use conclave_proto::{audit, v1};
 
 use crate::Target;
-use crate::input::{choose, chosen, message};
-use crate::stage::{DOMAIN, NOW_MS, audit_entry, entropy};
+use crate::fixture::{DOMAIN, NOW_MS, audit_entry, entropy};
+use crate::input::{decode_message, split_selector, with_selector};
 
 pub(super) const EXPORT_FILE: Target =
-    Target { name: "export_file", run: export_file, valid: export_files, brief: 3_000 };
+    Target { name: "export_file", run: export_file, valid: export_files, smoke_cases: 3_000 };
 
 pub(super) const CHECKPOINT_NOTE: Target =
-    Target { name: "checkpoint_note", run: checkpoint_note, valid: notes, brief: 9_000 };
+    Target { name: "checkpoint_note", run: checkpoint_note, valid: notes, smoke_cases: 9_000 };
 
 pub(super) const AUDIT_ENTRY: Target =
-    Target { name: "audit_entry", run: audit_entries, valid: valid_entries, brief: 36_000 };
+    Target { name: "audit_entry", run: audit_entries, valid: valid_entries, smoke_cases: 36_000 };
 
 const ORIGIN: &str = "conclave/test/eu";
 
@@ -57,11 +57,11 @@ fn export_files() -> Vec<Vec<u8>> {
 }
 
 fn valid_export() -> Vec<u8> {
-    static EXPORT: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(make_export);
+    static EXPORT: std::sync::LazyLock<Vec<u8>> = std::sync::LazyLock::new(build_export);
     EXPORT.clone()
 }
 
-fn make_export() -> Vec<u8> {
+fn build_export() -> Vec<u8> {
     let mut head = Head::genesis(&DOMAIN.0);
     let header = Header { audit_key: verifier_key(), domain: DOMAIN.0 };
     let mut export = Line::Header(header).encode();
@@ -78,8 +78,8 @@ fn make_export() -> Vec<u8> {
             sealed_sha256: [4; 32],
         };
         let hash = head.append(&data);
-        let step = Step { index, data, entry, salt, hash };
-        export.extend(Line::Step(Box::new(step)).encode());
+        let chain_entry = Step { index, data, entry, salt, hash };
+        export.extend(Line::Step(Box::new(chain_entry)).encode());
     }
     let origin: Origin = ORIGIN.parse().expect("an origin");
     let note = Checkpoint::of(origin, &head, NOW_MS).sign(&signing_key());
@@ -89,9 +89,9 @@ fn make_export() -> Vec<u8> {
 
 /// Parses signed notes, verifier keys, expectations and origins.
 fn checkpoint_note(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
+    let (selector, bytes) = split_selector(input);
     let Ok(text) = std::str::from_utf8(bytes) else { return false };
-    match which % 4 {
+    match selector % 4 {
         0 => {
             let Ok(checkpoint) = Checkpoint::verify(text, &verifier_key()) else { return false };
             assert!(checkpoint.sign(&signing_key()) == text, "one checkpoint, two notes");
@@ -126,33 +126,33 @@ fn notes() -> Vec<Vec<u8>> {
     let text = note.split("\n\n").next().unwrap_or_default();
     let expectation = Expectation { size: 12, hash: [0xab; 32] }.to_string();
     vec![
-        chosen(0, note.as_bytes()),
-        chosen(1, text.as_bytes()),
-        chosen(2, verifier_key().to_string().as_bytes()),
-        chosen(3, expectation.as_bytes()),
-        chosen(3, ORIGIN.as_bytes()),
+        with_selector(0, note.as_bytes()),
+        with_selector(1, text.as_bytes()),
+        with_selector(2, verifier_key().to_string().as_bytes()),
+        with_selector(3, expectation.as_bytes()),
+        with_selector(3, ORIGIN.as_bytes()),
     ]
 }
 
 /// Parses audit entries, canonical or not, and exported entries as sent by nodes.
 fn audit_entries(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    match which % 3 {
+    let (selector, bytes) = split_selector(input);
+    match selector % 3 {
         0 => {
             let Ok(entry) = decode_entry(bytes) else { return false };
             assert!(encode_entry(&entry) == bytes, "an entry has two encodings");
             true
         }
         1 => {
-            let Some(entry) = message::<audit::Entry>(bytes) else { return false };
+            let Some(entry) = decode_message::<audit::Entry>(bytes) else { return false };
             let Ok(entry) = new_entry(entry) else { return false };
             assert!(decode_entry(&encode_entry(&entry)).is_ok_and(|again| again == entry));
             true
         }
         _ => {
-            let Some(sent) = message::<v1::ExportedStep>(bytes) else { return false };
-            let Ok(step) = Step::try_from(&sent) else { return false };
-            let line = Line::Step(Box::new(step)).encode();
+            let Some(sent) = decode_message::<v1::ExportedStep>(bytes) else { return false };
+            let Ok(chain_entry) = Step::try_from(&sent) else { return false };
+            let line = Line::Step(Box::new(chain_entry)).encode();
             assert!(Line::parse(&line).is_ok(), "an accepted entry cannot be exported");
             true
         }
@@ -162,7 +162,7 @@ fn audit_entries(input: &[u8]) -> bool {
 fn valid_entries() -> Vec<Vec<u8>> {
     use prost::Message as _;
     let entry = encode_entry(&audit_entry());
-    let step = v1::ExportedStep {
+    let chain_entry = v1::ExportedStep {
         index: 3,
         time_ms: NOW_MS,
         writer: 1,
@@ -175,5 +175,9 @@ fn valid_entries() -> Vec<Vec<u8>> {
         hash: vec![3; 32],
         ..Default::default()
     };
-    vec![chosen(0, &entry), chosen(1, &entry), chosen(2, &step.encode_to_vec())]
+    vec![
+        with_selector(0, &entry),
+        with_selector(1, &entry),
+        with_selector(2, &chain_entry.encode_to_vec()),
+    ]
 }

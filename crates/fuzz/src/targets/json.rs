@@ -10,10 +10,10 @@ use serde::de::DeserializeOwned;
 
 use super::wire::is_request;
 use crate::Target;
-use crate::input::{choose, chosen};
+use crate::input::{split_selector, with_selector};
 
 pub(super) const JSON_REQUEST: Target =
-    Target { name: "json_request", run: json_request, valid: json_requests, brief: 24_000 };
+    Target { name: "json_request", run: json_request, valid: json_requests, smoke_cases: 24_000 };
 
 /// Parses a body like the server's AWS API.
 fn read<M: DeserializeOwned>(body: &[u8]) -> Option<M> {
@@ -22,7 +22,7 @@ fn read<M: DeserializeOwned>(body: &[u8]) -> Option<M> {
     json.end().ok().map(|()| message)
 }
 
-fn take<M: DeserializeOwned + Serialize + PartialEq>(body: &[u8]) -> bool
+fn accepts<M: DeserializeOwned + Serialize + PartialEq>(body: &[u8]) -> bool
 where
     Request: TryFrom<M, Error = Refusal>,
 {
@@ -39,9 +39,9 @@ macro_rules! requests {
         const BODIES: &[(&str, &str)] = &[$((stringify!($request), $body)),*];
 
         fn json_request(input: &[u8]) -> bool {
-            const TAKE: &[fn(&[u8]) -> bool] = &[$(take::<v1::$request>),*];
-            let (which, body) = choose(input);
-            TAKE[usize::from(which) % TAKE.len()](body)
+            const PARSERS: &[fn(&[u8]) -> bool] = &[$(accepts::<v1::$request>),*];
+            let (selector, body) = split_selector(input);
+            PARSERS[usize::from(selector) % PARSERS.len()](body)
         }
     };
 }
@@ -113,7 +113,7 @@ requests! {
 fn json_requests() -> Vec<Vec<u8>> {
     let ciphertext = STANDARD.encode(super::share::ciphertext_of(&[("purpose", "test")]));
     let bodies = BODIES.iter().map(|(_, body)| body.replace("CIPHERTEXT", &ciphertext));
-    bodies.zip(0_u8..).map(|(body, which)| chosen(which, body.as_bytes())).collect()
+    bodies.zip(0_u8..).map(|(body, selector)| with_selector(selector, body.as_bytes())).collect()
 }
 
 /// The operations come from the compatibility table, which is tested against real nodes.

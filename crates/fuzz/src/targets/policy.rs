@@ -3,10 +3,10 @@
 use conclave_policy::{Policy, Question};
 
 use crate::Target;
-use crate::stage::ACCOUNT;
+use crate::fixture::ACCOUNT;
 
 pub(super) const KEY_POLICY: Target =
-    Target { name: "key_policy", run: key_policy, valid: policies, brief: 18_000 };
+    Target { name: "key_policy", run: key_policy, valid: policies, smoke_cases: 18_000 };
 
 /// A policy with every type of element and condition value.
 pub(super) const DOCUMENT: &str = r#"{
@@ -33,8 +33,8 @@ fn key_policy(input: &[u8]) -> bool {
             let _ = policy.check_account(ACCOUNT);
             let (principal, action) = ("ada", "kms:PutKeyPolicy");
             let resource = "arn:aws:kms:eu:000000000001:key/12345678-1234-4234-9234-123456789012";
-            let asked = Question { account: ACCOUNT, principal, action, resource };
-            let _ = policy.allows_surely(&asked);
+            let request = Question { account: ACCOUNT, principal, action, resource };
+            let _ = policy.allows_surely(&request);
             true
         }
         Err(error) => {

@@ -12,21 +12,25 @@ use conclave_store::{
 use prost::Message;
 
 use crate::Target;
-use crate::input::{choose, chosen, message};
-use crate::stage::{DOMAIN, NOW_MS, STAGE, audit_entry, entropy};
+use crate::fixture::{DOMAIN, FIXTURE, NOW_MS, audit_entry, entropy};
+use crate::input::{decode_message, split_selector, with_selector};
 
-pub(super) const STORE_COMMAND: Target =
-    Target { name: "store_command", run: store_command, valid: store_commands, brief: 18_000 };
+pub(super) const STORE_COMMAND: Target = Target {
+    name: "store_command",
+    run: store_command,
+    valid: store_commands,
+    smoke_cases: 18_000,
+};
 
 pub(super) const RAFT_ENTRY: Target =
-    Target { name: "raft_entry", run: raft_entry, valid: entries, brief: 36_000 };
+    Target { name: "raft_entry", run: raft_entry, valid: entries, smoke_cases: 36_000 };
 
 pub(super) const LOG_RECORD: Target =
-    Target { name: "log_record", run: log_record, valid: log_records, brief: 36_000 };
+    Target { name: "log_record", run: log_record, valid: log_records, smoke_cases: 36_000 };
 
 /// Applies a command twice. Applying must agree with `check_command` and leave a valid state.
 fn store_command(input: &[u8]) -> bool {
-    let Some(command) = message::<store::Command>(input) else { return false };
+    let Some(command) = decode_message::<store::Command>(input) else { return false };
     let mut store = MemoryStore::new(DOMAIN.0);
     let allowed = check_command(&command);
     for _ in 0..2 {
@@ -43,7 +47,7 @@ fn store_command(input: &[u8]) -> bool {
 pub(super) fn batch() -> store::Command {
     let (key, grant) = (RecordId::new(Kind::Key, [3; 16]), RecordId::new(Kind::Grant, [4; 16]));
     let grants = Family::new(key, Kind::Grant);
-    let sealed = STAGE.founding.keyring.seal_entry(&audit_entry(), &mut entropy());
+    let encrypted = FIXTURE.init.keyring.seal_entry(&audit_entry(), &mut entropy());
     let mut batch = BatchBuilder::new();
     // Creates, updates and deletes a grant, under guards of all three types.
     for sequence in 1..=3 {
@@ -59,7 +63,7 @@ pub(super) fn batch() -> store::Command {
             touches: vec![Touch { record: grant, operation: 7 }],
             token: Some([sequence as u8; 32]),
             answer: vec![2; 60],
-            ..TxnBody::new(NOW_MS, sealed.clone())
+            ..TxnBody::new(NOW_MS, encrypted.clone())
         };
         let _ = batch.push(TxnId { writer: 1, sequence }, &body);
     }
@@ -72,9 +76,9 @@ fn command(op: store::command::Op) -> store::Command {
 
 fn store_commands() -> Vec<Vec<u8>> {
     use store::command::Op;
-    let sealed = STAGE.founding.keyring.seal_entry(&audit_entry(), &mut entropy());
-    let records = STAGE.founding.writes.iter().filter(|it| it.record.kind() == Kind::Members);
-    let change = member_change(&records.cloned().collect::<Vec<_>>(), sealed);
+    let encrypted = FIXTURE.init.keyring.seal_entry(&audit_entry(), &mut entropy());
+    let records = FIXTURE.init.writes.iter().filter(|it| it.record.kind() == Kind::Members);
+    let change = member_change(&records.cloned().collect::<Vec<_>>(), encrypted);
     let register = store::RegisterWriter { raft_id: 2, nonce: vec![5; 16] };
     let mut commands = vec![
         batch(),
@@ -138,26 +142,29 @@ pub(super) fn snapshot_meta(meta: &raft::SnapshotMeta) -> bool {
 /// reach the parsers behind the checksum. Higher selectors parse the raw payload of a batch.
 fn log_record(input: &[u8]) -> bool {
     use conclave_replica::fuzzing::{log_payload, log_record};
-    let (which, bytes) = choose(input);
-    match which % 16 {
+    let (selector, bytes) = split_selector(input);
+    match selector % 16 {
         kind @ ..8 => log_record(kind, bytes),
         _ => log_payload(Bytes::copy_from_slice(bytes)),
     }
 }
 
 fn log_records() -> Vec<Vec<u8>> {
-    let mut records: Vec<_> = entries().iter().map(|entry| chosen(1, entry)).collect();
+    let mut records: Vec<_> = entries().iter().map(|entry| with_selector(1, entry)).collect();
     let log_id = raft::LogId { term: 3, leader: 1, index: 9 }.encode_to_vec();
     let length = log_id.len() as u8;
     let message = |tag| [&[tag, length], log_id.as_slice()].concat();
     for kind in [2, 3, 5] {
-        records.push(chosen(kind, &message(0x0a)));
+        records.push(with_selector(kind, &message(0x0a)));
     }
-    records.push(chosen(4, &raft::Vote { term: 3, leader: 1, committed: true }.encode_to_vec()));
+    records.push(with_selector(
+        4,
+        &raft::Vote { term: 3, leader: 1, committed: true }.encode_to_vec(),
+    ));
     // The first record of a segment: purged, first, last, committed, history.
     let history = [&[0x32, 32], [7; 32].as_slice()].concat();
     let opening = [message(0x0a), vec![0x10, 10], message(0x1a), message(0x2a), history].concat();
-    records.push(chosen(6, &opening));
-    records.push(chosen(7, &[7; 32]));
+    records.push(with_selector(6, &opening));
+    records.push(with_selector(7, &[7; 32]));
     records
 }

@@ -14,32 +14,42 @@ use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 use prost::Message;
 
 use crate::Target;
-use crate::input::{choose, chosen, message};
-use crate::stage::{ACCOUNT, DOMAIN, ME, NOW_MS, STAGE, audit_entry, caller, enrolment, entropy};
+use crate::fixture::{
+    ACCOUNT, DOMAIN, FIXTURE, ME, NOW_MS, audit_entry, caller, enrolment, entropy,
+};
+use crate::input::{decode_message, split_selector, with_selector};
 
-pub(super) const SEALED_RECORD: Target =
-    Target { name: "sealed_record", run: sealed_record, valid: sealed_records, brief: 4_000 };
+pub(super) const ENCRYPTED_RECORD: Target = Target {
+    name: "encrypted_record",
+    run: encrypted_record,
+    valid: encrypted_records,
+    smoke_cases: 4_000,
+};
 
-pub(super) const PUBLIC_RECORD: Target =
-    Target { name: "public_record", run: public_record, valid: public_records, brief: 12_000 };
+pub(super) const PUBLIC_RECORD: Target = Target {
+    name: "public_record",
+    run: public_record,
+    valid: public_records,
+    smoke_cases: 12_000,
+};
 
 const KEY_ID: [u8; 16] = [0x42; 16];
 
 /// Decrypts arbitrary ciphertexts, and runs requests against correctly encrypted arbitrary
 /// plaintexts.
-fn sealed_record(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    let keyring = &STAGE.founding.keyring;
+fn encrypted_record(input: &[u8]) -> bool {
+    let (selector, bytes) = split_selector(input);
+    let keyring = &FIXTURE.init.keyring;
     let record = RecordId::new(Kind::Key, KEY_ID);
-    match which % 6 {
+    match selector % 6 {
         0 => keyring.open_record(&record, bytes).is_ok(),
         1 => keyring.open_answer(&[1; 32], bytes).is_ok(),
         2 => {
-            let Some(sealed) = message::<SealedEntry>(bytes) else { return false };
-            keyring.open_entry(&sealed).is_ok()
+            let Some(encrypted) = decode_message::<SealedEntry>(bytes) else { return false };
+            keyring.open_entry(&encrypted).is_ok()
         }
         3 => {
-            let mut store = STAGE.store.clone();
+            let mut store = FIXTURE.store.clone();
             let blob = keyring.seal_record(&record, bytes, &mut entropy());
             store.write(vec![Write::put(record, blob)]);
             let key = super::text::key_id(&KEY_ID);
@@ -52,31 +62,31 @@ fn sealed_record(input: &[u8]) -> bool {
                 }
                 .try_into(),
             ] {
-                judge(&store, "ada", &request.expect("a request"));
+                decide_and_commit(&store, "ada", &request.expect("a request"));
             }
             let encrypt =
                 v1::EncryptRequest { key_id: key, plaintext: vec![1], ..Default::default() };
-            judge(&store, "uma", &encrypt.try_into().expect("a request"))
+            decide_and_commit(&store, "uma", &encrypt.try_into().expect("a request"))
         }
         4 => {
-            let mut store = STAGE.store.clone();
+            let mut store = FIXTURE.store.clone();
             let principal = keyring.name_id(Kind::Principal, ACCOUNT, "eve");
             let blob = keyring.seal_record(&principal, bytes, &mut entropy());
             store.write(vec![Write::put(principal, blob)]);
             let random =
                 v1::GenerateRandomRequest { number_of_bytes: Some(16), ..Default::default() };
-            judge(&store, "eve", &random.try_into().expect("a request"))
+            decide_and_commit(&store, "eve", &random.try_into().expect("a request"))
         }
         _ => {
             let caller = caller("ada");
             let token = keyring.token("ada", caller.request_id.as_str());
-            let Ok(answer) = keyring.seal_answer(&token, bytes, &mut entropy()) else {
+            let Ok(response) = keyring.seal_answer(&token, bytes, &mut entropy()) else {
                 return false;
             };
             let create = v1::CreateKeyRequest::default().try_into().expect("a request");
             let (cache, mut entropy) = (Cache::new(), entropy());
-            let ctx = ctx(&STAGE.store, &cache, &mut entropy, &caller);
-            replay(&ctx, &create, &answer).is_ok_and(|reply| reply.is_ok())
+            let ctx = ctx(&FIXTURE.store, &cache, &mut entropy, &caller);
+            replay(&ctx, &create, &response).is_ok_and(|reply| reply.is_ok())
         }
     }
 }
@@ -89,20 +99,20 @@ fn ctx<'a>(
 ) -> Ctx<'a> {
     Ctx {
         view,
-        keyring: &STAGE.founding.keyring,
+        keyring: &FIXTURE.init.keyring,
         cache,
         entropy,
         now_ms: NOW_MS,
         node: "n1",
         region: "eu",
-        domain: &STAGE.domain,
+        domain: &FIXTURE.domain,
         keys_max: 1_000,
         caller,
     }
 }
 
 /// Decides a request and asserts that the txn commits. Returns whether the request succeeded.
-fn judge(store: &MemoryStore, principal: &str, request: &Request) -> bool {
+fn decide_and_commit(store: &MemoryStore, principal: &str, request: &Request) -> bool {
     let (cache, mut entropy, caller) = (Cache::new(), entropy(), caller(principal));
     let plan = decide_whole(&mut ctx(store, &cache, &mut entropy, &caller), request);
     let Ok(plan) = plan else { return false };
@@ -111,8 +121,8 @@ fn judge(store: &MemoryStore, principal: &str, request: &Request) -> bool {
     plan.reply.is_ok()
 }
 
-fn sealed_records() -> Vec<Vec<u8>> {
-    let keyring = &STAGE.founding.keyring;
+fn encrypted_records() -> Vec<Vec<u8>> {
+    let keyring = &FIXTURE.init.keyring;
     let id = RecordId::new(Kind::Key, KEY_ID);
     let key = record::Key {
         id: KEY_ID.to_vec(),
@@ -138,28 +148,28 @@ fn sealed_records() -> Vec<Vec<u8>> {
         roles: vec![record::Role::KeyUser.into()],
         created_ms: NOW_MS,
     };
-    let answer = keyring.seal_answer(&[1; 32], b"answer", &mut entropy());
+    let response = keyring.seal_answer(&[1; 32], b"answer", &mut entropy());
     let entry = keyring.seal_entry(&audit_entry(), &mut entropy());
     let create: Request = v1::CreateKeyRequest::default().try_into().expect("a request");
-    let (cache, mut drawn, asking) = (Cache::new(), entropy(), caller("ada"));
-    let plan = decide_whole(&mut ctx(&STAGE.store, &cache, &mut drawn, &asking), &create);
-    let token = keyring.token("ada", asking.request_id.as_str());
-    let kept = plan.ok().and_then(|plan| keyring.open_answer(&token, &plan.body.answer).ok());
+    let (cache, mut rng, requester) = (Cache::new(), entropy(), caller("ada"));
+    let plan = decide_whole(&mut ctx(&FIXTURE.store, &cache, &mut rng, &requester), &create);
+    let token = keyring.token("ada", requester.request_id.as_str());
+    let stored = plan.ok().and_then(|plan| keyring.open_answer(&token, &plan.body.answer).ok());
     vec![
-        chosen(0, &keyring.seal_record(&id, &key.encode_to_vec(), &mut entropy())),
-        chosen(1, &answer.unwrap_or_default()),
-        chosen(2, &entry.encode_to_vec()),
-        chosen(3, &key.encode_to_vec()),
-        chosen(4, &principal.encode_to_vec()),
-        chosen(5, kept.as_ref().map(Secret::expose).unwrap_or_default()),
+        with_selector(0, &keyring.seal_record(&id, &key.encode_to_vec(), &mut entropy())),
+        with_selector(1, &response.unwrap_or_default()),
+        with_selector(2, &entry.encode_to_vec()),
+        with_selector(3, &key.encode_to_vec()),
+        with_selector(4, &principal.encode_to_vec()),
+        with_selector(5, stored.as_ref().map(Secret::expose).unwrap_or_default()),
     ]
 }
 
 /// Parses public records, and shares as stored on disk or sent to members.
 fn public_record(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
+    let (selector, bytes) = split_selector(input);
     let _ = aead::open(&conclave_crypto::Key::generate(&mut entropy()), b"", bytes);
-    match which % 7 {
+    match selector % 7 {
         0 => {
             let Ok(epochs) = ShareEpochs::parse(bytes) else { return false };
             assert_eq!(ShareEpochs::parse(&epochs.encode()).as_ref(), Ok(&epochs));
@@ -178,15 +188,15 @@ fn public_record(input: &[u8]) -> bool {
         3 => opened_delivery(bytes).is_some(),
         4 => {
             let Ok(entry) = decode_entry(bytes) else { return false };
-            let keyring = &STAGE.founding.keyring;
-            let sealed = keyring.seal_entry(&entry, &mut entropy());
-            assert_eq!(keyring.open_entry(&sealed).map(|opened| opened.entry), Ok(entry));
+            let keyring = &FIXTURE.init.keyring;
+            let encrypted = keyring.seal_entry(&entry, &mut entropy());
+            assert_eq!(keyring.open_entry(&encrypted).map(|opened| opened.entry), Ok(entry));
             true
         }
         // Opens a keyring after replacing a record that the keyring depends on.
         kind => {
             let kind = if kind == 5 { Kind::DomainKeys } else { Kind::Domain };
-            let mut store = STAGE.store.clone();
+            let mut store = FIXTURE.store.clone();
             store.write(vec![Write::put(RecordId::singleton(kind), bytes.to_vec())]);
             let root = conclave_crypto::Key::generate(&mut entropy());
             Keyring::open(&root, &store).is_ok()
@@ -196,18 +206,18 @@ fn public_record(input: &[u8]) -> bool {
 
 /// The encrypted share dealt to the fixture's first node, as sent over the wire.
 fn delivered() -> Vec<u8> {
-    let founding = &STAGE.founding;
-    let delivery = founding.deliveries.iter().find(|delivery| delivery.to == ME);
-    delivery.map(|delivery| delivery.to_request(&founding.plan()).encrypted).unwrap_or_default()
+    let init = &FIXTURE.init;
+    let delivery = init.deliveries.iter().find(|delivery| delivery.to == ME);
+    delivery.map(|delivery| delivery.to_request(&init.plan()).encrypted).unwrap_or_default()
 }
 
 fn opened_delivery(bytes: &[u8]) -> Option<DealtShare> {
-    open_delivery(&enrolment(ME.0), DOMAIN, &STAGE.founding.plan(), ME, bytes).ok()
+    open_delivery(&enrolment(ME.0), DOMAIN, &FIXTURE.init.plan(), ME, bytes).ok()
 }
 
 /// The share of the fixture's first node, as stored on disk.
 pub(super) fn stored_share() -> Option<StoredShare> {
-    stored(&opened_delivery(&delivered())?, STAGE.founding.plan())
+    stored(&opened_delivery(&delivered())?, FIXTURE.init.plan())
 }
 
 /// Wraps a share under the operator key for storage.
@@ -221,16 +231,16 @@ pub(super) fn stored(own: &DealtShare, plan: Plan) -> Option<StoredShare> {
 
 fn public_records() -> Vec<Vec<u8>> {
     let blob = |kind| {
-        let blob = STAGE.store.blob(&RecordId::singleton(kind)).ok().flatten();
+        let blob = FIXTURE.store.blob(&RecordId::singleton(kind)).ok().flatten();
         blob.map(|blob| blob.to_vec()).unwrap_or_default()
     };
     vec![
-        chosen(0, &blob(Kind::ShareEpoch)),
-        chosen(1, &blob(Kind::OperatorKey)),
-        chosen(2, &stored_share().map(|stored| stored.encode()).unwrap_or_default()),
-        chosen(3, &delivered()),
-        chosen(4, &conclave_audit::encode_entry(&audit_entry())),
-        chosen(5, &blob(Kind::DomainKeys)),
-        chosen(6, &blob(Kind::Domain)),
+        with_selector(0, &blob(Kind::ShareEpoch)),
+        with_selector(1, &blob(Kind::OperatorKey)),
+        with_selector(2, &stored_share().map(|stored| stored.encode()).unwrap_or_default()),
+        with_selector(3, &delivered()),
+        with_selector(4, &conclave_audit::encode_entry(&audit_entry())),
+        with_selector(5, &blob(Kind::DomainKeys)),
+        with_selector(6, &blob(Kind::Domain)),
     ]
 }

@@ -9,21 +9,25 @@ use conclave_kms::fields::EncryptionContext;
 use conclave_seal::operator_share::OperatorShare;
 
 use crate::Target;
-use crate::input::{choose, chosen};
-use crate::stage::{STAGE, entropy};
+use crate::fixture::{FIXTURE, entropy};
+use crate::input::{split_selector, with_selector};
 
-pub(super) const OPERATOR_SHARE: Target =
-    Target { name: "operator_share", run: operator_share, valid: operator_shares, brief: 18_000 };
+pub(super) const OPERATOR_SHARE: Target = Target {
+    name: "operator_share",
+    run: operator_share,
+    valid: operator_shares,
+    smoke_cases: 18_000,
+};
 
 pub(super) const CIPHERTEXT: Target =
-    Target { name: "ciphertext", run: ciphertext, valid: ciphertexts, brief: 18_000 };
+    Target { name: "ciphertext", run: ciphertext, valid: ciphertexts, smoke_cases: 18_000 };
 
 const PREFIX: &str = "conclave-operator-share-1:";
 
 /// The input is the text of a share, or a binary body that gets the prefix and a valid checksum.
 fn operator_share(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    let text = match which % 2 {
+    let (selector, bytes) = split_selector(input);
+    let text = match selector % 2 {
         0 => String::from_utf8_lossy(bytes).into_owned(),
         _ => {
             let covered = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));
@@ -49,10 +53,10 @@ fn operator_share(input: &[u8]) -> bool {
 }
 
 fn operator_shares() -> Vec<Vec<u8>> {
-    let text = STAGE.founding.operator_shares[0].expose();
+    let text = FIXTURE.init.operator_shares[0].expose();
     let body = text.strip_prefix(PREFIX).and_then(|rest| rest.split(':').next());
     let body = body.and_then(|body| URL_SAFE_NO_PAD.decode(body).ok()).unwrap_or_default();
-    vec![chosen(0, text.as_bytes()), chosen(1, &body)]
+    vec![with_selector(0, text.as_bytes()), with_selector(1, &body)]
 }
 
 fn key() -> Key {

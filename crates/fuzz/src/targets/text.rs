@@ -10,16 +10,16 @@ use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
 use crate::Target;
-use crate::input::{choose, chosen};
+use crate::input::{split_selector, with_selector};
 
 pub(super) const CONFIG_TOML: Target =
-    Target { name: "config_toml", run: config_toml, valid: configs, brief: 9_000 };
+    Target { name: "config_toml", run: config_toml, valid: configs, smoke_cases: 9_000 };
 
 pub(super) const CERTIFICATE: Target =
-    Target { name: "certificate", run: certificate, valid: certificates, brief: 12_000 };
+    Target { name: "certificate", run: certificate, valid: certificates, smoke_cases: 12_000 };
 
 pub(super) const NAMES_AND_ADDRESSES: Target =
-    Target { name: "names_and_addresses", run: names, valid: valid_names, brief: 36_000 };
+    Target { name: "names_and_addresses", run: names, valid: valid_names, smoke_cases: 36_000 };
 
 fn config_toml(input: &[u8]) -> bool {
     std::str::from_utf8(input).is_ok_and(conclave_server::fuzzing::config)
@@ -47,8 +47,8 @@ const CLIENT: &[u8] = include_bytes!("../../certificates/alice.pem");
 
 /// Parses a certificate as an identity, for display, and as TLS material.
 fn certificate(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    match which % 4 {
+    let (selector, bytes) = split_selector(input);
+    match selector % 4 {
         0 => {
             let Ok(identity) = Identity::from_der(&CertificateDer::from(bytes)) else {
                 return false;
@@ -79,42 +79,42 @@ fn now() -> SystemTime {
 fn certificates() -> Vec<Vec<u8>> {
     let der = |pem: &[u8]| CertificateDer::from_pem_slice(pem).expect("a certificate").to_vec();
     vec![
-        chosen(0, &der(NODE)),
-        chosen(0, &der(CLIENT)),
-        chosen(1, NODE),
-        chosen(2, NODE),
-        chosen(3, CA),
+        with_selector(0, &der(NODE)),
+        with_selector(0, &der(CLIENT)),
+        with_selector(1, NODE),
+        with_selector(2, NODE),
+        with_selector(3, CA),
     ]
 }
 
 /// Runs all name and address parsers on the input. Accepted values must survive a round trip.
 fn names(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
-    let mut taken = conclave_server::fuzzing::host_port(text) | KeyRef::parse(text).is_ok();
+    let mut accepted = conclave_server::fuzzing::host_port(text) | KeyRef::parse(text).is_ok();
     if let Ok(endpoint) = text.parse::<Endpoint>() {
         assert_eq!(endpoint.to_string().parse::<Endpoint>(), Ok(endpoint.clone()));
         assert!(!endpoint.host().is_empty() && endpoint.port() > 0);
-        taken = true;
+        accepted = true;
     }
     if let Ok(name) = text.parse::<NodeName>() {
         assert_eq!(name.to_string(), text);
-        taken = true;
+        accepted = true;
     }
     if let Ok(name) = text.parse::<ClusterName>() {
         assert_eq!(name.to_string(), text);
-        taken = true;
+        accepted = true;
     }
     if text.parse::<conclave_pki::PrincipalName>().is_ok() {
         assert!(PrincipalName::parse(text).is_ok(), "a certificate's name that no record can have");
-        taken = true;
+        accepted = true;
     }
     if let Ok(revision) = text.parse::<Revision>() {
         assert_eq!(revision.to_string().parse::<Revision>(), Ok(revision));
-        taken = true;
+        accepted = true;
     }
     if let Ok(id) = text.parse::<RequestId>() {
         assert!(conclave_kms::fields::RequestId::parse(&id.to_string()).is_ok());
-        taken = true;
+        accepted = true;
     }
     if let Ok(alias) = AliasName::parse(text) {
         assert!(KeyRef::parse(alias.as_str()).is_ok());
@@ -122,7 +122,7 @@ fn names(input: &[u8]) -> bool {
     if let Some(id) = KeyId::parse(text) {
         assert_eq!(KeyId::parse(&id.to_string()), Some(id));
     }
-    taken
+    accepted
 }
 
 /// Formats a key id as in requests.

@@ -16,28 +16,32 @@ use prost::Message;
 
 use super::records::{stored, stored_share};
 use crate::Target;
-use crate::input::{choose, chosen, message};
-use crate::stage::{DOMAIN, ME, NOW_MS, STAGE, enrolment, entropy};
+use crate::fixture::{DOMAIN, FIXTURE, ME, NOW_MS, enrolment, entropy};
+use crate::input::{decode_message, split_selector, with_selector};
 
 /// The start key of the node that receives operator shares.
 static START_KEY: LazyLock<HpkePrivateKey> =
     LazyLock::new(|| HpkePrivateKey::generate(&mut SeededEntropy::from_number(7)));
 
 pub(super) const KMS_REQUEST: Target =
-    Target { name: "kms_request", run: kms_request, valid: kms_requests, brief: 36_000 };
+    Target { name: "kms_request", run: kms_request, valid: kms_requests, smoke_cases: 36_000 };
 
 pub(super) const CLUSTER_REQUEST: Target = Target {
     name: "cluster_request",
     run: cluster_request,
     valid: cluster_requests,
-    brief: 36_000,
+    smoke_cases: 36_000,
 };
 
 pub(super) const PEER_REQUEST: Target =
-    Target { name: "peer_request", run: peer_request, valid: peer_requests, brief: 18_000 };
+    Target { name: "peer_request", run: peer_request, valid: peer_requests, smoke_cases: 18_000 };
 
-pub(super) const PEER_ANSWER: Target =
-    Target { name: "peer_answer", run: peer_answer, valid: peer_answers, brief: 18_000 };
+pub(super) const PEER_RESPONSE: Target = Target {
+    name: "peer_response",
+    run: peer_response,
+    valid: peer_responses,
+    smoke_cases: 18_000,
+};
 
 /// Whether a message from the gRPC API or the AWS API is a valid request. Refusals must be short.
 pub(super) fn is_request<M>(message: M) -> bool
@@ -58,25 +62,25 @@ where
 
 /// Parses a message of the gRPC API into a checked request.
 fn kms_request(input: &[u8]) -> bool {
-    fn take<M: Message + Default + PartialEq>(bytes: &[u8]) -> bool
+    fn accepts<M: Message + Default + PartialEq>(bytes: &[u8]) -> bool
     where
         Request: TryFrom<M, Error = Refusal>,
     {
-        let Some(sent) = message::<M>(bytes) else { return false };
+        let Some(sent) = decode_message::<M>(bytes) else { return false };
         is_request(sent)
     }
     macro_rules! by_operation {
         ($($name:ident $method:ident $request:ident $response:ident;)*) => {
-            &[$(take::<v1::$request>),*]
+            &[$(accepts::<v1::$request>),*]
         };
     }
-    let takers: &[fn(&[u8]) -> bool] = conclave_proto::operations!(by_operation);
-    let (which, bytes) = choose(input);
-    takers[usize::from(which) % takers.len()](bytes)
+    let parsers: &[fn(&[u8]) -> bool] = conclave_proto::operations!(by_operation);
+    let (selector, bytes) = split_selector(input);
+    parsers[usize::from(selector) % parsers.len()](bytes)
 }
 
 /// Encodes a request as an input of [`kms_request`].
-fn asking(operation: &str, request: &impl Message) -> Vec<u8> {
+fn kms_input(operation: &str, request: &impl Message) -> Vec<u8> {
     macro_rules! names {
         ($($name:ident $method:ident $request:ident $response:ident;)*) => {
             &[$(stringify!($name)),*]
@@ -84,7 +88,10 @@ fn asking(operation: &str, request: &impl Message) -> Vec<u8> {
     }
     let names: &[&str] = conclave_proto::operations!(names);
     let number = names.iter().position(|name| *name == operation).expect("an operation's name");
-    chosen(u8::try_from(number).expect("fewer than 256 operations"), &request.encode_to_vec())
+    with_selector(
+        u8::try_from(number).expect("fewer than 256 operations"),
+        &request.encode_to_vec(),
+    )
 }
 
 fn kms_requests() -> Vec<Vec<u8>> {
@@ -179,48 +186,48 @@ fn kms_requests() -> Vec<Vec<u8>> {
     let random = v1::GenerateRandomRequest { number_of_bytes: Some(32), ..Default::default() };
     let principal = v1::CreatePrincipalRequest { name: "bob".to_owned(), roles };
     vec![
-        asking("PutKeyPolicy", &policy),
-        asking("CreateGrant", &grant),
-        asking("RetireGrant", &retire),
-        asking("UpdateAlias", &alias),
-        asking("TagResource", &tag),
-        asking("UntagResource", &untag),
-        asking("ListResourceTags", &tags_page),
-        asking("CreateKey", &create),
-        asking("DescribeKey", &describe),
-        asking("ListKeys", &list),
-        asking("ScheduleKeyDeletion", &deletion),
-        asking("Encrypt", &encrypt),
-        asking("Decrypt", &decrypt),
-        asking("ReEncrypt", &again),
-        asking("GenerateDataKey", &data_key),
-        asking("GenerateRandom", &random),
-        asking("Sign", &sign),
-        asking("VerifyMac", &mac),
-        asking("CreatePrincipal", &principal),
+        kms_input("PutKeyPolicy", &policy),
+        kms_input("CreateGrant", &grant),
+        kms_input("RetireGrant", &retire),
+        kms_input("UpdateAlias", &alias),
+        kms_input("TagResource", &tag),
+        kms_input("UntagResource", &untag),
+        kms_input("ListResourceTags", &tags_page),
+        kms_input("CreateKey", &create),
+        kms_input("DescribeKey", &describe),
+        kms_input("ListKeys", &list),
+        kms_input("ScheduleKeyDeletion", &deletion),
+        kms_input("Encrypt", &encrypt),
+        kms_input("Decrypt", &decrypt),
+        kms_input("ReEncrypt", &again),
+        kms_input("GenerateDataKey", &data_key),
+        kms_input("GenerateRandom", &random),
+        kms_input("Sign", &sign),
+        kms_input("VerifyMac", &mac),
+        kms_input("CreatePrincipal", &principal),
     ]
 }
 
 /// Parses ceremony requests, audit filters and the headers common to all calls.
 fn cluster_request(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    match which % 5 {
+    let (selector, bytes) = split_selector(input);
+    match selector % 5 {
         0 => {
-            let Some(sent) = message::<v1::InitPlan>(bytes) else { return false };
+            let Some(sent) = decode_message::<v1::InitPlan>(bytes) else { return false };
             let split = OperatorSplit::new(sent.threshold, sent.shares);
             assert!(split.is_err() || (1..=16).contains(&sent.shares));
             split.is_ok() && conclave_server::fuzzing::nodes(&sent.members, 9)
         }
         1 => {
-            let Some(sent) = message::<v1::AddNodesRequest>(bytes) else { return false };
-            let taken = conclave_server::fuzzing::nodes(&sent.nodes, 8);
-            assert!(!taken || (1..=8).contains(&sent.nodes.len()));
-            taken
+            let Some(sent) = decode_message::<v1::AddNodesRequest>(bytes) else { return false };
+            let accepted = conclave_server::fuzzing::nodes(&sent.nodes, 8);
+            assert!(!accepted || (1..=8).contains(&sent.nodes.len()));
+            accepted
         }
         2 => {
-            let Some(sent) = message::<v1::UnsealRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<v1::UnsealRequest>(bytes) else { return false };
             let mut seal = NodeSeal::new(DOMAIN, ME, "n1".to_owned(), []);
-            let record = STAGE.store.blob(&RecordId::singleton(Kind::OperatorKey));
+            let record = FIXTURE.store.blob(&RecordId::singleton(Kind::OperatorKey));
             let record =
                 record.ok().flatten().and_then(|blob| OperatorKeyRecord::parse(&blob).ok());
             seal.operator_key_changed(record.expect("the fixture has an operator key"));
@@ -233,15 +240,15 @@ fn cluster_request(input: &[u8]) -> bool {
             shares.fold(false, |any, share| any | seal.operator_share(share, NOW_MS).is_ok())
         }
         3 => {
-            let Some(sent) = message::<v1::ListAuditRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<v1::ListAuditRequest>(bytes) else { return false };
             conclave_server::fuzzing::audit_filter(&sent)
         }
         _ => {
             let at = bytes.iter().position(|byte| *byte == b'\n').unwrap_or(bytes.len());
             let (id, age) = bytes.split_at(at);
             let age = age.get(1..).unwrap_or_default();
-            let taken = conclave_server::fuzzing::call_headers(id, age);
-            taken && RequestId::parse(&String::from_utf8_lossy(id)).is_ok()
+            let accepted = conclave_server::fuzzing::call_headers(id, age);
+            accepted && RequestId::parse(&String::from_utf8_lossy(id)).is_ok()
         }
     }
 }
@@ -261,7 +268,7 @@ fn cluster_requests() -> Vec<Vec<u8>> {
         principal: "operator".to_owned(),
     };
     let shares: Vec<_> =
-        STAGE.founding.operator_shares.iter().map(OperatorShareText::expose).collect();
+        FIXTURE.init.operator_shares.iter().map(OperatorShareText::expose).collect();
     let (shares, entropy) = (shares.join(SHARE_SEPARATOR), &mut SeededEntropy::from_number(8));
     let (encrypted, _) =
         encrypt_request(Method::Unseal, shares.as_bytes(), &START_KEY.public(), entropy)
@@ -273,27 +280,29 @@ fn cluster_requests() -> Vec<Vec<u8>> {
         ..Default::default()
     };
     vec![
-        chosen(0, &init.encode_to_vec()),
-        chosen(
+        with_selector(0, &init.encode_to_vec()),
+        with_selector(
             1,
             &v1::AddNodesRequest { nodes: init.members, ..Default::default() }.encode_to_vec(),
         ),
-        chosen(2, &v1::UnsealRequest { encrypted }.encode_to_vec()),
-        chosen(3, &list.encode_to_vec()),
-        chosen(4, b"0c0ffee0-1234-4234-9234-123456789012\n1500"),
+        with_selector(2, &v1::UnsealRequest { encrypted }.encode_to_vec()),
+        with_selector(3, &list.encode_to_vec()),
+        with_selector(4, b"0c0ffee0-1234-4234-9234-123456789012\n1500"),
     ]
 }
 
 /// Parses a request from a peer.
 fn peer_request(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    match which % 6 {
+    let (selector, bytes) = split_selector(input);
+    match selector % 6 {
         0 => {
-            let Some(sent) = message::<raft::AppendEntriesRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<raft::AppendEntriesRequest>(bytes) else {
+                return false;
+            };
             conclave_replica::fuzzing::append_entries(sent)
         }
         1 => {
-            let Some(sent) = message::<peer::ProposeRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<peer::ProposeRequest>(bytes) else { return false };
             use peer::propose_request::Op;
             let op = sent.op.map(|op| match op {
                 Op::Batch(batch) => store::command::Op::Batch(batch),
@@ -304,11 +313,13 @@ fn peer_request(input: &[u8]) -> bool {
             check_command(&store::Command { feature_level, time_ms: 0, op }).is_ok()
         }
         2 => {
-            let Some(sent) = message::<peer::ChangeMembersRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<peer::ChangeMembersRequest>(bytes) else {
+                return false;
+            };
             conclave_replica::fuzzing::change_members(sent)
         }
         3 => {
-            let Some(sent) = message::<peer::StoreShareRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<peer::StoreShareRequest>(bytes) else { return false };
             let opened = open_request(&sent, &enrolment(ME.0), DOMAIN, ME);
             let Ok((share, plan)) = opened else { return false };
             let Some(stored) = stored(&share, plan) else { return false };
@@ -316,15 +327,17 @@ fn peer_request(input: &[u8]) -> bool {
             seal.store_share(stored, share).is_ok()
         }
         4 => {
-            let Some(sent) = message::<peer::ReleaseShareRequest>(bytes) else { return false };
+            let Some(sent) = decode_message::<peer::ReleaseShareRequest>(bytes) else {
+                return false;
+            };
             let seal = NodeSeal::new(DOMAIN, ME, "n1".to_owned(), stored_share());
-            let giver = giver();
-            let nonce = giver.challenge(RaftId(2), &seal, NOW_MS);
+            let releaser = releaser();
+            let nonce = releaser.challenge(RaftId(2), &seal, NOW_MS);
             nonce.expect("a holder gets a nonce");
-            giver.check(&sent, &seal, NOW_MS).is_ok()
+            releaser.check(&sent, &seal, NOW_MS).is_ok()
         }
         _ => {
-            let Some(sent) = message::<raft::SnapshotChunk>(bytes) else { return false };
+            let Some(sent) = decode_message::<raft::SnapshotChunk>(bytes) else { return false };
             let Some(raft::snapshot_chunk::Part::Start(start)) = sent.part else { return false };
             let Some(meta) = start.meta else { return false };
             super::raft::snapshot_meta(&meta)
@@ -332,12 +345,12 @@ fn peer_request(input: &[u8]) -> bool {
     }
 }
 
-fn giver() -> Giver {
+fn releaser() -> Giver {
     Giver::new(DOMAIN, ME, Key::generate(&mut entropy()))
 }
 
 fn peer_requests() -> Vec<Vec<u8>> {
-    let founding = &STAGE.founding;
+    let init = &FIXTURE.init;
     let vote = Some(raft::Vote { term: 3, leader: 1, committed: true });
     let log_id = Some(raft::LogId { term: 3, leader: 1, index: 8 });
     let append = raft::AppendEntriesRequest {
@@ -361,15 +374,15 @@ fn peer_requests() -> Vec<Vec<u8>> {
             ..Default::default()
         }],
     };
-    let delivery = founding.deliveries.iter().find(|delivery| delivery.to == ME);
-    let delivered = delivery.map(|delivery| delivery.to_request(&founding.plan()));
-    let share = founding.epoch.share_of(DOMAIN, &root(), RaftId(2));
+    let delivery = init.deliveries.iter().find(|delivery| delivery.to == ME);
+    let delivered = delivery.map(|delivery| delivery.to_request(&init.plan()));
+    let share = init.epoch.share_of(DOMAIN, &root(), RaftId(2));
     let seal = NodeSeal::new(DOMAIN, ME, "n1".to_owned(), stored_share());
-    let nonce = giver().challenge(RaftId(2), &seal, NOW_MS).expect("a holder gets a nonce");
-    let parties = Parties { asker: RaftId(2), giver: ME };
-    let asked = share
-        .ok()
-        .map(|share| ask(&share, DOMAIN, founding.epoch.number, parties, &nonce, &mut entropy()).1);
+    let nonce = releaser().challenge(RaftId(2), &seal, NOW_MS).expect("a holder gets a nonce");
+    let participants = Parties { asker: RaftId(2), giver: ME };
+    let request = share.ok().map(|share| {
+        ask(&share, DOMAIN, init.epoch.number, participants, &nonce, &mut entropy()).1
+    });
     let start = raft::SnapshotStart {
         vote,
         meta: Some(super::raft::valid_snapshot_meta()),
@@ -378,21 +391,21 @@ fn peer_requests() -> Vec<Vec<u8>> {
     };
     let chunk = raft::SnapshotChunk { part: Some(raft::snapshot_chunk::Part::Start(start)) };
     vec![
-        chosen(0, &append.encode_to_vec()),
-        chosen(1, &propose.encode_to_vec()),
-        chosen(2, &change.encode_to_vec()),
-        chosen(3, &delivered.unwrap_or_default().encode_to_vec()),
-        chosen(4, &asked.unwrap_or_default().encode_to_vec()),
-        chosen(5, &chunk.encode_to_vec()),
+        with_selector(0, &append.encode_to_vec()),
+        with_selector(1, &propose.encode_to_vec()),
+        with_selector(2, &change.encode_to_vec()),
+        with_selector(3, &delivered.unwrap_or_default().encode_to_vec()),
+        with_selector(4, &request.unwrap_or_default().encode_to_vec()),
+        with_selector(5, &chunk.encode_to_vec()),
     ]
 }
 
 /// Parses a response from a peer.
-fn peer_answer(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    match which % 3 {
+fn peer_response(input: &[u8]) -> bool {
+    let (selector, bytes) = split_selector(input);
+    match selector % 3 {
         0 => {
-            let Some(sent) = message::<peer::ProposeResponse>(bytes) else { return false };
+            let Some(sent) = decode_message::<peer::ProposeResponse>(bytes) else { return false };
             let Some(peer::propose_response::Result::Applied(applied)) = sent.result else {
                 return false;
             };
@@ -403,37 +416,42 @@ fn peer_answer(input: &[u8]) -> bool {
             true
         }
         1 => {
-            let Some(sent) = message::<peer::FetchStepsResponse>(bytes) else { return false };
+            let Some(sent) = decode_message::<peer::FetchStepsResponse>(bytes) else {
+                return false;
+            };
             let mut head = Head::genesis(&DOMAIN.0);
-            for step in &sent.steps {
-                let checked = check_step(&head.hash, head.size, step);
-                assert_eq!(checked, head.follow(step));
+            for chain_entry in &sent.steps {
+                let checked = check_step(&head.hash, head.size, chain_entry);
+                assert_eq!(checked, head.follow(chain_entry));
             }
             head.size == sent.steps.len() as u64
         }
         _ => {
-            let Some(sent) = message::<peer::ReleaseShareResponse>(bytes) else { return false };
-            let parties = Parties { asker: ME, giver: RaftId(2) };
-            let epoch = &STAGE.founding.epoch;
+            let Some(sent) = decode_message::<peer::ReleaseShareResponse>(bytes) else {
+                return false;
+            };
+            let participants = Parties { asker: ME, giver: RaftId(2) };
+            let epoch = &FIXTURE.init.epoch;
             let own = epoch.share_of(DOMAIN, &root(), ME);
             let Ok(own) = own else { return false };
-            let (asked, _) = ask(&own, DOMAIN, epoch.number, parties, &[0; 32], &mut entropy());
-            assert!(asked.receive(&sent, epoch).is_err(), "a forged response was accepted");
+            let (request, _) =
+                ask(&own, DOMAIN, epoch.number, participants, &[0; 32], &mut entropy());
+            assert!(request.receive(&sent, epoch).is_err(), "a forged response was accepted");
             true
         }
     }
 }
 
-fn peer_answers() -> Vec<Vec<u8>> {
+fn peer_responses() -> Vec<Vec<u8>> {
     let key = RecordId::new(Kind::Key, [3; 16]);
-    let family = Family::new(key, Kind::Grant);
+    let set = Family::new(key, Kind::Grant);
     let conflict = |on| Outcome::Conflict { log_index: Default::default(), on };
     let outcomes = [
         Outcome::Committed(Default::default()),
         conflict(None),
         conflict(Some(Guarded::Record(key))),
-        conflict(Some(Guarded::Scan(family))),
-        conflict(Some(Guarded::Fewer(family))),
+        conflict(Some(Guarded::Scan(set))),
+        conflict(Some(Guarded::Fewer(set))),
         Outcome::Known { revision: Default::default(), answer: [1; 40].as_slice().into() },
     ];
     let txn = conclave_store::TxnId { writer: 1, sequence: 2 };
@@ -444,14 +462,15 @@ fn peer_answers() -> Vec<Vec<u8>> {
     };
     let proposed =
         peer::ProposeResponse { result: Some(peer::propose_response::Result::Applied(applied)) };
-    let steps = peer::FetchStepsResponse { steps: STAGE.store.steps().to_vec() };
+    let chain_entries = peer::FetchStepsResponse { steps: FIXTURE.store.steps().to_vec() };
     let key = HpkePrivateKey::generate(&mut entropy());
     let encrypted = conclave_crypto::hpke_seal(&key.public(), b"", b"", &[1; 32], &mut entropy());
-    let answer = peer::ReleaseShareResponse { epoch: 1, encrypted: encrypted.unwrap_or_default() };
+    let response =
+        peer::ReleaseShareResponse { epoch: 1, encrypted: encrypted.unwrap_or_default() };
     vec![
-        chosen(0, &proposed.encode_to_vec()),
-        chosen(1, &steps.encode_to_vec()),
-        chosen(2, &answer.encode_to_vec()),
+        with_selector(0, &proposed.encode_to_vec()),
+        with_selector(1, &chain_entries.encode_to_vec()),
+        with_selector(2, &response.encode_to_vec()),
     ]
 }
 

@@ -2,4 +2,4 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
-mod brief;
+mod smoke;

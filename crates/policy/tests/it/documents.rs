@@ -1,7 +1,7 @@
 //! Tables of valid and invalid documents, evaluation, and random input for the parser.
 
 use conclave_policy::{
-    Comparison, Effect, POLICY_BYTES_MAX, Policy, Principal, Question, Values, Version,
+    Comparison, POLICY_BYTES_MAX, Policy, Principal, Question, StatementEffect, Values, Version,
 };
 use proptest::prelude::*;
 
@@ -25,7 +25,7 @@ fn statement(without: &[&str], with: &str) -> String {
     format!(r#"{{"Statement": {{{}}}}}"#, members.join(", "))
 }
 
-fn told(document: &str) -> String {
+fn parse_result(document: &str) -> String {
     match Policy::parse(document) {
         Ok(_) => "ok".to_owned(),
         Err(error) => error.to_string(),
@@ -33,22 +33,22 @@ fn told(document: &str) -> String {
 }
 
 #[test]
-fn the_default_policy_says_what_it_says() {
+fn the_default_policy_is_parsed() {
     let policy = Policy::parse(DEFAULT).expect("it is AWS's own");
     assert_eq!((policy.version, policy.id.as_deref()), (Version::V2012, Some("key-default-1")));
     let [statement] = policy.statements.as_slice() else { panic!("{policy:?}") };
     assert_eq!(statement.sid.as_deref(), Some("Enable IAM User Permissions"));
-    assert_eq!(statement.effect, Effect::Allow);
+    assert_eq!(statement.effect, StatementEffect::Allow);
     assert!(
-        matches!(&statement.principals.of[..], [Principal::Account(of)] if of.as_str() == ACCOUNT)
+        matches!(&statement.principals.values[..], [Principal::Account(id)] if id.as_str() == ACCOUNT)
     );
-    assert_eq!(statement.actions.of[0].as_str(), "kms:*");
+    assert_eq!(statement.actions.values[0].as_str(), "kms:*");
     assert!(statement.conditions.is_empty());
     assert_eq!(policy.check_account(ACCOUNT), Ok(()));
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn errors_name_the_element_and_the_defect() {
     let long = " ".repeat(POLICY_BYTES_MAX + 1);
     let deep = format!(r#"{{"Statement": {}"#, "[".repeat(10_000));
     let many = format!(r#"{{"Statement": [{}]}}"#, vec!["{}"; 101].join(","));
@@ -148,15 +148,15 @@ fn what_is_wrong_is_said() {
         ),
     ];
     for (document, expected) in cases {
-        let told = told(document);
+        let parse_result = parse_result(document);
         let shown = document.get(..256).unwrap_or(document);
-        assert!(told.starts_with(expected), "{shown}\n{told}\n{expected}");
-        assert!(told.len() < 512, "{told}");
+        assert!(parse_result.starts_with(expected), "{shown}\n{parse_result}\n{expected}");
+        assert!(parse_result.len() < 512, "{parse_result}");
     }
 }
 
 #[test]
-fn every_form_that_there_is_is_taken() {
+fn every_valid_form_is_accepted() {
     for with in [
         r#""Sid": "With spaces""#,
         r#""Condition": {}"#,
@@ -170,7 +170,7 @@ fn every_form_that_there_is_is_taken() {
         r#""Condition": {"ArnLike": {"aws:PrincipalArn": "arn:aws:iam::*:role/x"}}"#,
         r#""Condition": {"StringEquals": {"aws:ResourceTag/Any Thing\u4e2d": ""}}"#,
     ] {
-        assert_eq!(told(&statement(&[], with)), "ok", "{with}");
+        assert_eq!(parse_result(&statement(&[], with)), "ok", "{with}");
     }
     for principal in [
         r#""000000000001""#,
@@ -179,14 +179,14 @@ fn every_form_that_there_is_is_taken() {
         r#""arn:aws:iam::000000000001:role/service-role/Admin""#,
     ] {
         let with = format!(r#""Principal": {{"AWS": {principal}}}"#);
-        assert_eq!(told(&statement(&["Principal"], &with)), "ok", "{with}");
+        assert_eq!(parse_result(&statement(&["Principal"], &with)), "ok", "{with}");
     }
     let old = Policy::parse(&statement(&[], "")).expect("the version is optional");
     assert_eq!(old.version, Version::V2008);
 }
 
 #[test]
-fn conditions_are_read_as_their_operator_takes_them() {
+fn condition_values_have_the_type_of_their_operator() {
     for (condition, expected) in [
         (r#"{"Foo": {"a:b": "c"}}"#, "Condition: 'Foo' is not an IAM condition operator"),
         (r#"{"NullIfExists": {"a:b": true}}"#, "Condition: 'NullIfExists' is not"),
@@ -205,8 +205,11 @@ fn conditions_are_read_as_their_operator_takes_them() {
         (r#"{"IpAddress": {"a:b": "1.2.3.4/33"}}"#, "Condition.IpAddress.a:b: '1.2.3.4/33' is not"),
         (r#"[]"#, "Condition: expected an object, found a list"),
     ] {
-        let told = told(&statement(&[], &format!(r#""Condition": {condition}"#)));
-        assert!(told.starts_with(&format!("Statement[0].{expected}")), "{condition}\n{told}");
+        let parse_result = parse_result(&statement(&[], &format!(r#""Condition": {condition}"#)));
+        assert!(
+            parse_result.starts_with(&format!("Statement[0].{expected}")),
+            "{condition}\n{parse_result}"
+        );
     }
     let with = r#""Condition": {"ForAllValues:NumericEqualsIfExists": {"a:b": [1, "2"]}}"#;
     let policy = Policy::parse(&statement(&[], with)).expect("a valid policy");
@@ -218,7 +221,7 @@ fn conditions_are_read_as_their_operator_takes_them() {
 
 /// The lockout check: may `uma` change the key policy, regardless of conditions?
 #[test]
-fn who_surely_may() {
+fn unconditional_access_needs_an_allow_and_no_deny() {
     let (allow, deny) = (r#""Effect": "Allow""#, r#""Effect": "Deny""#);
     let (everyone, all) = (r#""Principal": "*""#, r#""Action": "*", "Resource": "*""#);
     let aws = |who: &str| format!(r#""Principal": {{"AWS": "{who}"}}"#);
@@ -263,18 +266,18 @@ fn who_surely_may() {
     for (statements, expected) in cases {
         let document = format!(r#"{{"Statement": [{{{}}}]}}"#, statements.join("}, {"));
         let policy = Policy::parse(&document).expect("a valid policy");
-        let asked = Question {
+        let request = Question {
             account: ACCOUNT,
             principal: "uma",
             action: "kms:PutKeyPolicy",
             resource: KEY,
         };
-        assert_eq!(policy.allows_surely(&asked), *expected, "{document}");
+        assert_eq!(policy.allows_surely(&request), *expected, "{document}");
     }
 }
 
 #[test]
-fn another_account_is_none_of_the_domain() {
+fn principals_of_other_accounts_are_refused() {
     let with = r#""Principal": {"AWS": ["*", "000000000002"]}"#;
     let policy = Policy::parse(&statement(&["Principal"], with)).expect("a valid policy");
     let error = policy.check_account(ACCOUNT).expect_err("the account differs");
@@ -346,7 +349,7 @@ proptest! {
     fn no_input_panics(text in any::<String>(), document in json(6), condition in json(3)) {
         let with = format!(r#""Condition": {{"DateEquals": {{"a:b": {condition}}}}}"#);
         for document in [text, document, statement(&[], &with)] {
-            prop_assert!(told(&document).len() < 1024);
+            prop_assert!(parse_result(&document).len() < 1024);
         }
     }
 }

@@ -12,124 +12,128 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use conclave_crypto::sha256;
 
-use crate::tables::merkle::{Ids, Tree};
+use crate::tables::merkle::{IdRange, MerkleTree};
 use crate::{Family, GuardDigest, Kind, RecordId};
 
 const LINK_TAG: &[u8] = b"conclave/store/chain/v1";
 /// The set digest before the first child is added.
-const START: GuardDigest = GuardDigest([0; GuardDigest::LEN]);
+const INITIAL_DIGEST: GuardDigest = GuardDigest([0; GuardDigest::LEN]);
 
 /// All child sets, indexed both by child and by parent.
 #[derive(Clone, Debug)]
-pub(crate) struct Families {
+pub(crate) struct ChildSets {
     parents: BTreeMap<RecordId, RecordId>,
     /// Pairs of parent and child.
-    members: BTreeSet<(RecordId, RecordId)>,
-    chains: BTreeMap<Family, Chain>,
-    parents_tree: Tree,
-    chains_tree: Tree,
+    children: BTreeSet<(RecordId, RecordId)>,
+    summaries: BTreeMap<Family, SetSummary>,
+    parents_tree: MerkleTree,
+    summaries_tree: MerkleTree,
 }
 
 /// The size and digest of a non-empty child set.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Chain {
-    pub(crate) members: u32,
+pub(crate) struct SetSummary {
+    pub(crate) count: u32,
     pub(crate) digest: GuardDigest,
 }
 
-impl Default for Families {
+impl Default for ChildSets {
     fn default() -> Self {
-        Families {
+        ChildSets {
             parents: BTreeMap::new(),
-            members: BTreeSet::new(),
-            chains: BTreeMap::new(),
-            parents_tree: Tree::new(
+            children: BTreeSet::new(),
+            summaries: BTreeMap::new(),
+            parents_tree: MerkleTree::new(
                 "conclave/store/parents-bucket/v1",
                 "conclave/store/parents/v1",
             ),
-            chains_tree: Tree::new("conclave/store/chains-bucket/v1", "conclave/store/chains/v1"),
+            summaries_tree: MerkleTree::new(
+                "conclave/store/chains-bucket/v1",
+                "conclave/store/chains/v1",
+            ),
         }
     }
 }
 
-impl Families {
-    pub(crate) fn parent(&self, member: &RecordId) -> Option<RecordId> {
-        self.parents.get(member).copied()
+impl ChildSets {
+    pub(crate) fn parent(&self, child: &RecordId) -> Option<RecordId> {
+        self.parents.get(child).copied()
     }
 
-    pub(crate) fn chain(&self, family: &Family) -> Option<Chain> {
-        self.chains.get(family).copied()
+    pub(crate) fn summary(&self, set: &Family) -> Option<SetSummary> {
+        self.summaries.get(set).copied()
     }
 
     /// All non-empty sets, ordered by parent and kind.
-    pub(crate) fn chains(&self) -> impl Iterator<Item = (&Family, &Chain)> {
-        self.chains.iter()
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = (&Family, &SetSummary)> {
+        self.summaries.iter()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.chains.len()
+        self.summaries.len()
     }
 
     /// Lists up to `limit` children with ids greater than `after`, in id order.
     pub(crate) fn list(
         &self,
-        family: &Family,
+        set: &Family,
         after: Option<&RecordId>,
         limit: usize,
     ) -> Vec<RecordId> {
-        let Some((start, end)) = family.kind.ids_after(after) else { return Vec::new() };
-        let with_parent = |id| (family.parent, id);
-        let range = self.members.range((start.map(with_parent), end.map(with_parent)));
-        range.take(limit).map(|(_, member)| *member).collect()
+        let Some((start, end)) = set.kind.ids_after(after) else { return Vec::new() };
+        let with_parent = |id| (set.parent, id);
+        let range = self.children.range((start.map(with_parent), end.map(with_parent)));
+        range.take(limit).map(|(_, child)| *child).collect()
     }
 
     /// Moves `child` under `parent`.
-    pub(crate) fn put(&mut self, member: RecordId, parent: RecordId) {
-        if self.parents.get(&member) == Some(&parent) {
+    pub(crate) fn put(&mut self, child: RecordId, parent: RecordId) {
+        if self.parents.get(&child) == Some(&parent) {
             return;
         }
-        self.remove(&member);
-        self.parents.insert(member, parent);
-        self.members.insert((parent, member));
-        self.parents_tree.changed(&member);
-        let family = Family::new(parent, member.kind());
-        let chain = self.chains.entry(family).or_insert(Chain { members: 0, digest: START });
-        chain.members += 1;
-        chain.digest = link(chain.digest, Change::Joined, &member);
-        self.chains_tree.changed(&parent);
+        self.remove(&child);
+        self.parents.insert(child, parent);
+        self.children.insert((parent, child));
+        self.parents_tree.mark_dirty(&child);
+        let set = Family::new(parent, child.kind());
+        let summary =
+            self.summaries.entry(set).or_insert(SetSummary { count: 0, digest: INITIAL_DIGEST });
+        summary.count += 1;
+        summary.digest = extend_digest(summary.digest, SetChange::Added, &child);
+        self.summaries_tree.mark_dirty(&parent);
     }
 
     /// Detaches `child` from its parent, if any.
-    pub(crate) fn remove(&mut self, member: &RecordId) {
-        let Some(parent) = self.parents.remove(member) else { return };
-        self.members.remove(&(parent, *member));
-        self.parents_tree.changed(member);
-        let family = Family::new(parent, member.kind());
-        if let Some(chain) = self.chains.get_mut(&family) {
-            chain.members -= 1;
-            chain.digest = link(chain.digest, Change::Left, member);
-            if chain.members == 0 {
-                self.chains.remove(&family);
+    pub(crate) fn remove(&mut self, child: &RecordId) {
+        let Some(parent) = self.parents.remove(child) else { return };
+        self.children.remove(&(parent, *child));
+        self.parents_tree.mark_dirty(child);
+        let set = Family::new(parent, child.kind());
+        if let Some(summary) = self.summaries.get_mut(&set) {
+            summary.count -= 1;
+            summary.digest = extend_digest(summary.digest, SetChange::Removed, child);
+            if summary.count == 0 {
+                self.summaries.remove(&set);
             }
         }
-        self.chains_tree.changed(&parent);
+        self.summaries_tree.mark_dirty(&parent);
     }
 
     /// Sets the digest of a set from a snapshot. Returns false if the set is empty.
-    pub(crate) fn restore_chain(&mut self, family: &Family, digest: GuardDigest) -> bool {
-        let Some(chain) = self.chains.get_mut(family) else { return false };
-        chain.digest = digest;
-        self.chains_tree.changed(&family.parent);
+    pub(crate) fn restore_digest(&mut self, set: &Family, digest: GuardDigest) -> bool {
+        let Some(summary) = self.summaries.get_mut(set) else { return false };
+        summary.digest = digest;
+        self.summaries_tree.mark_dirty(&set.parent);
         true
     }
 
     /// Computes the Merkle roots of the parent links and of the set summaries, and updates the
     /// caches.
     pub(crate) fn roots(&mut self) -> [[u8; 32]; 2] {
-        let (parents, chains) = (&self.parents, &self.chains);
+        let (parents, summaries) = (&self.parents, &self.summaries);
         [
             self.parents_tree.root(|ids| parent_leaves(parents, ids)),
-            self.chains_tree.root(|ids| chain_leaves(chains, ids)),
+            self.summaries_tree.root(|ids| summary_leaves(summaries, ids)),
         ]
     }
 
@@ -137,57 +141,58 @@ impl Families {
     pub(crate) fn peek_roots(&self) -> [[u8; 32]; 2] {
         [
             self.parents_tree.peek_root(|ids| parent_leaves(&self.parents, ids)),
-            self.chains_tree.peek_root(|ids| chain_leaves(&self.chains, ids)),
+            self.summaries_tree.peek_root(|ids| summary_leaves(&self.summaries, ids)),
         ]
     }
 
-    pub(crate) fn members(&self) -> impl Iterator<Item = &RecordId> {
+    pub(crate) fn children(&self) -> impl Iterator<Item = &RecordId> {
         self.parents.keys()
     }
 
     pub(crate) fn validate(&self) {
-        let members: BTreeSet<_> = self.parents.iter().map(|(id, parent)| (*parent, *id)).collect();
-        assert_eq!(members, self.members);
+        let children: BTreeSet<_> =
+            self.parents.iter().map(|(id, parent)| (*parent, *id)).collect();
+        assert_eq!(children, self.children);
         let mut counts = BTreeMap::new();
-        for (member, parent) in &self.parents {
-            *counts.entry(Family::new(*parent, member.kind())).or_insert(0) += 1;
+        for (child, parent) in &self.parents {
+            *counts.entry(Family::new(*parent, child.kind())).or_insert(0) += 1;
         }
-        let counted = self.chains.iter().map(|(family, chain)| (*family, chain.members));
+        let counted = self.summaries.iter().map(|(set, summary)| (*set, summary.count));
         assert_eq!(counts, counted.collect());
         self.parents_tree.validate(self.parents.keys(), |ids| parent_leaves(&self.parents, ids));
-        let parents = self.chains.keys().map(|family| &family.parent);
-        self.chains_tree.validate(parents, |ids| chain_leaves(&self.chains, ids));
+        let parents = self.summaries.keys().map(|set| &set.parent);
+        self.summaries_tree.validate(parents, |ids| summary_leaves(&self.summaries, ids));
     }
 }
 
-enum Change {
-    Joined = 1,
-    Left = 2,
+enum SetChange {
+    Added = 1,
+    Removed = 2,
 }
 
-fn link(before: GuardDigest, change: Change, member: &RecordId) -> GuardDigest {
-    let hash = sha256(&[LINK_TAG, &before.0, &[change as u8], &member.to_bytes()]);
+fn extend_digest(before: GuardDigest, change: SetChange, child: &RecordId) -> GuardDigest {
+    let hash = sha256(&[LINK_TAG, &before.0, &[change as u8], &child.to_bytes()]);
     crate::BlobDigest(hash).guard()
 }
 
-fn parent_leaves(parents: &BTreeMap<RecordId, RecordId>, ids: Ids) -> Vec<u8> {
+fn parent_leaves(parents: &BTreeMap<RecordId, RecordId>, ids: IdRange) -> Vec<u8> {
     let mut bytes = Vec::new();
-    for (member, parent) in parents.range(ids) {
-        bytes.extend_from_slice(&member.to_bytes());
+    for (child, parent) in parents.range(ids) {
+        bytes.extend_from_slice(&child.to_bytes());
         bytes.extend_from_slice(&parent.to_bytes());
     }
     bytes
 }
 
-fn chain_leaves(chains: &BTreeMap<Family, Chain>, parents: Ids) -> Vec<u8> {
+fn summary_leaves(summaries: &BTreeMap<Family, SetSummary>, parents: IdRange) -> Vec<u8> {
     let mut bytes = Vec::new();
     let first = Family::new(*parents.start(), Kind::ALL[0]);
-    let of_these = |family: &Family| family.parent <= *parents.end();
-    for (family, chain) in chains.range(first..).take_while(|(family, _)| of_these(family)) {
-        bytes.extend_from_slice(&family.parent.to_bytes());
-        bytes.push(family.kind.byte());
-        bytes.extend_from_slice(&chain.members.to_be_bytes());
-        bytes.extend_from_slice(&chain.digest.0);
+    let in_bucket = |set: &Family| set.parent <= *parents.end();
+    for (set, summary) in summaries.range(first..).take_while(|(set, _)| in_bucket(set)) {
+        bytes.extend_from_slice(&set.parent.to_bytes());
+        bytes.push(set.kind.byte());
+        bytes.extend_from_slice(&summary.count.to_be_bytes());
+        bytes.extend_from_slice(&summary.digest.0);
     }
     bytes
 }
@@ -203,51 +208,51 @@ mod tests {
         RecordId::numbered(Kind::Grant, number)
     }
 
-    fn digest(families: &Families) -> Option<GuardDigest> {
-        families.validate();
-        families.chain(&GRANTS).map(|chain| chain.digest)
+    fn digest(sets: &ChildSets) -> Option<GuardDigest> {
+        sets.validate();
+        sets.summary(&GRANTS).map(|summary| summary.digest)
     }
 
     /// The digest reflects exactly the additions and removals since the set was last empty.
     #[test]
-    fn a_chain_is_the_history_of_its_set() {
-        let mut families = Families::default();
-        assert_eq!(digest(&families), None);
-        families.put(grant(1), PARENT);
-        let one = digest(&families);
-        families.put(grant(1), PARENT);
-        assert_eq!(digest(&families), one, "it is under this parent already");
-        families.put(RecordId::singleton(Kind::Alias), PARENT);
-        assert_eq!(digest(&families), one, "another set of the same parent");
-        families.put(grant(2), PARENT);
-        let both = digest(&families);
-        families.remove(&grant(2));
-        let left = digest(&families);
-        families.put(grant(2), PARENT);
-        let back = digest(&families);
+    fn a_set_digest_reflects_the_history_of_the_set() {
+        let mut sets = ChildSets::default();
+        assert_eq!(digest(&sets), None);
+        sets.put(grant(1), PARENT);
+        let one = digest(&sets);
+        sets.put(grant(1), PARENT);
+        assert_eq!(digest(&sets), one, "it is under this parent already");
+        sets.put(RecordId::singleton(Kind::Alias), PARENT);
+        assert_eq!(digest(&sets), one, "another set of the same parent");
+        sets.put(grant(2), PARENT);
+        let both = digest(&sets);
+        sets.remove(&grant(2));
+        let left = digest(&sets);
+        sets.put(grant(2), PARENT);
+        let back = digest(&sets);
         let all = BTreeSet::from([one, both, left, back].map(Option::unwrap));
         assert_eq!(all.len(), 4, "removing and adding a child again changes the digest");
-        families.put(grant(1), RecordId::singleton(Kind::Domain));
-        families.put(grant(2), RecordId::singleton(Kind::Domain));
-        assert_eq!(digest(&families), None);
-        families.put(grant(1), PARENT);
-        assert_eq!(digest(&families), one, "a set that was empty has no history");
+        sets.put(grant(1), RecordId::singleton(Kind::Domain));
+        sets.put(grant(2), RecordId::singleton(Kind::Domain));
+        assert_eq!(digest(&sets), None);
+        sets.put(grant(1), PARENT);
+        assert_eq!(digest(&sets), one, "a set that was empty has no history");
     }
 
     #[test]
-    fn listing_stays_within_the_family() {
-        let mut families = Families::default();
+    fn listing_stays_within_the_child_set() {
+        let mut sets = ChildSets::default();
         let other = RecordId::new(Kind::Key, [8; 16]);
-        (1..=3).for_each(|n| families.put(grant(n), PARENT));
-        families.put(grant(4), other);
-        families.put(RecordId::new(Kind::KeyPolicy, [0xff; 16]), PARENT);
-        families.put(RecordId::singleton(Kind::Due), PARENT);
-        let list = |after: Option<RecordId>, limit| families.list(&GRANTS, after.as_ref(), limit);
+        (1..=3).for_each(|n| sets.put(grant(n), PARENT));
+        sets.put(grant(4), other);
+        sets.put(RecordId::new(Kind::KeyPolicy, [0xff; 16]), PARENT);
+        sets.put(RecordId::singleton(Kind::Due), PARENT);
+        let list = |after: Option<RecordId>, limit| sets.list(&GRANTS, after.as_ref(), limit);
         assert_eq!(list(None, 9), [1, 2, 3].map(grant));
         assert_eq!(list(Some(grant(1)), 1), [grant(2)]);
         assert_eq!(list(Some(RecordId::singleton(Kind::Alias)), 1), [grant(1)]);
         assert_eq!(list(Some(RecordId::singleton(Kind::Due)), 1), []);
-        assert_eq!(families.list(&Family::new(other, Kind::Due), None, 9), []);
-        assert_eq!(families.chain(&GRANTS).map(|chain| chain.members), Some(3));
+        assert_eq!(sets.list(&Family::new(other, Kind::Due), None, 9), []);
+        assert_eq!(sets.summary(&GRANTS).map(|summary| summary.count), Some(3));
     }
 }

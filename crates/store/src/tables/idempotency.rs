@@ -7,50 +7,55 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use crate::limits::TOKEN_WINDOW;
+use crate::limits::MAX_IDEMPOTENCY_KEYS;
 use crate::{Revision, TimeMs};
 
-pub(crate) type Token = [u8; 32];
+pub(crate) type IdempotencyKey = [u8; 32];
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Tokens {
-    taken: BTreeMap<Token, Taken>,
+pub(crate) struct IdempotencyTable {
+    by_key: BTreeMap<IdempotencyKey, StoredResponse>,
     /// The keys in commit order, which is also the order of eviction.
-    order: VecDeque<Token>,
-    window: usize,
+    order: VecDeque<IdempotencyKey>,
+    capacity: usize,
     /// The commit time of the newest evicted key. `None` before the first eviction.
     horizon: Option<TimeMs>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Taken {
+pub(crate) struct StoredResponse {
     pub(crate) revision: Revision,
     /// Cluster time of the commit. Never decreases from key to key.
     pub(crate) time: TimeMs,
-    pub(crate) answer: Arc<[u8]>,
+    pub(crate) response: Arc<[u8]>,
 }
 
-impl Default for Tokens {
+impl Default for IdempotencyTable {
     fn default() -> Self {
-        Tokens::with_window(TOKEN_WINDOW)
+        IdempotencyTable::with_capacity(MAX_IDEMPOTENCY_KEYS)
     }
 }
 
-impl Tokens {
-    pub(crate) fn with_window(window: usize) -> Tokens {
-        Tokens { taken: BTreeMap::new(), order: VecDeque::new(), window, horizon: None }
+impl IdempotencyTable {
+    pub(crate) fn with_capacity(capacity: usize) -> IdempotencyTable {
+        IdempotencyTable {
+            by_key: BTreeMap::new(),
+            order: VecDeque::new(),
+            capacity,
+            horizon: None,
+        }
     }
 
-    pub(crate) fn get(&self, token: &Token) -> Option<&Taken> {
-        self.taken.get(token)
+    pub(crate) fn get(&self, key: &IdempotencyKey) -> Option<&StoredResponse> {
+        self.by_key.get(key)
     }
 
     pub(crate) fn len(&self) -> usize {
         self.order.len()
     }
 
-    pub(crate) fn window(&self) -> usize {
-        self.window
+    pub(crate) fn capacity(&self) -> usize {
+        self.capacity
     }
 
     pub(crate) fn horizon(&self) -> Option<TimeMs> {
@@ -62,33 +67,33 @@ impl Tokens {
         self.horizon = horizon;
     }
 
-    pub(crate) fn newest(&self) -> Option<&Taken> {
-        self.order.back().and_then(|token| self.taken.get(token))
+    pub(crate) fn newest(&self) -> Option<&StoredResponse> {
+        self.order.back().and_then(|key| self.by_key.get(key))
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&Token, &Taken)> {
-        self.order.iter().filter_map(|token| self.taken.get_key_value(token))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&IdempotencyKey, &StoredResponse)> {
+        self.order.iter().filter_map(|key| self.by_key.get_key_value(key))
     }
 
     /// Inserts a key, which must be new. Evicts the oldest key if the table is full.
-    pub(crate) fn take(&mut self, token: Token, taken: Taken) {
-        debug_assert!(!self.taken.contains_key(&token), "duplicate idempotency key");
-        self.taken.insert(token, taken);
-        self.order.push_back(token);
-        while self.order.len() > self.window {
+    pub(crate) fn insert(&mut self, key: IdempotencyKey, stored: StoredResponse) {
+        debug_assert!(!self.by_key.contains_key(&key), "duplicate idempotency key");
+        self.by_key.insert(key, stored);
+        self.order.push_back(key);
+        while self.order.len() > self.capacity {
             let Some(oldest) = self.order.pop_front() else { break };
-            if let Some(forgotten) = self.taken.remove(&oldest) {
-                self.horizon = Some(forgotten.time);
+            if let Some(evicted) = self.by_key.remove(&oldest) {
+                self.horizon = Some(evicted.time);
             }
         }
     }
 
     pub(crate) fn validate(&self) {
-        assert_eq!(self.taken.len(), self.order.len());
-        assert!(self.order.len() <= self.window);
-        assert!(self.horizon.is_none() || self.order.len() == self.window);
+        assert_eq!(self.by_key.len(), self.order.len());
+        assert!(self.order.len() <= self.capacity);
+        assert!(self.horizon.is_none() || self.order.len() == self.capacity);
         assert!(self.iter().is_sorted_by(|(_, a), (_, b)| a.revision < b.revision));
-        let times = self.horizon.into_iter().chain(self.iter().map(|(_, taken)| taken.time));
+        let times = self.horizon.into_iter().chain(self.iter().map(|(_, stored)| stored.time));
         assert!(times.is_sorted());
     }
 }
@@ -106,29 +111,35 @@ mod tests {
     use crate::{BatchBuilder, LogIndex, RestoreError, Restorer, State, TxnBody, TxnId};
 
     const DOMAIN: [u8; 16] = [0xd0; 16];
-    const WINDOW: usize = 3;
+    const CAPACITY: usize = 3;
 
     /// A full table evicts in commit order and advances the horizon.
     #[test]
-    fn the_oldest_fall_out() {
-        let mut tokens = Tokens::with_window(2);
+    fn the_oldest_keys_are_evicted() {
+        let mut keys = IdempotencyTable::with_capacity(2);
         let mut horizons = Vec::new();
-        for (index, (token, time)) in (1..).zip([(9, 10), (1, 10), (5, 20), (7, 20), (6, 30)]) {
+        for (index, (key, time)) in (1..).zip([(9, 10), (1, 10), (5, 20), (7, 20), (6, 30)]) {
             let revision = Revision { log_index: LogIndex(index), position: 0 };
-            tokens.take([token; 32], Taken { revision, time: TimeMs(time), answer: [].into() });
-            tokens.validate();
-            horizons.push(tokens.horizon().map(|time| time.0));
+            keys.insert(
+                [key; 32],
+                StoredResponse { revision, time: TimeMs(time), response: [].into() },
+            );
+            keys.validate();
+            horizons.push(keys.horizon().map(|time| time.0));
         }
         // The horizon reaches 10 while a key of time 10 remains: the guarantee covers only later
         // keys.
         assert_eq!(horizons, [None, None, Some(10), Some(10), Some(20)]);
-        assert_eq!(tokens.get(&[9; 32]), None);
-        assert_eq!(tokens.iter().map(|(token, _)| token[0]).collect::<Vec<_>>(), [7, 6]);
+        assert_eq!(keys.get(&[9; 32]), None);
+        assert_eq!(keys.iter().map(|(key, _)| key[0]).collect::<Vec<_>>(), [7, 6]);
     }
 
     /// A state with a session and a tiny idempotency table.
     fn state() -> State {
-        let mut state = State { tokens: Tokens::with_window(WINDOW), ..State::new(DOMAIN) };
+        let mut state = State {
+            idempotency_keys: IdempotencyTable::with_capacity(CAPACITY),
+            ..State::new(DOMAIN)
+        };
         let register = RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
         state.apply(1, &command(0, Op::RegisterWriter(register))).unwrap();
         state
@@ -139,14 +150,14 @@ mod tests {
     }
 
     /// A batch with a txn per idempotency key, all with a current decision time.
-    fn batch(state: &State, time_ms: u64, tokens: &[u8]) -> Batch {
+    fn batch(state: &State, time_ms: u64, keys: &[u8]) -> Batch {
         let mut batch = BatchBuilder::new();
-        for (position, token) in (0..).zip(tokens) {
+        for (position, key) in (0..).zip(keys) {
             let audit = SealedEntry { key: 1, commitment: vec![1; 32], sealed: vec![1] };
             let now_ms = state.time().0.max(time_ms);
             let body = TxnBody {
-                token: Some([*token; 32]),
-                answer: vec![*token],
+                token: Some([*key; 32]),
+                answer: vec![*key],
                 ..TxnBody::new(now_ms, audit)
             };
             let sequence = state.applied().0 * 100 + position;
@@ -155,8 +166,8 @@ mod tests {
         batch.finish(0, [0; 32])
     }
 
-    fn apply(state: &mut State, time_ms: u64, tokens: &[u8]) {
-        let op = Op::Batch(batch(state, time_ms, tokens));
+    fn apply(state: &mut State, time_ms: u64, keys: &[u8]) {
+        let op = Op::Batch(batch(state, time_ms, keys));
         state.apply(state.applied().0 + 1, &command(time_ms, op)).unwrap();
     }
 
@@ -166,7 +177,7 @@ mod tests {
     }
 
     fn restore(items: Vec<SnapshotItem>) -> Result<State, RestoreError> {
-        let mut restorer = Restorer::with_token_window(DOMAIN, WINDOW);
+        let mut restorer = Restorer::with_idempotency_capacity(DOMAIN, CAPACITY);
         items.into_iter().try_for_each(|item| restorer.push(item).map(drop))?;
         restorer.finish()
     }
@@ -183,21 +194,21 @@ mod tests {
         let restored = restore(whole.clone()).unwrap();
         restored.validate();
         assert_eq!(restored.token_horizon_ms(), Some(10));
-        assert_eq!(restored.tokens, state.tokens);
+        assert_eq!(restored.idempotency_keys, state.idempotency_keys);
 
-        let with = |horizon: Option<u64>, times: [u64; WINDOW]| {
+        let with = |horizon: Option<u64>, times: [u64; CAPACITY]| {
             let mut items = whole.clone();
             let mut times = times.into_iter();
             for item in &mut items {
                 match item.item.as_mut().unwrap() {
                     Item::Header(header) => header.token_horizon_ms = horizon,
-                    Item::Token(token) => token.time_ms = times.next().unwrap(),
+                    Item::Token(key) => key.time_ms = times.next().unwrap(),
                     _ => {}
                 }
             }
             restore(items).map(|state| state.validate())
         };
-        let wrong = Err(RestoreError::Token { what: "time" });
+        let wrong = Err(RestoreError::IdempotencyKey { field: "time" });
         assert_eq!(with(None, [20, 20, 30]), Ok(()));
         assert_eq!(with(Some(20), [20, 20, 30]), Ok(()));
         assert_eq!(with(Some(21), [20, 20, 30]), wrong, "later than the first key");
@@ -217,26 +228,26 @@ mod tests {
         ) {
             let mut state = state();
             let mut replay = state.clone();
-            let mut taken: Vec<(Token, TimeMs)> = Vec::new();
-            for (position, (time, tokens)) in batches.into_iter().enumerate() {
+            let mut stored: Vec<(IdempotencyKey, TimeMs)> = Vec::new();
+            for (position, (time, keys)) in batches.into_iter().enumerate() {
                 if position == cut {
                     replay = restore(items(&state)).unwrap();
                 }
-                apply(&mut state, time, &tokens);
-                apply(&mut replay, time, &tokens);
-                for token in tokens.into_iter().map(|token| [token; 32]) {
-                    let known = &taken[taken.len().saturating_sub(WINDOW)..];
-                    if known.iter().all(|(known, _)| *known != token) {
-                        taken.push((token, state.time()));
+                apply(&mut state, time, &keys);
+                apply(&mut replay, time, &keys);
+                for key in keys.into_iter().map(|key| [key; 32]) {
+                    let known = &stored[stored.len().saturating_sub(CAPACITY)..];
+                    if known.iter().all(|(known, _)| *known != key) {
+                        stored.push((key, state.time()));
                     }
                 }
-                let (forgotten, known) = taken.split_at(taken.len().saturating_sub(WINDOW));
-                let horizon = forgotten.iter().map(|(_, time)| *time).max();
-                prop_assert_eq!(state.tokens.horizon(), horizon);
-                for (token, time) in known {
-                    prop_assert_eq!(state.tokens.get(token).map(|taken| taken.time), Some(*time));
+                let (evicted, known) = stored.split_at(stored.len().saturating_sub(CAPACITY));
+                let horizon = evicted.iter().map(|(_, time)| *time).max();
+                prop_assert_eq!(state.idempotency_keys.horizon(), horizon);
+                for (key, time) in known {
+                    prop_assert_eq!(state.idempotency_keys.get(key).map(|stored| stored.time), Some(*time));
                 }
-                prop_assert_eq!(&replay.tokens, &state.tokens);
+                prop_assert_eq!(&replay.idempotency_keys, &state.idempotency_keys);
                 prop_assert_eq!(items(&replay), items(&state));
             }
         }

@@ -14,10 +14,10 @@ use conclave_crypto::sha256;
 use crate::{Kind, RecordId};
 
 /// The record ids of a bucket.
-pub(crate) type Ids = RangeInclusive<RecordId>;
+pub(crate) type IdRange = RangeInclusive<RecordId>;
 
 #[derive(Clone, Debug)]
-pub(crate) struct Tree {
+pub(crate) struct MerkleTree {
     bucket_tag: &'static str,
     root_tag: &'static str,
     /// Cached hashes of the non-empty buckets. The hash of a dirty bucket is out of date.
@@ -25,18 +25,18 @@ pub(crate) struct Tree {
     dirty: BTreeSet<Bucket>,
 }
 
-impl Tree {
+impl MerkleTree {
     /// Creates an empty tree. The tags provide domain separation for the hashes.
-    pub(crate) const fn new(bucket_tag: &'static str, root_tag: &'static str) -> Tree {
-        Tree { bucket_tag, root_tag, hashes: BTreeMap::new(), dirty: BTreeSet::new() }
+    pub(crate) const fn new(bucket_tag: &'static str, root_tag: &'static str) -> MerkleTree {
+        MerkleTree { bucket_tag, root_tag, hashes: BTreeMap::new(), dirty: BTreeSet::new() }
     }
 
-    pub(crate) fn changed(&mut self, id: &RecordId) {
+    pub(crate) fn mark_dirty(&mut self, id: &RecordId) {
         self.dirty.insert(Bucket::of(id));
     }
 
     /// Computes the root and caches the hashes of the dirty buckets.
-    pub(crate) fn root(&mut self, leaves: impl Fn(Ids) -> Vec<u8>) -> [u8; 32] {
+    pub(crate) fn root(&mut self, leaves: impl Fn(IdRange) -> Vec<u8>) -> [u8; 32] {
         for bucket in std::mem::take(&mut self.dirty) {
             match self.hash(bucket, &leaves) {
                 Some(hash) => self.hashes.insert(bucket, hash),
@@ -52,11 +52,11 @@ impl Tree {
     }
 
     /// Computes the root without updating the cache.
-    pub(crate) fn peek_root(&self, leaves: impl Fn(Ids) -> Vec<u8>) -> [u8; 32] {
+    pub(crate) fn peek_root(&self, leaves: impl Fn(IdRange) -> Vec<u8>) -> [u8; 32] {
         self.clone().root(leaves)
     }
 
-    fn hash(&self, bucket: Bucket, leaves: impl Fn(Ids) -> Vec<u8>) -> Option<[u8; 32]> {
+    fn hash(&self, bucket: Bucket, leaves: impl Fn(IdRange) -> Vec<u8>) -> Option<[u8; 32]> {
         let bytes = leaves(bucket.ids());
         (!bytes.is_empty()).then(|| sha256(&[self.bucket_tag.as_bytes(), &bytes]))
     }
@@ -66,7 +66,7 @@ impl Tree {
     pub(crate) fn validate<'a>(
         &self,
         ids: impl Iterator<Item = &'a RecordId>,
-        leaves: impl Fn(Ids) -> Vec<u8>,
+        leaves: impl Fn(IdRange) -> Vec<u8>,
     ) {
         for bucket in ids.map(Bucket::of) {
             assert!(self.dirty.contains(&bucket) || self.hashes.contains_key(&bucket));
@@ -89,7 +89,7 @@ impl Bucket {
         Bucket(u32::from(record.kind().byte()) << 12 | prefix)
     }
 
-    fn ids(self) -> Ids {
+    fn ids(self) -> IdRange {
         let kind = Kind::from_byte((self.0 >> 12) as u8).expect("made from a record's kind");
         let (mut first, mut last) = ([0; 16], [0xff; 16]);
         first[0] = (self.0 >> 4) as u8;

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use conclave_crypto::sha256;
 
-use crate::tables::child_sets::Families;
-use crate::tables::merkle::{Ids, Tree};
-use crate::tables::uses::{LastUse, Uses};
+use crate::tables::child_sets::ChildSets;
+use crate::tables::merkle::{IdRange, MerkleTree};
+use crate::tables::uses::{LastUse, LastUses};
 use crate::{BlobDigest, Kind, RecordId};
 
 const STATE_TAG: &[u8] = b"conclave/store/state/v2";
@@ -14,18 +14,18 @@ const STATE_TAG: &[u8] = b"conclave/store/state/v2";
 #[derive(Clone, Debug)]
 pub(crate) struct Records {
     digests: BTreeMap<RecordId, BlobDigest>,
-    families: Families,
-    uses: Uses,
-    tree: Tree,
+    child_sets: ChildSets,
+    uses: LastUses,
+    tree: MerkleTree,
 }
 
 impl Default for Records {
     fn default() -> Self {
         Records {
             digests: BTreeMap::new(),
-            families: Families::default(),
-            uses: Uses::default(),
-            tree: Tree::new("conclave/store/bucket/v1", "conclave/store/state/v1"),
+            child_sets: ChildSets::default(),
+            uses: LastUses::default(),
+            tree: MerkleTree::new("conclave/store/bucket/v1", "conclave/store/state/v1"),
         }
     }
 }
@@ -49,13 +49,13 @@ impl Records {
         self.digests.range(range).take(limit).map(|(id, _)| *id).collect()
     }
 
-    pub(crate) fn families(&self) -> &Families {
-        &self.families
+    pub(crate) fn child_sets(&self) -> &ChildSets {
+        &self.child_sets
     }
 
     /// Only for restoring set digests. Otherwise use [`Records::put`] and [`Records::delete`].
-    pub(crate) fn families_mut(&mut self) -> &mut Families {
-        &mut self.families
+    pub(crate) fn child_sets_mut(&mut self) -> &mut ChildSets {
+        &mut self.child_sets
     }
 
     pub(crate) fn last_use(&self, id: &RecordId) -> Option<LastUse> {
@@ -65,23 +65,23 @@ impl Records {
     /// Creates or updates a record. If `parent` is `None`, the record keeps its current parent.
     pub(crate) fn put(&mut self, id: RecordId, digest: BlobDigest, parent: Option<RecordId>) {
         self.digests.insert(id, digest);
-        self.tree.changed(&id);
+        self.tree.mark_dirty(&id);
         if let Some(parent) = parent {
-            self.families.put(id, parent);
+            self.child_sets.put(id, parent);
         }
     }
 
     pub(crate) fn delete(&mut self, id: &RecordId) {
         self.digests.remove(id);
-        self.tree.changed(id);
-        self.families.remove(id);
+        self.tree.mark_dirty(id);
+        self.child_sets.remove(id);
         self.uses.remove(id);
     }
 
     /// Sets the last use of a record. Ignored if the record does not exist.
-    pub(crate) fn touch(&mut self, id: RecordId, last: LastUse) {
+    pub(crate) fn record_use(&mut self, id: RecordId, last: LastUse) {
         // A record with a previous use must exist, so repeated uses need only a single lookup.
-        if !self.uses.renew(&id, last) && self.digests.contains_key(&id) {
+        if !self.uses.replace(&id, last) && self.digests.contains_key(&id) {
             self.uses.set(id, last);
         }
     }
@@ -90,40 +90,40 @@ impl Records {
     pub(crate) fn digest(&mut self) -> [u8; 32] {
         let digests = &self.digests;
         let records = self.tree.root(|ids| leaves(digests, ids));
-        if self.is_plain() {
+        if self.has_only_records() {
             return records;
         }
-        let [parents, chains] = self.families.roots();
-        sha256(&[STATE_TAG, &records, &parents, &chains, &self.uses.root()])
+        let [parents, summaries] = self.child_sets.roots();
+        sha256(&[STATE_TAG, &records, &parents, &summaries, &self.uses.root()])
     }
 
     /// Computes the state digest without updating the caches.
     pub(crate) fn peek_digest(&self) -> [u8; 32] {
         let records = self.tree.peek_root(|ids| leaves(&self.digests, ids));
-        if self.is_plain() {
+        if self.has_only_records() {
             return records;
         }
-        let [parents, chains] = self.families.peek_roots();
-        sha256(&[STATE_TAG, &records, &parents, &chains, &self.uses.peek_root()])
+        let [parents, summaries] = self.child_sets.peek_roots();
+        sha256(&[STATE_TAG, &records, &parents, &summaries, &self.uses.peek_root()])
     }
 
     /// Whether there are no child sets and no last uses. The state digest is then the root of the
     /// records alone, as in version 1 of the digest. The tags separate the two versions.
-    fn is_plain(&self) -> bool {
-        self.families.len() == 0 && self.uses.is_empty()
+    fn has_only_records(&self) -> bool {
+        self.child_sets.len() == 0 && self.uses.is_empty()
     }
 
     pub(crate) fn validate(&self) {
         self.tree.validate(self.digests.keys(), |ids| leaves(&self.digests, ids));
-        self.families.validate();
+        self.child_sets.validate();
         self.uses.validate();
         let known = |id: &RecordId| self.digests.contains_key(id);
-        assert!(self.families.members().all(known), "an absent record has a parent");
+        assert!(self.child_sets.children().all(known), "an absent record has a parent");
         assert!(self.uses.records().all(known), "an absent record has a last use");
     }
 }
 
-fn leaves(digests: &BTreeMap<RecordId, BlobDigest>, ids: Ids) -> Vec<u8> {
+fn leaves(digests: &BTreeMap<RecordId, BlobDigest>, ids: IdRange) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (id, digest) in digests.range(ids) {
         bytes.extend_from_slice(&id.to_bytes());

@@ -3,64 +3,69 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits::{MAX_WRITERS, WRITER_WINDOW};
-use crate::txn::body::Mark;
+use crate::limits::{MAX_SESSIONS, WRITER_WINDOW};
+use crate::txn::body::Fingerprint;
 use crate::{Outcome, TxnId};
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Writers {
+pub(crate) struct SessionTable {
     /// The session id is the log index of the registration, so the oldest session comes first.
-    by_id: BTreeMap<u64, Writer>,
+    by_id: BTreeMap<u64, Session>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Writer {
+pub(crate) struct Session {
     pub(crate) raft_id: u64,
     pub(crate) nonce: [u8; 16],
-    pub(crate) window: Window,
+    pub(crate) recent: RecentOutcomes,
 }
 
 /// The result of looking up a txn in the session table.
-pub(crate) enum Recall<'a> {
+pub(crate) enum TxnLookup<'a> {
     /// The txn has not been applied yet.
     New,
     /// The txn was applied earlier, with this outcome.
-    Ended(&'a Outcome),
+    Duplicate(&'a Outcome),
     /// The sequence number is too old to tell whether the txn was applied.
-    Forgotten,
+    Evicted,
     /// The session does not exist, or a txn with a different fingerprint has used the id.
-    UnknownWriter,
+    UnknownSession,
 }
 
-impl Writers {
+impl SessionTable {
     /// Adds a session, replacing any earlier session of `raft_id`. Evicts the oldest session if the
     /// table is full.
     pub(crate) fn register(&mut self, id: u64, raft_id: u64, nonce: [u8; 16]) {
-        self.by_id.retain(|_, writer| writer.raft_id != raft_id);
-        self.by_id.insert(id, Writer { raft_id, nonce, window: Window::default() });
-        while self.by_id.len() > MAX_WRITERS {
+        self.by_id.retain(|_, session| session.raft_id != raft_id);
+        self.by_id.insert(id, Session { raft_id, nonce, recent: RecentOutcomes::default() });
+        while self.by_id.len() > MAX_SESSIONS {
             self.by_id.pop_first();
         }
     }
 
-    pub(crate) fn recall(&self, txn: TxnId, mark: &Mark) -> Recall<'_> {
+    pub(crate) fn lookup(&self, txn: TxnId, fingerprint: &Fingerprint) -> TxnLookup<'_> {
         match self.by_id.get(&txn.writer) {
-            None => Recall::UnknownWriter,
-            Some(writer) => writer.window.recall(txn.sequence, mark),
+            None => TxnLookup::UnknownSession,
+            Some(session) => session.recent.lookup(txn.sequence, fingerprint),
         }
     }
 
-    pub(crate) fn remember(&mut self, txn: TxnId, mark: Mark, outcome: Outcome) {
-        if let Some(writer) = self.by_id.get_mut(&txn.writer) {
-            writer.window.remember(txn.sequence, mark, outcome);
+    pub(crate) fn record_outcome(
+        &mut self,
+        txn: TxnId,
+        fingerprint: Fingerprint,
+        outcome: Outcome,
+    ) {
+        if let Some(session) = self.by_id.get_mut(&txn.writer) {
+            session.recent.record_outcome(txn.sequence, fingerprint, outcome);
         }
     }
 
-    pub(crate) fn insert(&mut self, id: u64, writer: Writer) {
-        self.by_id.insert(id, writer);
+    pub(crate) fn insert(&mut self, id: u64, session: Session) {
+        self.by_id.insert(id, session);
     }
 
-    pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Writer> {
+    pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Session> {
         self.by_id.get_mut(&id)
     }
 
@@ -69,11 +74,11 @@ impl Writers {
     }
 
     pub(crate) fn has_raft_id(&self, raft_id: u64) -> bool {
-        self.by_id.values().any(|writer| writer.raft_id == raft_id)
+        self.by_id.values().any(|session| session.raft_id == raft_id)
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Writer)> {
-        self.by_id.iter().map(|(id, writer)| (*id, writer))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Session)> {
+        self.by_id.iter().map(|(id, session)| (*id, session))
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -81,30 +86,30 @@ impl Writers {
     }
 
     pub(crate) fn validate(&self) {
-        assert!(self.by_id.len() <= MAX_WRITERS);
-        self.by_id.values().for_each(|writer| writer.window.validate());
+        assert!(self.by_id.len() <= MAX_SESSIONS);
+        self.by_id.values().for_each(|session| session.recent.validate());
     }
 }
 
 /// The most recent outcomes of a session, by sequence number. There may be gaps, because batches
 /// can arrive out of order after a leader change.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Window {
-    outcomes: BTreeMap<u64, (Mark, Outcome)>,
+pub(crate) struct RecentOutcomes {
+    outcomes: BTreeMap<u64, (Fingerprint, Outcome)>,
     /// The highest evicted sequence number. Txns at or below the floor are rejected.
     floor: u64,
-    length: usize,
+    capacity: usize,
 }
 
-impl Default for Window {
+impl Default for RecentOutcomes {
     fn default() -> Self {
-        Window { outcomes: BTreeMap::new(), floor: 0, length: WRITER_WINDOW }
+        RecentOutcomes { outcomes: BTreeMap::new(), floor: 0, capacity: WRITER_WINDOW }
     }
 }
 
-impl Window {
-    pub(crate) fn at(floor: u64) -> Window {
-        Window { floor, ..Window::default() }
+impl RecentOutcomes {
+    pub(crate) fn with_floor(floor: u64) -> RecentOutcomes {
+        RecentOutcomes { floor, ..RecentOutcomes::default() }
     }
 
     pub(crate) fn floor(&self) -> u64 {
@@ -119,32 +124,37 @@ impl Window {
         self.outcomes.keys().next_back().copied()
     }
 
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &(Mark, Outcome))> {
-        self.outcomes.iter().map(|(sequence, ended)| (*sequence, ended))
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &(Fingerprint, Outcome))> {
+        self.outcomes.iter().map(|(sequence, stored)| (*sequence, stored))
     }
 
-    fn recall(&self, sequence: u64, mark: &Mark) -> Recall<'_> {
+    fn lookup(&self, sequence: u64, fingerprint: &Fingerprint) -> TxnLookup<'_> {
         if sequence <= self.floor {
-            return Recall::Forgotten;
+            return TxnLookup::Evicted;
         }
         match self.outcomes.get(&sequence) {
-            None => Recall::New,
-            Some((ended, outcome)) if ended == mark => Recall::Ended(outcome),
-            Some(_) => Recall::UnknownWriter,
+            None => TxnLookup::New,
+            Some((stored, outcome)) if stored == fingerprint => TxnLookup::Duplicate(outcome),
+            Some(_) => TxnLookup::UnknownSession,
         }
     }
 
-    pub(crate) fn remember(&mut self, sequence: u64, mark: Mark, outcome: Outcome) {
-        self.outcomes.insert(sequence, (mark, outcome));
-        while self.outcomes.len() > self.length {
-            if let Some((forgotten, _)) = self.outcomes.pop_first() {
-                self.floor = forgotten;
+    pub(crate) fn record_outcome(
+        &mut self,
+        sequence: u64,
+        fingerprint: Fingerprint,
+        outcome: Outcome,
+    ) {
+        self.outcomes.insert(sequence, (fingerprint, outcome));
+        while self.outcomes.len() > self.capacity {
+            if let Some((evicted, _)) = self.outcomes.pop_first() {
+                self.floor = evicted;
             }
         }
     }
 
     fn validate(&self) {
-        assert!(self.outcomes.len() <= self.length);
+        assert!(self.outcomes.len() <= self.capacity);
         assert!(self.outcomes.keys().next().is_none_or(|first| *first > self.floor));
     }
 }
@@ -156,34 +166,34 @@ mod tests {
 
     /// Eviction raises the floor, so an evicted txn is never applied again.
     #[test]
-    fn what_falls_out_of_the_window_is_below_the_floor() {
-        let mut window = Window { length: 2, ..Window::default() };
+    fn evicted_outcomes_are_below_the_floor() {
+        let mut recent = RecentOutcomes { capacity: 2, ..RecentOutcomes::default() };
         for sequence in [1, 5, 3] {
-            window.remember(sequence, [7; 16], Outcome::Committed(Revision::default()));
-            window.validate();
+            recent.record_outcome(sequence, [7; 16], Outcome::Committed(Revision::default()));
+            recent.validate();
         }
-        assert_eq!(window.floor(), 1);
-        assert!(matches!(window.recall(0, &[7; 16]), Recall::Forgotten));
-        assert!(matches!(window.recall(1, &[7; 16]), Recall::Forgotten));
-        assert!(matches!(window.recall(2, &[7; 16]), Recall::New));
-        assert!(matches!(window.recall(3, &[7; 16]), Recall::Ended(_)));
-        assert!(matches!(window.recall(3, &[8; 16]), Recall::UnknownWriter));
-        window.remember(2, [7; 16], Outcome::Committed(Revision::default()));
-        assert_eq!((window.floor(), window.len()), (2, 2));
+        assert_eq!(recent.floor(), 1);
+        assert!(matches!(recent.lookup(0, &[7; 16]), TxnLookup::Evicted));
+        assert!(matches!(recent.lookup(1, &[7; 16]), TxnLookup::Evicted));
+        assert!(matches!(recent.lookup(2, &[7; 16]), TxnLookup::New));
+        assert!(matches!(recent.lookup(3, &[7; 16]), TxnLookup::Duplicate(_)));
+        assert!(matches!(recent.lookup(3, &[8; 16]), TxnLookup::UnknownSession));
+        recent.record_outcome(2, [7; 16], Outcome::Committed(Revision::default()));
+        assert_eq!((recent.floor(), recent.len()), (2, 2));
     }
 
     /// A node that restarts repeatedly must not fill the table or evict other nodes' sessions.
     #[test]
-    fn a_raft_id_has_one_writer_and_the_table_is_bounded() {
-        let mut writers = Writers::default();
+    fn a_raft_id_has_one_session_and_the_table_is_bounded() {
+        let mut sessions = SessionTable::default();
         for id in 1..1000 {
-            writers.register(id, 7, [0; 16]);
+            sessions.register(id, 7, [0; 16]);
         }
-        assert_eq!(writers.len(), 1);
+        assert_eq!(sessions.len(), 1);
         for id in 1000..2000 {
-            writers.register(id, id, [0; 16]);
+            sessions.register(id, id, [0; 16]);
         }
-        writers.validate();
-        assert_eq!(writers.iter().next().map(|(id, _)| id), Some(2000 - MAX_WRITERS as u64));
+        sessions.validate();
+        assert_eq!(sessions.iter().next().map(|(id, _)| id), Some(2000 - MAX_SESSIONS as u64));
     }
 }

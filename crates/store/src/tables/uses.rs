@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::tables::merkle::{Ids, Tree};
+use crate::tables::merkle::{IdRange, MerkleTree};
 use crate::{RecordId, TimeMs};
 
 /// The most recent committed [`RecordUse`](crate::RecordUse) of a record.
@@ -20,21 +20,21 @@ pub struct LastUse {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Uses {
+pub(crate) struct LastUses {
     by_record: BTreeMap<RecordId, LastUse>,
-    tree: Tree,
+    tree: MerkleTree,
 }
 
-impl Default for Uses {
+impl Default for LastUses {
     fn default() -> Self {
-        Uses {
+        LastUses {
             by_record: BTreeMap::new(),
-            tree: Tree::new("conclave/store/uses-bucket/v1", "conclave/store/uses/v1"),
+            tree: MerkleTree::new("conclave/store/uses-bucket/v1", "conclave/store/uses/v1"),
         }
     }
 }
 
-impl Uses {
+impl LastUses {
     pub(crate) fn get(&self, id: &RecordId) -> Option<LastUse> {
         self.by_record.get(id).copied()
     }
@@ -45,21 +45,21 @@ impl Uses {
 
     /// Replaces a previous use. Returns false, without inserting, if the record has no previous
     /// use.
-    pub(crate) fn renew(&mut self, id: &RecordId, last: LastUse) -> bool {
-        let Some(noted) = self.by_record.get_mut(id) else { return false };
-        *noted = last;
-        self.tree.changed(id);
+    pub(crate) fn replace(&mut self, id: &RecordId, last: LastUse) -> bool {
+        let Some(previous) = self.by_record.get_mut(id) else { return false };
+        *previous = last;
+        self.tree.mark_dirty(id);
         true
     }
 
     pub(crate) fn set(&mut self, id: RecordId, last: LastUse) {
         self.by_record.insert(id, last);
-        self.tree.changed(&id);
+        self.tree.mark_dirty(&id);
     }
 
     pub(crate) fn remove(&mut self, id: &RecordId) {
         if self.by_record.remove(id).is_some() {
-            self.tree.changed(id);
+            self.tree.mark_dirty(id);
         }
     }
 
@@ -83,7 +83,7 @@ impl Uses {
     }
 }
 
-fn leaves(by_record: &BTreeMap<RecordId, LastUse>, ids: Ids) -> Vec<u8> {
+fn leaves(by_record: &BTreeMap<RecordId, LastUse>, ids: IdRange) -> Vec<u8> {
     let mut bytes = Vec::new();
     for (id, last) in by_record.range(ids) {
         bytes.extend_from_slice(&id.to_bytes());

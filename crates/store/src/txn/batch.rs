@@ -33,7 +33,7 @@ impl BatchBuilder {
         if self.txns.len() == MAX_TXNS_PER_BATCH || BATCH_BYTES + bytes_max > MAX_BATCH_BYTES {
             return Err(PushError::Full);
         }
-        let guards = body.all_guards().map(|guard| self.number(guard)).collect();
+        let guards = body.all_guards().map(|guard| self.intern_guard(guard)).collect();
         self.txns.push(proto::Txn {
             writer: id.writer,
             sequence: id.sequence,
@@ -41,7 +41,7 @@ impl BatchBuilder {
             guards,
             writes: body.writes.iter().map(Write::to_proto).collect(),
             audit: Some(body.audit.clone()),
-            token: body.token.map(|token| token.to_vec()).unwrap_or_default(),
+            token: body.token.map(|idempotency_key| idempotency_key.to_vec()).unwrap_or_default(),
             answer: body.answer.clone(),
             touches: body.touches.iter().copied().map(Touch::to_proto).collect(),
         });
@@ -70,7 +70,7 @@ impl BatchBuilder {
         }
     }
 
-    fn number(&mut self, guard: Guard) -> u32 {
+    fn intern_guard(&mut self, guard: Guard) -> u32 {
         let guards = &mut self.guards;
         *self.numbers.entry(guard).or_insert_with(|| {
             guards.push(guard.to_proto());

@@ -13,23 +13,24 @@ pub(crate) enum Guard {
     /// The record has the given digest. `None`: the record is absent.
     Record(RecordId, Option<GuardDigest>),
     /// The child set has the given digest. `None`: the set is empty.
-    Scan(Family, Option<GuardDigest>),
+    SetUnchanged(Family, Option<GuardDigest>),
     /// The child set has fewer children than the quota.
-    Fewer(Family, u32),
+    CountBelow(Family, u32),
 }
 
 impl Guard {
-    pub(crate) fn on(&self) -> Guarded {
+    pub(crate) fn as_failed(&self) -> Guarded {
         match self {
             Guard::Record(record, _) => Guarded::Record(*record),
-            Guard::Scan(family, _) => Guarded::Scan(*family),
-            Guard::Fewer(family, _) => Guarded::Fewer(*family),
+            Guard::SetUnchanged(set, _) => Guarded::Scan(*set),
+            Guard::CountBelow(set, _) => Guarded::Fewer(*set),
         }
     }
 
     pub(crate) fn to_proto(self) -> proto::Guard {
-        let bytes =
-            |digest: Option<GuardDigest>| digest.map(|it| it.0.to_vec()).unwrap_or_default();
+        let bytes = |digest: Option<GuardDigest>| {
+            digest.map(|digest| digest.0.to_vec()).unwrap_or_default()
+        };
         let on = |wire| proto::Guard { family: Some(wire), ..Default::default() };
         match self {
             Guard::Record(record, digest) => proto::Guard {
@@ -37,12 +38,12 @@ impl Guard {
                 digest: bytes(digest),
                 family: None,
             },
-            Guard::Scan(family, digest) => {
-                let family = Some(family.to_proto());
-                on(Wire::Scan(proto::Scan { family, digest: bytes(digest) }))
+            Guard::SetUnchanged(set, digest) => {
+                let set = Some(set.to_proto());
+                on(Wire::Scan(proto::Scan { family: set, digest: bytes(digest) }))
             }
-            Guard::Fewer(family, than) => {
-                on(Wire::Fewer(proto::Fewer { family: Some(family.to_proto()), than }))
+            Guard::CountBelow(set, quota) => {
+                on(Wire::Fewer(proto::Fewer { family: Some(set.to_proto()), than: quota }))
             }
         }
     }
@@ -50,12 +51,15 @@ impl Guard {
 
 /// The guard that caused a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//> Guarded FailedGuard
 pub enum Guarded {
     /// The record was changed, created or deleted.
     Record(RecordId),
     /// A child was added or removed, even if only temporarily.
+    //> Scan SetUnchanged
     Scan(Family),
     /// The child set has reached its quota.
+    //> Fewer CountBelow
     Fewer(Family),
 }
 
@@ -63,8 +67,8 @@ impl fmt::Display for Guarded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Guarded::Record(record) => write!(f, "record {record}"),
-            Guarded::Scan(family) => write!(f, "the set of {family}"),
-            Guarded::Fewer(family) => write!(f, "the number of {family}"),
+            Guarded::Scan(set) => write!(f, "the set of {set}"),
+            Guarded::Fewer(set) => write!(f, "the number of {set}"),
         }
     }
 }

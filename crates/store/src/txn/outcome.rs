@@ -5,7 +5,7 @@ use std::sync::Arc;
 use conclave_proto::store as proto;
 pub use conclave_proto::store::Rejection;
 
-use crate::limits::MAX_ANSWER;
+use crate::limits::MAX_RESPONSE_BYTES;
 use crate::{Family, Guarded, LogIndex, RecordId, Revision, TxnId};
 
 /// The result of applying a txn. A resent txn gets the original outcome.
@@ -22,6 +22,7 @@ pub enum Outcome {
         on: Option<Guarded>,
     },
     /// The txn had no effect, because an earlier txn committed with the same idempotency key.
+    //> Known AlreadyApplied
     Known {
         /// The revision of the earlier txn.
         revision: Revision,
@@ -41,9 +42,9 @@ impl Outcome {
             Outcome::Conflict { log_index, on } => {
                 Result::Conflict(conflict_to_proto(*log_index, *on))
             }
-            Outcome::Known { revision, answer } => Result::Known(proto::Known {
+            Outcome::Known { revision, answer: response } => Result::Known(proto::Known {
                 revision: Some((*revision).into()),
-                answer: answer.to_vec(),
+                answer: response.to_vec(),
             }),
             Outcome::Rejected(rejection) => Result::Rejected(*rejection as u32),
         };
@@ -57,11 +58,11 @@ impl Outcome {
             Result::Committed(revision) => Outcome::Committed((*revision).into()),
             Result::Conflict(conflict) => Outcome::Conflict {
                 log_index: LogIndex(conflict.log_index),
-                on: conflict_on(conflict)?,
+                on: parse_failed_guard(conflict)?,
             },
             Result::Known(known) => {
-                if known.answer.len() > MAX_ANSWER {
-                    return Err(OutcomeError::AnswerTooLong { bytes: known.answer.len() });
+                if known.answer.len() > MAX_RESPONSE_BYTES {
+                    return Err(OutcomeError::ResponseTooLong { bytes: known.answer.len() });
                 }
                 Outcome::Known {
                     revision: known.revision.ok_or(OutcomeError::Empty)?.into(),
@@ -84,22 +85,22 @@ fn conflict_to_proto(log_index: LogIndex, on: Option<Guarded>) -> proto::Conflic
     match on {
         None => {}
         Some(Guarded::Record(record)) => conflict.record = record.to_bytes().to_vec(),
-        Some(Guarded::Scan(family)) => conflict.scan = Some(family.to_proto()),
-        Some(Guarded::Fewer(family)) => conflict.fewer = Some(family.to_proto()),
+        Some(Guarded::Scan(set)) => conflict.scan = Some(set.to_proto()),
+        Some(Guarded::Fewer(set)) => conflict.fewer = Some(set.to_proto()),
     }
     conflict
 }
 
-fn conflict_on(conflict: &proto::Conflict) -> Result<Option<Guarded>, OutcomeError> {
-    let family = |family| Family::parse(family).map_err(|_| OutcomeError::Conflict);
+fn parse_failed_guard(conflict: &proto::Conflict) -> Result<Option<Guarded>, OutcomeError> {
+    let parse_set = |set| Family::parse(set).map_err(|_| OutcomeError::Conflict);
     Ok(match (conflict.record.as_slice(), &conflict.scan, &conflict.fewer) {
         ([], None, None) => None,
         (bytes, None, None) => {
             let record = RecordId::parse(bytes).map_err(|_| OutcomeError::Conflict)?;
             Some(Guarded::Record(record))
         }
-        ([], Some(scan), None) => Some(Guarded::Scan(family(scan)?)),
-        ([], None, Some(fewer)) => Some(Guarded::Fewer(family(fewer)?)),
+        ([], Some(unchanged), None) => Some(Guarded::Scan(parse_set(unchanged)?)),
+        ([], None, Some(count_below)) => Some(Guarded::Fewer(parse_set(count_below)?)),
         _ => return Err(OutcomeError::Conflict),
     })
 }
@@ -124,8 +125,8 @@ pub enum OutcomeError {
     Empty,
     #[error("the conflict does not name exactly one valid record or child set")]
     Conflict,
-    #[error("the stored response has {bytes} bytes, more than {MAX_ANSWER}")]
-    AnswerTooLong { bytes: usize },
+    #[error("the stored response has {bytes} bytes, more than {MAX_RESPONSE_BYTES}")]
+    ResponseTooLong { bytes: usize },
     #[error("rejection code {code} is unknown to this version")]
     UnknownRejection { code: u32 },
 }

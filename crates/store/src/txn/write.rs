@@ -58,8 +58,8 @@ impl Write {
 
     pub(crate) fn borrowed(&self) -> WriteRef<'_> {
         let op = match &self.op {
-            WriteOp::Put { blob, parent } => OpRef::Put { blob, parent: *parent },
-            WriteOp::Delete => OpRef::Delete,
+            WriteOp::Put { blob, parent } => WriteOpRef::Put { blob, parent: *parent },
+            WriteOp::Delete => WriteOpRef::Delete,
         };
         WriteRef { record: self.record, op }
     }
@@ -81,11 +81,11 @@ impl Write {
 #[derive(Clone, Copy)]
 pub(crate) struct WriteRef<'a> {
     pub(crate) record: RecordId,
-    pub(crate) op: OpRef<'a>,
+    pub(crate) op: WriteOpRef<'a>,
 }
 
 #[derive(Clone, Copy)]
-pub(crate) enum OpRef<'a> {
+pub(crate) enum WriteOpRef<'a> {
     Put { blob: &'a [u8], parent: Option<RecordId> },
     Delete,
 }
@@ -93,6 +93,7 @@ pub(crate) enum OpRef<'a> {
 /// Sets the last use of a record, if the record exists when the txn commits. No guard covers the
 /// last use, so a use never causes a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//> Touch RecordUse
 pub struct Touch {
     /// The used record.
     pub record: RecordId,

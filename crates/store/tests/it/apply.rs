@@ -82,41 +82,41 @@ fn a_resent_txn_gets_its_first_outcome() {
     let once = txn(1).puts(key(2), "two");
     let lost = txn(2).misses(key(2));
     let effect = ["Key 2 = two", "entry 1 of 1/1 at 3.0 in segment 1"];
-    let ends = ["txn 1/1 committed 3.0", "txn 1/2 conflict 3 Key 2"];
+    let outcomes = ["txn 1/1 committed 3.0", "txn 1/2 conflict 3 Key 2"];
     let both = batch(&[once.clone(), lost]);
-    check(&mut store, &both, &[ends[0], ends[1], effect[0], effect[1]]);
-    check(&mut store, &both, &ends);
+    check(&mut store, &both, &[outcomes[0], outcomes[1], effect[0], effect[1]]);
+    check(&mut store, &both, &outcomes);
     // The outcome stays, even when the failed guard would hold by now.
     check(
         &mut store,
         &batch(&[txn(3).deletes(key(2))]),
         &["txn 1/3 committed 5.0", "Key 2 = nothing", "entry 2 of 1/3 at 5.0 in segment 1"],
     );
-    check(&mut store, &both, &ends);
-    check(&mut store, &batch(&[once.clone(), once]), &[ends[0], ends[0]]);
+    check(&mut store, &both, &outcomes);
+    check(&mut store, &batch(&[once.clone(), once]), &[outcomes[0], outcomes[0]]);
 }
 
 /// A client that retries through another node gets the original response.
 #[test]
-fn a_known_token_gets_the_first_answer() {
+fn a_known_idempotency_key_gets_the_first_response() {
     let mut store = store();
     check(&mut store, &register(2), &["session 3 of Raft id 2"]);
-    let create = txn(1).misses(key(2)).puts(key(2), "two").token(9, "created");
+    let create = txn(1).misses(key(2)).puts(key(2), "two").idempotent(9, "created");
     check(
         &mut store,
         &batch(from_ref(&create)),
         &["txn 1/1 committed 4.0", "Key 2 = two", "entry 1 of 1/1 at 4.0 in segment 1"],
     );
     // Guards and decision time are not checked for a known idempotency key.
-    let again = create.clone().by(3).at(NOW + 60_000).token(9, "second");
+    let again = create.clone().in_session(3).at(NOW + 60_000).idempotent(9, "second");
     check(&mut store, &batch(from_ref(&again)), &["txn 3/1 already applied 4.0 created"]);
     check(&mut store, &batch(&[again]), &["txn 3/1 already applied 4.0 created"]);
     // A conflicting txn does not store its idempotency key.
-    let conflicting = txn(2).misses(key(2)).token(8, "no");
+    let conflicting = txn(2).misses(key(2)).idempotent(8, "no");
     check(&mut store, &batch(&[conflicting]), &["txn 1/2 conflict 7 Key 2"]);
     check(
         &mut store,
-        &batch(&[txn(3).token(8, "yes"), txn(4).token(8, "no")]),
+        &batch(&[txn(3).idempotent(8, "yes"), txn(4).idempotent(8, "no")]),
         &[
             "txn 1/3 committed 8.0",
             "txn 1/4 already applied 8.0 yes",
@@ -147,7 +147,7 @@ fn a_decision_too_far_from_its_stamp_conflicts() {
 
 /// A leader with a slow clock cannot turn back cluster time or the times in the audit chain.
 #[test]
-fn stamps_only_rise() {
+fn cluster_time_never_decreases() {
     let mut store = store();
     let later = command(NOW + 9_000, Op::Batch(batch_of(&[txn(1).at(NOW + 9_000)])));
     store.apply(&later).unwrap();
@@ -162,13 +162,13 @@ fn stamps_only_rise() {
 
 /// A restarted node must not receive the outcomes of txns from before the restart.
 #[test]
-fn registering_drops_the_older_writer_of_the_same_raft_id() {
+fn registering_drops_the_older_session_of_the_same_raft_id() {
     let mut store = store();
     check(&mut store, &register(2), &["session 3 of Raft id 2"]);
     check(&mut store, &register(1), &["session 4 of Raft id 1"]);
     check(
         &mut store,
-        &batch(&[txn(100), txn(1).by(3), txn(1).by(4), txn(1).by(99)]),
+        &batch(&[txn(100), txn(1).in_session(3), txn(1).in_session(4), txn(1).in_session(99)]),
         &[
             "txn 1/100 rejected UnknownWriter",
             "txn 3/1 committed 5.1",
@@ -178,12 +178,12 @@ fn registering_drops_the_older_writer_of_the_same_raft_id() {
             "entry 2 of 4/1 at 5.2 in segment 1",
         ],
     );
-    assert!(!store.state().knows_writer(1) && store.state().knows_writer(4));
+    assert!(!store.state().has_session(1) && store.state().has_session(4));
 }
 
 /// Every replica ignores a registration with an invalid nonce or Raft id.
 #[test]
-fn a_misshapen_registration_has_no_effect() {
+fn a_malformed_registration_has_no_effect() {
     let mut store = store();
     let nonce = vec![0; 16];
     for register in [
@@ -192,7 +192,7 @@ fn a_misshapen_registration_has_no_effect() {
     ] {
         check(&mut store, &command(NOW, Op::RegisterWriter(register)), &[]);
     }
-    assert!(store.state().knows_writer(1));
+    assert!(store.state().has_session(1));
 }
 
 /// The log entry itself changes Raft's membership, so the accompanying records cannot be rejected.
@@ -200,7 +200,8 @@ fn a_misshapen_registration_has_no_effect() {
 fn a_membership_change_writes_and_is_audited() {
     let mut store = store();
     let members = RecordId::singleton(Kind::Members);
-    let change = member_change(&[Write::put(members, b"a, b".to_vec())], sealed(1)).unwrap();
+    let change =
+        member_change(&[Write::put(members, b"a, b".to_vec())], encrypted_entry(1)).unwrap();
     check(
         &mut store,
         &command(NOW, Op::MemberChange(change)),
@@ -213,7 +214,7 @@ fn a_membership_change_writes_and_is_audited() {
 
 /// Replicas compare checkpoints, so a checkpoint depends only on the records and the audit chain.
 #[test]
-fn a_checkpoint_notes_digest_and_head() {
+fn a_checkpoint_reports_digest_and_head() {
     let mut store = store();
     let before = store.apply(&checkpoint()).unwrap().checkpoint.unwrap();
     assert_eq!((before.index.0, before.head), (3, store.state().head().hash));
@@ -232,7 +233,7 @@ fn a_checkpoint_notes_digest_and_head() {
 fn a_txn_does_not_get_the_outcome_of_another_with_its_number() {
     let mut store = store();
     let mut planted = txn(1);
-    planted.body.audit = sealed(7);
+    planted.body.audit = encrypted_entry(7);
     check(
         &mut store,
         &batch(&[planted.clone()]),
@@ -244,9 +245,9 @@ fn a_txn_does_not_get_the_outcome_of_another_with_its_number() {
 
 /// A malformed txn is rejected permanently, without affecting the rest of the batch.
 #[test]
-fn what_is_misshapen_is_rejected_alone() {
-    type Spoil = fn(&mut proto::Txn);
-    let spoilt: [Spoil; 13] = [
+fn only_the_malformed_txn_is_rejected() {
+    type Corrupt = fn(&mut proto::Txn);
+    let corruptions: [Corrupt; 13] = [
         |t| t.guards[0] = 7,
         |t| t.audit = None,
         |t| t.audit.as_mut().unwrap().commitment.truncate(31),
@@ -261,17 +262,21 @@ fn what_is_misshapen_is_rejected_alone() {
         |t| t.token.clear(),
         |t| t.guards = vec![0; 65],
     ];
-    for (number, spoil) in spoilt.into_iter().enumerate() {
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
         let mut store = store();
-        let good = txn(1).reads(key(1), "one").puts(key(2), "two").token(1, "a");
+        let good = txn(1).reads(key(1), "one").puts(key(2), "two").idempotent(1, "a");
         let other = txn(2).reads(key(1), "one");
         let mut batch = batch_of(&[good.clone(), other]);
-        spoil(&mut batch.txns[0]);
+        corrupt(&mut batch.txns[0]);
         let batch = command(NOW, Op::Batch(batch));
-        let ends = ["txn 1/1 rejected Malformed", "txn 1/2 committed 3.1"];
+        let outcomes = ["txn 1/1 rejected Malformed", "txn 1/2 committed 3.1"];
         println!("case {number}");
-        check(&mut store, &batch, &[ends[0], ends[1], "entry 1 of 1/2 at 3.1 in segment 1"]);
-        check(&mut store, &batch, &ends);
+        check(
+            &mut store,
+            &batch,
+            &[outcomes[0], outcomes[1], "entry 1 of 1/2 at 3.1 in segment 1"],
+        );
+        check(&mut store, &batch, &outcomes);
         // Not even a corrected txn can reuse the sequence number.
         check(&mut store, &common::batch(&[good]), &["txn 1/1 rejected UnknownWriter"]);
     }
@@ -279,7 +284,7 @@ fn what_is_misshapen_is_rejected_alone() {
 
 /// The remaining txns of the batch still commit.
 #[test]
-fn a_misshapen_guard_spoils_the_txns_that_name_it() {
+fn a_malformed_guard_rejects_the_txns_that_refer_to_it() {
     for (record, digest) in
         [(vec![64; 16], vec![]), (key(1).to_bytes().to_vec(), vec![0; 15]), (vec![], vec![0; 16])]
     {
@@ -317,18 +322,18 @@ fn an_oversized_batch_is_rejected_whole() {
 
 /// A command from a newer version must not be skipped or partly applied.
 #[test]
-fn what_this_version_does_not_know_stops_it() {
+fn commands_of_a_newer_version_are_fatal() {
     let newer = proto::Command { feature_level: 2, ..batch(&[txn(1)]) };
     let nothing = proto::Command { op: None, ..batch(&[txn(1)]) };
-    let spoil = |change: fn(&mut proto::Batch)| {
+    let corrupt = |change: fn(&mut proto::Batch)| {
         // The valid txn before the fatal txn must not take effect either.
         let mut batch = batch_of(&[txn(1), txn(2).reads(key(1), "one").puts(key(2), "two")]);
         change(&mut batch);
         command(NOW, Op::Batch(batch))
     };
-    let kind = spoil(|batch| batch.txns[1].writes[0].record[0] = 77);
-    let guard = spoil(|batch| batch.guards[0].record[0] = 78);
-    let write = spoil(|batch| batch.txns[1].writes[0].op = None);
+    let kind = corrupt(|batch| batch.txns[1].writes[0].record[0] = 77);
+    let guard = corrupt(|batch| batch.guards[0].record[0] = 78);
+    let write = corrupt(|batch| batch.txns[1].writes[0].op = None);
     let mut store = store();
     let before = items(&store);
     for (command, expected) in [
@@ -360,7 +365,7 @@ fn log_entries_are_applied_in_order_and_once() {
 
 /// Segments roll over by size. An entry larger than the limit gets a segment of its own.
 #[test]
-fn segments_roll_before_the_step_that_would_not_fit() {
+fn segments_roll_before_the_entry_that_would_not_fit() {
     let mut state = State::with_segment_bytes(DOMAIN, 300);
     state.apply(1, &register(1)).unwrap();
     let mut large = txn(4);
@@ -379,7 +384,7 @@ fn segments_roll_before_the_step_that_would_not_fit() {
 /// A session retains a limited number of outcomes. An evicted txn is rejected instead of applied
 /// again.
 #[test]
-fn sequences_below_the_window_are_refused() {
+fn evicted_sequence_numbers_are_refused() {
     let mut store = MemoryStore::new(DOMAIN);
     let mut next = 1;
     while next <= WRITER_WINDOW as u64 + 10 {

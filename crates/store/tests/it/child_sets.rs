@@ -5,7 +5,7 @@ use crate::common::*;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_proto::store::guard::Family as Wire;
-use conclave_store::limits::MAX_TOUCHES_PER_TXN;
+use conclave_store::limits::MAX_USES_PER_TXN;
 use conclave_store::{
     BatchBuilder, BodyError, Family, Fatal, Kind, LastUse, MemoryStore, Outcome, RecordId,
     Rejection, TimeMs, Touch, TxnBody, View, Write, check_command, member_change,
@@ -25,9 +25,9 @@ fn conflict(outcome: &str, index: u64) -> String {
 
 /// A set guard fails if, and only if, a child was added or removed.
 #[test]
-fn a_scan_fails_when_the_members_changed() {
+fn a_set_guard_fails_when_the_children_changed() {
     let grants = grants_of(key(1));
-    let changes: [(T, bool); 8] = [
+    let changes: [(TestTxn, bool); 8] = [
         (txn(2).puts_under(key(1), grant(3), "g3"), true),
         (txn(2).deletes(grant(1)), true),
         (txn(2).puts_under(key(2), grant(1), "g1"), true),
@@ -35,11 +35,11 @@ fn a_scan_fails_when_the_members_changed() {
         (txn(2).puts_under(key(1), grant(1), "renewed"), false),
         (txn(2).puts(grant(3), "under nothing").puts_under(key(2), grant(4), "elsewhere"), false),
         (txn(2).puts_under(key(1), RecordId::singleton(Kind::KeyPolicy), "policy"), false),
-        (txn(2).deletes(key(1)).touches(grant(1), 1), false),
+        (txn(2).deletes(key(1)).uses(grant(1), 1), false),
     ];
     for (number, (change, conflicts)) in changes.into_iter().enumerate() {
         let mut store = granted();
-        let listed = txn(1).scans(&store, grants);
+        let listed = txn(1).lists(&store, grants);
         store.apply(&batch(&[change])).unwrap();
         let shown = show(&store.apply(&batch(&[listed])));
         let expected = if conflicts {
@@ -53,9 +53,9 @@ fn a_scan_fails_when_the_members_changed() {
 
 /// A guard on an empty set fails when a child is added, and holds when the set is empty again.
 #[test]
-fn an_empty_family_is_a_reading_like_any_other() {
+fn an_empty_set_can_be_guarded() {
     let mut store = store();
-    let none = txn(1).scans(&store, grants_of(key(1)));
+    let none = txn(1).lists(&store, grants_of(key(1)));
     assert_eq!(none.body.scans[&grants_of(key(1))], None);
     let begun = txn(2).puts_under(key(1), grant(1), "g1");
     check(
@@ -80,14 +80,14 @@ fn an_empty_family_is_a_reading_like_any_other() {
 #[test]
 fn a_quota_holds_within_a_batch() {
     let grants = grants_of(key(1));
-    let create = |n: u8| txn(n.into()).fewer(grants, 3).puts_under(key(1), grant(n), "g");
+    let create = |n: u8| txn(n.into()).quota(grants, 3).puts_under(key(1), grant(n), "g");
     let mut store = store();
     let batch_of_five: Vec<_> = (1..=5).map(create).collect();
     let applied = store.apply(&batch(&batch_of_five));
     let shown = show(&applied);
-    let ends: Vec<_> = shown.lines().take(5).collect();
+    let outcomes: Vec<_> = shown.lines().take(5).collect();
     assert_eq!(
-        ends,
+        outcomes,
         [
             "txn 1/1 committed 3.0",
             "txn 1/2 committed 3.1",
@@ -98,9 +98,9 @@ fn a_quota_holds_within_a_batch() {
     );
     // A deletion makes room for a later txn of the batch.
     let shown = show(&store.apply(&batch(&[create(6), txn(7).deletes(grant(1)), create(8)])));
-    let ends: Vec<_> = shown.lines().take(3).collect();
+    let outcomes: Vec<_> = shown.lines().take(3).collect();
     assert_eq!(
-        ends,
+        outcomes,
         [
             "txn 1/6 conflict 4 quota Grant under Key 1",
             "txn 1/7 committed 4.1",
@@ -115,10 +115,10 @@ fn a_quota_holds_within_a_batch() {
 fn a_quota_does_not_see_the_writes_of_its_own_txn() {
     let grants = grants_of(key(1));
     let mut store = granted();
-    let swap = txn(1).fewer(grants, 2).deletes(grant(1)).puts_under(key(1), grant(3), "g3");
+    let swap = txn(1).quota(grants, 2).deletes(grant(1)).puts_under(key(1), grant(3), "g3");
     let shown = show(&store.apply(&batch(&[swap])));
     assert_eq!(shown, "txn 1/1 conflict 4 quota Grant under Key 1");
-    let three = (3..6).fold(txn(2).fewer(grants, 3), |t, n| t.puts_under(key(1), grant(n), "g"));
+    let three = (3..6).fold(txn(2).quota(grants, 3), |t, n| t.puts_under(key(1), grant(n), "g"));
     assert!(show(&store.apply(&batch(&[three]))).starts_with("txn 1/2 committed"));
     assert_eq!(store.count(&grants), 5);
 }
@@ -128,10 +128,10 @@ fn a_quota_does_not_see_the_writes_of_its_own_txn() {
 fn a_record_stays_where_it_is_until_it_is_moved_or_deleted() {
     let (mut store, of_one, of_two) = (granted(), grants_of(key(1)), grants_of(key(2)));
     let listed = |store: &MemoryStore| {
-        [of_one, of_two].map(|family| {
-            assert_eq!(store.count(&family) as usize, store.family(&family, None, 9).len());
-            assert_eq!(store.scan_guard(&family).is_none(), store.count(&family) == 0);
-            store.family(&family, None, 9)
+        [of_one, of_two].map(|set| {
+            assert_eq!(store.count(&set) as usize, store.family(&set, None, 9).len());
+            assert_eq!(store.scan_guard(&set).is_none(), store.count(&set) == 0);
+            store.family(&set, None, 9)
         })
     };
     assert_eq!(listed(&store), [vec![grant(1), grant(2)], vec![]]);
@@ -148,13 +148,13 @@ fn a_record_stays_where_it_is_until_it_is_moved_or_deleted() {
 
 /// A use records the time and audit index, and does not conflict with readers of the record.
 #[test]
-fn a_touch_notes_the_last_use_and_changes_nothing_else() {
+fn a_record_use_changes_only_the_last_use() {
     let mut store = granted();
     let before = store.scan_guard(&grants_of(key(1)));
     let uses = [
-        txn(1).reads(key(1), "one").touches(key(1), 7).touches(key(9), 7),
-        txn(2).misses(key(9)).reads(key(1), "one").touches(key(1), 8).touches(key(1), 9),
-        txn(3).misses(key(1)).touches(key(1), 10),
+        txn(1).reads(key(1), "one").uses(key(1), 7).uses(key(9), 7),
+        txn(2).misses(key(9)).reads(key(1), "one").uses(key(1), 8).uses(key(1), 9),
+        txn(3).misses(key(1)).uses(key(1), 10),
     ];
     check(
         &mut store,
@@ -176,22 +176,22 @@ fn a_touch_notes_the_last_use_and_changes_nothing_else() {
 #[test]
 fn a_deletion_forgets_the_last_use() {
     let mut store = store();
-    store.apply(&batch(&[txn(1).touches(key(1), 7)])).unwrap();
+    store.apply(&batch(&[txn(1).uses(key(1), 7)])).unwrap();
     store.apply(&batch(&[txn(2).puts(key(1), "uno")])).unwrap();
     assert!(store.last_use(&key(1)).is_some(), "a new blob is still the same record");
-    store.apply(&batch(&[txn(3).deletes(key(1)).touches(key(1), 8)])).unwrap();
+    store.apply(&batch(&[txn(3).deletes(key(1)).uses(key(1), 8)])).unwrap();
     assert_eq!(store.last_use(&key(1)), None);
     store.apply(&batch(&[txn(4).puts(key(1), "eins")])).unwrap();
     assert_eq!(store.last_use(&key(1)), None);
-    let at_birth = txn(5).puts(key(2), "two").touches(key(2), 1);
+    let at_birth = txn(5).puts(key(2), "two").uses(key(2), 1);
     store.apply(&batch(&[at_birth])).unwrap();
     assert_eq!(store.last_use(&key(2)).map(|last| last.operation), Some(1));
 }
 
 /// Parents, set digests and last uses all affect the state digest, and leave no trace once removed.
 #[test]
-fn the_state_digest_covers_families_and_uses() {
-    let digest = |writes: &[T]| {
+fn the_state_digest_covers_child_sets_and_uses() {
+    let digest = |writes: &[TestTxn]| {
         let mut store = store();
         for (sequence, write) in (200..).zip(writes) {
             let mut write = write.clone();
@@ -204,60 +204,60 @@ fn the_state_digest_covers_families_and_uses() {
         assert_eq!(header.state_digest, digest);
         digest
     };
-    let put = |t: T| digest(&[t]);
+    let put = |t: TestTxn| digest(&[t]);
     let plain = put(txn(1).puts(grant(1), "g"));
     let under_one = put(txn(1).puts_under(key(1), grant(1), "g"));
     let under_two = put(txn(1).puts_under(key(2), grant(1), "g"));
     let come = |n| txn(1).puts_under(key(1), grant(n), "g");
     let (one_two, two_one) = (digest(&[come(1), come(2)]), digest(&[come(2), come(1)]));
-    let used = put(txn(1).puts(grant(1), "g").touches(grant(1), 1));
-    let used_otherwise = put(txn(1).puts(grant(1), "g").touches(grant(1), 2));
+    let used = put(txn(1).puts(grant(1), "g").uses(grant(1), 1));
+    let used_otherwise = put(txn(1).puts(grant(1), "g").uses(grant(1), 2));
     let all = [plain, under_one, under_two, one_two, two_one, used, used_otherwise];
     assert_eq!(std::collections::BTreeSet::from(all).len(), all.len());
-    assert_eq!(digest(&[come(1).touches(grant(1), 1), txn(1).deletes(grant(1))]), digest(&[]));
+    assert_eq!(digest(&[come(1).uses(grant(1), 1), txn(1).deletes(grant(1))]), digest(&[]));
     assert_eq!(digest(&[come(1), txn(1).deletes(grant(1)), txn(1).puts(grant(1), "g")]), plain);
 }
 
 /// A malformed guard, parent or use rejects only its own txn.
 #[test]
-fn what_is_misshapen_is_rejected_alone() {
-    fn scan(batch: &mut proto::Batch) -> (&mut proto::Guard, proto::Scan) {
+fn only_the_malformed_txn_is_rejected() {
+    fn take_unchanged(batch: &mut proto::Batch) -> (&mut proto::Guard, proto::Scan) {
         let guard = &mut batch.guards[0];
-        let Some(Wire::Scan(scan)) = guard.family.take() else { panic!() };
-        (guard, scan)
+        let Some(Wire::Scan(unchanged)) = guard.family.take() else { panic!() };
+        (guard, unchanged)
     }
-    fn set(batch: &mut proto::Batch, change: fn(&mut proto::Scan)) {
-        let (guard, mut on) = scan(batch);
+    fn edit_unchanged(batch: &mut proto::Batch, change: fn(&mut proto::Scan)) {
+        let (guard, mut on) = take_unchanged(batch);
         change(&mut on);
         guard.family = Some(Wire::Scan(on));
     }
-    fn fewer(batch: &mut proto::Batch) {
-        let (guard, on) = scan(batch);
+    fn quota_guard(batch: &mut proto::Batch) {
+        let (guard, on) = take_unchanged(batch);
         guard.family = Some(Wire::Fewer(proto::Fewer { family: on.family, than: 0 }));
     }
-    type Spoil = fn(&mut proto::Batch);
-    let spoilt: [Spoil; 12] = [
-        |b| set(b, |scan| scan.family = None),
-        |b| set(b, |scan| scan.digest = vec![0; 15]),
-        |b| set(b, |scan| scan.family.as_mut().unwrap().parent.truncate(16)),
-        fewer,
+    type Corrupt = fn(&mut proto::Batch);
+    let corruptions: [Corrupt; 12] = [
+        |b| edit_unchanged(b, |unchanged| unchanged.family = None),
+        |b| edit_unchanged(b, |unchanged| unchanged.digest = vec![0; 15]),
+        |b| edit_unchanged(b, |unchanged| unchanged.family.as_mut().unwrap().parent.truncate(16)),
+        quota_guard,
         |b| b.guards[0].record = key(1).to_bytes().to_vec(),
         |b| b.guards[0].digest = vec![0; 16],
         |b| b.txns[0].writes[0].parent = vec![64; 16],
         |b| b.txns[0].writes[0].parent = b.txns[0].writes[0].record.clone(),
         |b| b.txns[0].writes[0].op = Some(proto::write::Op::Delete(true)),
         |b| b.txns[0].touches[0].record.truncate(16),
-        |b| b.txns[0].touches = vec![b.txns[0].touches[0].clone(); MAX_TOUCHES_PER_TXN + 1],
+        |b| b.txns[0].touches = vec![b.txns[0].touches[0].clone(); MAX_USES_PER_TXN + 1],
         |b| b.txns[0].guards = vec![0; 65],
     ];
-    for (number, spoil) in spoilt.into_iter().enumerate() {
+    for (number, corrupt) in corruptions.into_iter().enumerate() {
         let mut store = store();
         let good = txn(1)
-            .scans(&store, grants_of(key(1)))
+            .lists(&store, grants_of(key(1)))
             .puts_under(key(1), grant(1), "g1")
-            .touches(grant(1), 7);
+            .uses(grant(1), 7);
         let mut batch = batch_of(&[good, txn(2)]);
-        spoil(&mut batch);
+        corrupt(&mut batch);
         println!("case {number}");
         check(
             &mut store,
@@ -273,16 +273,16 @@ fn what_is_misshapen_is_rejected_alone() {
 
 /// An unknown kind is fatal in every position, because a newer version may understand the kind.
 #[test]
-fn unknown_kinds_of_families_parents_and_touches_are_fatal() {
-    type Spoil = fn(&mut proto::Batch);
-    let spoilt: [Spoil; 5] = [
+fn unknown_kinds_in_sets_parents_and_uses_are_fatal() {
+    type Corrupt = fn(&mut proto::Batch);
+    let corruptions: [Corrupt; 5] = [
         |b| {
-            let Some(Wire::Fewer(fewer)) = &mut b.guards[0].family else { panic!() };
-            fewer.family.as_mut().unwrap().kind = 77;
+            let Some(Wire::Fewer(quota_guard)) = &mut b.guards[0].family else { panic!() };
+            quota_guard.family.as_mut().unwrap().kind = 77;
         },
         |b| {
-            let Some(Wire::Fewer(fewer)) = &mut b.guards[0].family else { panic!() };
-            fewer.family.as_mut().unwrap().parent[0] = 77;
+            let Some(Wire::Fewer(quota_guard)) = &mut b.guards[0].family else { panic!() };
+            quota_guard.family.as_mut().unwrap().parent[0] = 77;
         },
         |b| b.txns[0].writes[0].parent[0] = 77,
         |b| b.txns[0].touches[0].record[0] = 77,
@@ -293,10 +293,10 @@ fn unknown_kinds_of_families_parents_and_touches_are_fatal() {
         },
     ];
     let good =
-        txn(1).fewer(grants_of(key(1)), 1).puts_under(key(1), grant(1), "g1").touches(grant(1), 7);
-    for spoil in spoilt {
+        txn(1).quota(grants_of(key(1)), 1).puts_under(key(1), grant(1), "g1").uses(grant(1), 7);
+    for corrupt in corruptions {
         let mut batch = batch_of(std::slice::from_ref(&good));
-        spoil(&mut batch);
+        corrupt(&mut batch);
         let fatal = check_command(&command(NOW, Op::Batch(batch)));
         assert_eq!(fatal, Err(Fatal::UnknownKind { kind: 77 }));
     }
@@ -306,17 +306,17 @@ fn unknown_kinds_of_families_parents_and_touches_are_fatal() {
 #[test]
 fn a_body_is_checked_before_it_is_sent() {
     let grants = grants_of(key(1));
-    let never = txn(1).fewer(grants, 0).body;
-    assert_eq!(never.validate(), Err(BodyError::FewerThanNone { family: grants }));
+    let never = txn(1).quota(grants, 0).body;
+    assert_eq!(never.validate(), Err(BodyError::ZeroQuota { set: grants }));
     let itself = txn(1).puts_under(key(1), key(1), "").body;
-    assert_eq!(itself.validate(), Err(BodyError::UnderItself { record: key(1) }));
+    assert_eq!(itself.validate(), Err(BodyError::OwnParent { record: key(1) }));
     let writes = [Write::put(key(1), vec![]).under(key(1))];
-    assert!(member_change(&writes, sealed(1)).is_err());
-    let touches = vec![Touch { record: key(1), operation: 1 }; MAX_TOUCHES_PER_TXN + 1];
-    let often = TxnBody { touches, ..txn(1).body };
-    assert_eq!(often.validate(), Err(BodyError::TooManyTouches { count: 9 }));
-    let families = (0..65).map(|n| (Family::new(key(n), Kind::Grant), 1));
-    let wide = TxnBody { fewer: families.collect(), ..txn(1).body };
+    assert!(member_change(&writes, encrypted_entry(1)).is_err());
+    let uses = vec![Touch { record: key(1), operation: 1 }; MAX_USES_PER_TXN + 1];
+    let often = TxnBody { touches: uses, ..txn(1).body };
+    assert_eq!(often.validate(), Err(BodyError::TooManyUses { count: 9 }));
+    let sets = (0..65).map(|n| (Family::new(key(n), Kind::Grant), 1));
+    let wide = TxnBody { fewer: sets.collect(), ..txn(1).body };
     assert_eq!(wide.validate(), Err(BodyError::TooManyGuards { count: 65 }));
     let mut store = store();
     assert_eq!(store.commit(wide, NOW), Outcome::Rejected(Rejection::Malformed));
@@ -328,10 +328,10 @@ fn equal_guards_are_sent_once() {
     let (store, grants) = (granted(), grants_of(key(1)));
     let mut builder = BatchBuilder::new();
     for sequence in 1..=9 {
-        let t = txn(sequence).reads(key(1), "one").scans(&store, grants).fewer(grants, 5);
+        let t = txn(sequence).reads(key(1), "one").lists(&store, grants).quota(grants, 5);
         builder.push(t.id, &t.body).unwrap();
     }
-    let other = txn(10).fewer(grants, 6);
+    let other = txn(10).quota(grants, 6);
     builder.push(other.id, &other.body).unwrap();
     let batch = builder.finish(0, [0; 32]);
     assert_eq!(batch.guards.len(), 4);

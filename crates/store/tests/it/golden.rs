@@ -19,32 +19,33 @@ fn check_golden(found: &[Vec<u8>], golden: &str) {
 fn commands() -> Vec<proto::Command> {
     let change = member_change(
         &[Write::put(RecordId::singleton(Kind::Members), b"members".to_vec())],
-        sealed(7),
+        encrypted_entry(7),
     );
     vec![
         batch(&[
-            txn(1).misses(key(2)).puts(key(2), "two").puts(key(3), "three").token(9, "answer"),
+            txn(1).misses(key(2)).puts(key(2), "two").puts(key(3), "three").idempotent(9, "answer"),
             txn(2).reads(key(2), "two").deletes(key(3)).at(NOW + 1),
         ]),
         register(2),
         command(NOW + 2, Op::MemberChange(change.unwrap())),
-        batch(&[txn(1).by(3), txn(3).misses(key(2)), txn(4).token(9, "other")]),
+        batch(&[txn(1).in_session(3), txn(3).misses(key(2)), txn(4).idempotent(9, "other")]),
         checkpoint(),
     ]
 }
 
 /// Commands with child sets, quotas and record uses.
-fn family_commands() -> Vec<proto::Command> {
+fn child_set_commands() -> Vec<proto::Command> {
     let grants = grants_of(key(2));
-    let mut listed = txn(3).fewer(grants, 1).touches(key(2), 3);
+    let mut listed = txn(3).quota(grants, 1).uses(key(2), 3);
     listed.body.scans.insert(grants, Some(guard_of("chain")));
-    let change = member_change(&[Write::put(key(4), b"four".to_vec()).under(key(2))], sealed(7));
+    let change =
+        member_change(&[Write::put(key(4), b"four".to_vec()).under(key(2))], encrypted_entry(7));
     vec![
         batch(&[
-            txn(1).puts(key(2), "two").puts_under(key(2), grant(1), "g1").touches(key(2), 1),
-            txn(2).puts_under(key(2), grant(3), "g3").deletes(grant(1)).touches(key(2), 2),
+            txn(1).puts(key(2), "two").puts_under(key(2), grant(1), "g1").uses(key(2), 1),
+            txn(2).puts_under(key(2), grant(3), "g3").deletes(grant(1)).uses(key(2), 2),
             listed,
-            txn(4).fewer(grants, 1),
+            txn(4).quota(grants, 1),
         ]),
         command(NOW + 2, Op::MemberChange(change.unwrap())),
         checkpoint(),
@@ -52,13 +53,13 @@ fn family_commands() -> Vec<proto::Command> {
 }
 
 #[test]
-fn families_keep_their_bytes() {
-    let commands = family_commands();
+fn child_sets_keep_their_bytes() {
+    let commands = child_set_commands();
     let encoded: Vec<_> = commands.iter().map(Message::encode_to_vec).collect();
-    check_golden(&encoded, include_str!("../golden/family_commands.hex"));
+    check_golden(&encoded, include_str!("../golden/child_set_commands.hex"));
     let mut store = MemoryStore::new(DOMAIN);
     commands.iter().for_each(|command| drop(store.apply(command).unwrap()));
-    check_golden(&encode(&items(&store)), include_str!("../golden/family_snapshot.hex"));
+    check_golden(&encode(&items(&store)), include_str!("../golden/child_set_snapshot.hex"));
 }
 
 #[test]

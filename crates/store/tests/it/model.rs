@@ -22,9 +22,9 @@ use prost::Message;
 /// A log entry. The value ranges are small, so txns collide often.
 #[derive(Clone, Debug)]
 enum Event {
-    Batch(u64, Vec<T>),
+    Batch(u64, Vec<TestTxn>),
     Register(u64),
-    Members(Box<T>),
+    Members(Box<TestTxn>),
     Checkpoint,
 }
 
@@ -47,25 +47,25 @@ fn parent(n: u8) -> RecordId {
     [key(1), RecordId::singleton(Kind::Domain)][usize::from(n % 2)]
 }
 
-fn family(n: u8) -> Family {
+fn child_set(n: u8) -> Family {
     Family::new(parent(n), [Kind::Alias, Kind::Key][usize::from(n / 2 % 2)])
 }
 
 /// Reference implementation of the set digest. Change 1 adds a child, change 2 removes a child.
-fn chain(changes: &[(u8, RecordId)]) -> Option<GuardDigest> {
+fn set_digest(changes: &[(u8, RecordId)]) -> Option<GuardDigest> {
     let start = GuardDigest([0; 16]);
-    let digest = changes.iter().fold(start, |before, (change, member)| {
-        let link = [&b"conclave/store/chain/v1"[..], &before.0, &[*change], &member.to_bytes()];
+    let digest = changes.iter().fold(start, |before, (change, child)| {
+        let link = [&b"conclave/store/chain/v1"[..], &before.0, &[*change], &child.to_bytes()];
         BlobDigest(sha256(&link)).guard()
     });
     (!changes.is_empty()).then_some(digest)
 }
 
 /// The digest of a short history, which is likely to match a real set.
-fn arb_chain() -> impl Strategy<Value = Option<GuardDigest>> {
+fn arb_set_digest() -> impl Strategy<Value = Option<GuardDigest>> {
     vec((1u8..3, 0..RECORDS), 0..3).prop_map(|changes| {
-        let changes = changes.into_iter().map(|(change, member)| (change, record(member)));
-        chain(&changes.collect::<Vec<_>>())
+        let changes = changes.into_iter().map(|(change, child)| (change, record(child)));
+        set_digest(&changes.collect::<Vec<_>>())
     })
 }
 
@@ -76,24 +76,30 @@ fn arb_write() -> impl Strategy<Value = ArbWrite> {
     prop_oneof![1 => Just(None), 3 => (0usize..3, option::of(0u8..2)).prop_map(Some)]
 }
 
-fn arb_txn() -> impl Strategy<Value = T> {
+fn arb_txn() -> impl Strategy<Value = TestTxn> {
     let guards = vec((0..RECORDS, option::of(0usize..3)), 0..2);
-    let families = (
-        prop_oneof![3 => Just(vec![]), 1 => vec((0u8..4, arb_chain()), 1..2)],
+    let sets = (
+        prop_oneof![3 => Just(vec![]), 1 => vec((0u8..4, arb_set_digest()), 1..2)],
         vec((0u8..4, 1u32..4), 0..2),
     );
     let writes = vec((0..RECORDS, arb_write()), 0..4);
-    let touches = vec((0..RECORDS, 0u32..9), 0..3);
+    let uses = vec((0..RECORDS, 0u32..9), 0..3);
     let skew = prop_oneof![8 => Just(0), 1 => -7_000i64..7_000];
     let name = (0u64..4, 1u64..30, skew, option::of(0u8..4));
-    (name, guards, families, writes, touches).prop_map(
-        |((writer, sequence, skew, token), guards, (scans, fewer), writes, touches)| {
-            let mut t = txn(sequence).by(writer).at(NOW.saturating_add_signed(skew));
+    (name, guards, sets, writes, uses).prop_map(
+        |(
+            (session, sequence, skew, idempotency_key),
+            guards,
+            (unchanged_sets, count_below),
+            writes,
+            uses,
+        )| {
+            let mut t = txn(sequence).in_session(session).at(NOW.saturating_add_signed(skew));
             for (id, blob) in guards {
                 t.body.guards.insert(record(id), blob.map(|blob| guard_of(BLOBS[blob])));
             }
-            t.body.scans.extend(scans.into_iter().map(|(n, chain)| (family(n), chain)));
-            t.body.fewer.extend(fewer.into_iter().map(|(n, than)| (family(n), than)));
+            t.body.scans.extend(unchanged_sets.into_iter().map(|(n, chain)| (child_set(n), chain)));
+            t.body.fewer.extend(count_below.into_iter().map(|(n, quota)| (child_set(n), quota)));
             let writes: BTreeMap<_, _> = writes.into_iter().collect();
             for (id, write) in writes {
                 let id = record(id);
@@ -106,11 +112,13 @@ fn arb_txn() -> impl Strategy<Value = T> {
                     Some((blob, _)) => t.puts(id, BLOBS[blob]),
                 };
             }
-            for (id, operation) in touches {
-                t = t.touches(record(id), operation);
+            for (id, operation) in uses {
+                t = t.uses(record(id), operation);
             }
-            match token {
-                Some(token) => t.token(token, &format!("{writer}/{sequence}")),
+            match idempotency_key {
+                Some(idempotency_key) => {
+                    t.idempotent(idempotency_key, &format!("{session}/{sequence}"))
+                }
                 None => t,
             }
         },
@@ -139,10 +147,10 @@ fn command_of(event: &Event) -> proto::Command {
     }
 }
 
-struct Taken {
+struct StoredResponse {
     revision: Revision,
     time: u64,
-    answer: Vec<u8>,
+    response: Vec<u8>,
 }
 
 /// A naive implementation of the state machine, without eviction.
@@ -155,9 +163,9 @@ struct Model {
     /// The additions and removals of every set since the set was last empty.
     changes: BTreeMap<Family, Vec<(u8, RecordId)>>,
     uses: BTreeMap<RecordId, LastUse>,
-    writers: BTreeMap<u64, u64>,
-    ended: BTreeMap<TxnId, Outcome>,
-    tokens: BTreeMap<[u8; 32], Taken>,
+    sessions: BTreeMap<u64, u64>,
+    outcomes: BTreeMap<TxnId, Outcome>,
+    idempotency_keys: BTreeMap<[u8; 32], StoredResponse>,
     audited: Vec<(u64, u64)>,
 }
 
@@ -173,8 +181,8 @@ impl Model {
                 self.time = self.time.max(NOW);
                 match other {
                     Event::Register(raft_id) => {
-                        self.writers.retain(|_, other| other != raft_id);
-                        self.writers.insert(self.index, *raft_id);
+                        self.sessions.retain(|_, other| other != raft_id);
+                        self.sessions.insert(self.index, *raft_id);
                     }
                     Event::Members(t) => {
                         self.write(&t.body.writes, &[]);
@@ -187,26 +195,27 @@ impl Model {
         }
     }
 
-    fn txn(&mut self, position: u32, t: &T) -> Outcome {
-        if !self.writers.contains_key(&t.id.writer) {
+    fn txn(&mut self, position: u32, t: &TestTxn) -> Outcome {
+        if !self.sessions.contains_key(&t.id.writer) {
             return Outcome::Rejected(Rejection::UnknownWriter);
         }
-        if let Some(outcome) = self.ended.get(&t.id) {
+        if let Some(outcome) = self.outcomes.get(&t.id) {
             return outcome.clone();
         }
         let log_index = LogIndex(self.index);
         let now = |id: &RecordId| self.records.get(id).map(|blob| BlobDigest::of(blob).guard());
-        let chain_now = |family: &Family| self.changes.get(family).and_then(|it| chain(it));
+        let current_digest = |set: &Family| self.changes.get(set).and_then(|it| set_digest(it));
         let record = t.body.guards.iter().find(|(id, digest)| now(id) != **digest);
-        let scan = t.body.scans.iter().find(|(family, chain)| chain_now(family) != **chain);
-        let full = |(family, than): &(&Family, &u32)| self.members(family).len() >= **than as usize;
+        let unchanged = t.body.scans.iter().find(|(set, chain)| current_digest(set) != **chain);
+        let full = |(set, quota): &(&Family, &u32)| self.children(set).len() >= **quota as usize;
         let failed = record
             .map(|(id, _)| Guarded::Record(*id))
-            .or(scan.map(|(family, _)| Guarded::Scan(*family)))
-            .or(t.body.fewer.iter().find(full).map(|(family, _)| Guarded::Fewer(*family)));
-        let known = t.body.token.and_then(|token| self.tokens.get(&token));
-        let outcome = if let Some(taken) = known {
-            Outcome::Known { revision: taken.revision, answer: taken.answer.as_slice().into() }
+            .or(unchanged.map(|(set, _)| Guarded::Scan(*set)))
+            .or(t.body.fewer.iter().find(full).map(|(set, _)| Guarded::Fewer(*set)));
+        let known =
+            t.body.token.and_then(|idempotency_key| self.idempotency_keys.get(&idempotency_key));
+        let outcome = if let Some(stored) = known {
+            Outcome::Known { revision: stored.revision, answer: stored.response.as_slice().into() }
         } else if self.time.abs_diff(t.body.now_ms) > MAX_DECISION_SKEW_MS {
             Outcome::Conflict { log_index, on: None }
         } else if failed.is_some() {
@@ -215,22 +224,25 @@ impl Model {
             let at = Revision { log_index, position };
             self.write(&t.body.writes, &t.body.touches);
             self.audited.push((t.id.writer, t.id.sequence));
-            if let Some(token) = t.body.token {
-                let answer = t.body.answer.clone();
-                self.tokens.insert(token, Taken { revision: at, time: self.time, answer });
+            if let Some(idempotency_key) = t.body.token {
+                let response = t.body.answer.clone();
+                self.idempotency_keys.insert(
+                    idempotency_key,
+                    StoredResponse { revision: at, time: self.time, response },
+                );
             }
             Outcome::Committed(at)
         };
-        self.ended.insert(t.id, outcome.clone());
+        self.outcomes.insert(t.id, outcome.clone());
         outcome
     }
 
-    fn members(&self, family: &Family) -> Vec<RecordId> {
-        let of = |id: &RecordId, under: &RecordId| Family::new(*under, id.kind()) == *family;
+    fn children(&self, set: &Family) -> Vec<RecordId> {
+        let of = |id: &RecordId, under: &RecordId| Family::new(*under, id.kind()) == *set;
         self.parents.iter().filter(|(id, under)| of(id, under)).map(|(id, _)| *id).collect()
     }
 
-    fn write(&mut self, writes: &[Write], touches: &[Touch]) {
+    fn write(&mut self, writes: &[Write], uses: &[Touch]) {
         for Write { record: id, op } in writes {
             let before = self.parents.get(id).copied();
             let after = match op {
@@ -249,15 +261,15 @@ impl Model {
                 self.parents.extend(after.map(|after| (*id, after)));
                 for (change, parent) in [(2, before), (1, after)] {
                     let Some(parent) = parent else { continue };
-                    let family = Family::new(parent, id.kind());
-                    self.changes.entry(family).or_default().push((change, *id));
-                    if self.members(&family).is_empty() {
-                        self.changes.remove(&family);
+                    let set = Family::new(parent, id.kind());
+                    self.changes.entry(set).or_default().push((change, *id));
+                    if self.children(&set).is_empty() {
+                        self.changes.remove(&set);
                     }
                 }
             }
         }
-        for Touch { record, operation } in touches {
+        for Touch { record, operation } in uses {
             if self.records.contains_key(record) {
                 let (time, operation) = (TimeMs(self.time), *operation);
                 let audit_index = self.audited.len() as u64;
@@ -274,11 +286,11 @@ impl Model {
             return records;
         }
         let parents = self.parents.iter().map(|(id, parent)| (*id, parent.to_bytes().to_vec()));
-        let chains = self.changes.iter().map(|(family, changes)| {
-            let members = self.members(family).len() as u32;
-            let kind = family.kind.byte();
-            let digest = chain(changes).unwrap().0;
-            (family.parent, [&[kind][..], &members.to_be_bytes(), &digest].concat())
+        let chains = self.changes.iter().map(|(set, changes)| {
+            let children = self.children(set).len() as u32;
+            let kind = set.kind.byte();
+            let digest = set_digest(changes).unwrap().0;
+            (set.parent, [&[kind][..], &children.to_be_bytes(), &digest].concat())
         });
         let uses = self.uses.iter().map(|(id, last)| {
             let LastUse { time, operation, audit_index } = last;
@@ -323,8 +335,8 @@ proptest! {
     /// equal state, also across a snapshot.
     #[test]
     fn agrees_with_the_model_and_with_itself(events in vec(arb_event(), 1..40), cut in 0usize..40) {
-        let writers = BTreeMap::from([(1, 1)]);
-        let mut model = Model { index: 1, writers, ..Model::default() };
+        let sessions = BTreeMap::from([(1, 1)]);
+        let mut model = Model { index: 1, sessions, ..Model::default() };
         let mut store = MemoryStore::new(DOMAIN);
         let mut replay = State::new(DOMAIN);
         replay.apply(1, &proto::Command {
@@ -344,13 +356,13 @@ proptest! {
             }
         }
         prop_assert_eq!(store.state_mut().state_digest(), model.digest());
-        let audited = store.steps().iter().map(|step| (step.writer, step.sequence));
+        let audited = store.steps().iter().map(|chain_entry| (chain_entry.writer, chain_entry.sequence));
         prop_assert_eq!(&audited.collect::<Vec<_>>(), &model.audited);
         let times: BTreeMap<_, _> = items(&store).into_iter().filter_map(|item| match item.item {
-            Some(Item::Token(token)) => Some((token.token, token.time_ms)),
+            Some(Item::Token(idempotency_key)) => Some((idempotency_key.token, idempotency_key.time_ms)),
             _ => None,
         }).collect();
-        let expected = model.tokens.iter().map(|(token, taken)| (token.to_vec(), taken.time));
+        let expected = model.idempotency_keys.iter().map(|(idempotency_key, stored)| (idempotency_key.to_vec(), stored.time));
         prop_assert_eq!(times, expected.collect());
         prop_assert_eq!(store.state().token_horizon_ms(), None);
         for n in 0..RECORDS {
@@ -360,16 +372,16 @@ proptest! {
             let under = model.parents.get(&record(n)).copied();
             prop_assert_eq!(store.state().parent(&record(n)), under);
         }
-        for family in (0..4).map(family) {
-            let members = model.members(&family);
-            prop_assert_eq!(store.count(&family) as usize, members.len());
-            let after = members.first().and_then(|first| members.get(1..).map(|rest| (first, rest)));
+        for set in (0..4).map(child_set) {
+            let children = model.children(&set);
+            prop_assert_eq!(store.count(&set) as usize, children.len());
+            let after = children.first().and_then(|first| children.get(1..).map(|rest| (first, rest)));
             if let Some((first, rest)) = after {
-                prop_assert_eq!(store.family(&family, Some(first), 9), rest);
+                prop_assert_eq!(store.family(&set, Some(first), 9), rest);
             }
-            prop_assert_eq!(store.family(&family, None, 9), members);
-            let changes = model.changes.get(&family);
-            prop_assert_eq!(store.scan_guard(&family), changes.and_then(|it| chain(it)));
+            prop_assert_eq!(store.family(&set, None, 9), children);
+            let changes = model.changes.get(&set);
+            prop_assert_eq!(store.scan_guard(&set), changes.and_then(|it| set_digest(it)));
         }
         // A snapshot holds all of the state, so equal items are equal states.
         prop_assert_eq!(items_of(&replay, &store), items(&store));
@@ -393,21 +405,21 @@ proptest! {
 
     /// An idempotency key commits at most once, across all sessions.
     #[test]
-    fn a_token_takes_effect_once(txns in vec(arb_txn(), 1..20)) {
+    fn an_idempotency_key_commits_once(txns in vec(arb_txn(), 1..20)) {
         let mut store = MemoryStore::new(DOMAIN);
         store.apply(&register(2)).unwrap();
         let mut committed = BTreeMap::new();
         for (sequence, mut t) in (1..).zip(txns) {
             t.id = TxnId { writer: 1 + sequence % 2, sequence };
-            let token = t.body.token;
+            let idempotency_key = t.body.token;
             let applied = store.apply(&batch(&[t])).unwrap();
             let outcome = Outcome::from_proto(&applied.outcomes[0]).unwrap().1;
-            match (token, outcome) {
-                (Some(token), Outcome::Committed(at)) => {
-                    prop_assert_eq!(committed.insert(token, at), None);
+            match (idempotency_key, outcome) {
+                (Some(idempotency_key), Outcome::Committed(at)) => {
+                    prop_assert_eq!(committed.insert(idempotency_key, at), None);
                 }
-                (Some(token), Outcome::Known { revision, .. }) => {
-                    prop_assert_eq!(committed.get(&token), Some(&revision));
+                (Some(idempotency_key), Outcome::Known { revision, .. }) => {
+                    prop_assert_eq!(committed.get(&idempotency_key), Some(&revision));
                     prop_assert!(applied.steps.is_empty() && applied.writes.is_empty());
                 }
                 _ => {}
@@ -451,16 +463,16 @@ proptest! {
     ) {
         let mut builder = BatchBuilder::new();
         for (sequence, (blob, guards, sealed, id)) in (1..).zip(sizes) {
-            let mut t = txn(sequence).puts(key(id), "").token(id, "");
+            let mut t = txn(sequence).puts(key(id), "").idempotent(id, "");
             t.body.writes[0] = Write::put(key(id), vec![7; blob]).under(grant(id));
             if wide {
                 // The estimate is tightest for many small items with the longest encoding.
                 let more = (0u8..60).map(|n| Write::put(grant(n), vec![]).under(key(n)));
                 t.body.writes.extend(more);
-                t = (0..8).fold(t, |t, n| t.touches(grant(n), u32::MAX));
-                let families = (0..20).map(|n| Family::new(key(n), Kind::Principal));
-                t.body.fewer.extend(families.clone().map(|it| (it, u32::MAX - u32::from(id))));
-                t.body.scans.extend(families.map(|it| (it, Some(guard_of("")))));
+                t = (0..8).fold(t, |t, n| t.uses(grant(n), u32::MAX));
+                let sets = (0..20).map(|n| Family::new(key(n), Kind::Principal));
+                t.body.fewer.extend(sets.clone().map(|it| (it, u32::MAX - u32::from(id))));
+                t.body.scans.extend(sets.map(|it| (it, Some(guard_of("")))));
             }
             t.body.audit.sealed = vec![7; sealed.max(1)];
             t.body.answer = vec![7; blob % 257];

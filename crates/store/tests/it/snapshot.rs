@@ -14,11 +14,11 @@ fn varied() -> MemoryStore {
     let mut store = store();
     store.apply(&register(2)).unwrap();
     let txns = [
-        txn(1).misses(key(2)).puts(key(2), "two").token(9, "created"),
+        txn(1).misses(key(2)).puts(key(2), "two").idempotent(9, "created"),
         txn(2).misses(key(1)),
         txn(3).at(0),
-        txn(4).token(9, "other"),
-        txn(1).by(3).reads(key(1), "one"),
+        txn(4).idempotent(9, "other"),
+        txn(1).in_session(3).reads(key(1), "one"),
     ];
     let mut batch = batch_of(&txns);
     batch.txns.push(proto::Txn { writer: 3, sequence: 2, ..Default::default() });
@@ -47,7 +47,7 @@ fn a_restored_state_is_the_state() {
 
 /// A session with many outcomes must not produce an item too large for a frame.
 #[test]
-fn a_long_window_spans_items() {
+fn a_large_session_spans_items() {
     let mut store = MemoryStore::new(DOMAIN);
     let txns = OUTCOMES_PER_ITEM as u64 * 2 + 1;
     for first in (1..=txns).step_by(512) {
@@ -57,7 +57,7 @@ fn a_long_window_spans_items() {
     }
     let items = items(&store);
     let outcomes = items.iter().filter_map(|item| match &item.item {
-        Some(Item::Writer(writer)) => Some(writer.outcomes.len()),
+        Some(Item::Writer(session)) => Some(session.outcomes.len()),
         _ => None,
     });
     let expected = [OUTCOMES_PER_ITEM, OUTCOMES_PER_ITEM, 1];
@@ -69,8 +69,8 @@ fn a_long_window_spans_items() {
 #[test]
 fn a_blob_that_is_not_the_one_applied_makes_no_snapshot() {
     let store = varied();
-    let rotten = |_: &RecordId| Ok::<_, ()>(b"rot".to_vec());
-    let error = store.state().snapshot_items(vec![], rotten).find_map(Result::err);
+    let corrupted = |_: &RecordId| Ok::<_, ()>(b"rot".to_vec());
+    let error = store.state().snapshot_items(vec![], corrupted).find_map(Result::err);
     assert_eq!(error, Some(SnapshotError::Damaged { record: key(1) }));
     let unreadable = |_: &RecordId| Err::<Vec<u8>, _>("disk");
     let error = store.state().snapshot_items(vec![], unreadable).find_map(Result::err);
@@ -79,7 +79,7 @@ fn a_blob_that_is_not_the_one_applied_makes_no_snapshot() {
 
 /// A limit, a count or the state digest detects every alteration below.
 #[test]
-fn what_is_altered_is_refused() {
+fn altered_items_are_refused() {
     fn header(item: &mut Item) -> &mut proto::SnapshotHeader {
         let Item::Header(header) = item else { panic!("the first item is the header") };
         header
@@ -88,13 +88,13 @@ fn what_is_altered_is_refused() {
         let Item::Record(record) = item else { panic!("no record") };
         record
     }
-    fn writer(item: &mut Item) -> &mut proto::SnapshotWriter {
-        let Item::Writer(writer) = item else { panic!("not a session") };
-        writer
+    fn session(item: &mut Item) -> &mut proto::SnapshotWriter {
+        let Item::Writer(session) = item else { panic!("not a session") };
+        session
     }
-    fn token(item: &mut Item) -> &mut proto::SnapshotToken {
-        let Item::Token(token) = item else { panic!("not an idempotency key") };
-        token
+    fn idempotency_key(item: &mut Item) -> &mut proto::SnapshotToken {
+        let Item::Token(idempotency_key) = item else { panic!("not an idempotency key") };
+        idempotency_key
     }
     type Alter = fn(&mut Item);
     // Items: 0 header, 1 and 2 records, 3 and 4 sessions, 5 idempotency key, 6 trailer.
@@ -117,22 +117,22 @@ fn what_is_altered_is_refused() {
         (0, |i| header(i).segment_bytes = u64::MAX, "Header"),
         (0, |i| header(i).token_horizon_ms = Some(0), "Header"),
         (0, |i| header(i).raft = vec![0; (64 << 10) + 1], "Header"),
-        (0, |i| header(i).applied_index = 3, "Writer"),
+        (0, |i| header(i).applied_index = 3, "Session"),
         (1, |i| record(i).id[0] = 99, "Record"),
         (1, |i| record(i).id[1] = 99, "Order"),
         (1, |i| record(i).blob.push(0), "StateDigest"),
         (1, |i| record(i).blob = vec![0; (64 << 10) + 1], "BlobTooLarge"),
-        (3, |i| writer(i).nonce.truncate(15), "Writer"),
-        (3, |i| writer(i).raft_id = 0, "Writer"),
-        (3, |i| writer(i).floor = 1, "Writer"),
-        (3, |i| writer(i).outcomes.swap(0, 1), "Writer"),
-        (3, |i| writer(i).outcomes[0].result = None, "Writer"),
-        (4, |i| writer(i).raft_id = 1, "Writer"),
-        (4, |i| writer(i).writer = 99, "Writer"),
-        (5, |i| token(i).token.truncate(31), "Token"),
-        (5, |i| token(i).answer = vec![0; 257], "Token"),
-        (5, |i| token(i).revision = None, "Token"),
-        (5, |i| token(i).time_ms += 1, "Token"),
+        (3, |i| session(i).nonce.truncate(15), "Session"),
+        (3, |i| session(i).raft_id = 0, "Session"),
+        (3, |i| session(i).floor = 1, "Session"),
+        (3, |i| session(i).outcomes.swap(0, 1), "Session"),
+        (3, |i| session(i).outcomes[0].result = None, "Session"),
+        (4, |i| session(i).raft_id = 1, "Session"),
+        (4, |i| session(i).writer = 99, "Session"),
+        (5, |i| idempotency_key(i).token.truncate(31), "IdempotencyKey"),
+        (5, |i| idempotency_key(i).answer = vec![0; 257], "IdempotencyKey"),
+        (5, |i| idempotency_key(i).revision = None, "IdempotencyKey"),
+        (5, |i| idempotency_key(i).time_ms += 1, "IdempotencyKey"),
     ];
     let whole = items(&varied());
     for (number, (at, alter, expected)) in altered.into_iter().enumerate() {
@@ -144,14 +144,14 @@ fn what_is_altered_is_refused() {
 }
 
 /// A store with grants under two keys, a last use, and conflicts on a set guard and a quota.
-fn families() -> MemoryStore {
+fn with_child_sets() -> MemoryStore {
     let mut store = store();
     let grants = grants_of(key(1));
     let txns = [
         txn(1).puts_under(key(1), grant(1), "g1").puts_under(key(2), grant(2), "g2"),
-        txn(2).puts_under(key(1), grant(3), "g3").deletes(grant(1)).touches(key(1), 7),
-        txn(3).fewer(grants, 1),
-        txn(4).scans(&store, grants),
+        txn(2).puts_under(key(1), grant(3), "g3").deletes(grant(1)).uses(key(1), 7),
+        txn(3).quota(grants, 1),
+        txn(4).lists(&store, grants),
     ];
     store.apply(&batch(&txns)).unwrap();
     store
@@ -159,8 +159,8 @@ fn families() -> MemoryStore {
 
 /// Parents, set digests, last uses and failed guards survive a snapshot.
 #[test]
-fn families_and_uses_are_restored() {
-    let store = families();
+fn child_sets_and_uses_are_restored() {
+    let store = with_child_sets();
     let mut state = restore(items(&store)).unwrap();
     state.validate();
     assert_eq!(items_of(&state, &store), items(&store));
@@ -172,14 +172,14 @@ fn families_and_uses_are_restored() {
 
 /// A snapshot with an altered parent, set digest or last use is refused.
 #[test]
-fn altered_families_are_refused() {
+fn altered_child_sets_are_refused() {
     fn record(item: &mut Item) -> &mut proto::SnapshotRecord {
         let Item::Record(record) = item else { panic!("no record") };
         record
     }
-    fn family(item: &mut Item) -> &mut proto::SnapshotFamily {
-        let Item::Family(family) = item else { panic!("not a child set") };
-        family
+    fn child_set(item: &mut Item) -> &mut proto::SnapshotFamily {
+        let Item::Family(set) = item else { panic!("not a child set") };
+        set
     }
     fn last_use(item: &mut Item) -> &mut proto::LastUse {
         record(item).last_use.as_mut().unwrap()
@@ -201,18 +201,18 @@ fn altered_families_are_refused() {
         (1, |i| last_use(i).audit_index = 1, "StateDigest"),
         (1, |i| last_use(i).operation = 8, "StateDigest"),
         (1, |i| record(i).last_use = None, "StateDigest"),
-        (2, |i| record(i).parent.clear(), "Family"),
+        (2, |i| record(i).parent.clear(), "ChildSet"),
         (2, |i| record(i).parent.truncate(16), "Record"),
         (2, |i| record(i).parent[0] = 99, "Record"),
-        (2, |i| record(i).parent = record(i).id.clone(), "UnderItself"),
-        (2, |i| record(i).parent = key(1).to_bytes().to_vec(), "Family"),
-        (4, |i| family(i).family = None, "Family"),
-        (4, |i| family(i).family.as_mut().unwrap().kind = 65, "Family"),
-        (4, |i| family(i).chain.truncate(15), "Family"),
-        (4, |i| family(i).chain[0] ^= 1, "StateDigest"),
-        (5, |i| family(i).family.as_mut().unwrap().parent = key(1).to_bytes().to_vec(), "Order"),
+        (2, |i| record(i).parent = record(i).id.clone(), "OwnParent"),
+        (2, |i| record(i).parent = key(1).to_bytes().to_vec(), "ChildSet"),
+        (4, |i| child_set(i).family = None, "ChildSet"),
+        (4, |i| child_set(i).family.as_mut().unwrap().kind = 65, "ChildSet"),
+        (4, |i| child_set(i).chain.truncate(15), "ChildSet"),
+        (4, |i| child_set(i).chain[0] ^= 1, "StateDigest"),
+        (5, |i| child_set(i).family.as_mut().unwrap().parent = key(1).to_bytes().to_vec(), "Order"),
     ];
-    let whole = items(&families());
+    let whole = items(&with_child_sets());
     assert_eq!(whole.len(), 8);
     for (number, (at, alter, expected)) in altered.into_iter().enumerate() {
         let mut items = whole.clone();
@@ -225,7 +225,7 @@ fn altered_families_are_refused() {
         missing.remove(at);
         let Some(Item::Trailer(trailer)) = &mut missing[6].item else { panic!() };
         trailer.items -= 1;
-        assert!(matches!(restore(missing), Err(RestoreError::Count { what: "child sets", .. })));
+        assert!(matches!(restore(missing), Err(RestoreError::Count { field: "child sets", .. })));
     }
 }
 

@@ -1,6 +1,6 @@
 //! A small test log and its signing key. The four entries together use every field.
 
-use conclave_audit::export::{Header, Line, Step as ExportStep};
+use conclave_audit::export::{Header, Line, Step as LineEntry};
 use conclave_audit::{
     Checkpoint, DomainId, Head, Origin, StepData, VerifierKey, commitment, encode_entry, new_entry,
 };
@@ -69,18 +69,18 @@ pub(crate) fn entry(index: u64) -> Entry {
 }
 
 /// The chain entries, as replicas store them.
-pub(crate) fn steps(count: u64) -> Vec<Step> {
+pub(crate) fn chain_entries(count: u64) -> Vec<Step> {
     let mut head = Head::genesis(&DOMAIN);
-    (0..count).map(|index| step(&mut head, index)).collect()
+    (0..count).map(|index| append_entry(&mut head, index)).collect()
 }
 
-pub(crate) fn step(head: &mut Head, index: u64) -> Step {
+pub(crate) fn append_entry(head: &mut Head, index: u64) -> Step {
     let entry = SealedEntry {
         key: u32::from(!index.is_multiple_of(4)),
         commitment: commitment(&salt(index), &encode_entry(&entry(index))).to_vec(),
-        sealed: sealed(index),
+        sealed: ciphertext(index),
     };
-    let mut step = Step {
+    let mut chain_entry = Step {
         index,
         time_ms: TIME + index / 2 * 1000,
         writer: 5,
@@ -90,40 +90,41 @@ pub(crate) fn step(head: &mut Head, index: u64) -> Step {
         entry: Some(entry),
         hash: Vec::new(),
     };
-    step.hash = head.append(&StepData::from_proto(&step).expect("a valid entry")).to_vec();
-    step
+    chain_entry.hash =
+        head.append(&StepData::from_proto(&chain_entry).expect("a valid entry")).to_vec();
+    chain_entry
 }
 
 pub(crate) fn salt(index: u64) -> [u8; 32] {
     sha256(&[b"salt", &index.to_be_bytes()])
 }
 
-pub(crate) fn sealed(index: u64) -> Vec<u8> {
+pub(crate) fn ciphertext(index: u64) -> Vec<u8> {
     [sha256(&[b"sealed", &index.to_be_bytes()]), salt(index + 1000)].concat()
 }
 
 /// The chain entries, as a node exports them.
 pub(crate) fn exported(count: u64) -> Vec<ExportedStep> {
-    let export = |step: Step| ExportedStep {
-        index: step.index,
-        time_ms: step.time_ms,
-        writer: step.writer,
-        sequence: step.sequence,
-        log_index: step.log_index,
-        position: step.position,
-        key: step.entry.as_ref().expect("an entry").key,
-        salt: salt(step.index).to_vec(),
-        entry: encode_entry(&entry(step.index)),
-        sealed_sha256: sha256(&[&sealed(step.index)]).to_vec(),
-        hash: step.hash,
+    let export = |chain_entry: Step| ExportedStep {
+        index: chain_entry.index,
+        time_ms: chain_entry.time_ms,
+        writer: chain_entry.writer,
+        sequence: chain_entry.sequence,
+        log_index: chain_entry.log_index,
+        position: chain_entry.position,
+        key: chain_entry.entry.as_ref().expect("an entry").key,
+        salt: salt(chain_entry.index).to_vec(),
+        entry: encode_entry(&entry(chain_entry.index)),
+        sealed_sha256: sha256(&[&ciphertext(chain_entry.index)]).to_vec(),
+        hash: chain_entry.hash,
     };
-    steps(count).into_iter().map(export).collect()
+    chain_entries(count).into_iter().map(export).collect()
 }
 
 pub(crate) fn head(count: u64) -> Head {
     let mut head = Head::genesis(&DOMAIN);
-    for step in steps(count) {
-        head.follow(&step).expect("the test chain is valid");
+    for chain_entry in chain_entries(count) {
+        head.follow(&chain_entry).expect("the test chain is valid");
     }
     head
 }
@@ -132,14 +133,14 @@ pub(crate) fn note(count: u64) -> String {
     Checkpoint::of(origin(), &head(count), TIME + 60_000).sign(&signing_key())
 }
 
-pub(crate) fn step_line(step: &ExportedStep) -> Vec<u8> {
-    Line::Step(Box::new(ExportStep::try_from(step).expect("a valid entry"))).encode()
+pub(crate) fn entry_line(chain_entry: &ExportedStep) -> Vec<u8> {
+    Line::Step(Box::new(LineEntry::try_from(chain_entry).expect("a valid entry"))).encode()
 }
 
 /// The lines of an export: header, entries and checkpoint.
 pub(crate) fn lines(count: u64) -> Vec<Vec<u8>> {
     let mut lines = vec![Line::Header(header()).encode()];
-    lines.extend(exported(count).iter().map(step_line));
+    lines.extend(exported(count).iter().map(entry_line));
     lines.push(Line::Checkpoint(note(count)).encode());
     lines
 }

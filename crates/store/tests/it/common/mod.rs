@@ -4,7 +4,7 @@ use conclave_proto::audit::SealedEntry;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_store::{
-    Applied, BatchBuilder, BlobDigest, Family, Fatal, GuardDigest, Guarded, Kind, MemoryStore,
+    ApplyEffects, BatchBuilder, BlobDigest, Family, Fatal, GuardDigest, Guarded, Kind, MemoryStore,
     Outcome, RecordId, State, Touch, TxnBody, TxnId, View, Write,
 };
 use prost::Message;
@@ -12,7 +12,7 @@ use prost::Message;
 pub const DOMAIN: [u8; 16] = [0xd0; 16];
 pub const NOW: u64 = 1_700_000_000_000;
 /// The session of a new `MemoryStore`.
-pub const WRITER: u64 = 1;
+pub const SESSION: u64 = 1;
 
 /// The grant with the id `[n; 16]`.
 pub fn grant(n: u8) -> RecordId {
@@ -29,7 +29,7 @@ pub fn key(n: u8) -> RecordId {
     RecordId::new(Kind::Key, [n; 16])
 }
 
-pub fn sealed(n: u8) -> SealedEntry {
+pub fn encrypted_entry(n: u8) -> SealedEntry {
     SealedEntry { key: 1, commitment: vec![n; 32], sealed: vec![n; 40] }
 }
 
@@ -39,67 +39,67 @@ pub fn guard_of(blob: &str) -> GuardDigest {
 
 /// A txn under construction.
 #[derive(Clone, Debug)]
-pub struct T {
+pub struct TestTxn {
     pub id: TxnId,
     pub body: TxnBody,
 }
 
 /// An empty txn of the default session, decided at `NOW`.
-pub fn txn(sequence: u64) -> T {
-    let audit = sealed(sequence as u8);
-    T { id: TxnId { writer: WRITER, sequence }, body: TxnBody::new(NOW, audit) }
+pub fn txn(sequence: u64) -> TestTxn {
+    let audit = encrypted_entry(sequence as u8);
+    TestTxn { id: TxnId { writer: SESSION, sequence }, body: TxnBody::new(NOW, audit) }
 }
 
-impl T {
-    pub fn by(mut self, writer: u64) -> T {
-        self.id.writer = writer;
+impl TestTxn {
+    pub fn in_session(mut self, session: u64) -> TestTxn {
+        self.id.writer = session;
         self
     }
-    pub fn at(mut self, now_ms: u64) -> T {
+    pub fn at(mut self, now_ms: u64) -> TestTxn {
         self.body.now_ms = now_ms;
         self
     }
-    pub fn reads(mut self, id: RecordId, blob: &str) -> T {
+    pub fn reads(mut self, id: RecordId, blob: &str) -> TestTxn {
         self.body.guards.insert(id, Some(guard_of(blob)));
         self
     }
-    pub fn misses(mut self, id: RecordId) -> T {
+    pub fn misses(mut self, id: RecordId) -> TestTxn {
         self.body.guards.insert(id, None);
         self
     }
-    pub fn puts(mut self, id: RecordId, blob: &str) -> T {
+    pub fn puts(mut self, id: RecordId, blob: &str) -> TestTxn {
         self.body.writes.push(Write::put(id, blob.into()));
         self
     }
-    pub fn puts_under(mut self, parent: RecordId, id: RecordId, blob: &str) -> T {
+    pub fn puts_under(mut self, parent: RecordId, id: RecordId, blob: &str) -> TestTxn {
         self.body.writes.push(Write::put(id, blob.into()).under(parent));
         self
     }
-    pub fn deletes(mut self, id: RecordId) -> T {
+    pub fn deletes(mut self, id: RecordId) -> TestTxn {
         self.body.writes.push(Write::delete(id));
         self
     }
     /// Adds a guard on the current digest of the child set in `store`.
-    pub fn scans(mut self, store: &MemoryStore, family: Family) -> T {
-        self.body.scans.insert(family, store.scan_guard(&family));
+    pub fn lists(mut self, store: &MemoryStore, set: Family) -> TestTxn {
+        self.body.scans.insert(set, store.scan_guard(&set));
         self
     }
-    pub fn fewer(mut self, family: Family, than: u32) -> T {
-        self.body.fewer.insert(family, than);
+    pub fn quota(mut self, set: Family, quota: u32) -> TestTxn {
+        self.body.fewer.insert(set, quota);
         self
     }
-    pub fn touches(mut self, record: RecordId, operation: u32) -> T {
+    pub fn uses(mut self, record: RecordId, operation: u32) -> TestTxn {
         self.body.touches.push(Touch { record, operation });
         self
     }
-    pub fn token(mut self, token: u8, answer: &str) -> T {
-        self.body.token = Some([token; 32]);
-        self.body.answer = answer.into();
+    pub fn idempotent(mut self, idempotency_key: u8, response: &str) -> TestTxn {
+        self.body.token = Some([idempotency_key; 32]);
+        self.body.answer = response.into();
         self
     }
 }
 
-pub fn batch_of(txns: &[T]) -> proto::Batch {
+pub fn batch_of(txns: &[TestTxn]) -> proto::Batch {
     let mut batch = BatchBuilder::new();
     txns.iter().for_each(|t| batch.push(t.id, &t.body).unwrap());
     batch.finish(0, [0; 32])
@@ -109,7 +109,7 @@ pub fn command(time_ms: u64, op: Op) -> proto::Command {
     proto::Command { feature_level: 1, time_ms, op: Some(op) }
 }
 
-pub fn batch(txns: &[T]) -> proto::Command {
+pub fn batch(txns: &[TestTxn]) -> proto::Command {
     command(NOW, Op::Batch(batch_of(txns)))
 }
 
@@ -130,7 +130,7 @@ pub fn store() -> MemoryStore {
 }
 
 /// Renders the effects of a command, a line per effect.
-pub fn show(applied: &Result<Applied, Fatal>) -> String {
+pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
     let applied = match applied {
         Ok(applied) => applied,
         Err(fatal) => return format!("fatal {fatal:?}"),
@@ -143,14 +143,14 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
             Outcome::Conflict { log_index, on } => {
                 let on = match on {
                     Some(Guarded::Record(record)) => short(record),
-                    Some(Guarded::Scan(family)) => format!("set {}", short_family(family)),
-                    Some(Guarded::Fewer(family)) => format!("quota {}", short_family(family)),
+                    Some(Guarded::Scan(set)) => format!("set {}", short_set(set)),
+                    Some(Guarded::Fewer(set)) => format!("quota {}", short_set(set)),
                     None => "time".to_owned(),
                 };
                 format!("conflict {log_index} {on}")
             }
-            Outcome::Known { revision, answer } => {
-                format!("already applied {revision} {}", String::from_utf8_lossy(&answer))
+            Outcome::Known { revision, answer: response } => {
+                format!("already applied {revision} {}", String::from_utf8_lossy(&response))
             }
             Outcome::Rejected(rejection) => format!("rejected {rejection:?}"),
         };
@@ -160,10 +160,14 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
         let blob = blob.as_ref().map(|blob| String::from_utf8_lossy(blob).into_owned());
         lines.push(format!("{} = {}", short(*record), blob.unwrap_or("nothing".into())));
     }
-    for (segment, step) in &applied.steps {
+    for (segment, chain_entry) in &applied.steps {
         lines.push(format!(
             "entry {} of {}/{} at {}.{} in segment {segment}",
-            step.index, step.writer, step.sequence, step.log_index, step.position
+            chain_entry.index,
+            chain_entry.writer,
+            chain_entry.sequence,
+            chain_entry.log_index,
+            chain_entry.position
         ));
     }
     if applied.rolled {
@@ -182,8 +186,8 @@ fn short(record: RecordId) -> String {
     format!("{:?} {}", record.kind(), record.id()[0])
 }
 
-fn short_family(family: Family) -> String {
-    format!("{:?} under {}", family.kind, short(family.parent))
+fn short_set(set: Family) -> String {
+    format!("{:?} under {}", set.kind, short(set.parent))
 }
 
 /// Applies the command and compares all effects with `expected`.

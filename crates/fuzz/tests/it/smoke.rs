@@ -18,7 +18,8 @@ fn run(name: &str) {
     for seed in &seeds {
         check(target, seed);
     }
-    let config = Config { cases: target.brief, failure_persistence: None, ..Config::default() };
+    let config =
+        Config { cases: target.smoke_cases, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let outcome = TestRunner::new_with_rng(config, rng).run(&mutate::inputs(seeds), |input| {
         check(target, &input);
@@ -52,14 +53,14 @@ each![
     json_request,
     cluster_request,
     peer_request,
-    peer_answer,
+    peer_response,
     store_command,
     raft_entry,
     log_record,
     snapshot_file,
     audit_segment,
-    node_folder,
-    sealed_record,
+    data_directory,
+    encrypted_record,
     public_record,
     export_file,
     checkpoint_note,

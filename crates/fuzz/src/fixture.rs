@@ -17,13 +17,13 @@ pub(crate) const ME: RaftId = RaftId(1);
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 pub(crate) const ACCOUNT: &str = "000000000001";
 
-pub(crate) struct Stage {
-    pub(crate) founding: Founding,
+pub(crate) struct Fixture {
+    pub(crate) init: Founding,
     pub(crate) store: MemoryStore,
     pub(crate) domain: DomainInfo,
 }
 
-pub(crate) static STAGE: LazyLock<Stage> = LazyLock::new(|| {
+pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
     let members = (1..=3).map(|raft_id| record::Member {
         raft_id,
         name: format!("n{raft_id}"),
@@ -43,20 +43,20 @@ pub(crate) static STAGE: LazyLock<Stage> = LazyLock::new(|| {
         now_ms: NOW_MS,
         creator: "olga".to_owned(),
     };
-    let founding = found(&input, &mut entropy()).expect("the input describes a domain");
-    assert_eq!(founding.keyring.domain(), DOMAIN);
+    let init = found(&input, &mut entropy()).expect("the input describes a domain");
+    assert_eq!(init.keyring.domain(), DOMAIN);
     let mut store = MemoryStore::new(DOMAIN.0);
-    store.write(founding.writes.clone());
+    store.write(init.writes.clone());
     for (name, role) in [("ada", "key-administrator"), ("uma", "key-user")] {
-        let id = founding.keyring.name_id(Kind::Principal, ACCOUNT, name);
+        let id = init.keyring.name_id(Kind::Principal, ACCOUNT, name);
         let roles = Roles::parse(&[role.to_owned()]).expect("a role");
         let name = PrincipalName::parse(name).expect("a name");
         let encoded = encode_principal(&name, &roles, NOW_MS);
-        let blob = founding.keyring.seal_record(&id, &encoded, &mut entropy());
+        let blob = init.keyring.seal_record(&id, &encoded, &mut entropy());
         store.write(vec![Write::put(id, blob)]);
     }
     let domain = DomainInfo { name: "eu".to_owned(), account: ACCOUNT.to_owned() };
-    Stage { founding, store, domain }
+    Fixture { init, store, domain }
 });
 
 pub(crate) fn entropy() -> SeededEntropy {
