@@ -7,4 +7,5 @@ mod child_sets;
 mod common;
 mod golden;
 mod model;
+mod reference;
 mod snapshot;

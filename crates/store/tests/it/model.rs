@@ -4,29 +4,19 @@
 use std::collections::BTreeMap;
 
 use crate::common::*;
-use conclave_crypto::sha256;
+use crate::reference::{Event, Model, set_digest};
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_proto::store::snapshot_item::Item;
-use conclave_store::limits::{MAX_BATCH_BYTES, MAX_DECISION_SKEW_MS};
+use conclave_store::limits::MAX_BATCH_BYTES;
 use conclave_store::{
-    BatchBuilder, BlobDigest, Family, GuardDigest, Guarded, Kind, LastUse, LogIndex, MemoryStore,
-    Outcome, RecordId, Rejection, Restorer, Revision, State, TimeMs, Touch, TxnId, View, Write,
-    WriteOp, member_change,
+    BatchBuilder, Family, GuardDigest, Kind, MemoryStore, Outcome, RecordId, Rejection, Restorer,
+    State, TxnId, View, Write, member_change,
 };
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use prost::Message;
-
-/// A log entry. The value ranges are small, so txns collide often.
-#[derive(Clone, Debug)]
-enum Event {
-    Batch(u64, Vec<TestTxn>),
-    Register(u64),
-    Members(Box<TestTxn>),
-    Checkpoint,
-}
 
 const BLOBS: [&str; 3] = ["a", "b", "c"];
 
@@ -49,16 +39,6 @@ fn parent(n: u8) -> RecordId {
 
 fn child_set(n: u8) -> Family {
     Family::new(parent(n), [Kind::Alias, Kind::Key][usize::from(n / 2 % 2)])
-}
-
-/// Reference implementation of the set digest. Change 1 adds a child, change 2 removes a child.
-fn set_digest(changes: &[(u8, RecordId)]) -> Option<GuardDigest> {
-    let start = GuardDigest([0; 16]);
-    let digest = changes.iter().fold(start, |before, (change, child)| {
-        let link = [&b"conclave/store/chain/v1"[..], &before.0, &[*change], &child.to_bytes()];
-        BlobDigest(sha256(&link)).guard()
-    });
-    (!changes.is_empty()).then_some(digest)
 }
 
 /// The digest of a short history, which is likely to match a real set.
@@ -145,180 +125,6 @@ fn command_of(event: &Event) -> proto::Command {
         }
         Event::Checkpoint => checkpoint(),
     }
-}
-
-struct StoredResponse {
-    revision: Revision,
-    time: u64,
-    response: Vec<u8>,
-}
-
-/// A naive implementation of the state machine, without eviction.
-#[derive(Default)]
-struct Model {
-    index: u64,
-    time: u64,
-    records: BTreeMap<RecordId, Vec<u8>>,
-    parents: BTreeMap<RecordId, RecordId>,
-    /// The additions and removals of every set since the set was last empty.
-    changes: BTreeMap<Family, Vec<(u8, RecordId)>>,
-    uses: BTreeMap<RecordId, LastUse>,
-    sessions: BTreeMap<u64, u64>,
-    outcomes: BTreeMap<TxnId, Outcome>,
-    idempotency_keys: BTreeMap<[u8; 32], StoredResponse>,
-    audited: Vec<(u64, u64)>,
-}
-
-impl Model {
-    fn apply(&mut self, event: &Event) -> Vec<Outcome> {
-        self.index += 1;
-        match event {
-            Event::Batch(time, txns) => {
-                self.time = self.time.max(*time);
-                (0..).zip(txns).map(|(position, t)| self.txn(position, t)).collect()
-            }
-            other => {
-                self.time = self.time.max(NOW);
-                match other {
-                    Event::Register(raft_id) => {
-                        self.sessions.retain(|_, other| other != raft_id);
-                        self.sessions.insert(self.index, *raft_id);
-                    }
-                    Event::Members(t) => {
-                        self.write(&t.body.writes, &[]);
-                        self.audited.push((0, self.index));
-                    }
-                    _ => {}
-                }
-                vec![]
-            }
-        }
-    }
-
-    fn txn(&mut self, position: u32, t: &TestTxn) -> Outcome {
-        if !self.sessions.contains_key(&t.id.writer) {
-            return Outcome::Rejected(Rejection::UnknownWriter);
-        }
-        if let Some(outcome) = self.outcomes.get(&t.id) {
-            return outcome.clone();
-        }
-        let log_index = LogIndex(self.index);
-        let now = |id: &RecordId| self.records.get(id).map(|blob| BlobDigest::of(blob).guard());
-        let current_digest = |set: &Family| self.changes.get(set).and_then(|it| set_digest(it));
-        let record = t.body.guards.iter().find(|(id, digest)| now(id) != **digest);
-        let unchanged = t.body.scans.iter().find(|(set, chain)| current_digest(set) != **chain);
-        let full = |(set, quota): &(&Family, &u32)| self.children(set).len() >= **quota as usize;
-        let failed = record
-            .map(|(id, _)| Guarded::Record(*id))
-            .or(unchanged.map(|(set, _)| Guarded::Scan(*set)))
-            .or(t.body.fewer.iter().find(full).map(|(set, _)| Guarded::Fewer(*set)));
-        let known =
-            t.body.token.and_then(|idempotency_key| self.idempotency_keys.get(&idempotency_key));
-        let outcome = if let Some(stored) = known {
-            Outcome::Known { revision: stored.revision, answer: stored.response.as_slice().into() }
-        } else if self.time.abs_diff(t.body.now_ms) > MAX_DECISION_SKEW_MS {
-            Outcome::Conflict { log_index, on: None }
-        } else if failed.is_some() {
-            Outcome::Conflict { log_index, on: failed }
-        } else {
-            let at = Revision { log_index, position };
-            self.write(&t.body.writes, &t.body.touches);
-            self.audited.push((t.id.writer, t.id.sequence));
-            if let Some(idempotency_key) = t.body.token {
-                let response = t.body.answer.clone();
-                self.idempotency_keys.insert(
-                    idempotency_key,
-                    StoredResponse { revision: at, time: self.time, response },
-                );
-            }
-            Outcome::Committed(at)
-        };
-        self.outcomes.insert(t.id, outcome.clone());
-        outcome
-    }
-
-    fn children(&self, set: &Family) -> Vec<RecordId> {
-        let of = |id: &RecordId, under: &RecordId| Family::new(*under, id.kind()) == *set;
-        self.parents.iter().filter(|(id, under)| of(id, under)).map(|(id, _)| *id).collect()
-    }
-
-    fn write(&mut self, writes: &[Write], uses: &[Touch]) {
-        for Write { record: id, op } in writes {
-            let before = self.parents.get(id).copied();
-            let after = match op {
-                WriteOp::Put { blob, parent } => {
-                    self.records.insert(*id, blob.clone());
-                    parent.or(before)
-                }
-                WriteOp::Delete => {
-                    self.records.remove(id);
-                    self.uses.remove(id);
-                    None
-                }
-            };
-            if before != after {
-                self.parents.remove(id);
-                self.parents.extend(after.map(|after| (*id, after)));
-                for (change, parent) in [(2, before), (1, after)] {
-                    let Some(parent) = parent else { continue };
-                    let set = Family::new(parent, id.kind());
-                    self.changes.entry(set).or_default().push((change, *id));
-                    if self.children(&set).is_empty() {
-                        self.changes.remove(&set);
-                    }
-                }
-            }
-        }
-        for Touch { record, operation } in uses {
-            if self.records.contains_key(record) {
-                let (time, operation) = (TimeMs(self.time), *operation);
-                let audit_index = self.audited.len() as u64;
-                self.uses.insert(*record, LastUse { time, operation, audit_index });
-            }
-        }
-    }
-
-    /// Reference implementation of the state digest, without caching.
-    fn digest(&self) -> [u8; 32] {
-        let records = self.records.iter().map(|(id, blob)| (*id, sha256(&[blob]).to_vec()));
-        let records = root("bucket", "state", records);
-        if self.parents.is_empty() && self.uses.is_empty() {
-            return records;
-        }
-        let parents = self.parents.iter().map(|(id, parent)| (*id, parent.to_bytes().to_vec()));
-        let chains = self.changes.iter().map(|(set, changes)| {
-            let children = self.children(set).len() as u32;
-            let kind = set.kind.byte();
-            let digest = set_digest(changes).unwrap().0;
-            (set.parent, [&[kind][..], &children.to_be_bytes(), &digest].concat())
-        });
-        let uses = self.uses.iter().map(|(id, last)| {
-            let LastUse { time, operation, audit_index } = last;
-            let (time, operation) = (time.0.to_be_bytes(), operation.to_be_bytes());
-            (*id, [&time[..], &operation, &audit_index.to_be_bytes()].concat())
-        });
-        sha256(&[
-            b"conclave/store/state/v2",
-            &records,
-            &root("parents-bucket", "parents", parents),
-            &root("chains-bucket", "chains", chains),
-            &root("uses-bucket", "uses", uses),
-        ])
-    }
-}
-
-/// The root of a two-level Merkle tree. The leaves must be sorted by record id.
-fn root(bucket: &str, root: &str, leaves: impl Iterator<Item = (RecordId, Vec<u8>)>) -> [u8; 32] {
-    let tag = |name: &str| format!("conclave/store/{name}/v1").into_bytes();
-    let mut buckets: BTreeMap<u32, Vec<u8>> = BTreeMap::new();
-    for (id, leaf) in leaves {
-        let bytes = id.to_bytes();
-        let prefix = u32::from_be_bytes([0, bytes[0], bytes[1], bytes[2]]) >> 4;
-        buckets.entry(prefix).or_default().extend([&bytes[..], &leaf].concat());
-    }
-    let hash = |bytes: &Vec<u8>| sha256(&[&tag(bucket), bytes]);
-    let bytes = buckets.iter().flat_map(|(n, b)| [&n.to_be_bytes()[..], &hash(b)].concat());
-    sha256(&[&tag(root), &bytes.collect::<Vec<_>>()])
 }
 
 fn restored(store: &MemoryStore) -> (State, BTreeMap<RecordId, Vec<u8>>) {
