@@ -1,49 +1,49 @@
-//! Conditions: an operator, a key of the request, and values to compare with, read as the operator
-//! takes them. Which keys there are is not said here: a request that has no such key is told so.
+//! The `Condition` element. Values are parsed into the type that the operator compares. Any
+//! well-formed condition key is accepted, since a request may simply lack the key.
 
 use std::net::IpAddr;
 
 use time::format_description::well_known::Iso8601;
 use time::{Date, OffsetDateTime, Time};
 
-use crate::document::VALUES_MAX;
-use crate::error::{Fault, PolicyError};
+use crate::element::one_or_many;
+use crate::error::{ElementError, PolicyError};
 use crate::json::Json;
-use crate::operator::{Operator, Takes};
-use crate::parts::one_or_many;
+use crate::limits::VALUES_MAX;
+use crate::operator::{Operator, ValueType};
 
-/// One key under one operator.
+/// A comparison between a condition key of the request and a list of values.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Condition {
-    /// How it compares.
+    /// The operator, such as `StringEquals`.
     pub operator: Operator,
-    /// What of the request, e.g. `kms:ViaService`.
+    /// The condition key, such as `kms:ViaService`.
     pub key: String,
-    /// With what: with any of these, or with none of them if the operator is a negated one.
+    /// The request must match any of the values, or no value if the operator is negated.
     pub values: Values,
 }
 
-/// Values of one condition, at least one.
+/// The values of a condition. Never empty.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Values {
-    /// For String* and Arn*.
+    /// For the `String*` and `Arn*` operators.
     Text(Vec<String>),
-    /// For Numeric*; each is finite.
+    /// For the `Numeric*` operators. Always finite.
     Number(Vec<f64>),
-    /// For Date*.
+    /// For the `Date*` operators.
     Date(Vec<OffsetDateTime>),
-    /// For Bool and Null.
+    /// For `Bool` and `Null`.
     Bool(Vec<bool>),
-    /// For IpAddress and NotIpAddress.
+    /// For `IpAddress` and `NotIpAddress`.
     Network(Vec<Network>),
 }
 
-/// A range of addresses: one address, or CIDR.
+/// A CIDR block or a single IP address.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Network {
-    /// Its first bits say which.
+    /// The address. Only the first `prefix` bits are significant.
     pub address: IpAddr,
-    /// How many bits: at most 32 or 128.
+    /// The prefix length in bits: at most 32 for IPv4 and 128 for IPv6.
     pub prefix: u8,
 }
 
@@ -64,35 +64,37 @@ impl Network {
     }
 }
 
-/// Operators, under each keys, under each values.
-pub(crate) fn conditions(at: String, json: Json) -> Result<Vec<Condition>, PolicyError> {
+/// Parses `{OPERATOR: {KEY: VALUES, …}, …}`.
+pub(crate) fn parse_conditions(path: String, json: Json) -> Result<Vec<Condition>, PolicyError> {
     let Json::Object(operators) = json else {
-        return Err(Fault::Type { wanted: "an object", found: json.kind() }.at(&at));
+        return Err(ElementError::Type { expected: "an object", found: json.kind() }.at(&path));
     };
     let mut conditions = Vec::new();
     for (name, keys) in operators {
-        let unknown = || Fault::value(&name, "an operator of IAM").at(&at);
+        let unknown = || ElementError::value(&name, "an IAM condition operator").at(&path);
         let operator = Operator::parse(&name).ok_or_else(unknown)?;
-        let at = format!("{at}.{name}");
+        let path = format!("{path}.{name}");
         let Json::Object(keys) = keys else {
-            return Err(Fault::Type { wanted: "an object", found: keys.kind() }.at(&at));
+            return Err(ElementError::Type { expected: "an object", found: keys.kind() }.at(&path));
         };
         if keys.is_empty() {
-            return Err(Fault::Empty.at(&at));
+            return Err(ElementError::Empty.at(&path));
         }
         for (key, json) in keys {
             if !is_key(&key) {
-                let wanted = "the name of a condition key, like kms:ViaService";
-                return Err(Fault::value(&key, wanted).at(&at));
+                let expected = "the name of a condition key, like kms:ViaService";
+                return Err(ElementError::value(&key, expected).at(&path));
             }
-            let values = values(&format!("{at}.{key}"), json, operator.comparison.takes())?;
+            let values =
+                parse_values(&format!("{path}.{key}"), json, operator.comparison.value_type())?;
             conditions.push(Condition { operator, key, values });
         }
     }
     Ok(conditions)
 }
 
-/// A prefix, a colon, a name; what follows in the name may be a tag's or a context's key, so anything.
+/// Whether `text` has the form `PREFIX:NAME`. The name is unrestricted, because it may contain a
+/// tag key or an encryption context key.
 fn is_key(text: &str) -> bool {
     text.split_once(':').is_some_and(|(prefix, name)| {
         let plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
@@ -100,39 +102,50 @@ fn is_key(text: &str) -> bool {
     })
 }
 
-fn values(at: &str, json: Json, takes: Takes) -> Result<Values, PolicyError> {
-    let scalar = |json| match json {
-        Json::Text(text) | Json::Number(text) => Ok(text),
-        Json::Bool(value) => Ok(value.to_string()),
-        other => Err(Fault::Type { wanted: "a string", found: other.kind() }.at(at)),
-    };
-    let given = one_or_many(at, json, VALUES_MAX)?.into_iter().map(scalar);
-    let given: Vec<String> = given.collect::<Result<_, _>>()?;
-    Ok(match takes {
-        Takes::Text => Values::Text(given),
-        Takes::Number => Values::Number(each(at, &given, number, "a number")?),
-        Takes::Date => Values::Date(each(at, &given, date, "a date as ISO 8601 or in seconds")?),
-        Takes::Bool => Values::Bool(each(at, &given, truth, "true or false")?),
-        Takes::Network => Values::Network(each(at, &given, Network::parse, "an address or CIDR")?),
+fn parse_values(path: &str, json: Json, value_type: ValueType) -> Result<Values, PolicyError> {
+    let mut given = Vec::new();
+    for json in one_or_many(path, json, VALUES_MAX)? {
+        match json {
+            Json::Text(text) | Json::Number(text) => given.push(text),
+            Json::Bool(value) => given.push(value.to_string()),
+            other => {
+                return Err(
+                    ElementError::Type { expected: "a string", found: other.kind() }.at(path)
+                );
+            }
+        }
+    }
+    Ok(match value_type {
+        ValueType::Text => Values::Text(given),
+        ValueType::Number => Values::Number(parse_all(path, &given, parse_number, "a number")?),
+        ValueType::Date => {
+            Values::Date(parse_all(path, &given, parse_date, "a date as ISO 8601 or in seconds")?)
+        }
+        ValueType::Bool => Values::Bool(parse_all(path, &given, parse_bool, "true or false")?),
+        ValueType::Network => {
+            Values::Network(parse_all(path, &given, Network::parse, "an address or CIDR")?)
+        }
     })
 }
 
-fn each<T>(
-    at: &str,
+fn parse_all<T>(
+    path: &str,
     given: &[String],
     read: fn(&str) -> Option<T>,
-    wanted: &'static str,
+    expected: &'static str,
 ) -> Result<Vec<T>, PolicyError> {
-    let one = |text: &String| read(text).ok_or_else(|| Fault::value(text, wanted).at(at));
-    given.iter().map(one).collect()
+    given
+        .iter()
+        .map(|text| read(text).ok_or_else(|| ElementError::value(text, expected).at(path)))
+        .collect()
 }
 
-fn number(text: &str) -> Option<f64> {
-    // What Rust reads besides, "inf" and "NaN", is no number of IAM's.
+fn parse_number(text: &str) -> Option<f64> {
+    // Rust also parses "inf" and "NaN", which IAM does not allow.
     text.parse().ok().filter(|number: &f64| number.is_finite())
 }
 
-fn truth(text: &str) -> Option<bool> {
+fn parse_bool(text: &str) -> Option<bool> {
     match text {
         _ if text.eq_ignore_ascii_case("true") => Some(true),
         _ if text.eq_ignore_ascii_case("false") => Some(false),
@@ -140,8 +153,8 @@ fn truth(text: &str) -> Option<bool> {
     }
 }
 
-/// A day, from its beginning in UTC; a time with its offset; or seconds since 1970.
-fn date(text: &str) -> Option<OffsetDateTime> {
+/// Parses seconds since 1970, a date (as midnight UTC), or a date and time with an offset.
+fn parse_date(text: &str) -> Option<OffsetDateTime> {
     if let Ok(seconds) = text.parse() {
         return OffsetDateTime::from_unix_timestamp(seconds).ok();
     }

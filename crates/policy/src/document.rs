@@ -1,85 +1,64 @@
-//! The document: its version, its statements, and what each of those consists of.
+//! The policy document and its statements.
 
-use crate::condition::{Condition, conditions};
-use crate::error::{Fault, PolicyError};
+use crate::condition::{Condition, parse_conditions};
+use crate::element::{ObjectReader, Selector, one_or_many, parse_string, parse_strings};
+use crate::error::{ElementError, PolicyError};
 use crate::json::Json;
-use crate::parts::{Members, one_or_many, text, texts};
+use crate::limits::{POLICY_BYTES_MAX, STATEMENTS_MAX};
 use crate::pattern::Pattern;
-use crate::principal::{AccountId, Principal, principals};
-
-/// Longest document, in bytes, as AWS KMS has it.
-pub const POLICY_BYTES_MAX: usize = 32 << 10;
-/// Statements of one policy: each is looked at for each request.
-pub const STATEMENTS_MAX: usize = 100;
-/// Principals, actions, resources of one statement, or values of one condition.
-pub const VALUES_MAX: usize = 1000;
+use crate::principal::{Principal, parse_principals};
 
 /// A policy document.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Policy {
-    /// The version of its language.
+    /// The version of the policy language.
     pub version: Version,
-    /// Its name, for people.
+    /// The `Id` element, a label for people.
     pub id: Option<String>,
-    /// At least one.
+    /// The statements. Never empty.
     pub statements: Vec<Statement>,
 }
 
-/// A version of the language.
+/// A version of the policy language.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Version {
-    /// 2008-10-17, which is meant where none is given: it has no policy variables.
+    /// 2008-10-17, the default. Has no policy variables.
     V2008,
     /// 2012-10-17.
     V2012,
 }
 
-/// One statement.
+/// A statement of a policy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Statement {
-    /// Its name, for people.
+    /// The `Sid` element, a label for people.
     pub sid: Option<String>,
-    /// What it does.
-    pub effect: Effect,
-    /// To whom.
-    pub principals: Listed<Principal>,
-    /// For what: `*`, or `kms:` and a name with wildcards.
-    pub actions: Listed<Pattern>,
-    /// On what: `*`, or ARNs with wildcards.
-    pub resources: Listed<Pattern>,
-    /// Only where all of them hold.
+    /// Allow or deny.
+    pub effect: StatementEffect,
+    /// `Principal` or `NotPrincipal`.
+    pub principals: Selector<Principal>,
+    /// `Action` or `NotAction`: `*`, or `kms:` and an operation name with wildcards.
+    pub actions: Selector<Pattern>,
+    /// `Resource` or `NotResource`: `*`, or ARNs with wildcards.
+    pub resources: Selector<Pattern>,
+    /// The statement applies only if all conditions hold.
     pub conditions: Vec<Condition>,
 }
 
-/// What a statement does.
+/// The `Effect` element of a statement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Effect {
-    /// It lets, unless another denies.
+pub enum StatementEffect {
+    /// Allows the request, unless a `Deny` statement applies.
     Allow,
-    /// It denies, whatever others allow.
+    /// Denies the request, overriding any `Allow`.
     Deny,
 }
 
-/// Those that are listed, or all but those.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Listed<T> {
-    /// All but those.
-    pub except: bool,
-    /// At least one.
-    pub of: Vec<T>,
-}
-
-impl<T> Listed<T> {
-    pub(crate) fn covers(&self, is: impl Fn(&T) -> bool) -> bool {
-        self.of.iter().any(is) != self.except
-    }
-}
-
 impl Policy {
-    /// Reads a document.
+    /// Parses a policy document.
     ///
     /// # Errors
-    /// [`PolicyError`] for anything that is not wholly understood.
+    /// Fails if any part of the document is invalid or unknown.
     pub fn parse(document: &str) -> Result<Self, PolicyError> {
         if document.len() > POLICY_BYTES_MAX {
             return Err(PolicyError::TooLong { bytes: document.len() });
@@ -88,37 +67,43 @@ impl Policy {
         if let Some(other) = document.chars().find(|c| !allowed(c)) {
             return Err(PolicyError::Character { code: other.into() });
         }
-        let mut members = Members::of(String::new(), Json::parse(document)?)?;
+        let mut members = ObjectReader::new(String::new(), Json::parse(document)?)?;
         let version = match members.take("Version") {
             None => Version::V2008,
-            Some(json) => match text("Version", json)?.as_str() {
+            Some(json) => match parse_string("Version", json)?.as_str() {
                 "2008-10-17" => Version::V2008,
                 "2012-10-17" => Version::V2012,
-                other => return Err(Fault::value(other, "2012-10-17 or 2008-10-17").at("Version")),
+                other => {
+                    return Err(
+                        ElementError::value(other, "2012-10-17 or 2008-10-17").at("Version")
+                    );
+                }
             },
         };
-        let id = members.take("Id").map(|json| text("Id", json)).transpose()?;
+        let id = members.take("Id").map(|json| parse_string("Id", json)).transpose()?;
         let given = one_or_many("Statement", members.require("Statement")?, STATEMENTS_MAX)?;
-        let statements = given.into_iter().enumerate();
-        let statements = statements.map(|(number, json)| Statement::parse(number, json));
-        let statements = statements.collect::<Result<_, _>>()?;
-        members.end("Version, Id and Statement")?;
+        let mut statements = Vec::new();
+        for (number, json) in given.into_iter().enumerate() {
+            statements.push(Statement::parse(number, json)?);
+        }
+        members.finish("Version, Id and Statement")?;
         Ok(Self { version, id, statements })
     }
 
-    /// Whether every principal that is named is of `account`.
+    /// Checks that all principals in the policy belong to `account`.
     ///
     /// # Errors
-    /// [`PolicyError::Principal`] for the first that is not.
+    /// [`PolicyError::Principal`] for the first principal of a different account.
     pub fn check_account(&self, account: &str) -> Result<(), PolicyError> {
-        let is_other = |of: &AccountId| of.as_str() != account;
         for (number, statement) in self.statements.iter().enumerate() {
-            let named = statement.principals.of.iter();
-            let mut foreign = named.filter(|principal| principal.account().is_some_and(is_other));
-            if let Some(principal) = foreign.next() {
-                let member = if statement.principals.except { "NotPrincipal" } else { "Principal" };
+            for principal in &statement.principals.values {
+                if principal.account().is_none_or(|id| id.as_str() == account) {
+                    continue;
+                }
+                let member =
+                    if statement.principals.negated { "NotPrincipal" } else { "Principal" };
                 return Err(PolicyError::Principal {
-                    at: format!("Statement[{number}].{member}.AWS"),
+                    path: format!("Statement[{number}].{member}.AWS"),
                     value: principal.to_string(),
                 });
             }
@@ -129,26 +114,27 @@ impl Policy {
 
 impl Statement {
     fn parse(number: usize, json: Json) -> Result<Self, PolicyError> {
-        let mut members = Members::of(format!("Statement[{number}]"), json)?;
-        let at = members.at("Sid");
-        let sid = members.take("Sid").map(|json| text(&at, json)).transpose()?;
-        let at = members.at("Effect");
-        let effect = match text(&at, members.require("Effect")?)?.as_str() {
-            "Allow" => Effect::Allow,
-            "Deny" => Effect::Deny,
-            other => return Err(Fault::value(other, "Allow or Deny").at(&at)),
+        let mut members = ObjectReader::new(format!("Statement[{number}]"), json)?;
+        let path = members.path_of("Sid");
+        let sid = members.take("Sid").map(|json| parse_string(&path, json)).transpose()?;
+        let path = members.path_of("Effect");
+        let effect = match parse_string(&path, members.require("Effect")?)?.as_str() {
+            "Allow" => StatementEffect::Allow,
+            "Deny" => StatementEffect::Deny,
+            other => return Err(ElementError::value(other, "Allow or Deny").at(&path)),
         };
-        let principals = principals(&mut members)?;
-        let (is_action, action) = (is_action, "'*', or kms: and letters with * and ?");
-        let actions = patterns(&mut members, "Action", "NotAction", is_action, action)?;
-        let (is_resource, resource) = (is_resource, "'*' or an ARN");
-        let resources = patterns(&mut members, "Resource", "NotResource", is_resource, resource)?;
-        let at = members.at("Condition");
+        let principals = parse_principals(&mut members)?;
+        let expected = "'*', or kms: and letters with * and ?";
+        let actions = parse_patterns(&mut members, "Action", "NotAction", is_action, expected)?;
+        let expected = "'*' or an ARN";
+        let resources =
+            parse_patterns(&mut members, "Resource", "NotResource", is_resource, expected)?;
+        let path = members.path_of("Condition");
         let conditions = match members.take("Condition") {
             None => Vec::new(),
-            Some(json) => conditions(at, json)?,
+            Some(json) => parse_conditions(path, json)?,
         };
-        members.end(
+        members.finish(
             "Sid, Effect, Principal, NotPrincipal, Action, NotAction, Resource, NotResource and \
              Condition",
         )?;
@@ -156,21 +142,23 @@ impl Statement {
     }
 }
 
-fn patterns(
-    statement: &mut Members,
-    one: &'static str,
-    other: &'static str,
-    is_one: fn(&str) -> bool,
-    wanted: &'static str,
-) -> Result<Listed<Pattern>, PolicyError> {
-    let (json, member, except) = statement.either(one, other)?;
-    let at = statement.at(member);
-    let checked = |text: String| match is_one(&text) {
-        true => Ok(Pattern::new(text)),
-        false => Err(Fault::value(&text, wanted).at(&at)),
-    };
-    let of = texts(&at, json)?.into_iter().map(checked).collect::<Result<_, _>>()?;
-    Ok(Listed { except, of })
+fn parse_patterns(
+    statement: &mut ObjectReader,
+    name: &'static str,
+    negated_name: &'static str,
+    is_valid: fn(&str) -> bool,
+    expected: &'static str,
+) -> Result<Selector<Pattern>, PolicyError> {
+    let (json, member, negated) = statement.take_either(name, negated_name)?;
+    let path = statement.path_of(member);
+    let mut values = Vec::new();
+    for text in parse_strings(&path, json)? {
+        if !is_valid(&text) {
+            return Err(ElementError::value(&text, expected).at(&path));
+        }
+        values.push(Pattern::new(text));
+    }
+    Ok(Selector { negated, values })
 }
 
 fn is_action(text: &str) -> bool {

@@ -1,140 +1,149 @@
-//! Reads a replicated command into checked types, before anything is changed by it.
+//! Parses a replicated command into checked types before the state changes.
 //!
-//! Three ways to be wrong, kept apart: a txn that is misshapen is refused, alone, the same on every
-//! replica; a registration that is misshapen has no effect; what this version does not understand
-//! is [`Fatal`], because another version may, and skipping it would part the replicas for ever.
-//! A leader calls [`check_command`] before it appends, so that nothing fatal enters the log.
+//! Invalid input is handled in three ways:
+//!
+//! - A malformed txn is rejected on every replica. The rest of the batch is applied.
+//! - A malformed session registration has no effect.
+//! - An unknown operation or record kind is [`Fatal`]. A newer version may understand the command,
+//!   so skipping it would make the replicas diverge permanently.
+//!
+//! The leader calls [`check_command`] before appending, so fatal commands stay out of the log.
 
 use conclave_proto::store as proto;
 use prost::Message;
 
-use crate::body::{Sealed, Shape, check_shape, check_writes};
-use crate::guard::Guard;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
-use crate::write::{OpRef, Touch, WriteRef};
-use crate::{BodyError, FEATURE_LEVEL, Family, GuardDigest, RecordId, RecordIdError, TxnId};
+use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
+use crate::txn::guard::Guard;
+use crate::txn::write::{Touch, WriteOpRef, WriteRef};
+use crate::{BodyError, Family, GuardDigest, RecordId, RecordIdError, TxnId};
 
-/// The node must stop: applying this would part it from the others.
+/// The highest feature level of commands that this version can apply.
+pub const FEATURE_LEVEL: u32 = 1;
+
+/// An error that stops the node, because applying the log entry would make the replica diverge.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum Fatal {
-    /// A newer version wrote this.
     #[error(
         "the log needs feature level {needed}, this version supports {FEATURE_LEVEL}; upgrade this node"
     )]
-    FeatureLevel {
-        /// What the command names.
-        needed: u32,
-    },
-    /// A command whose operation this version does not know.
-    #[error("the log holds an operation unknown to this version; upgrade this node")]
+    FeatureLevel { needed: u32 },
+    #[error("the Raft log contains an operation unknown to this version; upgrade this node")]
     UnknownOperation,
-    /// A write whose operation this version does not know.
-    #[error("the log holds a kind of write unknown to this version; upgrade this node")]
+    #[error("the Raft log contains a kind of write unknown to this version; upgrade this node")]
     UnknownWrite,
-    /// A record of a kind this version does not know.
-    #[error("the log holds records of kind {kind}, unknown to this version; upgrade this node")]
-    UnknownKind {
-        /// Its byte.
-        kind: u8,
-    },
-    /// The records of a membership change cannot be written, yet the change itself is in the log.
-    #[error("the log holds a misshapen membership change")]
+    #[error(
+        "the Raft log contains records of kind {kind}, unknown to this version; upgrade this node"
+    )]
+    UnknownKind { kind: u8 },
+    /// Raft's membership has changed, but the accompanying records cannot be written.
+    #[error("the Raft log contains a malformed membership change")]
     MemberChange(#[source] BodyError),
     /// The replica skipped or repeated a log entry.
-    #[error("log entry {index} follows {applied}: the replica lost its place; rebuild this node")]
-    OutOfOrder {
-        /// What was given.
-        index: u64,
-        /// The last entry applied.
-        applied: u64,
-    },
+    #[error(
+        "cannot apply Raft log entry {index} out of order, after entry {applied}; replace this node with `conclave node replace`"
+    )]
+    OutOfOrder { index: u64, applied: u64 },
 }
 
-/// Whether `command` may enter the log. Does not tell whether its txns will commit.
+/// Checks that `command` may enter the log. The txns may still conflict or be rejected.
 pub fn check_command(command: &proto::Command) -> Result<(), Fatal> {
     parse(command).map(|_| ())
 }
 
-pub(crate) enum Op<'a> {
-    Batch(Vec<Txn<'a>>),
-    /// `None`: the nonce or the id is misshapen, and nothing is registered.
+pub(crate) enum ParsedCommand<'a> {
+    Batch(Vec<ParsedTxn<'a>>),
+    /// The Raft id and nonce of a new session. `None` if either is malformed.
     Register(Option<(u64, [u8; 16])>),
     Checkpoint,
     MemberChange {
         writes: Vec<WriteRef<'a>>,
-        audit: Sealed<'a>,
+        audit: CheckedEntry<'a>,
     },
 }
 
-pub(crate) struct Txn<'a> {
+pub(crate) struct ParsedTxn<'a> {
     pub(crate) id: TxnId,
-    pub(crate) content: Result<Content<'a>, BodyError>,
+    pub(crate) content: Result<TxnContent<'a>, BodyError>,
 }
 
-pub(crate) struct Content<'a> {
+pub(crate) struct TxnContent<'a> {
     pub(crate) now_ms: u64,
     pub(crate) guards: Vec<Guard>,
     pub(crate) writes: Vec<WriteRef<'a>>,
-    pub(crate) touches: Vec<Touch>,
-    pub(crate) audit: Sealed<'a>,
-    pub(crate) token: Option<[u8; 32]>,
-    pub(crate) answer: &'a [u8],
+    pub(crate) uses: Vec<Touch>,
+    pub(crate) audit: CheckedEntry<'a>,
+    pub(crate) idempotency_key: Option<[u8; 32]>,
+    pub(crate) response: &'a [u8],
 }
 
-pub(crate) fn parse(command: &proto::Command) -> Result<Op<'_>, Fatal> {
+pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal> {
     use proto::command::Op as Wire;
     if command.feature_level > FEATURE_LEVEL {
         return Err(Fatal::FeatureLevel { needed: command.feature_level });
     }
     Ok(match command.op.as_ref().ok_or(Fatal::UnknownOperation)? {
-        Wire::Batch(batch) => Op::Batch(parse_batch(batch)?),
-        Wire::RegisterWriter(register) => {
-            let nonce = register.nonce.as_slice().try_into().ok();
-            Op::Register(nonce.filter(|_| register.raft_id != 0).map(|n| (register.raft_id, n)))
-        }
-        Wire::Checkpoint(_) => Op::Checkpoint,
-        Wire::MemberChange(change) => parse_member_change(change)?,
+        Wire::Batch(batch) => ParsedCommand::Batch(parse_batch(batch)?),
+        Wire::RegisterWriter(register) => match register.nonce.as_slice().try_into() {
+            Ok(nonce) if register.raft_id != 0 => {
+                ParsedCommand::Register(Some((register.raft_id, nonce)))
+            }
+            _ => ParsedCommand::Register(None),
+        },
+        Wire::Checkpoint(_) => ParsedCommand::Checkpoint,
+        Wire::MemberChange(change) => match parse_member_change(change) {
+            Ok(parsed) => parsed,
+            Err(ParseError::Fatal(fatal)) => return Err(fatal),
+            Err(ParseError::Malformed(error)) => return Err(Fatal::MemberChange(error)),
+        },
     })
 }
 
-fn parse_batch(batch: &proto::Batch) -> Result<Vec<Txn<'_>>, Fatal> {
+fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
     let guards = batch.guards.iter().map(parse_guard).collect::<Result<Vec<_>, Fatal>>()?;
     let (txns, bytes) = (batch.txns.len(), batch.encoded_len());
     let fits = txns <= MAX_TXNS_PER_BATCH && bytes <= MAX_BATCH_BYTES;
-    let parse_one = |txn| {
+    let mut parsed = Vec::new();
+    for txn in &batch.txns {
         let content = match parse_txn(txn, &guards) {
-            Err(Fault::Fatal(fatal)) => return Err(fatal),
+            Err(ParseError::Fatal(fatal)) => return Err(fatal),
             _ if !fits => Err(BodyError::Batch { txns, bytes }),
-            Err(Fault::Malformed(error)) => Err(error),
+            Err(ParseError::Malformed(error)) => Err(error),
             Ok(content) => Ok(content),
         };
-        Ok(Txn { id: TxnId { writer: txn.writer, sequence: txn.sequence }, content })
-    };
-    batch.txns.iter().map(parse_one).collect()
+        let id = TxnId { writer: txn.writer, sequence: txn.sequence };
+        parsed.push(ParsedTxn { id, content });
+    }
+    Ok(parsed)
 }
 
-/// `None`: misshapen, which refuses the txns that name it.
+/// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
 fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
     use proto::guard::Family as Wire;
-    let Some(on_family) = &guard.family else {
+    let Some(set_guard) = &guard.family else {
         let Some(record) = parse_record(&guard.record)? else { return Ok(None) };
         return Ok(parse_digest(&guard.digest).map(|digest| Guard::Record(record, digest)));
     };
-    let family = match on_family {
-        Wire::Scan(scan) => parse_family(scan.family.as_ref())?,
-        Wire::Fewer(fewer) => parse_family(fewer.family.as_ref())?,
+    let set = match set_guard {
+        Wire::Scan(unchanged) => parse_child_set(unchanged.family.as_ref())?,
+        Wire::Fewer(count_below) => parse_child_set(count_below.family.as_ref())?,
     };
-    let Some(family) = family else { return Ok(None) };
+    let Some(set) = set else { return Ok(None) };
     if !guard.record.is_empty() || !guard.digest.is_empty() {
         return Ok(None);
     }
-    Ok(match on_family {
-        Wire::Scan(scan) => parse_digest(&scan.digest).map(|digest| Guard::Scan(family, digest)),
-        Wire::Fewer(fewer) => (fewer.than > 0).then_some(Guard::Fewer(family, fewer.than)),
+    Ok(match set_guard {
+        Wire::Scan(unchanged) => {
+            parse_digest(&unchanged.digest).map(|digest| Guard::SetUnchanged(set, digest))
+        }
+        Wire::Fewer(count_below) => {
+            (count_below.than > 0).then_some(Guard::CountBelow(set, count_below.than))
+        }
     })
 }
 
-/// `None`: of another length than 16 bytes or none.
+/// Returns `Some(None)` for an empty field, and `None` if the length is otherwise not 16 bytes.
 fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
     match bytes {
         [] => Some(None),
@@ -142,69 +151,71 @@ fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
     }
 }
 
-/// `None`: absent, or its parent has another length than 17 bytes.
-fn parse_family(family: Option<&proto::Family>) -> Result<Option<Family>, Fatal> {
-    let Some(family) = family else { return Ok(None) };
-    unless_unknown(Family::parse(family))
+/// Returns `None` if the message is absent or the parent id has the wrong length.
+fn parse_child_set(set: Option<&proto::Family>) -> Result<Option<Family>, Fatal> {
+    let Some(set) = set else { return Ok(None) };
+    fatal_if_unknown_kind(Family::parse(set))
 }
 
-fn parse_txn<'a>(txn: &'a proto::Txn, guards: &[Option<Guard>]) -> Result<Content<'a>, Fault> {
-    let (writes, touches) = (parse_writes(&txn.writes), parse_touches(&txn.touches));
-    // Both are looked at before either is refused, so that what is unknown is never passed over.
-    let (writes, touches) = match (writes, touches) {
-        (Err(Fault::Fatal(fatal)), _) | (_, Err(Fault::Fatal(fatal))) => return Err(fatal.into()),
-        (writes, touches) => (writes?, touches?),
+fn parse_txn<'a>(
+    txn: &'a proto::Txn,
+    guards: &[Option<Guard>],
+) -> Result<TxnContent<'a>, ParseError> {
+    let (writes, uses) = (parse_writes(&txn.writes), parse_uses(&txn.touches));
+    // A fatal error takes precedence: a malformed write must not hide an unknown record kind.
+    let (writes, uses) = match (writes, uses) {
+        (Err(ParseError::Fatal(fatal)), _) | (_, Err(ParseError::Fatal(fatal))) => {
+            return Err(fatal.into());
+        }
+        (writes, uses) => (writes?, uses?),
     };
-    let audit = check_shape(&Shape {
+    let audit = check_sizes(&TxnSizes {
         guards: txn.guards.len(),
         writes: writes.len(),
-        touches: touches.len(),
+        uses: uses.len(),
         audit: txn.audit.as_ref(),
-        token_bytes: txn.token.len(),
-        answer_bytes: txn.answer.len(),
+        idempotency_key_bytes: txn.token.len(),
+        response_bytes: txn.answer.len(),
     })?;
     check_writes(writes.iter().copied())?;
-    let guard = |&number: &u32| {
-        let guard = usize::try_from(number).ok().and_then(|at| guards.get(at).copied().flatten());
-        guard.ok_or(BodyError::Guard { number })
-    };
-    Ok(Content {
+    let mut txn_guards = Vec::with_capacity(txn.guards.len());
+    for &number in &txn.guards {
+        let Some(Some(guard)) = guards.get(number as usize) else {
+            return Err(BodyError::Guard { number }.into());
+        };
+        txn_guards.push(*guard);
+    }
+    Ok(TxnContent {
         now_ms: txn.now_ms,
-        guards: txn.guards.iter().map(guard).collect::<Result<_, _>>()?,
+        guards: txn_guards,
         writes,
-        touches,
+        uses,
         audit,
-        token: txn.token.as_slice().try_into().ok(),
-        answer: &txn.answer,
+        idempotency_key: txn.token.as_slice().try_into().ok(),
+        response: &txn.answer,
     })
 }
 
-fn parse_member_change(change: &proto::MemberChange) -> Result<Op<'_>, Fatal> {
-    let parse = || {
-        let bytes = change.encoded_len();
-        if bytes > MAX_BATCH_BYTES {
-            return Err(BodyError::TooLarge { bytes }.into());
-        }
-        let writes = parse_writes(&change.writes)?;
-        let audit = check_shape(&Shape {
-            guards: 0,
-            writes: writes.len(),
-            touches: 0,
-            audit: change.audit.as_ref(),
-            token_bytes: 0,
-            answer_bytes: 0,
-        })?;
-        check_writes(writes.iter().copied())?;
-        Ok(Op::MemberChange { writes, audit })
-    };
-    parse().map_err(|fault| match fault {
-        Fault::Fatal(fatal) => fatal,
-        Fault::Malformed(error) => Fatal::MemberChange(error),
-    })
+fn parse_member_change(change: &proto::MemberChange) -> Result<ParsedCommand<'_>, ParseError> {
+    let bytes = change.encoded_len();
+    if bytes > MAX_BATCH_BYTES {
+        return Err(BodyError::TooLarge { bytes }.into());
+    }
+    let writes = parse_writes(&change.writes)?;
+    let audit = check_sizes(&TxnSizes {
+        guards: 0,
+        writes: writes.len(),
+        uses: 0,
+        audit: change.audit.as_ref(),
+        idempotency_key_bytes: 0,
+        response_bytes: 0,
+    })?;
+    check_writes(writes.iter().copied())?;
+    Ok(ParsedCommand::MemberChange { writes, audit })
 }
 
-/// Looks at every write before it refuses any, so that what is unknown is never passed over.
-fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
+/// Continues after a malformed write, because a later write may cause a fatal error.
+fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, ParseError> {
     use proto::write::Op as Wire;
     let mut parsed = Vec::with_capacity(writes.len());
     let mut malformed = None;
@@ -215,8 +226,8 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
             bytes => parse_record(bytes)?.map(Some),
         };
         let op = match (write.op.as_ref().ok_or(Fatal::UnknownWrite)?, parent) {
-            (Wire::Put(blob), Some(parent)) => Some(OpRef::Put { blob, parent }),
-            (Wire::Delete(true), Some(None)) => Some(OpRef::Delete),
+            (Wire::Put(blob), Some(parent)) => Some(WriteOpRef::Put { blob, parent }),
+            (Wire::Delete(true), Some(None)) => Some(WriteOpRef::Delete),
             _ => None,
         };
         match (record, op) {
@@ -227,25 +238,25 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, Fault> {
     malformed.map_or(Ok(parsed), |error| Err(error.into()))
 }
 
-/// Looks at every touch before it refuses any, as with writes.
-fn parse_touches(touches: &[proto::Touch]) -> Result<Vec<Touch>, Fault> {
-    let mut parsed = Vec::with_capacity(touches.len());
+/// Continues after a malformed use, because a later use may cause a fatal error.
+fn parse_uses(uses: &[proto::Touch]) -> Result<Vec<Touch>, ParseError> {
+    let mut parsed = Vec::with_capacity(uses.len());
     let mut malformed = None;
-    for (position, touch) in touches.iter().enumerate() {
-        match parse_record(&touch.record)? {
-            Some(record) => parsed.push(Touch { record, operation: touch.operation }),
-            None => malformed = malformed.or(Some(BodyError::Touch { position })),
+    for (position, record_use) in uses.iter().enumerate() {
+        match parse_record(&record_use.record)? {
+            Some(record) => parsed.push(Touch { record, operation: record_use.operation }),
+            None => malformed = malformed.or(Some(BodyError::RecordUse { position })),
         }
     }
     malformed.map_or(Ok(parsed), |error| Err(error.into()))
 }
 
-/// `None`: not 17 bytes.
+/// Returns `None` if the id has the wrong length.
 fn parse_record(bytes: &[u8]) -> Result<Option<RecordId>, Fatal> {
-    unless_unknown(RecordId::parse(bytes))
+    fatal_if_unknown_kind(RecordId::parse(bytes))
 }
 
-fn unless_unknown<T>(parsed: Result<T, RecordIdError>) -> Result<Option<T>, Fatal> {
+fn fatal_if_unknown_kind<T>(parsed: Result<T, RecordIdError>) -> Result<Option<T>, Fatal> {
     match parsed {
         Ok(parsed) => Ok(Some(parsed)),
         Err(RecordIdError::Length { .. }) => Ok(None),
@@ -253,19 +264,19 @@ fn unless_unknown<T>(parsed: Result<T, RecordIdError>) -> Result<Option<T>, Fata
     }
 }
 
-enum Fault {
+enum ParseError {
     Fatal(Fatal),
     Malformed(BodyError),
 }
 
-impl From<Fatal> for Fault {
+impl From<Fatal> for ParseError {
     fn from(fatal: Fatal) -> Self {
-        Fault::Fatal(fatal)
+        ParseError::Fatal(fatal)
     }
 }
 
-impl From<BodyError> for Fault {
+impl From<BodyError> for ParseError {
     fn from(error: BodyError) -> Self {
-        Fault::Malformed(error)
+        ParseError::Malformed(error)
     }
 }

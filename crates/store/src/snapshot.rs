@@ -1,25 +1,25 @@
-//! Writes the whole state as a stream of items, the same bytes on every replica.
+//! Serializes the state as a stream of items. All replicas produce identical bytes.
 //!
-//! Order: header, records by id with parent and last use, the chains of families, writers by id, tokens
-//! by commit, trailer. A writer whose window is long spans several items in a row, each with its id, Raft id, nonce and floor. The trailer counts
-//! the items before it. [`crate::restore`] reads this back; how items are framed and stored is the
-//! replica's affair.
+//! The order is: header, records by id (with parent and last use), set digests, sessions by id,
+//! idempotency keys in commit order, trailer. A session with many outcomes spans consecutive items,
+//! which repeat the session id, Raft id, nonce and floor. The trailer counts the preceding items.
+//! The replica frames and stores the items, and [`crate::restore`] reads them back.
 
 use conclave_proto::store as proto;
 use conclave_proto::store::SnapshotItem;
 use conclave_proto::store::snapshot_item::Item;
 
 use crate::limits::OUTCOMES_PER_ITEM;
-use crate::tokens::{Taken, Token};
-use crate::writers::Writer;
+use crate::tables::idempotency::{IdempotencyKey, StoredResponse};
+use crate::tables::sessions::Session;
 use crate::{BlobDigest, LastUse, RecordId, State, TxnId};
 
-/// The format written, and the only one so far.
+/// The version of the snapshot format.
 pub const FORMAT: u32 = 1;
 
 impl State {
-    /// The items of a snapshot of this state. `raft` passes through the header; `blobs` gives each
-    /// record's blob as of this state, and is checked against the record's digest.
+    /// Returns the items of a snapshot. `raft` is copied into the header. `blobs` must return a
+    /// record's blob as of this state; the result is checked against the record's digest.
     pub fn snapshot_items<'a, E: 'a>(
         &'a self,
         raft: Vec<u8>,
@@ -39,14 +39,15 @@ impl State {
                 last_use: self.last_use(id).map(last_use_to_proto),
             }))
         });
-        let families = self.records.families().chains().map(|(family, chain)| {
-            let (family, chain) = (Some(family.to_proto()), chain.digest.0.to_vec());
-            Item::Family(proto::SnapshotFamily { family, chain })
+        let sets = self.records.child_sets().summaries().map(|(set, summary)| {
+            let (set, chain) = (Some(set.to_proto()), summary.digest.0.to_vec());
+            Item::Family(proto::SnapshotFamily { family: set, chain })
         });
-        let writers = self.writers.iter().flat_map(|(id, writer)| writer_items(id, writer));
-        let tokens = self.tokens.iter().map(|(token, taken)| token_item(token, taken));
-        let rest = families.chain(writers).chain(tokens);
+        let sessions = self.sessions.iter().flat_map(|(id, session)| session_items(id, session));
+        let keys = self.idempotency_keys.iter().map(|(key, stored)| idempotency_item(key, stored));
+        let rest = sets.chain(sessions).chain(keys);
         let items = header.map(Ok).chain(records).chain(rest.map(Ok));
+        // The final `None` becomes the trailer, which needs the count of the preceding items.
         let mut count = 0;
         items.map(Some).chain(std::iter::once(None)).map(move |item| {
             let item = match item {
@@ -70,14 +71,14 @@ impl State {
             audit_frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
             state_digest: self.records.peek_digest().to_vec(),
             records: self.records.len() as u64,
-            writers: self.writers.len() as u64,
-            tokens: self.tokens.len() as u64,
+            writers: self.sessions.len() as u64,
+            tokens: self.idempotency_keys.len() as u64,
             raft,
             segment: self.segment.number,
             segment_first: self.segment.first,
             segment_bytes: self.segment.bytes,
             token_horizon_ms: self.token_horizon_ms(),
-            families: self.records.families().len() as u64,
+            families: self.records.child_sets().len() as u64,
         }
     }
 }
@@ -87,50 +88,44 @@ fn last_use_to_proto(last: LastUse) -> proto::LastUse {
     proto::LastUse { time_ms: time.0, operation, audit_index }
 }
 
-fn writer_items(id: u64, writer: &Writer) -> impl Iterator<Item = Item> + '_ {
-    let items = writer.window.len().div_ceil(OUTCOMES_PER_ITEM).max(1);
-    let mut ended = writer.window.iter();
+fn session_items(id: u64, session: &Session) -> impl Iterator<Item = Item> + '_ {
+    let items = session.recent.len().div_ceil(OUTCOMES_PER_ITEM).max(1);
+    let mut remaining = session.recent.iter();
     (0..items).map(move |_| {
-        let (mut marks, mut outcomes) = (Vec::new(), Vec::new());
-        for (sequence, (mark, outcome)) in ended.by_ref().take(OUTCOMES_PER_ITEM) {
-            marks.extend_from_slice(mark);
+        let (mut fingerprints, mut outcomes) = (Vec::new(), Vec::new());
+        for (sequence, (fingerprint, outcome)) in remaining.by_ref().take(OUTCOMES_PER_ITEM) {
+            fingerprints.extend_from_slice(fingerprint);
             outcomes.push(outcome.to_proto(TxnId { writer: id, sequence }));
         }
         Item::Writer(proto::SnapshotWriter {
             writer: id,
-            raft_id: writer.raft_id,
-            nonce: writer.nonce.to_vec(),
+            raft_id: session.raft_id,
+            nonce: session.nonce.to_vec(),
             outcomes,
-            floor: writer.window.floor(),
-            marks,
+            floor: session.recent.floor(),
+            marks: fingerprints,
         })
     })
 }
 
-fn token_item(token: &Token, taken: &Taken) -> Item {
+fn idempotency_item(key: &IdempotencyKey, stored: &StoredResponse) -> Item {
     Item::Token(proto::SnapshotToken {
-        token: token.to_vec(),
-        revision: Some(taken.revision.into()),
-        answer: taken.answer.to_vec(),
-        time_ms: taken.time.0,
+        token: key.to_vec(),
+        revision: Some(stored.revision.into()),
+        answer: stored.response.to_vec(),
+        time_ms: stored.time.0,
     })
 }
 
-/// Why a snapshot could not be written. The node's own disk is at fault.
+/// An error from creating a snapshot. The local disk is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum SnapshotError<E> {
-    /// The blob could not be had.
     #[error("the blob of record {record} could not be read for a snapshot")]
-    Blob {
-        /// Whose blob it is.
-        record: RecordId,
-        /// What the reader said.
-        source: E,
-    },
-    /// The blob is not the one that was applied.
-    #[error("the blob of record {record} is damaged on this node's disk; rebuild the node")]
-    Damaged {
-        /// Whose blob it is.
-        record: RecordId,
-    },
+    Blob { record: RecordId, source: E },
+    /// The blob does not match the record's digest.
+    #[error(
+        "the blob of record {record} is damaged on this node's disk; replace the node with `conclave node replace`"
+    )]
+    Damaged { record: RecordId },
 }

@@ -1,14 +1,14 @@
-//! Key policies.
+//! The target for key policies.
 
 use conclave_policy::{Policy, Question};
 
 use crate::Target;
-use crate::stage::ACCOUNT;
+use crate::fixture::ACCOUNT;
 
 pub(super) const KEY_POLICY: Target =
-    Target { name: "key_policy", run: key_policy, valid: policies, brief: 18_000 };
+    Target { name: "key_policy", run: key_policy, valid: policies, smoke_cases: 18_000 };
 
-/// Has something of each kind.
+/// A policy with every type of element and condition value.
 pub(super) const DOCUMENT: &str = r#"{
   "Version": "2012-10-17", "Id": "a-policy",
   "Statement": [
@@ -24,7 +24,7 @@ pub(super) const DOCUMENT: &str = r#"{
   ]
 }"#;
 
-/// A document to what it says, and to what is refused of it.
+/// Parses and evaluates a policy. Errors must be short.
 fn key_policy(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
     match Policy::parse(text) {
@@ -33,12 +33,12 @@ fn key_policy(input: &[u8]) -> bool {
             let _ = policy.check_account(ACCOUNT);
             let (principal, action) = ("ada", "kms:PutKeyPolicy");
             let resource = "arn:aws:kms:eu:000000000001:key/12345678-1234-4234-9234-123456789012";
-            let asked = Question { account: ACCOUNT, principal, action, resource };
-            let _ = policy.allows_surely(&asked);
+            let request = Question { account: ACCOUNT, principal, action, resource };
+            let _ = policy.allows_surely(&request);
             true
         }
         Err(error) => {
-            assert!(error.to_string().len() < 1_024, "an endless refusal");
+            assert!(error.to_string().len() < 1_024, "the error message is too long");
             false
         }
     }

@@ -1,4 +1,4 @@
-//! What people hold: operators' shares and ciphertexts.
+//! Targets for data kept by users: operator shares and ciphertexts.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -8,22 +8,26 @@ use conclave_kms::ciphertext::{Envelope, Header, seal};
 use conclave_kms::fields::EncryptionContext;
 use conclave_seal::operator_share::OperatorShare;
 
-use super::{choose, chosen};
 use crate::Target;
-use crate::stage::{STAGE, entropy};
+use crate::fixture::{FIXTURE, entropy};
+use crate::input::{split_selector, with_selector};
 
-pub(super) const OPERATOR_SHARE: Target =
-    Target { name: "operator_share", run: operator_share, valid: operator_shares, brief: 18_000 };
+pub(super) const OPERATOR_SHARE: Target = Target {
+    name: "operator_share",
+    run: operator_share,
+    valid: operator_shares,
+    smoke_cases: 18_000,
+};
 
 pub(super) const CIPHERTEXT: Target =
-    Target { name: "ciphertext", run: ciphertext, valid: ciphertexts, brief: 18_000 };
+    Target { name: "ciphertext", run: ciphertext, valid: ciphertexts, smoke_cases: 18_000 };
 
 const PREFIX: &str = "conclave-operator-share-1:";
 
-/// A line of text; or a share's body, written down here with the checksum that belongs there.
+/// The input is the text of a share, or a binary body that gets the prefix and a valid checksum.
 fn operator_share(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    let text = match which % 2 {
+    let (selector, bytes) = split_selector(input);
+    let text = match selector % 2 {
         0 => String::from_utf8_lossy(bytes).into_owned(),
         _ => {
             let covered = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes));
@@ -42,17 +46,17 @@ fn operator_share(input: &[u8]) -> bool {
             true
         }
         Err(refused) => {
-            assert!(refused.to_string().len() < 300, "it repeats the text");
+            assert!(refused.to_string().len() < 300, "the error quotes the input");
             false
         }
     }
 }
 
 fn operator_shares() -> Vec<Vec<u8>> {
-    let text = STAGE.founding.operator_shares[0].expose();
+    let text = FIXTURE.init.operator_shares[0].expose();
     let body = text.strip_prefix(PREFIX).and_then(|rest| rest.split(':').next());
     let body = body.and_then(|body| URL_SAFE_NO_PAD.decode(body).ok()).unwrap_or_default();
-    vec![chosen(0, text.as_bytes()), chosen(1, &body)]
+    vec![with_selector(0, text.as_bytes()), with_selector(1, &body)]
 }
 
 fn key() -> Key {
@@ -64,14 +68,14 @@ fn context(pairs: &[(&str, &str)]) -> EncryptionContext {
     EncryptionContext::parse(owned).expect("a context")
 }
 
-/// Of the plaintext `plaintext`.
+/// Encrypts a fixed plaintext with the encryption context `pairs`.
 pub(super) fn ciphertext_of(pairs: &[(&str, &str)]) -> Vec<u8> {
     let header = Header { key: KeyId::new([0x42; 16]), version: 1 };
     let plaintext = Secret::copy_from(b"plaintext");
     seal(header, &key(), &context(pairs), &plaintext, &mut entropy())
 }
 
-/// Only the very ciphertext that was made opens.
+/// Only the unmodified ciphertext may decrypt.
 fn ciphertext(input: &[u8]) -> bool {
     let Some(envelope) = Envelope::parse(input) else { return false };
     let made = ciphertext_of(&[]);

@@ -1,4 +1,4 @@
-//! Configuration, certificates, names and addresses.
+//! Targets for configuration, certificates, names and addresses.
 
 use std::time::{Duration, SystemTime};
 
@@ -9,17 +9,17 @@ use conclave_pki::{ClusterName, Identity, Kind, NodeName, TlsMaterial, inspect};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
-use super::{choose, chosen};
 use crate::Target;
+use crate::input::{split_selector, with_selector};
 
 pub(super) const CONFIG_TOML: Target =
-    Target { name: "config_toml", run: config_toml, valid: configs, brief: 9_000 };
+    Target { name: "config_toml", run: config_toml, valid: configs, smoke_cases: 9_000 };
 
 pub(super) const CERTIFICATE: Target =
-    Target { name: "certificate", run: certificate, valid: certificates, brief: 12_000 };
+    Target { name: "certificate", run: certificate, valid: certificates, smoke_cases: 12_000 };
 
 pub(super) const NAMES_AND_ADDRESSES: Target =
-    Target { name: "names_and_addresses", run: names, valid: valid_names, brief: 36_000 };
+    Target { name: "names_and_addresses", run: names, valid: valid_names, smoke_cases: 36_000 };
 
 fn config_toml(input: &[u8]) -> bool {
     std::str::from_utf8(input).is_ok_and(conclave_server::fuzzing::config)
@@ -39,16 +39,16 @@ raft = { heartbeat_ms = 100, election_ms_min = 500, election_ms_max = 1000 }
     vec![shipped.as_bytes().to_vec(), short.as_bytes().to_vec()]
 }
 
-/// The files that certificates are made from do not change, or no finding could be had again.
+/// The certificates are checked in, so findings stay reproducible.
 const CA: &[u8] = include_bytes!("../../certificates/ca.pem");
 const NODE: &[u8] = include_bytes!("../../certificates/n1.pem");
 const NODE_KEY: &[u8] = include_bytes!("../../certificates/n1.key");
 const CLIENT: &[u8] = include_bytes!("../../certificates/alice.pem");
 
-/// A certificate to whom it names, to what people are shown, and to TLS.
+/// Parses a certificate as an identity, for display, and as TLS material.
 fn certificate(input: &[u8]) -> bool {
-    let (which, bytes) = choose(input);
-    match which % 4 {
+    let (selector, bytes) = split_selector(input);
+    match selector % 4 {
         0 => {
             let Ok(identity) = Identity::from_der(&CertificateDer::from(bytes)) else {
                 return false;
@@ -71,7 +71,7 @@ fn certificate(input: &[u8]) -> bool {
     }
 }
 
-/// Within the validity of the certificates here.
+/// A time at which the certificates above are valid.
 fn now() -> SystemTime {
     SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000)
 }
@@ -79,42 +79,42 @@ fn now() -> SystemTime {
 fn certificates() -> Vec<Vec<u8>> {
     let der = |pem: &[u8]| CertificateDer::from_pem_slice(pem).expect("a certificate").to_vec();
     vec![
-        chosen(0, &der(NODE)),
-        chosen(0, &der(CLIENT)),
-        chosen(1, NODE),
-        chosen(2, NODE),
-        chosen(3, CA),
+        with_selector(0, &der(NODE)),
+        with_selector(0, &der(CLIENT)),
+        with_selector(1, NODE),
+        with_selector(2, NODE),
+        with_selector(3, CA),
     ]
 }
 
-/// Each text to each of these; what is taken is written and taken again as the same.
+/// Runs all name and address parsers on the input. Accepted values must survive a round trip.
 fn names(input: &[u8]) -> bool {
     let Ok(text) = std::str::from_utf8(input) else { return false };
-    let mut taken = conclave_server::fuzzing::host_port(text) | KeyRef::parse(text).is_ok();
+    let mut accepted = conclave_server::fuzzing::host_port(text) | KeyRef::parse(text).is_ok();
     if let Ok(endpoint) = text.parse::<Endpoint>() {
         assert_eq!(endpoint.to_string().parse::<Endpoint>(), Ok(endpoint.clone()));
         assert!(!endpoint.host().is_empty() && endpoint.port() > 0);
-        taken = true;
+        accepted = true;
     }
     if let Ok(name) = text.parse::<NodeName>() {
         assert_eq!(name.to_string(), text);
-        taken = true;
+        accepted = true;
     }
     if let Ok(name) = text.parse::<ClusterName>() {
         assert_eq!(name.to_string(), text);
-        taken = true;
+        accepted = true;
     }
     if text.parse::<conclave_pki::PrincipalName>().is_ok() {
         assert!(PrincipalName::parse(text).is_ok(), "a certificate's name that no record can have");
-        taken = true;
+        accepted = true;
     }
     if let Ok(revision) = text.parse::<Revision>() {
         assert_eq!(revision.to_string().parse::<Revision>(), Ok(revision));
-        taken = true;
+        accepted = true;
     }
     if let Ok(id) = text.parse::<RequestId>() {
         assert!(conclave_kms::fields::RequestId::parse(&id.to_string()).is_ok());
-        taken = true;
+        accepted = true;
     }
     if let Ok(alias) = AliasName::parse(text) {
         assert!(KeyRef::parse(alias.as_str()).is_ok());
@@ -122,10 +122,10 @@ fn names(input: &[u8]) -> bool {
     if let Some(id) = KeyId::parse(text) {
         assert_eq!(KeyId::parse(&id.to_string()), Some(id));
     }
-    taken
+    accepted
 }
 
-/// As keys are named on the wire.
+/// Formats a key id as in requests.
 pub(super) fn key_id(bytes: &[u8; 16]) -> String {
     KeyId::new(*bytes).to_string()
 }

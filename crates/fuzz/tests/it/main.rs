@@ -1,5 +1,5 @@
-//! Each fuzz target, briefly.
+//! Smoke tests of the fuzz targets.
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
-mod brief;
+mod smoke;

@@ -1,21 +1,20 @@
-//! A small language for the store's tests: txns are built in one line, and what a command did is
-//! shown as text, whole.
+//! Test helpers: a builder for txns, and a text rendering of all effects of a command.
 
 use conclave_proto::audit::SealedEntry;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_store::{
-    Applied, BatchBuilder, BlobDigest, Family, Fatal, GuardDigest, Guarded, Kind, MemoryStore,
+    ApplyEffects, BatchBuilder, BlobDigest, Family, Fatal, GuardDigest, Guarded, Kind, MemoryStore,
     Outcome, RecordId, State, Touch, TxnBody, TxnId, View, Write,
 };
 use prost::Message;
 
 pub const DOMAIN: [u8; 16] = [0xd0; 16];
 pub const NOW: u64 = 1_700_000_000_000;
-/// The writer that every new `MemoryStore` has.
-pub const WRITER: u64 = 1;
+/// The session of a new `MemoryStore`.
+pub const SESSION: u64 = 1;
 
-/// The grant whose id is sixteen times `n`.
+/// The grant with the id `[n; 16]`.
 pub fn grant(n: u8) -> RecordId {
     RecordId::new(Kind::Grant, [n; 16])
 }
@@ -25,12 +24,12 @@ pub fn grants_of(key: RecordId) -> Family {
     Family::new(key, Kind::Grant)
 }
 
-/// The record of kind key whose id is sixteen times `n`.
+/// The key with the id `[n; 16]`.
 pub fn key(n: u8) -> RecordId {
     RecordId::new(Kind::Key, [n; 16])
 }
 
-pub fn sealed(n: u8) -> SealedEntry {
+pub fn encrypted_entry(n: u8) -> SealedEntry {
     SealedEntry { key: 1, commitment: vec![n; 32], sealed: vec![n; 40] }
 }
 
@@ -38,69 +37,69 @@ pub fn guard_of(blob: &str) -> GuardDigest {
     BlobDigest::of(blob.as_bytes()).guard()
 }
 
-/// A txn being written down.
+/// A txn under construction.
 #[derive(Clone, Debug)]
-pub struct T {
+pub struct TestTxn {
     pub id: TxnId,
     pub body: TxnBody,
 }
 
-/// The default writer's txn of this sequence, decided at `NOW`.
-pub fn txn(sequence: u64) -> T {
-    let audit = sealed(sequence as u8);
-    T { id: TxnId { writer: WRITER, sequence }, body: TxnBody::new(NOW, audit) }
+/// An empty txn of the default session, decided at `NOW`.
+pub fn txn(sequence: u64) -> TestTxn {
+    let audit = encrypted_entry(sequence as u8);
+    TestTxn { id: TxnId { writer: SESSION, sequence }, body: TxnBody::new(NOW, audit) }
 }
 
-impl T {
-    pub fn by(mut self, writer: u64) -> T {
-        self.id.writer = writer;
+impl TestTxn {
+    pub fn in_session(mut self, session: u64) -> TestTxn {
+        self.id.writer = session;
         self
     }
-    pub fn at(mut self, now_ms: u64) -> T {
+    pub fn at(mut self, now_ms: u64) -> TestTxn {
         self.body.now_ms = now_ms;
         self
     }
-    pub fn reads(mut self, id: RecordId, blob: &str) -> T {
+    pub fn reads(mut self, id: RecordId, blob: &str) -> TestTxn {
         self.body.guards.insert(id, Some(guard_of(blob)));
         self
     }
-    pub fn misses(mut self, id: RecordId) -> T {
+    pub fn misses(mut self, id: RecordId) -> TestTxn {
         self.body.guards.insert(id, None);
         self
     }
-    pub fn puts(mut self, id: RecordId, blob: &str) -> T {
+    pub fn puts(mut self, id: RecordId, blob: &str) -> TestTxn {
         self.body.writes.push(Write::put(id, blob.into()));
         self
     }
-    pub fn puts_under(mut self, parent: RecordId, id: RecordId, blob: &str) -> T {
+    pub fn puts_under(mut self, parent: RecordId, id: RecordId, blob: &str) -> TestTxn {
         self.body.writes.push(Write::put(id, blob.into()).under(parent));
         self
     }
-    pub fn deletes(mut self, id: RecordId) -> T {
+    pub fn deletes(mut self, id: RecordId) -> TestTxn {
         self.body.writes.push(Write::delete(id));
         self
     }
-    /// Is guarded on the family as `store` has it.
-    pub fn scans(mut self, store: &MemoryStore, family: Family) -> T {
-        self.body.scans.insert(family, store.scan_guard(&family));
+    /// Adds a guard on the current digest of the child set in `store`.
+    pub fn lists(mut self, store: &MemoryStore, set: Family) -> TestTxn {
+        self.body.scans.insert(set, store.scan_guard(&set));
         self
     }
-    pub fn fewer(mut self, family: Family, than: u32) -> T {
-        self.body.fewer.insert(family, than);
+    pub fn quota(mut self, set: Family, quota: u32) -> TestTxn {
+        self.body.fewer.insert(set, quota);
         self
     }
-    pub fn touches(mut self, record: RecordId, operation: u32) -> T {
+    pub fn uses(mut self, record: RecordId, operation: u32) -> TestTxn {
         self.body.touches.push(Touch { record, operation });
         self
     }
-    pub fn token(mut self, token: u8, answer: &str) -> T {
-        self.body.token = Some([token; 32]);
-        self.body.answer = answer.into();
+    pub fn idempotent(mut self, idempotency_key: u8, response: &str) -> TestTxn {
+        self.body.token = Some([idempotency_key; 32]);
+        self.body.answer = response.into();
         self
     }
 }
 
-pub fn batch_of(txns: &[T]) -> proto::Batch {
+pub fn batch_of(txns: &[TestTxn]) -> proto::Batch {
     let mut batch = BatchBuilder::new();
     txns.iter().for_each(|t| batch.push(t.id, &t.body).unwrap());
     batch.finish(0, [0; 32])
@@ -110,7 +109,7 @@ pub fn command(time_ms: u64, op: Op) -> proto::Command {
     proto::Command { feature_level: 1, time_ms, op: Some(op) }
 }
 
-pub fn batch(txns: &[T]) -> proto::Command {
+pub fn batch(txns: &[TestTxn]) -> proto::Command {
     command(NOW, Op::Batch(batch_of(txns)))
 }
 
@@ -123,15 +122,15 @@ pub fn checkpoint() -> proto::Command {
     command(NOW, Op::Checkpoint(proto::Checkpoint { raft_id: 1 }))
 }
 
-/// A store with one writer and, at log index 2, key 1 = "one".
+/// A store with a session and, from log index 2, key 1 = "one".
 pub fn store() -> MemoryStore {
     let mut store = MemoryStore::new(DOMAIN);
     store.apply(&batch(&[txn(100).puts(key(1), "one")])).unwrap();
     store
 }
 
-/// Everything that applying did, one line each.
-pub fn show(applied: &Result<Applied, Fatal>) -> String {
+/// Renders the effects of a command, a line per effect.
+pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
     let applied = match applied {
         Ok(applied) => applied,
         Err(fatal) => return format!("fatal {fatal:?}"),
@@ -144,14 +143,14 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
             Outcome::Conflict { log_index, on } => {
                 let on = match on {
                     Some(Guarded::Record(record)) => short(record),
-                    Some(Guarded::Scan(family)) => format!("scan {}", short_family(family)),
-                    Some(Guarded::Fewer(family)) => format!("fewer {}", short_family(family)),
+                    Some(Guarded::Scan(set)) => format!("set {}", short_set(set)),
+                    Some(Guarded::Fewer(set)) => format!("quota {}", short_set(set)),
                     None => "time".to_owned(),
                 };
                 format!("conflict {log_index} {on}")
             }
-            Outcome::Known { revision, answer } => {
-                format!("known {revision} {}", String::from_utf8_lossy(&answer))
+            Outcome::Known { revision, answer: response } => {
+                format!("already applied {revision} {}", String::from_utf8_lossy(&response))
             }
             Outcome::Rejected(rejection) => format!("rejected {rejection:?}"),
         };
@@ -161,17 +160,21 @@ pub fn show(applied: &Result<Applied, Fatal>) -> String {
         let blob = blob.as_ref().map(|blob| String::from_utf8_lossy(blob).into_owned());
         lines.push(format!("{} = {}", short(*record), blob.unwrap_or("nothing".into())));
     }
-    for (segment, step) in &applied.steps {
+    for (segment, chain_entry) in &applied.steps {
         lines.push(format!(
-            "step {} of {}/{} at {}.{} in segment {segment}",
-            step.index, step.writer, step.sequence, step.log_index, step.position
+            "entry {} of {}/{} at {}.{} in segment {segment}",
+            chain_entry.index,
+            chain_entry.writer,
+            chain_entry.sequence,
+            chain_entry.log_index,
+            chain_entry.position
         ));
     }
     if applied.rolled {
         lines.push("rolled".into());
     }
     if let Some(registered) = applied.registered {
-        lines.push(format!("writer {} of Raft id {}", registered.writer, registered.raft_id));
+        lines.push(format!("session {} of Raft id {}", registered.writer, registered.raft_id));
     }
     if let Some(note) = applied.checkpoint {
         lines.push(format!("checkpoint at {}", note.index));
@@ -183,18 +186,18 @@ fn short(record: RecordId) -> String {
     format!("{:?} {}", record.kind(), record.id()[0])
 }
 
-fn short_family(family: Family) -> String {
-    format!("{:?} under {}", family.kind, short(family.parent))
+fn short_set(set: Family) -> String {
+    format!("{:?} under {}", set.kind, short(set.parent))
 }
 
-/// Applies the command and compares everything it did.
+/// Applies the command and compares all effects with `expected`.
 #[track_caller]
 pub fn check(store: &mut MemoryStore, command: &proto::Command, expected: &[&str]) {
     let shown = show(&store.apply(command));
     assert_eq!(shown.lines().collect::<Vec<_>>(), expected, "\n{shown}");
 }
 
-/// All of a state, as the items of its snapshot.
+/// The whole state as snapshot items.
 pub fn items(store: &MemoryStore) -> Vec<proto::SnapshotItem> {
     items_of(store.state(), store)
 }

@@ -1,4 +1,4 @@
-//! What a decision rests on, as apply checks it.
+//! Guards: the preconditions of a txn, evaluated when the txn is applied.
 
 use std::fmt;
 
@@ -7,29 +7,30 @@ use conclave_proto::store::guard::Family as Wire;
 
 use crate::{Family, GuardDigest, Kind, RecordId, RecordIdError};
 
-/// A condition of a txn.
+/// A precondition of a txn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Guard {
-    /// The record has this digest; `None`: it is absent.
+    /// The record has the given digest. `None`: the record is absent.
     Record(RecordId, Option<GuardDigest>),
-    /// The family has had exactly these changes; `None`: it has no members.
-    Scan(Family, Option<GuardDigest>),
-    /// The family has fewer members than this.
-    Fewer(Family, u32),
+    /// The child set has the given digest. `None`: the set is empty.
+    SetUnchanged(Family, Option<GuardDigest>),
+    /// The child set has fewer children than the quota.
+    CountBelow(Family, u32),
 }
 
 impl Guard {
-    pub(crate) fn on(&self) -> Guarded {
+    pub(crate) fn as_failed(&self) -> Guarded {
         match self {
             Guard::Record(record, _) => Guarded::Record(*record),
-            Guard::Scan(family, _) => Guarded::Scan(*family),
-            Guard::Fewer(family, _) => Guarded::Fewer(*family),
+            Guard::SetUnchanged(set, _) => Guarded::Scan(*set),
+            Guard::CountBelow(set, _) => Guarded::Fewer(*set),
         }
     }
 
     pub(crate) fn to_proto(self) -> proto::Guard {
-        let bytes =
-            |digest: Option<GuardDigest>| digest.map(|it| it.0.to_vec()).unwrap_or_default();
+        let bytes = |digest: Option<GuardDigest>| {
+            digest.map(|digest| digest.0.to_vec()).unwrap_or_default()
+        };
         let on = |wire| proto::Guard { family: Some(wire), ..Default::default() };
         match self {
             Guard::Record(record, digest) => proto::Guard {
@@ -37,25 +38,28 @@ impl Guard {
                 digest: bytes(digest),
                 family: None,
             },
-            Guard::Scan(family, digest) => {
-                let family = Some(family.to_proto());
-                on(Wire::Scan(proto::Scan { family, digest: bytes(digest) }))
+            Guard::SetUnchanged(set, digest) => {
+                let set = Some(set.to_proto());
+                on(Wire::Scan(proto::Scan { family: set, digest: bytes(digest) }))
             }
-            Guard::Fewer(family, than) => {
-                on(Wire::Fewer(proto::Fewer { family: Some(family.to_proto()), than }))
+            Guard::CountBelow(set, quota) => {
+                on(Wire::Fewer(proto::Fewer { family: Some(set.to_proto()), than: quota }))
             }
         }
     }
 }
 
-/// What the guard was on that failed.
+/// The guard that caused a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//> Guarded FailedGuard
 pub enum Guarded {
-    /// This record is another by now, or absent, or there.
+    /// The record was changed, created or deleted.
     Record(RecordId),
-    /// This family has other members by now, or had others in between.
+    /// A child was added or removed, even if only temporarily.
+    //> Scan SetUnchanged
     Scan(Family),
-    /// This family has as many members as its quota allows.
+    /// The child set has reached its quota.
+    //> Fewer CountBelow
     Fewer(Family),
 }
 
@@ -63,8 +67,8 @@ impl fmt::Display for Guarded {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Guarded::Record(record) => write!(f, "record {record}"),
-            Guarded::Scan(family) => write!(f, "the members of {family}"),
-            Guarded::Fewer(family) => write!(f, "the number of {family}"),
+            Guarded::Scan(set) => write!(f, "the set of {set}"),
+            Guarded::Fewer(set) => write!(f, "the number of {set}"),
         }
     }
 }
@@ -74,10 +78,10 @@ impl Family {
         proto::Family { parent: self.parent.to_bytes().to_vec(), kind: self.kind.byte().into() }
     }
 
-    /// Reads a message of [`Family::to_proto`].
+    /// The inverse of [`Self::to_proto`].
     pub(crate) fn parse(message: &proto::Family) -> Result<Family, RecordIdError> {
         let parent = RecordId::parse(&message.parent)?;
-        // Kinds are bytes: what is none is as far from being known as any.
+        // A kind is a single byte, so a larger number is reported as an unknown kind.
         let byte = u8::try_from(message.kind).unwrap_or(u8::MAX);
         let kind = Kind::from_byte(byte).ok_or(RecordIdError::UnknownKind { kind: byte })?;
         Ok(Family { parent, kind })

@@ -1,5 +1,5 @@
-//! Every target on a fixed sequence of inputs: the same on every machine, a second or two each.
-//! What it finds stays in `regressions/` for good, and is tried first.
+//! Runs every target on a deterministic sequence of inputs for a second or two. Past failures from
+//! `regressions/` run first.
 
 use conclave_fuzz::{TARGETS, Target, check, mutate};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
@@ -18,7 +18,8 @@ fn run(name: &str) {
     for seed in &seeds {
         check(target, seed);
     }
-    let config = Config { cases: target.brief, failure_persistence: None, ..Config::default() };
+    let config =
+        Config { cases: target.smoke_cases, failure_persistence: None, ..Config::default() };
     let rng = TestRng::deterministic_rng(RngAlgorithm::ChaCha);
     let outcome = TestRunner::new_with_rng(config, rng).run(&mutate::inputs(seeds), |input| {
         check(target, &input);
@@ -52,14 +53,14 @@ each![
     json_request,
     cluster_request,
     peer_request,
-    peer_answer,
+    peer_response,
     store_command,
     raft_entry,
     log_record,
     snapshot_file,
     audit_segment,
-    node_folder,
-    sealed_record,
+    data_directory,
+    encrypted_record,
     public_record,
     export_file,
     checkpoint_note,

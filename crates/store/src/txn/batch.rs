@@ -1,15 +1,16 @@
-//! Gathers txns into one batch: distinct guards are sent once, and the batch keeps its bounds.
+//! Collects txns into a batch, within the size limits. A guard that several txns share is sent only
+//! once.
 
 use std::collections::BTreeMap;
 
 use conclave_proto::store as proto;
 
-use crate::body::{BATCH_BYTES, GUARD_BYTES};
-use crate::guard::Guard;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
+use crate::txn::body::{BATCH_BYTES, GUARD_BYTES};
+use crate::txn::guard::Guard;
 use crate::{BodyError, Touch, TxnBody, TxnId, Write};
 
-/// A batch being gathered.
+/// A batch under construction.
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
     numbers: BTreeMap<Guard, u32>,
@@ -19,12 +20,12 @@ pub struct BatchBuilder {
 }
 
 impl BatchBuilder {
-    /// An empty batch.
+    /// Creates an empty batch.
     pub fn new() -> BatchBuilder {
         BatchBuilder::default()
     }
 
-    /// Adds a txn; on an error the batch is as it was before.
+    /// Adds a txn. An error leaves the batch unchanged.
     pub fn push(&mut self, id: TxnId, body: &TxnBody) -> Result<(), PushError> {
         body.validate()?;
         let new = body.all_guards().filter(|guard| !self.numbers.contains_key(guard)).count();
@@ -32,7 +33,7 @@ impl BatchBuilder {
         if self.txns.len() == MAX_TXNS_PER_BATCH || BATCH_BYTES + bytes_max > MAX_BATCH_BYTES {
             return Err(PushError::Full);
         }
-        let guards = body.all_guards().map(|guard| self.number(guard)).collect();
+        let guards = body.all_guards().map(|guard| self.intern_guard(guard)).collect();
         self.txns.push(proto::Txn {
             writer: id.writer,
             sequence: id.sequence,
@@ -40,7 +41,7 @@ impl BatchBuilder {
             guards,
             writes: body.writes.iter().map(Write::to_proto).collect(),
             audit: Some(body.audit.clone()),
-            token: body.token.map(|token| token.to_vec()).unwrap_or_default(),
+            token: body.token.map(|idempotency_key| idempotency_key.to_vec()).unwrap_or_default(),
             answer: body.answer.clone(),
             touches: body.touches.iter().copied().map(Touch::to_proto).collect(),
         });
@@ -48,17 +49,18 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// How many txns it has.
+    /// The number of txns.
     pub fn len(&self) -> usize {
         self.txns.len()
     }
 
-    /// Whether it has none.
+    /// Whether the batch has no txns.
     pub fn is_empty(&self) -> bool {
         self.txns.is_empty()
     }
 
-    /// The batch, with what its proposer had applied and its audit head there.
+    /// Returns the batch, tagged with the proposer's applied index and the audit head at that
+    /// index.
     pub fn finish(self, proposer_index: u64, proposer_head: [u8; 32]) -> proto::Batch {
         proto::Batch {
             proposer_index,
@@ -68,7 +70,7 @@ impl BatchBuilder {
         }
     }
 
-    fn number(&mut self, guard: Guard) -> u32 {
+    fn intern_guard(&mut self, guard: Guard) -> u32 {
         let guards = &mut self.guards;
         *self.numbers.entry(guard).or_insert_with(|| {
             guards.push(guard.to_proto());
@@ -78,13 +80,13 @@ impl BatchBuilder {
     }
 }
 
-/// Why a txn is not in the batch.
+/// The reason why a txn was not added to a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PushError {
-    /// Send this batch and put the txn into the next.
+    /// Send the batch, and add the txn to the next batch.
     #[error("the batch is full")]
     Full,
-    /// It fits no batch.
+    /// The txn is malformed, so no batch would accept it.
     #[error(transparent)]
     Invalid(#[from] BodyError),
 }

@@ -1,38 +1,40 @@
-//! How a txn ended, as a checked type and on the wire.
+//! The outcome of a txn, and its wire encoding.
 
 use std::sync::Arc;
 
 use conclave_proto::store as proto;
 pub use conclave_proto::store::Rejection;
 
-use crate::limits::MAX_ANSWER;
+use crate::limits::MAX_RESPONSE_BYTES;
 use crate::{Family, Guarded, LogIndex, RecordId, Revision, TxnId};
 
-/// How a txn ended. Whoever asks again about the same txn gets the same.
+/// The result of applying a txn. A resent txn gets the original outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// It took effect.
+    /// The txn took effect.
     Committed(Revision),
-    /// It had no effect: what it was decided by has changed.
+    /// The txn had no effect, because the decision is out of date.
     Conflict {
-        /// Once this is applied, decide again.
+        /// Decide again after applying this log entry.
         log_index: LogIndex,
-        /// The first guard that failed; `None`: the decision's time was too far from its batch's.
+        /// The first failed guard. `None`: the decision time was too far from the batch's
+        /// timestamp.
         on: Option<Guarded>,
     },
-    /// It had no effect: its token was already taken by a txn that committed.
+    /// The txn had no effect, because an earlier txn committed with the same idempotency key.
+    //> Known AlreadyApplied
     Known {
-        /// Where that one took effect.
+        /// The revision of the earlier txn.
         revision: Revision,
-        /// Its sealed answer.
+        /// The encrypted response of the earlier txn.
         answer: Arc<[u8]>,
     },
-    /// It had no effect and never will.
+    /// The txn had no effect, and resending will not help.
     Rejected(Rejection),
 }
 
 impl Outcome {
-    /// The message that tells `txn`'s proposer.
+    /// Encodes the outcome for the proposer of `txn`.
     pub fn to_proto(&self, txn: TxnId) -> proto::Outcome {
         use proto::outcome::Result;
         let result = match self {
@@ -40,40 +42,39 @@ impl Outcome {
             Outcome::Conflict { log_index, on } => {
                 Result::Conflict(conflict_to_proto(*log_index, *on))
             }
-            Outcome::Known { revision, answer } => Result::Known(proto::Known {
+            Outcome::Known { revision, answer: response } => Result::Known(proto::Known {
                 revision: Some((*revision).into()),
-                answer: answer.to_vec(),
+                answer: response.to_vec(),
             }),
             Outcome::Rejected(rejection) => Result::Rejected(*rejection as u32),
         };
         proto::Outcome { writer: txn.writer, sequence: txn.sequence, result: Some(result) }
     }
 
-    /// Reads a message of [`Outcome::to_proto`].
+    /// The inverse of [`Outcome::to_proto`].
     pub fn from_proto(message: &proto::Outcome) -> Result<(TxnId, Outcome), OutcomeError> {
         use proto::outcome::Result;
         let outcome = match message.result.as_ref().ok_or(OutcomeError::Empty)? {
             Result::Committed(revision) => Outcome::Committed((*revision).into()),
             Result::Conflict(conflict) => Outcome::Conflict {
                 log_index: LogIndex(conflict.log_index),
-                on: conflict_on(conflict)?,
+                on: parse_failed_guard(conflict)?,
             },
             Result::Known(known) => {
-                if known.answer.len() > MAX_ANSWER {
-                    return Err(OutcomeError::AnswerTooLong { bytes: known.answer.len() });
+                if known.answer.len() > MAX_RESPONSE_BYTES {
+                    return Err(OutcomeError::ResponseTooLong { bytes: known.answer.len() });
                 }
                 Outcome::Known {
                     revision: known.revision.ok_or(OutcomeError::Empty)?.into(),
                     answer: known.answer.as_slice().into(),
                 }
             }
-            Result::Rejected(code) => {
-                let unknown = OutcomeError::UnknownRejection { code: *code };
-                match i32::try_from(*code).map(Rejection::try_from) {
-                    Ok(Ok(Rejection::Unspecified)) | Ok(Err(_)) | Err(_) => return Err(unknown),
-                    Ok(Ok(rejection)) => Outcome::Rejected(rejection),
+            Result::Rejected(code) => match i32::try_from(*code).map(Rejection::try_from) {
+                Ok(Ok(rejection)) if rejection != Rejection::Unspecified => {
+                    Outcome::Rejected(rejection)
                 }
-            }
+                _ => return Err(OutcomeError::UnknownRejection { code: *code }),
+            },
         };
         Ok((TxnId { writer: message.writer, sequence: message.sequence }, outcome))
     }
@@ -84,22 +85,22 @@ fn conflict_to_proto(log_index: LogIndex, on: Option<Guarded>) -> proto::Conflic
     match on {
         None => {}
         Some(Guarded::Record(record)) => conflict.record = record.to_bytes().to_vec(),
-        Some(Guarded::Scan(family)) => conflict.scan = Some(family.to_proto()),
-        Some(Guarded::Fewer(family)) => conflict.fewer = Some(family.to_proto()),
+        Some(Guarded::Scan(set)) => conflict.scan = Some(set.to_proto()),
+        Some(Guarded::Fewer(set)) => conflict.fewer = Some(set.to_proto()),
     }
     conflict
 }
 
-fn conflict_on(conflict: &proto::Conflict) -> Result<Option<Guarded>, OutcomeError> {
-    let family = |family| Family::parse(family).map_err(|_| OutcomeError::Conflict);
+fn parse_failed_guard(conflict: &proto::Conflict) -> Result<Option<Guarded>, OutcomeError> {
+    let parse_set = |set| Family::parse(set).map_err(|_| OutcomeError::Conflict);
     Ok(match (conflict.record.as_slice(), &conflict.scan, &conflict.fewer) {
         ([], None, None) => None,
         (bytes, None, None) => {
             let record = RecordId::parse(bytes).map_err(|_| OutcomeError::Conflict)?;
             Some(Guarded::Record(record))
         }
-        ([], Some(scan), None) => Some(Guarded::Scan(family(scan)?)),
-        ([], None, Some(fewer)) => Some(Guarded::Fewer(family(fewer)?)),
+        ([], Some(unchanged), None) => Some(Guarded::Scan(parse_set(unchanged)?)),
+        ([], None, Some(count_below)) => Some(Guarded::Fewer(parse_set(count_below)?)),
         _ => return Err(OutcomeError::Conflict),
     })
 }
@@ -116,25 +117,16 @@ impl From<proto::Revision> for Revision {
     }
 }
 
-/// A message that is no outcome. Whoever sent it is at fault.
+/// An error from parsing an outcome. The sender is at fault.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum OutcomeError {
-    /// Nothing in it.
     #[error("the outcome is empty")]
     Empty,
-    /// What a conflict was on is no record and no family, or several.
-    #[error("the conflict names something else than one record or family")]
+    #[error("the conflict does not name exactly one valid record or child set")]
     Conflict,
-    /// More than an answer may hold.
-    #[error("the answer has {bytes} bytes, more than {MAX_ANSWER}")]
-    AnswerTooLong {
-        /// Its length.
-        bytes: usize,
-    },
-    /// A code this version does not know.
+    #[error("the stored response has {bytes} bytes, more than {MAX_RESPONSE_BYTES}")]
+    ResponseTooLong { bytes: usize },
     #[error("rejection code {code} is unknown to this version")]
-    UnknownRejection {
-        /// As sent.
-        code: u32,
-    },
+    UnknownRejection { code: u32 },
 }

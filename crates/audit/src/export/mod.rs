@@ -1,11 +1,11 @@
-//! Exports: JSON lines that an auditor can read, keep and verify without this cluster.
+//! The export format: JSON lines that an auditor can read, archive and verify offline.
 //!
-//! The first line says which log this is, then one line stands for each entry with everything that
-//! is hashed, the last holds the signed checkpoint. A line has exactly one spelling: members in the
-//! order below, no spaces, as `serde_json` writes them; [`Line::parse`] refuses any other. There
-//! are no maps, so nothing depends on an order that JSON does not keep.
+//! An export has a header that identifies the log, a line per entry with all hashed fields, and
+//! finally the signed checkpoint. Lines are canonical: `serde_json`'s compact output, with the
+//! fields in the order of the structs below. [`Line::parse`] refuses any other form. The format has
+//! no maps, because JSON does not preserve their order.
 //!
-//! Whether the lines are *true* is not decided here: see [`verify`](crate::verify).
+//! This module checks only the syntax. [`verify`](crate::verify) checks hashes and signatures.
 
 use conclave_proto::audit::{Entry, Outcome, Pair};
 use conclave_proto::v1::{ExportHeader, ExportedStep};
@@ -18,66 +18,69 @@ use crate::{DomainId, Hash, StepData};
 mod json;
 use json::{Bytes, Text};
 
-/// Most bytes of a line: the largest entry with every byte escaped, and its hashes.
+/// Maximum size of a line, in bytes. Fits the largest entry with every byte escaped, plus the
+/// hashes.
 pub const MAX_LINE: usize = 512 * 1024;
 
-/// The format that this version writes, and the only one so far.
+/// The version of the export format.
 pub const FORMAT: u32 = 1;
 
-/// One line of an export.
+/// A line of an export.
 pub enum Line {
-    /// The first.
+    /// The first line.
     Header(Header),
-    /// One for each entry.
+    /// An entry of the log.
+    //> Step Entry
     Step(Box<Step>),
-    /// The last: a signed note.
+    /// The last line: a signed note.
     Checkpoint(String),
 }
 
-/// Which log an export is of. What it says is a claim, until the checkpoint has been verified
-/// with a key that the auditor had before.
+/// Identifies the exported log. The header is untrusted until the checkpoint is verified with a key
+/// that the auditor obtained earlier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The log's audit key, whose name is the log's origin.
+    /// The log's audit key. The key name is the log's origin.
     pub audit_key: VerifierKey,
-    /// The domain, which the chain begins with.
+    /// The domain id, which determines the genesis hash.
     pub domain: DomainId,
 }
 
-/// An entry with its place in the chain and everything that the chain's hash is taken over.
+/// A decrypted audit entry, with all inputs to its chain hash.
 #[derive(Clone, PartialEq)]
+//> Step DecryptedEntry
 pub struct Step {
-    /// Place in the log, from 0.
+    /// The position in the log, from 0.
     pub index: u64,
-    /// What the chain binds; the commitment as claimed.
+    /// The hashed fields. The commitment is not verified yet.
     pub data: StepData,
-    /// What is committed to.
+    /// The decrypted audit entry.
     pub entry: Entry,
-    /// What makes the commitment hide it.
+    /// The salt of the commitment.
     pub salt: [u8; SALT_LEN],
-    /// The chain's hash after this step, as claimed.
+    /// The hash of the chain entry, not verified yet.
     pub hash: Hash,
 }
 
 impl Line {
-    /// The line's bytes, with the newline that ends it.
+    /// Encodes the line, including the final newline.
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = match self {
             Self::Header(header) => to_json(&HeaderLine::from(header)),
-            Self::Step(step) => to_json(&StepLine::from(step.as_ref())),
+            Self::Step(exported) => to_json(&EntryLine::from(exported.as_ref())),
             Self::Checkpoint(note) => to_json(&CheckpointLine { checkpoint: note.clone() }),
         };
         bytes.push(b'\n');
         bytes
     }
 
-    /// Reads a line, with the newline that ends it.
+    /// Parses a line, including the final newline.
     ///
     /// # Errors
-    /// [`LineError`], also for any spelling but the one that [`Line::encode`] gives.
+    /// Fails if the line is invalid or differs from the output of [`Line::encode`].
     pub fn parse(bytes: &[u8]) -> Result<Self, LineError> {
         let line = if bytes.starts_with(br#"{"index":"#) {
-            Self::Step(Box::new(from_json::<StepLine>(bytes)?.try_into()?))
+            Self::Step(Box::new(from_json::<EntryLine>(bytes)?.try_into()?))
         } else if bytes.starts_with(br#"{"checkpoint":"#) {
             Self::Checkpoint(from_json::<CheckpointLine>(bytes)?.checkpoint)
         } else {
@@ -90,7 +93,7 @@ impl Line {
 impl TryFrom<&ExportHeader> for Header {
     type Error = LineError;
 
-    /// A header as a node sends it.
+    /// Parses a header received from a node.
     fn try_from(header: &ExportHeader) -> Result<Self, LineError> {
         let audit_key: VerifierKey = header.audit_verifier_key.parse()?;
         if audit_key.name() != header.origin {
@@ -104,24 +107,25 @@ impl TryFrom<&ExportHeader> for Header {
 impl TryFrom<&ExportedStep> for Step {
     type Error = LineError;
 
-    /// A step as a node sends it. Its commitment is computed, since none is sent.
-    fn try_from(step: &ExportedStep) -> Result<Self, LineError> {
-        let salt = digest("salt", &step.salt)?;
+    /// Parses an entry received from a node. The message has no commitment, so the commitment is
+    /// computed.
+    fn try_from(exported: &ExportedStep) -> Result<Self, LineError> {
+        let salt = digest("salt", &exported.salt)?;
         Ok(Self {
-            index: step.index,
+            index: exported.index,
             data: StepData {
-                time_ms: step.time_ms,
-                writer: step.writer,
-                sequence: step.sequence,
-                log_index: step.log_index,
-                position: step.position,
-                key: step.key,
-                commitment: entry::commitment(&salt, &step.entry),
-                sealed_sha256: digest("sealed_sha256", &step.sealed_sha256)?,
+                time_ms: exported.time_ms,
+                writer: exported.writer,
+                sequence: exported.sequence,
+                log_index: exported.log_index,
+                position: exported.position,
+                key: exported.key,
+                commitment: entry::commitment(&salt, &exported.entry),
+                sealed_sha256: digest("sealed_sha256", &exported.sealed_sha256)?,
             },
-            entry: entry::decode_entry(&step.entry)?,
+            entry: entry::decode_entry(&exported.entry)?,
             salt,
-            hash: digest("hash", &step.hash)?,
+            hash: digest("hash", &exported.hash)?,
         })
     }
 }
@@ -185,7 +189,7 @@ struct CheckpointLine {
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct StepLine {
+struct EntryLine {
     index: u64,
     time_ms: u64,
     writer: u64,
@@ -206,29 +210,29 @@ struct Revision {
     position: u32,
 }
 
-impl From<&Step> for StepLine {
-    fn from(step: &Step) -> Self {
-        let data = &step.data;
+impl From<&Step> for EntryLine {
+    fn from(exported: &Step) -> Self {
+        let data = &exported.data;
         Self {
-            index: step.index,
+            index: exported.index,
             time_ms: data.time_ms,
             writer: data.writer,
             sequence: data.sequence,
             revision: Revision { log_index: data.log_index, position: data.position },
             key: data.key,
-            entry: EntryObject::from(&step.entry),
-            salt: Bytes(step.salt),
+            entry: EntryObject::from(&exported.entry),
+            salt: Bytes(exported.salt),
             commitment: Bytes(data.commitment),
             sealed_sha256: Bytes(data.sealed_sha256),
-            hash: Bytes(step.hash),
+            hash: Bytes(exported.hash),
         }
     }
 }
 
-impl TryFrom<StepLine> for Step {
+impl TryFrom<EntryLine> for Step {
     type Error = LineError;
 
-    fn try_from(line: StepLine) -> Result<Self, LineError> {
+    fn try_from(line: EntryLine) -> Result<Self, LineError> {
         let entry = Entry::from(line.entry);
         entry::check_entry(&entry)?;
         Ok(Self {
@@ -250,7 +254,7 @@ impl TryFrom<StepLine> for Step {
     }
 }
 
-/// All of an entry's fields by their names in `audit.proto`, empty ones included.
+/// An audit entry with the field names of `audit.proto`. Empty fields are included.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct EntryObject {
@@ -359,49 +363,30 @@ impl From<PairObject> for Pair {
     }
 }
 
-/// Why bytes are no line of an export, or a step cannot be exported.
+/// The reason why a line of an export, or the corresponding message from a node, is invalid.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum LineError {
-    /// Not JSON, or not a line's members.
-    #[error("not a line of an export (at column {column})")]
-    Json {
-        /// Where, from 1.
-        column: usize,
-    },
-    /// Another spelling of a line than the one that is exported.
-    #[error("not spelled as it was exported")]
+    /// Invalid JSON, or wrong fields. Columns count from 1.
+    #[error("invalid JSON or unexpected fields at column {column}")]
+    Json { column: usize },
+    #[error("the line is not canonical: it was edited or reformatted after the export")]
     NotCanonical,
-    /// Longer than [`MAX_LINE`].
     #[error("longer than {MAX_LINE} bytes")]
     TooLong,
-    /// Another version's export.
     #[error("export format {found}, this version reads {FORMAT}; use a newer version")]
-    Format {
-        /// The format found.
-        found: u32,
-    },
-    /// A part of a log has no root of its own to check.
+    Format { found: u32 },
+    /// A partial log has no root to verify.
     #[error("the export begins at entry {found}; only whole logs, from entry 0, can be verified")]
-    First {
-        /// Where it begins.
-        found: u64,
-    },
-    /// The header contradicts itself.
-    #[error("the audit key in the header is not named as the log is")]
+    First { found: u64 },
+    #[error("the name of the audit key does not match the origin in the header")]
     Origin,
-    /// The header's audit key cannot be read.
     #[error(transparent)]
     AuditKey(#[from] VerifierKeyError),
-    /// A domain id of another length.
     #[error("the domain id is not 16 bytes")]
     Domain,
-    /// A digest or salt of another length.
     #[error("{field} is not 32 bytes")]
-    Digest {
-        /// Which.
-        field: &'static str,
-    },
-    /// What the line holds is no entry.
+    Digest { field: &'static str },
     #[error(transparent)]
     Entry(#[from] EntryError),
 }

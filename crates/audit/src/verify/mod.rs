@@ -1,0 +1,289 @@
+//! Verifies an export, given as a file or as a stream of messages. The auditor needs only the audit
+//! key, obtained in advance, and preferably sizes and hashes recorded earlier.
+//!
+//! A successful verification proves that the export contains all entries up to the checkpoint, as
+//! signed by the domain. The log may still have later entries. An [`Expectation`] from an
+//! independent source, such as another export or a client's log, can reveal the truncation.
+
+use conclave_proto::v1::ExportedStep;
+
+use crate::Head;
+use crate::checkpoint::{Checkpoint, Origin};
+use crate::entry;
+use crate::export::{Header, Line, LineError, MAX_LINE, Step};
+use crate::note::VerifierKey;
+
+mod expectation;
+mod finding;
+mod report;
+
+pub use expectation::{Expectation, ExpectationError};
+pub use finding::Finding;
+pub use report::Report;
+
+/// Verifies an export incrementally and stops at the first [`Finding`]. All later calls return the
+/// same finding.
+pub struct Verifier {
+    key: Option<VerifierKey>,
+    expected: Vec<Expectation>,
+    state: VerifierState,
+    /// The current, incomplete line: at most [`MAX_LINE`] bytes.
+    partial: Vec<u8>,
+    /// The number of lines parsed.
+    lines: u64,
+    finding: Option<Finding>,
+}
+
+enum VerifierState {
+    Header,
+    Entries(ChainVerifier),
+    Done(Box<Report>),
+}
+
+impl Verifier {
+    /// Creates a verifier that trusts `audit_key` and `expected`. Without a key, the entries are
+    /// still checked, but the checkpoint fails with [`Finding::NoKey`].
+    pub fn new(audit_key: Option<VerifierKey>, mut expected: Vec<Expectation>) -> Self {
+        expected.sort_unstable();
+        Self {
+            key: audit_key,
+            expected,
+            state: VerifierState::Header,
+            partial: Vec::new(),
+            lines: 0,
+            finding: None,
+        }
+    }
+
+    /// Verifies the next bytes of an export file. The chunks need not end at line boundaries.
+    pub fn push(&mut self, bytes: &[u8]) -> Result<(), Finding> {
+        self.run_check(|verifier| {
+            for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+                if verifier.partial.len() + piece.len() > MAX_LINE {
+                    return Err(verifier.bad_line(LineError::TooLong));
+                }
+                verifier.partial.extend_from_slice(piece);
+                if piece.ends_with(b"\n") {
+                    let line = std::mem::take(&mut verifier.partial);
+                    verifier.verify_line(&line)?;
+                }
+            }
+            Ok(())
+        })
+    }
+
+    /// Starts a stream of messages with the header of the requested log.
+    pub fn push_header(&mut self, header: &Header) -> Result<(), Finding> {
+        self.run_check(|verifier| verifier.verify_header(header))
+    }
+
+    /// Verifies the next entry of a stream from a node.
+    //> push_step push_entry
+    pub fn push_step(&mut self, exported: &ExportedStep) -> Result<(), Finding> {
+        self.run_check(|verifier| {
+            let exported = Step::try_from(exported);
+            let exported =
+                exported.map_err(|reason| Finding::Entry { index: verifier.size(), reason })?;
+            verifier.verify_entry(&exported)
+        })
+    }
+
+    /// Verifies the checkpoint at the end of a stream.
+    pub fn push_checkpoint(&mut self, note: &str) -> Result<(), Finding> {
+        self.run_check(|verifier| verifier.verify_checkpoint(note))
+    }
+
+    /// Returns the report after the last input.
+    ///
+    /// # Errors
+    /// The first [`Finding`]. A missing header or checkpoint is a finding too.
+    pub fn finish(self) -> Result<Report, Finding> {
+        if let Some(finding) = self.finding {
+            return Err(finding);
+        }
+        match self.state {
+            VerifierState::Done(_) if !self.partial.is_empty() => Err(Finding::Trailing),
+            VerifierState::Done(report) => Ok(*report),
+            VerifierState::Header => Err(Finding::NoHeader),
+            VerifierState::Entries(chain) => {
+                chain.check_not_truncated()?;
+                Err(Finding::NoCheckpoint { size: chain.head.size })
+            }
+        }
+    }
+
+    /// Runs `check` unless an earlier check has failed, and stores the first finding.
+    fn run_check(
+        &mut self,
+        check: impl FnOnce(&mut Self) -> Result<(), Finding>,
+    ) -> Result<(), Finding> {
+        if let Some(finding) = &self.finding {
+            return Err(finding.clone());
+        }
+        check(self).inspect_err(|finding| self.finding = Some(finding.clone()))
+    }
+
+    fn verify_line(&mut self, bytes: &[u8]) -> Result<(), Finding> {
+        if matches!(self.state, VerifierState::Done(_)) {
+            return Err(Finding::Trailing);
+        }
+        let line = Line::parse(bytes).map_err(|reason| self.bad_line(reason))?;
+        self.lines += 1;
+        match line {
+            Line::Header(header) => self.verify_header(&header),
+            Line::Step(exported) => self.verify_entry(&exported),
+            Line::Checkpoint(note) => self.verify_checkpoint(&note),
+        }
+    }
+
+    fn bad_line(&self, reason: LineError) -> Finding {
+        match self.state {
+            VerifierState::Header => Finding::Header { reason },
+            VerifierState::Entries(_) => {
+                Finding::Line { line: self.lines + 1, index: self.size(), reason }
+            }
+            VerifierState::Done(_) => Finding::Trailing,
+        }
+    }
+
+    fn size(&self) -> u64 {
+        match &self.state {
+            VerifierState::Header => 0,
+            VerifierState::Entries(chain) => chain.head.size,
+            VerifierState::Done(report) => report.checkpoint.size,
+        }
+    }
+
+    fn verify_header(&mut self, header: &Header) -> Result<(), Finding> {
+        if !matches!(self.state, VerifierState::Header) {
+            return Err(Finding::SecondHeader { index: self.size() });
+        }
+        let origin = header.audit_key.name().parse::<Origin>().map_err(|_| Finding::Origin)?;
+        if let Some(key) = &self.key
+            && *key != header.audit_key
+        {
+            return Err(Finding::OtherKey { given: key.clone(), named: header.audit_key.clone() });
+        }
+        let chain =
+            ChainVerifier::new(origin, Head::genesis(&header.domain), self.expected.clone())?;
+        self.state = VerifierState::Entries(chain);
+        Ok(())
+    }
+
+    fn verify_entry(&mut self, exported: &Step) -> Result<(), Finding> {
+        match &mut self.state {
+            VerifierState::Header => Err(Finding::NoHeader),
+            VerifierState::Entries(chain) => chain.verify_entry(exported),
+            VerifierState::Done(_) => Err(Finding::Trailing),
+        }
+    }
+
+    fn verify_checkpoint(&mut self, note: &str) -> Result<(), Finding> {
+        let chain = match &self.state {
+            VerifierState::Header => return Err(Finding::NoHeader),
+            VerifierState::Entries(chain) => chain,
+            VerifierState::Done(_) => return Err(Finding::Trailing),
+        };
+        let key = self.key.as_ref().ok_or(Finding::NoKey)?;
+        let report = chain.verify_checkpoint(note, key)?;
+        self.state = VerifierState::Done(Box::new(report));
+        Ok(())
+    }
+}
+
+/// Recomputes the chain from the entries and compares the result with expectations and checkpoint.
+struct ChainVerifier {
+    origin: Origin,
+    head: Head,
+    first_ms: Option<u64>,
+    last_ms: Option<u64>,
+    /// The log index and position of the previous entry.
+    revision: Option<(u64, u32)>,
+    /// Sorted by size. The first `met` expectations have been verified.
+    expected: Vec<Expectation>,
+    met: usize,
+}
+
+impl ChainVerifier {
+    fn new(origin: Origin, head: Head, expected: Vec<Expectation>) -> Result<Self, Finding> {
+        let (first_ms, last_ms, revision) = (None, None, None);
+        let mut chain = Self { origin, head, first_ms, last_ms, revision, expected, met: 0 };
+        chain.check_expectations()?;
+        Ok(chain)
+    }
+
+    fn verify_entry(&mut self, exported: &Step) -> Result<(), Finding> {
+        let (index, data) = (self.head.size, &exported.data);
+        if exported.index != index {
+            return Err(Finding::Sequence { index, found: exported.index });
+        }
+        if let Some(before) = self.last_ms
+            && data.time_ms < before
+        {
+            return Err(Finding::Time { index });
+        }
+        let revision = (data.log_index, data.position);
+        if self.revision.is_some_and(|before| revision <= before) {
+            return Err(Finding::Revision { index });
+        }
+        if entry::commitment(&exported.salt, &entry::encode_entry(&exported.entry))
+            != data.commitment
+        {
+            return Err(Finding::Commitment { index });
+        }
+        if self.head.append(data) != exported.hash {
+            return Err(Finding::Chain { index });
+        }
+        self.first_ms.get_or_insert(data.time_ms);
+        self.last_ms = Some(data.time_ms);
+        self.revision = Some(revision);
+        self.check_expectations()
+    }
+
+    /// Checks the expectations for the current size of the log.
+    fn check_expectations(&mut self) -> Result<(), Finding> {
+        while let Some(expected) = self.expected.get(self.met) {
+            if expected.size != self.head.size {
+                break;
+            }
+            if expected.hash != self.head.hash && expected.hash != self.head.root() {
+                return Err(Finding::Expected { expected: *expected, root: self.head.root() });
+            }
+            self.met += 1;
+        }
+        Ok(())
+    }
+
+    fn check_not_truncated(&self) -> Result<(), Finding> {
+        match self.expected[self.met..].last() {
+            Some(last) => Err(Finding::Truncated { expected: last.size, size: self.head.size }),
+            None => Ok(()),
+        }
+    }
+
+    fn verify_checkpoint(&self, note: &str, key: &VerifierKey) -> Result<Report, Finding> {
+        self.check_not_truncated()?;
+        let size = self.head.size;
+        let checkpoint = Checkpoint::verify(note, key);
+        let checkpoint = checkpoint.map_err(|reason| Finding::CheckpointSignature { reason })?;
+        if checkpoint.origin != self.origin {
+            return Err(Finding::Origin);
+        }
+        if checkpoint.size != size {
+            return Err(Finding::CheckpointSize { signed: checkpoint.size, size });
+        }
+        if checkpoint.root != self.head.root() {
+            return Err(Finding::CheckpointRoot { size });
+        }
+        if checkpoint.head != self.head.hash {
+            return Err(Finding::CheckpointHead { size });
+        }
+        Ok(Report {
+            checkpoint,
+            first_ms: self.first_ms,
+            last_ms: self.last_ms,
+            signed_by: key.clone(),
+            expectations_met: self.met,
+        })
+    }
+}

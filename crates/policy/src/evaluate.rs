@@ -1,0 +1,43 @@
+//! The beginnings of policy evaluation. Conditions are not evaluated yet, so the result errs on the
+//! side of denial.
+
+use crate::document::{Policy, Statement, StatementEffect};
+
+/// A principal's request to perform an action on a resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Question AccessRequest
+pub struct Question<'a> {
+    /// The caller's account. The account's root principal matches every caller of the account.
+    pub account: &'a str,
+    /// The name of the caller.
+    pub principal: &'a str,
+    /// `kms:` and an operation's name.
+    pub action: &'a str,
+    /// A key's ARN.
+    pub resource: &'a str,
+}
+
+impl Policy {
+    /// Whether the policy allows the request regardless of conditions: an `Allow` without
+    /// conditions matches, and no `Deny` matches, with or without conditions.
+    //> allows_surely allows_unconditionally
+    pub fn allows_surely(&self, request: &Question<'_>) -> bool {
+        let mut allowed = false;
+        for statement in self.statements.iter().filter(|statement| statement.matches(request)) {
+            match statement.effect {
+                StatementEffect::Deny => return false,
+                StatementEffect::Allow => allowed |= statement.conditions.is_empty(),
+            }
+        }
+        allowed
+    }
+}
+
+impl Statement {
+    /// Whether principal, action and resource match. Ignores the conditions.
+    fn matches(&self, request: &Question<'_>) -> bool {
+        self.principals.matches(|named| named.matches(request.account, request.principal))
+            && self.actions.matches(|action| action.matches_ignore_case(request.action))
+            && self.resources.matches(|resource| resource.matches(request.resource))
+    }
+}

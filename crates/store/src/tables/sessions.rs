@@ -1,0 +1,199 @@
+//! Client sessions (Raft dissertation, section 6.3). The proposer of every node registers a
+//! session. The session retains recent outcomes, so a resent txn takes effect only once.
+
+use std::collections::BTreeMap;
+
+use crate::limits::{MAX_SESSIONS, WRITER_WINDOW};
+use crate::txn::body::Fingerprint;
+use crate::{Outcome, TxnId};
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct SessionTable {
+    /// The session id is the log index of the registration, so the oldest session comes first.
+    by_id: BTreeMap<u64, Session>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Session {
+    pub(crate) raft_id: u64,
+    pub(crate) nonce: [u8; 16],
+    pub(crate) recent: RecentOutcomes,
+}
+
+/// The result of looking up a txn in the session table.
+pub(crate) enum TxnLookup<'a> {
+    /// The txn has not been applied yet.
+    New,
+    /// The txn was applied earlier, with this outcome.
+    Duplicate(&'a Outcome),
+    /// The sequence number is too old to tell whether the txn was applied.
+    Evicted,
+    /// The session does not exist, or a txn with a different fingerprint has used the id.
+    UnknownSession,
+}
+
+impl SessionTable {
+    /// Adds a session, replacing any earlier session of `raft_id`. Evicts the oldest session if the
+    /// table is full.
+    pub(crate) fn register(&mut self, id: u64, raft_id: u64, nonce: [u8; 16]) {
+        self.by_id.retain(|_, session| session.raft_id != raft_id);
+        self.by_id.insert(id, Session { raft_id, nonce, recent: RecentOutcomes::default() });
+        while self.by_id.len() > MAX_SESSIONS {
+            self.by_id.pop_first();
+        }
+    }
+
+    pub(crate) fn lookup(&self, txn: TxnId, fingerprint: &Fingerprint) -> TxnLookup<'_> {
+        match self.by_id.get(&txn.writer) {
+            None => TxnLookup::UnknownSession,
+            Some(session) => session.recent.lookup(txn.sequence, fingerprint),
+        }
+    }
+
+    pub(crate) fn record_outcome(
+        &mut self,
+        txn: TxnId,
+        fingerprint: Fingerprint,
+        outcome: Outcome,
+    ) {
+        if let Some(session) = self.by_id.get_mut(&txn.writer) {
+            session.recent.record_outcome(txn.sequence, fingerprint, outcome);
+        }
+    }
+
+    pub(crate) fn insert(&mut self, id: u64, session: Session) {
+        self.by_id.insert(id, session);
+    }
+
+    pub(crate) fn get_mut(&mut self, id: u64) -> Option<&mut Session> {
+        self.by_id.get_mut(&id)
+    }
+
+    pub(crate) fn last_id(&self) -> Option<u64> {
+        self.by_id.keys().next_back().copied()
+    }
+
+    pub(crate) fn has_raft_id(&self, raft_id: u64) -> bool {
+        self.by_id.values().any(|session| session.raft_id == raft_id)
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &Session)> {
+        self.by_id.iter().map(|(id, session)| (*id, session))
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.by_id.len()
+    }
+
+    pub(crate) fn validate(&self) {
+        assert!(self.by_id.len() <= MAX_SESSIONS);
+        self.by_id.values().for_each(|session| session.recent.validate());
+    }
+}
+
+/// The most recent outcomes of a session, by sequence number. There may be gaps, because batches
+/// can arrive out of order after a leader change.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct RecentOutcomes {
+    outcomes: BTreeMap<u64, (Fingerprint, Outcome)>,
+    /// The highest evicted sequence number. Txns at or below the floor are rejected.
+    floor: u64,
+    capacity: usize,
+}
+
+impl Default for RecentOutcomes {
+    fn default() -> Self {
+        RecentOutcomes { outcomes: BTreeMap::new(), floor: 0, capacity: WRITER_WINDOW }
+    }
+}
+
+impl RecentOutcomes {
+    pub(crate) fn with_floor(floor: u64) -> RecentOutcomes {
+        RecentOutcomes { floor, ..RecentOutcomes::default() }
+    }
+
+    pub(crate) fn floor(&self) -> u64 {
+        self.floor
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.outcomes.len()
+    }
+
+    pub(crate) fn last(&self) -> Option<u64> {
+        self.outcomes.keys().next_back().copied()
+    }
+
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (u64, &(Fingerprint, Outcome))> {
+        self.outcomes.iter().map(|(sequence, stored)| (*sequence, stored))
+    }
+
+    fn lookup(&self, sequence: u64, fingerprint: &Fingerprint) -> TxnLookup<'_> {
+        if sequence <= self.floor {
+            return TxnLookup::Evicted;
+        }
+        match self.outcomes.get(&sequence) {
+            None => TxnLookup::New,
+            Some((stored, outcome)) if stored == fingerprint => TxnLookup::Duplicate(outcome),
+            Some(_) => TxnLookup::UnknownSession,
+        }
+    }
+
+    pub(crate) fn record_outcome(
+        &mut self,
+        sequence: u64,
+        fingerprint: Fingerprint,
+        outcome: Outcome,
+    ) {
+        self.outcomes.insert(sequence, (fingerprint, outcome));
+        while self.outcomes.len() > self.capacity {
+            if let Some((evicted, _)) = self.outcomes.pop_first() {
+                self.floor = evicted;
+            }
+        }
+    }
+
+    fn validate(&self) {
+        assert!(self.outcomes.len() <= self.capacity);
+        assert!(self.outcomes.keys().next().is_none_or(|first| *first > self.floor));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Revision;
+
+    /// Eviction raises the floor, so an evicted txn is never applied again.
+    #[test]
+    fn evicted_outcomes_are_below_the_floor() {
+        let mut recent = RecentOutcomes { capacity: 2, ..RecentOutcomes::default() };
+        for sequence in [1, 5, 3] {
+            recent.record_outcome(sequence, [7; 16], Outcome::Committed(Revision::default()));
+            recent.validate();
+        }
+        assert_eq!(recent.floor(), 1);
+        assert!(matches!(recent.lookup(0, &[7; 16]), TxnLookup::Evicted));
+        assert!(matches!(recent.lookup(1, &[7; 16]), TxnLookup::Evicted));
+        assert!(matches!(recent.lookup(2, &[7; 16]), TxnLookup::New));
+        assert!(matches!(recent.lookup(3, &[7; 16]), TxnLookup::Duplicate(_)));
+        assert!(matches!(recent.lookup(3, &[8; 16]), TxnLookup::UnknownSession));
+        recent.record_outcome(2, [7; 16], Outcome::Committed(Revision::default()));
+        assert_eq!((recent.floor(), recent.len()), (2, 2));
+    }
+
+    /// A node that restarts repeatedly must not fill the table or evict other nodes' sessions.
+    #[test]
+    fn a_raft_id_has_one_session_and_the_table_is_bounded() {
+        let mut sessions = SessionTable::default();
+        for id in 1..1000 {
+            sessions.register(id, 7, [0; 16]);
+        }
+        assert_eq!(sessions.len(), 1);
+        for id in 1000..2000 {
+            sessions.register(id, id, [0; 16]);
+        }
+        sessions.validate();
+        assert_eq!(sessions.iter().next().map(|(id, _)| id), Some(2000 - MAX_SESSIONS as u64));
+    }
+}

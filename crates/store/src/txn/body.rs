@@ -1,0 +1,257 @@
+//! The content of a txn (guards, writes, record uses and an audit entry) and its validation.
+//!
+//! The proposer assigns a [`TxnId`](crate::TxnId) and sends the txn in a
+//! [batch](crate::BatchBuilder).
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use conclave_audit::{StepError, check_sealed};
+use conclave_proto::audit::SealedEntry;
+use conclave_proto::store as proto;
+use prost::Message;
+
+use crate::limits::{
+    MAX_BATCH_BYTES, MAX_BLOB_BYTES, MAX_GUARDS_PER_TXN, MAX_RESPONSE_BYTES, MAX_USES_PER_TXN,
+    MAX_WRITES_PER_TXN,
+};
+use crate::txn::guard::Guard;
+use crate::txn::write::{Touch, Write, WriteOpRef, WriteRef};
+use crate::{Family, GuardDigest, RecordId};
+
+/// A txn that has no id yet.
+#[derive(Clone, Debug, PartialEq)]
+pub struct TxnBody {
+    /// Cluster time of the decision, in milliseconds.
+    pub now_ms: u64,
+    /// The version of every record that the decision read. `None`: the record was absent.
+    pub guards: BTreeMap<RecordId, Option<GuardDigest>>,
+    /// The digest of every child set that the decision listed. `None`: the set was empty.
+    //> scans unchanged_sets
+    pub scans: BTreeMap<Family, Option<GuardDigest>>,
+    /// Quotas, at least 1: the txn conflicts unless the set has fewer children than the quota. The
+    /// writes of earlier txns count, also within a batch, but the txn's own writes do not. To add
+    /// `n` children to a set of at most `max`, use the quota `max - n + 1`.
+    //> fewer quotas
+    pub fewer: BTreeMap<Family, u32>,
+    /// At most one write per record.
+    pub writes: Vec<Write>,
+    /// Record uses, applied after the writes, so a txn can use a record that it creates. If a
+    /// record appears twice, the later use wins.
+    //> touches uses
+    pub touches: Vec<Touch>,
+    /// The audit entry. Every txn has exactly one.
+    pub audit: SealedEntry,
+    /// The idempotency key of a mutation.
+    //> token idempotency_key
+    pub token: Option<[u8; 32]>,
+    /// The encrypted response for retries. Requires an idempotency key. If the response is empty,
+    /// the key is looked up but not stored.
+    //> answer response
+    pub answer: Vec<u8>,
+}
+
+impl TxnBody {
+    /// Creates a txn that only appends an audit entry.
+    pub const fn new(now_ms: u64, audit: SealedEntry) -> TxnBody {
+        TxnBody {
+            now_ms,
+            guards: BTreeMap::new(),
+            scans: BTreeMap::new(),
+            fewer: BTreeMap::new(),
+            writes: Vec::new(),
+            touches: Vec::new(),
+            audit,
+            token: None,
+            answer: Vec::new(),
+        }
+    }
+
+    /// Checks the txn as a replica would. A valid txn is never rejected as malformed later.
+    pub fn validate(&self) -> Result<(), BodyError> {
+        check_sizes(&TxnSizes {
+            guards: self.guard_count(),
+            writes: self.writes.len(),
+            uses: self.touches.len(),
+            audit: Some(&self.audit),
+            idempotency_key_bytes: self.token.map_or(0, |idempotency_key| idempotency_key.len()),
+            response_bytes: self.answer.len(),
+        })?;
+        check_writes(self.writes.iter().map(Write::borrowed))?;
+        if let Some((&set, _)) = self.fewer.iter().find(|(_, quota)| **quota == 0) {
+            return Err(BodyError::ZeroQuota { set });
+        }
+        let bytes = BATCH_BYTES + self.bytes_max() + self.guard_count() * GUARD_BYTES;
+        if bytes > MAX_BATCH_BYTES { Err(BodyError::TooLarge { bytes }) } else { Ok(()) }
+    }
+
+    /// The guards of all types, in the order of evaluation.
+    pub(crate) fn all_guards(&self) -> impl Iterator<Item = Guard> + '_ {
+        let records = self.guards.iter().map(|(id, digest)| Guard::Record(*id, *digest));
+        let unchanged_sets =
+            self.scans.iter().map(|(set, digest)| Guard::SetUnchanged(*set, *digest));
+        let count_below = self.fewer.iter().map(|(set, quota)| Guard::CountBelow(*set, *quota));
+        records.chain(unchanged_sets).chain(count_below)
+    }
+
+    fn guard_count(&self) -> usize {
+        self.guards.len() + self.scans.len() + self.fewer.len()
+    }
+
+    /// An upper bound of the txn's encoded size in a batch, without the shared guards.
+    pub(crate) fn bytes_max(&self) -> usize {
+        let blobs: usize =
+            self.writes.iter().map(|write| write.blob().map_or(0, <[u8]>::len)).sum();
+        TXN_BYTES
+            + self.guard_count() * GUARD_NUMBER_BYTES
+            + self.writes.len() * WRITE_BYTES
+            + self.touches.len() * USE_BYTES
+            + blobs
+            + self.audit.commitment.len()
+            + self.audit.sealed.len()
+            + self.answer.len()
+    }
+}
+
+// Upper bounds of encoded sizes: the fixed fields, plus the longest possible tags and lengths.
+/// A batch without txns: the proposer's index and head.
+pub(crate) const BATCH_BYTES: usize = 64;
+/// A guard: record id, kind and digest.
+pub(crate) const GUARD_BYTES: usize = 48;
+const GUARD_NUMBER_BYTES: usize = 3;
+/// A write without the blob: two record ids.
+const WRITE_BYTES: usize = 48;
+const USE_BYTES: usize = 28;
+const TXN_BYTES: usize = 128;
+
+/// Validates and encodes the writes and the audit entry that accompany a Raft membership change.
+pub fn member_change(
+    writes: &[Write],
+    audit: SealedEntry,
+) -> Result<proto::MemberChange, BodyError> {
+    let sizes = TxnSizes {
+        guards: 0,
+        writes: writes.len(),
+        uses: 0,
+        audit: Some(&audit),
+        idempotency_key_bytes: 0,
+        response_bytes: 0,
+    };
+    check_sizes(&sizes)?;
+    check_writes(writes.iter().map(Write::borrowed))?;
+    let writes = writes.iter().map(Write::to_proto).collect();
+    let change = proto::MemberChange { writes, audit: Some(audit) };
+    let bytes = change.encoded_len();
+    if bytes > MAX_BATCH_BYTES { Err(BodyError::TooLarge { bytes }) } else { Ok(change) }
+}
+
+/// The parts of a txn that have size limits.
+pub(crate) struct TxnSizes<'a> {
+    pub(crate) guards: usize,
+    pub(crate) writes: usize,
+    pub(crate) uses: usize,
+    pub(crate) audit: Option<&'a SealedEntry>,
+    pub(crate) idempotency_key_bytes: usize,
+    pub(crate) response_bytes: usize,
+}
+
+pub(crate) fn check_sizes<'a>(sizes: &TxnSizes<'a>) -> Result<CheckedEntry<'a>, BodyError> {
+    if sizes.guards > MAX_GUARDS_PER_TXN {
+        return Err(BodyError::TooManyGuards { count: sizes.guards });
+    }
+    if sizes.writes > MAX_WRITES_PER_TXN {
+        return Err(BodyError::TooManyWrites { count: sizes.writes });
+    }
+    if sizes.uses > MAX_USES_PER_TXN {
+        return Err(BodyError::TooManyUses { count: sizes.uses });
+    }
+    if !matches!(sizes.idempotency_key_bytes, 0 | 32) {
+        return Err(BodyError::IdempotencyKeyLength { bytes: sizes.idempotency_key_bytes });
+    }
+    if sizes.response_bytes > MAX_RESPONSE_BYTES {
+        return Err(BodyError::ResponseTooLong { bytes: sizes.response_bytes });
+    }
+    if sizes.response_bytes > 0 && sizes.idempotency_key_bytes == 0 {
+        return Err(BodyError::ResponseWithoutKey);
+    }
+    let entry = sizes.audit.ok_or(BodyError::NoAudit)?;
+    Ok(CheckedEntry { entry, commitment: check_sealed(entry)? })
+}
+
+/// An encrypted audit entry with valid lengths, ready to be appended to the chain.
+#[derive(Clone, Copy)]
+pub(crate) struct CheckedEntry<'a> {
+    pub(crate) entry: &'a SealedEntry,
+    pub(crate) commitment: [u8; 32],
+}
+
+/// The first 16 bytes of a txn's audit commitment. Txn ids are predictable, but fingerprints are
+/// random, so a compromised member cannot plant outcomes for the future txns of another node.
+pub(crate) type Fingerprint = [u8; 16];
+
+impl CheckedEntry<'_> {
+    pub(crate) fn fingerprint(&self) -> Fingerprint {
+        self.commitment.first_chunk().copied().unwrap_or_default()
+    }
+}
+
+pub(crate) fn check_writes<'a>(
+    writes: impl Iterator<Item = WriteRef<'a>>,
+) -> Result<(), BodyError> {
+    let mut seen = BTreeSet::new();
+    for WriteRef { record, op } in writes {
+        if let WriteOpRef::Put { blob, parent } = op {
+            let bytes = blob.len();
+            if bytes > MAX_BLOB_BYTES {
+                return Err(BodyError::BlobTooLarge { record, bytes });
+            }
+            if parent == Some(record) {
+                return Err(BodyError::OwnParent { record });
+            }
+        }
+        if !seen.insert(record) {
+            return Err(BodyError::WrittenTwice { record });
+        }
+    }
+    Ok(())
+}
+
+/// The reason why a txn is malformed. The proposer is at fault.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum BodyError {
+    #[error("the txn has {count} guards; the limit is {MAX_GUARDS_PER_TXN}")]
+    TooManyGuards { count: usize },
+    #[error("the txn writes {count} records; the limit is {MAX_WRITES_PER_TXN}")]
+    TooManyWrites { count: usize },
+    #[error("the txn has {count} record uses; the limit is {MAX_USES_PER_TXN}")]
+    TooManyUses { count: usize },
+    #[error("the quota for {set} is 0 and can never be met")]
+    ZeroQuota { set: Family },
+    #[error("the blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
+    BlobTooLarge { record: RecordId, bytes: usize },
+    #[error("the txn writes {record} twice")]
+    WrittenTwice { record: RecordId },
+    #[error("the txn makes {record} its own parent")]
+    OwnParent { record: RecordId },
+    #[error("the idempotency key has {bytes} bytes instead of 32")]
+    IdempotencyKeyLength { bytes: usize },
+    #[error("the response for retries has {bytes} bytes; the limit is {MAX_RESPONSE_BYTES}")]
+    ResponseTooLong { bytes: usize },
+    #[error("the txn has a response for retries, but no idempotency key")]
+    ResponseWithoutKey,
+    #[error("the txn has no audit entry")]
+    NoAudit,
+    #[error(transparent)]
+    Audit(#[from] StepError),
+    #[error("the txn may encode to {bytes} bytes, more than the {MAX_BATCH_BYTES} of a batch")]
+    TooLarge { bytes: usize },
+    #[error("guard {number} of the batch is missing or malformed")]
+    Guard { number: u32 },
+    #[error("write {position} is malformed")]
+    Write { position: usize },
+    #[error("record use {position} is malformed")]
+    RecordUse { position: usize },
+    /// The batch that contains the txn exceeds a limit.
+    #[error("the batch is too large: {txns} txns and {bytes} bytes")]
+    Batch { txns: usize, bytes: usize },
+}
