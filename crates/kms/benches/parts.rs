@@ -1,4 +1,4 @@
-//! What deciding and computing a request costs without a cluster. `cargo bench -p conclave-kms`
+//! The cost of deciding a request, without a cluster. Run `cargo bench -p conclave-kms`.
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 #![allow(clippy::unwrap_used, unreachable_pub, reason = "a benchmark may end")]
 
@@ -33,7 +33,7 @@ fn decide(c: &mut Criterion) {
     }
 }
 
-/// The largest single part of a decision.
+/// Encrypting the audit entry is the most expensive part of a decision.
 fn entry(c: &mut Criterion) {
     let mut service = Service::new();
     let key = service.key("alias/bench");

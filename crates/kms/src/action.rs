@@ -1,8 +1,8 @@
-//! The names of what can be asked for; who may ask for it is said in `authorize.rs`.
+//! The names of all operations, for authorization and audit entries.
 
 macro_rules! actions {
     ($($name:ident)*) => {
-        /// What authorisation and audit know a request by. The names are AWS KMS's where it has one.
+        /// An operation, named as in AWS KMS where AWS KMS has an equivalent.
         #[derive(Debug, Clone, Copy, PartialEq, Eq)]
         #[allow(missing_docs, reason = "the names say it")]
         pub enum Action {
@@ -13,7 +13,7 @@ macro_rules! actions {
             /// Every action.
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// As audit entries spell it.
+            /// The name in audit entries.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$name => stringify!($name),)*
@@ -53,7 +53,8 @@ actions! {
 }
 
 impl Action {
-    /// How a key's last use is noted, if this is one. A kept format: no number is given twice.
+    /// The number of the action in a key's last use, or `None` if the action does not use a key.
+    /// The numbers are stored, so never reuse a number.
     pub(crate) fn use_number(self) -> Option<u32> {
         Some(match self {
             Self::Encrypt => 1,
@@ -74,7 +75,7 @@ impl Action {
         })
     }
 
-    /// The use of that number.
+    /// The inverse of [`Self::use_number`].
     pub(crate) fn of_use(number: u32) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| action.use_number() == Some(number))
     }

@@ -1,5 +1,4 @@
-//! What operators and auditors ask for. Most of the work is the shell's: here it is authorised, guarded
-//! and audited.
+//! Administrative requests.
 
 use std::collections::BTreeMap;
 
@@ -17,26 +16,26 @@ use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::work::{Stop, Work};
 
-/// A step of a ceremony that the shell has worked out: it is authorised and audited here, and its
-/// writes go into the same txn.
+/// A step of an administrative procedure, prepared by the server. The step's writes and the audit
+/// entry go into a single transaction.
 #[derive(Debug)]
 pub struct Admin {
-    /// What for.
+    /// The action to authorize.
     pub action: AdminAction,
-    /// For the audit entry: the nodes.
+    /// The affected nodes, for the audit entry.
     pub resources: Vec<String>,
-    /// For the audit entry: names and values, in any order.
+    /// Names and values for the audit entry, in any order.
     pub parameters: Vec<(String, String)>,
-    /// What the ceremony read. If it is not so any more, the step is refused as
-    /// [overtaken](Refusal::Overtaken).
+    /// The records read by the server. If a record has changed since, the step is refused with
+    /// [`Refusal::Conflict`].
     pub guards: BTreeMap<RecordId, Option<GuardDigest>>,
-    /// What it writes. Sealed kinds are sealed already.
+    /// The writes of the step. The server has already encrypted all records of non-public kinds.
     pub writes: Vec<Write>,
 }
 
-/// The ceremonies that an operator's certificate authorises.
+/// The administrative procedures open to operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the names say it")]
+#[expect(missing_docs, reason = "the names are self-explanatory")]
 pub enum AdminAction {
     AddNodes,
     RemoveNode,
@@ -48,12 +47,12 @@ pub enum AdminAction {
     DealOperatorShares,
 }
 
-/// A reading of the audit log: authorised and audited here, streamed by the shell.
+/// A request to read the audit log. The server streams the entries after authorization.
 #[derive(Debug)]
 pub struct ReadAudit {
-    /// Whether it is an export, which proves itself, or a listing.
+    /// True for a verifiable export, false for a listing.
     pub export: bool,
-    /// For the audit entry: filters and bounds, in any order.
+    /// Filters and bounds for the audit entry, in any order.
     pub parameters: Vec<(String, String)>,
 }
 
@@ -111,13 +110,12 @@ impl Operation for ReadAudit {
 }
 
 impl Use for ReadAudit {
-    /// The entry says that the log was read, by whom and how much of it; the shell streams it.
+    /// Only the audit entry is needed, with the reader's name and the requested range.
     fn perform(&self, _: &mut Work<'_>) -> Result<Response, Stop> {
         Ok(Response::Done)
     }
 }
 
-/// A new domain key. What lies under the old one is sealed again by the shell, in the background.
 #[derive(Debug)]
 pub(crate) struct RotateDomainKey;
 

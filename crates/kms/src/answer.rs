@@ -1,4 +1,5 @@
-//! What is kept of a mutation's outcome, sealed, so that a retry gets the same answer on any node.
+//! The stored outcome of a mutation. With the encrypted record, any node can give a retry the
+//! response of the first attempt.
 
 use conclave_crypto::Entropy;
 use conclave_proto::record;
@@ -11,19 +12,20 @@ use crate::plan::DecideError;
 use crate::records::KeyState;
 use crate::refusal::Refusal;
 
-/// How much is kept of a refusal's message, in bytes: the whole answer has at most
-/// `conclave_seal::keyring::ANSWER_LEN_MAX`.
+/// The maximum stored length of a refusal's message. The keyring limits the size of the whole
+/// record.
 const MESSAGE_BYTES_MAX: usize = 128;
 
-/// What a change leaves behind for its answer: a retry's is made of the same.
+/// The result of a successful mutation. The first response and the response to a retry are both
+/// built from the request and these fields.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Kept {
     pub(crate) now_ms: u64,
-    /// The key that was created or changed, as it stood then.
+    /// The created or changed key, at the time of the mutation.
     pub(crate) key: Option<KeptKey>,
-    /// The id of a key material or a grant, or nothing.
+    /// The id of a key material or a grant. Empty for other mutations.
     pub(crate) item: Vec<u8>,
-    /// The epoch of the domain key.
+    /// The epoch of a new domain key.
     pub(crate) epoch: u32,
 }
 
@@ -44,25 +46,26 @@ impl Kept {
     }
 }
 
-/// A stored format: fields are added, never changed. Golden bytes below.
+/// The stored form of a [`WriteOutcome`] or a refusal. Add fields, but never change a field: golden
+/// bytes pin the format.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Answer {
-    /// Of the request: the same request id under another request is refused.
+    /// The fingerprint of the request, to detect a different request with a reused request id.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) fingerprint: Vec<u8>,
     #[prost(uint64, tag = "2")]
     now_ms: u64,
-    /// The key that was created or changed; empty if none was.
+    /// Empty if no key was created or changed.
     #[prost(bytes = "vec", tag = "3")]
     key_id: Vec<u8>,
     #[prost(enumeration = "record::KeyState", tag = "4")]
     state: i32,
     #[prost(uint64, tag = "5")]
     deletion_ms: u64,
-    /// Of a key; or of the domain key, its epoch.
+    /// The number of versions of the key. Without a key, the epoch of the domain key.
     #[prost(uint32, tag = "6")]
     versions: u32,
-    /// Of a refusal.
+    /// Zero unless the request was refused.
     #[prost(enumeration = "Exception", tag = "7")]
     exception: i32,
     #[prost(string, tag = "8")]
@@ -73,7 +76,6 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
-    /// Of a refusal, or of what was changed.
     pub(crate) fn of(fingerprint: [u8; 16], now_ms: u64, reply: Result<&Kept, &Refusal>) -> Self {
         let mut answer = Self { fingerprint: fingerprint.to_vec(), now_ms, ..Self::default() };
         match reply {
@@ -159,7 +161,7 @@ mod tests {
         Kept::key(5, KeptKey { id: KeyId::new([0x11; 16]), state, versions })
     }
 
-    /// A kept format: other nodes, and later versions, read what this one wrote.
+    /// Other nodes and later releases must be able to read these bytes.
     #[test]
     fn golden_answers() {
         let kept = changed(1000, 2);

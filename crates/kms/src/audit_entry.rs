@@ -1,4 +1,4 @@
-//! What an audit entry says about a request: what it asked for, without its secrets.
+//! The part of an audit entry that describes the request.
 
 use conclave_proto::audit::Pair;
 
@@ -7,8 +7,8 @@ use crate::fields::EncryptionContext;
 use crate::key_ref::{AliasName, DomainInfo, KeyId, KeyName, KeyRef};
 use crate::operation::Operation;
 
-/// What a request says of itself: ARNs, or names of what is not a key; parameters in any order; the
-/// encryption context.
+/// The resources, parameters and encryption context of a request, without secrets. A resource is an
+/// ARN or a name like `principal/alice`. The order of parameters does not matter.
 pub(crate) struct Told<'a> {
     domain: &'a DomainInfo,
     pub(crate) resources: Vec<String>,
@@ -24,12 +24,12 @@ impl<'a> Told<'a> {
         told
     }
 
-    /// What is asked for, by a name that is no key's.
     pub(crate) fn resource(&mut self, name: String) {
         self.resources.push(name);
     }
 
-    /// The key that is asked for. As it was named it is a parameter only where that says more.
+    /// Adds a key as a resource. An alias also becomes the parameter `KeyId`, because the resolved
+    /// key later replaces the resource.
     pub(crate) fn key(&mut self, key: &KeyRef) {
         let arn = key.arn(self.domain);
         if matches!(key.name, KeyName::Alias(_)) {
@@ -38,28 +38,27 @@ impl<'a> Told<'a> {
         self.resources.push(arn);
     }
 
-    /// The same, where a parameter has the name already.
+    /// Adds a key as a resource only, for operations that record the given name in a parameter.
     pub(crate) fn named_key(&mut self, key: &KeyRef) {
         self.resources.push(key.arn(self.domain));
     }
 
-    /// The key that it is about, by itself.
     pub(crate) fn key_id(&mut self, id: KeyId) {
         self.resources.push(self.domain.key_arn(id));
     }
 
-    /// The alias that is made, moved or deleted.
+    /// Adds an alias as a resource and as the parameter `AliasName`.
     pub(crate) fn alias(&mut self, alias: &AliasName) {
         self.resources.push(self.domain.alias_arn(alias));
         self.put("AliasName", alias.as_str());
     }
 
-    /// A key that is named beside what is asked for.
+    /// Records a key as a parameter only.
     pub(crate) fn other_key(&mut self, name: &str, key: &KeyRef) {
         self.put(name, &key.arn(self.domain));
     }
 
-    /// The key that a ciphertext says it is under.
+    /// Adds the key from a ciphertext's header as a resource, if the header parses.
     pub(crate) fn ciphertext(&mut self, bytes: &[u8]) {
         if let Some(envelope) = Envelope::parse(bytes) {
             self.key_id(envelope.header.key);
@@ -70,7 +69,6 @@ impl<'a> Told<'a> {
         self.parameters.push(Pair { name: name.to_owned(), value: value.to_owned() });
     }
 
-    /// Where nothing is told of what was not given.
     pub(crate) fn put_given(&mut self, name: &str, value: &str) {
         if !value.is_empty() {
             self.put(name, value);
@@ -83,7 +81,7 @@ impl<'a> Told<'a> {
         }
     }
 
-    /// Each under its own name with this one before it.
+    /// Records all pairs as parameters, with `prefix` before every name.
     pub(crate) fn put_all(&mut self, prefix: &str, given: &[(String, String)]) {
         for (name, value) in given {
             self.put(&format!("{prefix}{name}"), value);

@@ -1,14 +1,15 @@
-//! Who may do what: the only place that says yes. Whatever is not in [`Action::roles`] is denied.
+//! Role-based authorization. An action is denied unless [`Action::roles`] lists a role of the
+//! caller.
 //!
-//! Which records a yes or no rests on is not seen to here: the principal was read through `Reads`,
-//! so its record, or its absence, is a guard of the decision already.
+//! `Reads` has already guarded the principal's record or its absence, so a concurrent change
+//! conflicts.
 
 use crate::action::Action;
 use crate::fields::{GrantOperation, Role};
 use crate::records::{GrantRecord, PrincipalRecord};
 
 impl Action {
-    /// Who may.
+    /// The roles allowed to perform the action.
     pub fn roles(self) -> &'static [Role] {
         use Role::{Auditor, KeyAdministrator, KeyUser, Operator};
         match self {
@@ -34,7 +35,6 @@ impl Action {
             Self::GetKeyRotationStatus | Self::ListKeyRotations | Self::GetKeyTombstone => {
                 &[KeyAdministrator, Auditor]
             }
-            // Nobody asks for it: its time comes.
             Self::RotateKey
             | Self::DeleteExpiredKeyMaterial
             | Self::DestroyKey
@@ -50,7 +50,6 @@ impl Action {
                 &[KeyAdministrator, Auditor]
             }
             Self::ListRetirableGrants => &[KeyAdministrator, KeyUser, Auditor],
-            // Of which grants is said in `may_retire`.
             Self::RetireGrant => &[KeyAdministrator, KeyUser],
             Self::Encrypt
             | Self::Decrypt
@@ -88,24 +87,24 @@ impl Action {
     }
 }
 
-/// What was found, and by which of the principal's roles.
+/// The result of authorization, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Allowed {
         by: Vec<Role>,
     },
-    /// Nobody asked: its time has come.
+    /// A scheduled action is due. The scheduler needs no role.
     Due,
-    /// k operators signed it.
+    /// A threshold of k operators signed the request.
     Approved,
-    /// The principal has no role that may, or there is no such principal.
+    /// The principal lacks the role or does not exist.
     Denied {
         known: bool,
     },
 }
 
 impl Verdict {
-    /// As the audit entry's `decided_by`.
+    /// The reason for the audit entry.
     pub(crate) fn decided_by(&self) -> Vec<String> {
         match self {
             Self::Allowed { by } => by.iter().map(|role| format!("role:{}", role.name())).collect(),
@@ -117,7 +116,7 @@ impl Verdict {
     }
 }
 
-/// Whether `principal`, as its record stands, may do `action`.
+/// Checks the roles of a principal. `None` stands for a caller without a principal record.
 pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> Verdict {
     let Some(principal) = principal else { return Verdict::Denied { known: false } };
     let by: Vec<_> = principal
@@ -130,8 +129,10 @@ pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> 
     if by.is_empty() { Verdict::Denied { known: true } } else { Verdict::Allowed { by } }
 }
 
-/// Whether `principal`, whose ARN this is, may retire `grant`: its retiring principal may, its grantee if
-/// the grant says so, and whoever could revoke it.
+/// Whether a principal may retire a grant. `arn` is the ARN of the principal.
+///
+/// Allowed are the retiring principal, the grantee if the grant includes RetireGrant, and every
+/// principal with the right to revoke grants.
 pub(crate) fn may_retire(principal: &PrincipalRecord, arn: &str, grant: &GrantRecord) -> bool {
     let retires = grant.retiring.as_deref() == Some(arn);
     let gives_up = grant.grantee == arn && grant.operations.contains(GrantOperation::RetireGrant);

@@ -1,7 +1,7 @@
-//! Decoded records, kept by the digest of their blob.
+//! A cache of decoded records, checked against the digest of the encrypted blob.
 //!
-//! Coherent by construction: an entry is used only under the digest that the view gives now, and the
-//! decision is guarded on that digest. Nothing ever needs to be invalidated. Sealing a node clears it.
+//! Entries never need invalidation: a hit must match the digest in the current view, and the
+//! decision guards that digest. Sealing a node clears the cache.
 
 use std::collections::HashMap;
 use std::mem;
@@ -11,15 +11,15 @@ use conclave_store::{BlobDigest, RecordId};
 
 use crate::records::{AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord};
 
-/// Most records kept. Ten thousand keys of a few versions each are a few megabytes.
+/// The capacity of the cache. Ten thousand keys with a few versions take a few megabytes.
 pub const CACHE_ENTRIES_MAX: usize = 10_000;
 
-/// Decoded records of one domain, shared by all of a node's decisions.
+/// The decoded records of a domain, shared by all decisions of a node.
 #[derive(Debug, Default)]
 pub struct Cache(Mutex<Generations>);
 
-/// Two generations: when the young one is full it becomes the old one, and what of the old one was
-/// not used meanwhile is dropped. Close enough to least recently used, at one look-up's cost.
+/// An approximation of LRU at the cost of a lookup. A full young generation replaces the old
+/// generation, and a hit moves an entry back into the young generation.
 #[derive(Debug, Default)]
 struct Generations {
     young: HashMap<RecordId, Entry>,
@@ -38,12 +38,12 @@ pub(crate) enum Decoded {
 }
 
 impl Cache {
-    /// An empty one.
+    /// Creates an empty cache.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Forgets everything; backing keys are wiped once the decisions that hold them are over.
+    /// Removes all entries. Backing keys are wiped as soon as no running decision holds them.
     pub fn clear(&self) {
         *self.generations() = Generations::default();
     }
@@ -62,7 +62,7 @@ impl Cache {
         self.generations().insert(id, (digest, decoded));
     }
 
-    /// A panic elsewhere leaves whole entries at worst, so a poisoned lock is as good as any.
+    /// Ignores lock poisoning, because a panic cannot leave a partial entry.
     fn generations(&self) -> MutexGuard<'_, Generations> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

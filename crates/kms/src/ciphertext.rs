@@ -1,6 +1,7 @@
-//! The ciphertext that Encrypt gives and Decrypt takes. It carries its key's id and version, so it
-//! decrypts without being told its key; everything in it is authenticated, and so is the encryption
-//! context beside it.
+//! The ciphertext format of Encrypt and Decrypt for symmetric keys.
+//!
+//! The header holds the key's id and version, so Decrypt needs no key parameter. The whole
+//! ciphertext and the encryption context are authenticated.
 //!
 //! ```text
 //! magic C0 4E 56 ‖ format 01 ‖ key id, 16 ‖ version, u32 ‖ nonce, 24 ‖ ciphertext ‖ tag, 16
@@ -20,12 +21,12 @@ const LABEL: &[u8] = b"conclave/kms/ciphertext/v1";
 
 const _: () = assert!(HEADER_LEN + PLAINTEXT_BYTES_MAX + aead::OVERHEAD <= CIPHERTEXT_BYTES_MAX);
 
-/// Which version of which key a ciphertext says it is under; trusted only once it has opened.
+/// The key and version named by a ciphertext. Untrusted until decryption succeeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// The key.
+    /// The key used for encryption.
     pub key: KeyId,
-    /// Its version, from 1.
+    /// Versions count from 1.
     pub version: u32,
 }
 
@@ -39,7 +40,7 @@ impl Header {
     }
 }
 
-/// Encrypts under `key`, which is the version of the key that `header` names.
+/// Encrypts a plaintext. `key` must be the backing key named in `header`.
 pub fn seal(
     header: Header,
     key: &Key,
@@ -52,17 +53,17 @@ pub fn seal(
     [header.as_slice(), &sealed].concat()
 }
 
-/// A ciphertext whose header has been read, and nothing more.
+/// A ciphertext with a parsed header, before decryption.
 #[derive(Debug, Clone, Copy)]
 pub struct Envelope<'a> {
-    /// What it says of itself.
+    /// Not authenticated yet.
     pub header: Header,
     header_bytes: &'a [u8; HEADER_LEN],
     sealed: &'a [u8],
 }
 
 impl<'a> Envelope<'a> {
-    /// `None` for bytes that are no ciphertext of ours.
+    /// Parses the header. Returns `None` if the bytes are not in Conclave's format.
     pub fn parse(ciphertext: &'a [u8]) -> Option<Self> {
         let (header_bytes, sealed) = ciphertext.split_first_chunk::<HEADER_LEN>()?;
         let (magic, rest) = header_bytes.split_first_chunk::<4>()?;
@@ -75,7 +76,8 @@ impl<'a> Envelope<'a> {
         })
     }
 
-    /// `None` unless key, context and every byte are those that were sealed.
+    /// Decrypts the ciphertext. Returns `None` for a wrong key, a wrong context or any modified
+    /// byte.
     pub fn open(&self, key: &Key, context: &EncryptionContext) -> Option<Secret> {
         aead::open(key, &associated_data(self.header_bytes, context), self.sealed).ok()
     }

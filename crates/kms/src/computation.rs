@@ -1,18 +1,18 @@
-//! What takes too long to be computed where others wait: the private operations of RSA keys, and the
-//! check of key material that comes from outside.
+//! Slow cryptography outside of a decision: RSA private-key operations and checks of imported key
+//! material. Inside a decision, the work would block other requests.
 //!
-//! A decision that needs such a result ends without a plan and says what is to be computed. The shell
-//! computes it wherever nobody waits, and has the request decided again, from fresher state: that
-//! decision finds the result, if it is of the key material that it would use.
+//! The decision returns a [`Computation`] instead of a plan. The server runs the computation on a
+//! separate thread and decides again on fresher state. The second decision uses the result only if
+//! the key material is unchanged.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// What is to be computed before a request can be decided.
+/// Slow work that must finish before a request can be decided.
 pub struct Computation(Box<dyn FnOnce() + Send>);
 
 impl Computation {
-    /// Computes it; the request keeps what came of it.
+    /// Runs the computation and stores the result in the request.
     pub fn run(self) {
         (self.0)();
     }
@@ -24,8 +24,7 @@ impl fmt::Debug for Computation {
     }
 }
 
-/// A result that a request is decided by, and what it was computed with: the id of a key material, or
-/// the hash of an import token.
+/// A result, tagged with the input: the id of a key material or the hash of an import token.
 type Place<T> = Mutex<Option<([u8; 32], Arc<T>)>>;
 
 pub(crate) struct Computed<T>(Arc<Place<T>>);
@@ -43,7 +42,7 @@ impl<T> fmt::Debug for Computed<T> {
 }
 
 impl<T: Send + Sync + 'static> Computed<T> {
-    /// What came of it, or what is to be computed first.
+    /// Returns the stored result for `input_id`, or else the computation to run first.
     pub(crate) fn get(
         &self,
         with: [u8; 32],

@@ -1,4 +1,4 @@
-//! What a decision is given: the state it looks at, the means it works with, and who asks.
+//! The inputs of a decision: state, keys, time, entropy and the caller.
 
 use conclave_crypto::Entropy;
 use conclave_proto::audit;
@@ -9,47 +9,47 @@ use crate::cache::Cache;
 use crate::fields::RequestId;
 use crate::key_ref::DomainInfo;
 
-/// Everything a decision may look at.
+/// All inputs of a decision except the request.
 pub struct Ctx<'a> {
-    /// The applied state, possibly stale: the plan is guarded on what it showed.
+    /// The applied state. The view may be stale, since the plan guards every read.
     pub view: &'a dyn View,
-    /// The domain's keys.
+    /// Encrypts and decrypts records and audit entries.
     pub keyring: &'a Keyring,
-    /// Decoded records of this domain.
+    /// Decoded records of the domain.
     pub cache: &'a Cache,
     /// For nonces, key material and salts.
     pub entropy: &'a mut dyn Entropy,
-    /// This node's view of cluster time.
+    /// The node's estimate of cluster time.
     pub now_ms: u64,
-    /// This node's name.
+    /// The node's name, for the audit entry.
     pub node: &'a str,
-    /// This node's region.
+    /// The node's region, for the audit entry.
     pub region: &'a str,
-    /// How ARNs of this domain look.
+    /// The region and account parts of ARNs.
     pub domain: &'a DomainInfo,
-    /// How many keys the domain may have, those that wait to be deleted among them.
+    /// The domain's key quota. Keys pending deletion count too.
     pub keys_max: u32,
-    /// Who asks.
+    /// The sender of the request.
     pub caller: &'a Caller,
 }
 
-/// Who asks, as the listener established it.
+/// The sender of a request, as authenticated by the listener.
 #[derive(Debug, Clone)]
 pub struct Caller {
     /// The name in the client certificate.
     pub principal: String,
-    /// That certificate's serial number in lower-case hex.
+    /// The serial number of the client certificate, in lower-case hex.
     pub certificate_serial: String,
-    /// host:port as the node saw it.
+    /// The remote `host:port` of the connection.
     pub source_address: String,
-    /// Chosen by the client, kept by its retries; else by the node.
+    /// Chosen by the client and unchanged in retries. The node generates a missing id.
     pub request_id: RequestId,
-    /// The request id that this attempt repeats, if it is a retry.
+    /// For a retry, the request id of the earlier attempt.
     pub retry_of: Option<RequestId>,
 }
 
 impl Caller {
-    /// A node that acts by itself.
+    /// The caller for a node's own actions.
     pub fn node(name: &str) -> Self {
         Self {
             principal: format!("node/{name}"),
@@ -60,8 +60,7 @@ impl Caller {
         }
     }
 
-    /// The audit entry of `action` at `now_ms`, a Unix time in milliseconds, on a node with this name and region. What was
-    /// acted on, and the outcome, are still missing.
+    /// Starts an audit entry for `action`, without resources and outcome. `now_ms` is Unix time.
     pub fn entry(&self, action: &str, (node, region): (&str, &str), now_ms: u64) -> audit::Entry {
         audit::Entry {
             time_ms: now_ms,

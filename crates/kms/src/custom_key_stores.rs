@@ -1,5 +1,4 @@
-//! Custom key stores: there are none here, and none can be made. Who asks is told so in the words of
-//! AWS KMS, and it is audited as anything else.
+//! Custom key stores, which Conclave does not support.
 
 use conclave_proto::v1;
 
@@ -89,7 +88,7 @@ impl Use for DescribeCustomKeyStores {
     }
 }
 
-/// What is done with a custom key store that is there.
+/// Any of the four operations. All are refused, since no custom key store exists.
 #[derive(Debug)]
 pub(crate) struct UseCustomKeyStore {
     action: Action,

@@ -1,4 +1,4 @@
-//! From a request to a plan: authorise, perform, audit, in that order, for every request alike.
+//! Turns a request into a plan. Every request is authorized, performed and audited, in this order.
 
 use crate::answer::Kept;
 use crate::audit_entry::Told;
@@ -11,20 +11,20 @@ use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::work::{Stop, Work};
 
-/// What deciding came to.
+/// The result of [`decide`].
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
+#[expect(clippy::large_enum_variant, reason = "callers destructure the value at once")]
 pub enum Decision {
-    /// What to commit, and what to answer then.
+    /// The transaction to commit, and the reply to send afterwards.
     Plan(Plan),
-    /// This first; then the request is to be decided again.
+    /// Run the computation, then decide the request again.
     Compute(Computation),
 }
 
-/// Decides a request and computes whatever that takes, for where nobody waits: tests and benchmarks.
+/// Decides a request and runs slow computations on the current thread. For tests and benchmarks.
 ///
 /// # Errors
-/// [`DecideError`], as of [`decide`].
+/// See [`decide`].
 pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, DecideError> {
     loop {
         match decide(ctx, request)? {
@@ -34,10 +34,10 @@ pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, Decide
     }
 }
 
-/// Decides one request.
+/// Decides a request.
 ///
 /// # Errors
-/// [`DecideError`] if the node cannot decide: nothing is to be committed, and the caller is told of an
+/// [`DecideError`] if the node cannot decide. The server must then skip the commit and report an
 /// internal error.
 pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideError> {
     let mut work = Work::new(ctx);
@@ -56,7 +56,7 @@ pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideEr
     let reply = match done {
         Ok(done) => Ok(done),
         Err(Stop::Refused(refusal)) => {
-            // An operation may deny what a role allows, such as to retire others' grants.
+            // An operation can deny a caller with the right role, as RetireGrant does.
             let is_denied = matches!(refusal, Refusal::Denied { .. });
             if is_denied && matches!(verdict, Verdict::Allowed { .. }) {
                 verdict = Verdict::Denied { known: true };
@@ -69,18 +69,18 @@ pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideEr
     work.finish(request, &verdict, reply).map(Decision::Plan)
 }
 
-/// Whether the caller may ask for this, by what is known here. Nothing rests on it: the decision looks
-/// again, under guards.
+/// Checks the caller's roles against the local view. The result is only advisory: [`decide`] checks
+/// again, with guards.
 ///
 /// # Errors
-/// [`DecideError`] if the node cannot tell.
+/// [`DecideError`] if the principal's record cannot be read.
 pub fn may_ask(ctx: &mut Ctx<'_>, request: &Request) -> Result<bool, DecideError> {
     let mut work = Work::new(ctx);
     let principal = work.reads.principal(&work.caller.principal)?;
     Ok(matches!(authorize(principal.as_deref(), request.action()), Verdict::Allowed { .. }))
 }
 
-/// A response, and of a change what is kept of it.
+/// A response and, for a mutation, the outcome to store for retries.
 pub(crate) type Performed = (Response, Option<Kept>);
 
 fn perform(work: &mut Work<'_>, request: &Request) -> Result<Performed, Stop> {

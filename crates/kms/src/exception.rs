@@ -1,68 +1,44 @@
-//! The exceptions of AWS KMS that refusals become, and the gRPC codes that those become. This is the
-//! one place where names and codes are given.
+//! The only mapping from AWS KMS exceptions to names and gRPC status codes.
 
-/// The exceptions of AWS KMS that we raise. The numbers stand in kept answers: never reuse one.
+/// The AWS KMS exceptions raised by Conclave. Idempotency records store the numbers, so never reuse
+/// a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
+#[expect(missing_docs, reason = "the names are standard")]
 pub enum Exception {
-    /// Not an exception: what a kept answer without one decodes to.
+    /// The default value in the idempotency record of a successful request.
     Unspecified = 0,
-    /// The request itself is wrong.
     Validation = 1,
-    /// Its tags are.
     Tag = 2,
-    /// Its alias is.
     InvalidAliasName = 3,
-    /// Its marker is.
     InvalidMarker = 4,
-    /// It names what is not there.
     NotFound = 5,
-    /// It would create what is there.
     AlreadyExists = 6,
-    /// The principal may not.
     AccessDenied = 7,
-    /// The key is disabled.
     Disabled = 8,
-    /// The key's state forbids it.
     InvalidState = 9,
-    /// A count is at its limit.
     LimitExceeded = 10,
-    /// The ciphertext does not open.
     InvalidCiphertext = 11,
-    /// The ciphertext is another key's.
     IncorrectKey = 12,
-    /// The key is for something else.
     InvalidKeyUsage = 13,
-    /// Not for a key of this kind, or not here.
     UnsupportedOperation = 14,
-    /// The signature does not verify.
     InvalidSignature = 15,
-    /// The MAC does not verify.
     InvalidMac = 16,
-    /// It was asked not to be done.
     DryRun = 17,
-    /// The grant token is none.
     InvalidGrantToken = 18,
-    /// The grant id is none.
     InvalidGrantId = 19,
-    /// The key policy is none.
     MalformedPolicyDocument = 20,
-    /// The ARN is none.
     InvalidArn = 21,
-    /// The import token is none of the key's.
     InvalidImportToken = 22,
-    /// The import token is too old.
     ExpiredImportToken = 23,
-    /// Other key material than was imported before.
     IncorrectKeyMaterial = 24,
-    /// Another change is under way, or came first.
+    /// A concurrent change is in progress or committed first.
     Conflict = 25,
-    /// The custom key store is none.
     CustomKeyStoreNotFound = 26,
 }
 
 impl Exception {
-    /// As AWS KMS spells it.
+    /// The name in the AWS KMS API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Unspecified => "KMSInternalException",
@@ -95,7 +71,7 @@ impl Exception {
         }
     }
 
-    /// What the caller got wrong.
+    /// The general cause of the exception.
     pub fn fault(self) -> Fault {
         match self {
             Self::Unspecified => Fault::Ours,
@@ -125,27 +101,27 @@ impl Exception {
     }
 }
 
-/// What stands behind a refusal.
+/// The general cause of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
-    /// The request can never succeed as it is.
+    /// The request is invalid in every state of the service.
     Request,
-    /// It names what is not there.
+    /// A named resource does not exist.
     Missing,
-    /// It would create what is there.
+    /// The resource to create already exists.
     Exists,
-    /// The principal may not.
+    /// The principal is not authorized.
     Denied,
-    /// The key's state forbids it; another state would not.
+    /// The current state forbids the request, but a later state may not.
     State,
-    /// A count is at its limit.
+    /// A quota is exhausted.
     Limit,
-    /// None of the caller's.
+    /// The caller is not at fault.
     Ours,
 }
 
 impl Fault {
-    /// The gRPC status code it becomes.
+    /// The status code for the gRPC API.
     pub fn grpc_code(self) -> GrpcCode {
         match self {
             Self::Request => GrpcCode::InvalidArgument,
@@ -159,22 +135,16 @@ impl Fault {
     }
 }
 
-/// The gRPC status codes that refusals become, by gRPC's own numbers.
+/// The gRPC status codes of refusals, with the standard numbers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(i32)]
+#[expect(missing_docs, reason = "the names are standard")]
 pub enum GrpcCode {
-    /// INVALID_ARGUMENT
     InvalidArgument = 3,
-    /// NOT_FOUND
     NotFound = 5,
-    /// ALREADY_EXISTS
     AlreadyExists = 6,
-    /// PERMISSION_DENIED
     PermissionDenied = 7,
-    /// RESOURCE_EXHAUSTED
     ResourceExhausted = 8,
-    /// FAILED_PRECONDITION
     FailedPrecondition = 9,
-    /// INTERNAL
     Internal = 13,
 }

@@ -1,6 +1,6 @@
-//! How keys and aliases are named: ids, ARNs and alias names, parsed once and written in one form.
+//! Names of keys: ids, aliases and ARNs, with parsers and a canonical text form.
 //!
-//! It resolves nothing: which key an alias stands for is a record, read in `work.rs`.
+//! Resolving an alias needs a record, so `TxnBuilder::find_key` does the lookup.
 
 use std::fmt;
 
@@ -9,17 +9,17 @@ use uuid::Uuid;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
 
-/// The longest text that names a key, in bytes: no ARN of ours is longer, nor is one that we audit.
+/// The maximum length of a key reference. Conclave neither creates nor audits longer ARNs.
 const KEY_REF_BYTES_MAX: usize = 512;
 const ALIAS_PREFIX: &str = "alias/";
 const ALIAS_RESERVED: &str = "alias/aws/";
-/// What may follow the prefix of an alias, in characters.
+/// The maximum length of an alias after the prefix.
 const ALIAS_CHARS_MAX: usize = 250;
 
-/// How a domain shows itself in names: the region and account parts of its ARNs.
+/// The region and account parts of a domain's ARNs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainInfo {
-    /// The domain's name, shown as a region.
+    /// The domain's name, used as the region.
     pub name: String,
     /// 12 digits.
     pub account: String,
@@ -28,18 +28,18 @@ pub struct DomainInfo {
 impl DomainInfo {
     /// `arn:aws:kms:<domain>:<account>:key/<uuid>`.
     pub fn key_arn(&self, id: KeyId) -> String {
-        // Each request needs this text, and `format!` would grow the string twice.
+        // Every request needs a key ARN, and `format!` would grow the string twice.
         let mut buffer = Uuid::encode_buffer();
         let id = Uuid::from_bytes(id.0).hyphenated().encode_lower(&mut buffer);
         ["arn:aws:kms:", &self.name, ":", &self.account, ":key/", id].concat()
     }
 
-    /// `arn:aws:iam::<account>:user/<name>`: a principal.
+    /// `arn:aws:iam::<account>:user/<name>`.
     pub fn principal_arn(&self, name: &str) -> String {
         format!("arn:aws:iam::{}:user/{name}", self.account)
     }
 
-    /// `arn:aws:iam::<account>:root`: every principal, by its roles.
+    /// `arn:aws:iam::<account>:root`. The ARN stands for all principals, subject to their roles.
     pub fn root_arn(&self) -> String {
         format!("arn:aws:iam::{}:root", self.account)
     }
@@ -49,7 +49,7 @@ impl DomainInfo {
         self.named_arn(alias.as_str())
     }
 
-    /// The same, of a name as it is stored.
+    /// Like [`Self::alias_arn`], for the name in an alias record.
     pub(crate) fn named_arn(&self, alias: &str) -> String {
         format!("arn:aws:kms:{}:{}:{alias}", self.name, self.account)
     }
@@ -60,17 +60,17 @@ impl DomainInfo {
 pub struct KeyId([u8; 16]);
 
 impl KeyId {
-    /// The id of these bytes.
+    /// Wraps the bytes of a UUID.
     pub const fn new(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// As it stands in record ids and ciphertexts.
+    /// The binary form, used in record ids and ciphertexts.
     pub fn bytes(&self) -> &[u8; 16] {
         &self.0
     }
 
-    /// Reads the one form that is shown: 36 characters with hyphens, in either case.
+    /// Parses the hyphenated form of 36 characters, in upper or lower case.
     pub fn parse(text: &str) -> Option<Self> {
         let hyphenated = text.len() == 36;
         Uuid::try_parse(text).ok().filter(|_| hyphenated).map(|id| Self(id.into_bytes()))
@@ -83,16 +83,15 @@ impl fmt::Display for KeyId {
     }
 }
 
-/// The name of an alias, with its prefix: `alias/` and 1 to 250 of a-z, A-Z, 0-9, `/`, `_` and `-`.
+/// The full name of an alias: `alias/` and 1 to 250 of a-z, A-Z, 0-9, `/`, `_` and `-`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct AliasName(String);
 
 impl AliasName {
-    /// Reads the name of an alias that is to be created, moved or deleted.
+    /// Parses the name of an alias to create, update or delete.
     ///
     /// # Errors
-    /// [`Invalid`] for none or one without the prefix; [`Refusal`] for one with other characters, or of
-    /// AWS's own.
+    /// [`Refusal`] if the name is missing, malformed or reserved by AWS.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member: "aliasName" }.into());
@@ -113,7 +112,7 @@ impl AliasName {
         (fits && plain).then(|| Self(text.to_owned()))
     }
 
-    /// The name, prefix included.
+    /// The name, including the prefix.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -125,10 +124,10 @@ impl fmt::Display for AliasName {
     }
 }
 
-/// How a request names a key: by id, by alias, or by the ARN of either.
+/// A key as named in a request: an id, an alias, a key ARN or an alias ARN.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRef {
-    /// The ARN's region and account; none when only id or alias was given.
+    /// The region and account of an ARN. `None` for a bare id or alias.
     pub(crate) home: Option<DomainInfo>,
     pub(crate) name: KeyName,
 }
@@ -140,15 +139,14 @@ pub(crate) enum KeyName {
 }
 
 impl KeyRef {
-    /// By its id.
     pub(crate) fn of(key: KeyId) -> Self {
         Self { home: None, name: KeyName::Id(key) }
     }
 
-    /// Reads any of the four forms.
+    /// Parses any of the four forms.
     ///
     /// # Errors
-    /// [`Refusal::InvalidKeyRef`] for anything else.
+    /// [`Refusal::InvalidKeyRef`] if the text is malformed.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member: "keyId" }.into());
@@ -157,12 +155,13 @@ impl KeyRef {
         parsed.ok_or_else(|| Refusal::InvalidKeyRef { given: shown(text) })
     }
 
-    /// The same, where the protocol takes no alias: where a key is changed, not used.
+    /// Parses a key id or key ARN. AWS KMS accepts aliases for using a key, but not for managing a
+    /// key.
     pub(crate) fn parse_key(text: &str) -> Result<Self, Refusal> {
         Self::parse_key_as("keyId", text)
     }
 
-    /// The same, in another member of the request.
+    /// Like [`Self::parse_id`], for a field with a different name than `keyId`.
     pub(crate) fn parse_key_as(member: &'static str, text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member }.into());
@@ -174,7 +173,7 @@ impl KeyRef {
         }
     }
 
-    /// The same, where the protocol lets a key go unnamed.
+    /// Like [`Self::parse`], but returns `None` for an empty text.
     pub(crate) fn parse_optional(text: &str) -> Result<Option<Self>, Refusal> {
         if text.is_empty() { Ok(None) } else { Self::parse(text).map(Some) }
     }
@@ -197,7 +196,7 @@ impl KeyRef {
         Some(Self { home: Some(home), name })
     }
 
-    /// As an ARN: of the place it names, else of `domain`.
+    /// The reference as an ARN. A bare id or alias belongs to `domain`.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> String {
         let home = self.home.as_ref().unwrap_or(domain);
         match &self.name {
@@ -207,7 +206,7 @@ impl KeyRef {
     }
 }
 
-/// How much of a refused name an error repeats: enough to recognise it, too little to flood a log.
+/// Shortens a value for an error message, so a request cannot flood the log.
 pub(crate) fn shown(text: &str) -> String {
     const CHARS_MAX: usize = 128;
     text.chars().take(CHARS_MAX).collect()

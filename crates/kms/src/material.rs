@@ -1,4 +1,4 @@
-//! Key material of every kind, parsed once: what a version of a key computes with.
+//! Parsed key material for all key specs.
 
 use std::sync::OnceLock;
 
@@ -13,10 +13,11 @@ use conclave_crypto::{
 use crate::key_ref::KeyId;
 use crate::spec::{KeySpec, KeyUsage};
 
-/// Names a key material: derived from it, so that the same material has the same name.
+/// The id of a key material. The id derives from the material, so a repeated import gets the
+/// original id.
 pub(crate) type MaterialId = [u8; 32];
 
-/// The bytes that are stored, and what they parse to.
+/// Key material, both as stored bytes and in parsed form.
 #[derive(Debug)]
 pub(crate) enum Material {
     Symmetric(Key),
@@ -24,7 +25,7 @@ pub(crate) enum Material {
     Pair { pkcs8: Secret, pair: Box<Pair> },
 }
 
-/// A key pair, parsed for what it is used for.
+/// A key pair, parsed for the key's usage.
 #[derive(Debug)]
 pub(crate) enum Pair {
     RsaSign(Box<rsa::SigningKey>),
@@ -36,7 +37,7 @@ pub(crate) enum Pair {
     MlKem(ml_kem::DecapsulationKey),
 }
 
-/// The public half of a pair that signs: all that verification is given.
+/// The public key of a signing pair. Verification never sees the private key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Public<'k> {
     Rsa(&'k rsa::VerifyingKey),
@@ -45,7 +46,7 @@ pub(crate) enum Public<'k> {
     MlDsa(&'k ml_dsa::VerifyingKey),
 }
 
-/// What a key spec means to the algorithms below.
+/// A key spec in the terms of `conclave_crypto`.
 enum Family {
     Symmetric,
     Mac(MacAlgorithm),
@@ -56,7 +57,7 @@ enum Family {
     MlKem(ml_kem::Parameters),
 }
 
-/// `None` for SM2, which is offered nowhere.
+/// Returns `None` for the unsupported SM2.
 fn family(spec: KeySpec) -> Option<Family> {
     Some(match spec {
         KeySpec::SymmetricDefault => Family::Symmetric,
@@ -82,8 +83,8 @@ fn family(spec: KeySpec) -> Option<Family> {
     })
 }
 
-/// Material that an operation is to make. Where that is slow it is made ahead of the decision, which
-/// others wait for; and once, however often the decision is taken anew.
+/// Key material generated on first use, and only once even if the request is decided again. The
+/// server triggers slow generation before the decision, to avoid blocking other requests.
 #[derive(Debug)]
 pub(crate) struct ToMake {
     spec: KeySpec,
@@ -100,7 +101,6 @@ impl ToMake {
         self.spec.is_slow_to_make() && self.made.get().is_none()
     }
 
-    /// The one, made now if it was not before.
     pub(crate) fn get(&self, entropy: &mut dyn Entropy) -> Result<&Material, GenerateError> {
         let made = self.made.get_or_init(|| Material::generate(self.spec, self.usage, entropy));
         made.as_ref().map_err(|error| *error)
@@ -108,14 +108,14 @@ impl ToMake {
 }
 
 impl KeySpec {
-    /// Whether making such a key takes so long that it must not be done where others wait.
+    /// Whether key generation is too slow to run inside a decision.
     fn is_slow_to_make(self) -> bool {
         matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
     }
 }
 
 impl Material {
-    /// New material, which has passed its pairwise consistency test. For RSA this takes up to seconds.
+    /// Generates material and runs the pairwise consistency test. RSA can take seconds.
     pub(crate) fn generate(
         spec: KeySpec,
         usage: KeyUsage,
@@ -148,7 +148,7 @@ impl Material {
         Ok(Self::Pair { pkcs8: pair.to_pkcs8(), pair: Box::new(pair) })
     }
 
-    /// Reads what is stored, or comes from outside.
+    /// Parses stored or imported bytes.
     pub(crate) fn parse(spec: KeySpec, usage: KeyUsage, bytes: &[u8]) -> Result<Self, KeyError> {
         let Some(family) = family(spec) else {
             return Err(KeyError::OtherAlgorithm { expected: spec.name() });
@@ -180,8 +180,8 @@ impl Material {
         Ok(Self::Pair { pkcs8: Secret::copy_from(bytes), pair: Box::new(pair) })
     }
 
-    /// What comes from outside, in the one form that such material is stored in, so that its id does
-    /// not depend on how it was written. It has passed what new material has.
+    /// Parses imported material and checks it like generated material. The result has the canonical
+    /// encoding, so the id does not depend on the caller's encoding.
     pub(crate) fn import(
         spec: KeySpec,
         usage: KeyUsage,
@@ -205,7 +205,7 @@ impl Material {
         }
     }
 
-    /// As it is stored.
+    /// The stored form.
     pub(crate) fn bytes(&self) -> &[u8] {
         match self {
             Self::Symmetric(key) => key.expose(),
@@ -214,14 +214,13 @@ impl Material {
         }
     }
 
-    /// One way, and of no use for another key.
+    /// Derives the material's id with a one-way function. The id is different for every `key`.
     pub(crate) fn id(&self, key: KeyId) -> MaterialId {
         let hash = Secret::copy_from(&sha256(&[self.bytes()]));
         let hashed = Key::from_slice(hash.expose()).expect("a SHA-256 hash has a key's length");
         hmac_sha256(&hashed, &[b"conclave/kms/key-material-id/v1", key.bytes()])
     }
 
-    /// If it is for symmetric encryption.
     pub(crate) fn symmetric(&self) -> Option<&Key> {
         match self {
             Self::Symmetric(key) => Some(key),
@@ -229,7 +228,6 @@ impl Material {
         }
     }
 
-    /// If it is for MACs.
     pub(crate) fn mac(&self) -> Option<&MacKey> {
         match self {
             Self::Mac { key, .. } => Some(key),
@@ -237,7 +235,6 @@ impl Material {
         }
     }
 
-    /// If it has a public half.
     pub(crate) fn pair(&self) -> Option<&Pair> {
         match self {
             Self::Pair { pair, .. } => Some(pair),
@@ -247,7 +244,7 @@ impl Material {
 }
 
 impl Pair {
-    /// Uses both halves once, to see that they belong together.
+    /// Runs the pairwise consistency test.
     fn check(&self) -> Result<(), KeyError> {
         match self {
             Self::RsaSign(key) => key.check_pair(),
@@ -260,7 +257,7 @@ impl Pair {
         }
     }
 
-    /// The half that verifies, if the other signs.
+    /// Returns `None` unless the pair is for signing.
     pub(crate) fn public(&self) -> Option<Public<'_>> {
         match self {
             Self::RsaSign(key) => Some(Public::Rsa(key.public())),
@@ -283,7 +280,7 @@ impl Pair {
         }
     }
 
-    /// The public half as SubjectPublicKeyInfo, DER.
+    /// The public key as DER-encoded SubjectPublicKeyInfo.
     pub(crate) fn spki(&self) -> Vec<u8> {
         match self {
             Self::RsaSign(key) => key.public().spki().to_vec(),
@@ -298,7 +295,7 @@ impl Pair {
 }
 
 impl Public<'_> {
-    /// Does `with` the public key of a key of `spec` that stands in SubjectPublicKeyInfo, DER.
+    /// Parses a DER-encoded SubjectPublicKeyInfo for `spec` and passes the key to `use_key`.
     pub(crate) fn with_spki<T>(
         spec: KeySpec,
         spki: &[u8],
@@ -327,20 +324,13 @@ impl Public<'_> {
     }
 }
 
-/// Why bytes from outside are no material of a key.
+/// The reason why imported bytes are not valid key material.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum WrongMaterial {
-    /// Too long or too short.
-    #[error("the key material has {found} bytes, that of a key of {spec} has {expected}")]
-    Length {
-        /// The kind of key.
-        spec: &'static str,
-        /// How many it has.
-        expected: usize,
-        /// How many there were.
-        found: usize,
-    },
-    /// Not a private key of the kind.
+    #[error("the key material has {found} bytes, but key spec {spec} needs {expected}")]
+    Length { spec: &'static str, expected: usize, found: usize },
+    /// The bytes are not a private key of the key spec.
     #[error(transparent)]
     Key(#[from] KeyError),
 }

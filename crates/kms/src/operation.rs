@@ -1,7 +1,4 @@
-//! What every operation has in common, and the list of all of them.
-//!
-//! An operation is one type in one file: its checked members, how the protocol's message becomes it,
-//! what its audit entry says, and what it does. Here is only how the two faces' messages find it.
+//! The traits of operations, and [`Request`], which holds any operation.
 
 use std::fmt;
 
@@ -37,56 +34,60 @@ use crate::usage::{
 };
 use crate::work::{Stop, Work};
 
-/// What authorisation and audit need to know of a request.
+/// A parsed request, as seen by authorization and audit.
 pub(crate) trait Operation: fmt::Debug + Send + Sync {
     fn action(&self) -> Action;
 
-    /// What it asks for, without its secrets.
+    /// Adds the request's resources and parameters to the audit entry. Never add a secret.
     fn tell(&self, told: &mut Told<'_>);
 
-    /// Key material that it makes.
+    /// The key material for [`Request::prepare`] to generate.
     fn slow(&self) -> Option<&ToMake> {
         None
     }
 }
 
-/// An operation that changes no record. Retried, it is done again.
+/// An operation without an idempotency record: a retry runs the operation again.
+///
+/// API operations of this kind write no records. Scheduled actions and administrative steps may
+/// write, and rely on guards to take effect only once.
 pub(crate) trait Use: Operation {
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop>;
 }
 
-/// An operation that changes records. Retried, it is not done again: its answer is made anew from the
-/// little that is kept of it, in the same way as the first time.
+/// A mutation that takes effect once per request id. For a retry, `response` rebuilds the first
+/// response from the stored [`WriteOutcome`].
 pub(crate) trait Change: Operation {
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop>;
 
     fn response(&self, kept: &Kept, domain: &DomainInfo) -> Response;
 }
 
-/// One request, as it is decided.
+/// A parsed and validated request. Convert a protocol message with `try_from`.
 #[derive(Debug)]
 pub struct Request(pub(crate) Asked);
 
 #[derive(Debug)]
 pub(crate) enum Asked {
     Use(Box<dyn Use>),
-    /// Not guarded by what it shows.
+    /// A listing. The listed records are not guarded, so the server needs a ReadIndex first.
     List(Box<dyn Use>),
-    /// Asked for by nobody.
+    /// An action of the scheduler, without a principal.
     Due(Box<dyn Use>),
-    /// k operators signed it, so no role of the caller counts.
+    /// A step signed by k operators. The caller's roles do not matter.
     Approved(Box<dyn Use>),
-    /// With what tells it from any other that comes under the same request id.
+    /// A mutation, with the request's fingerprint.
     Change(Box<dyn Change>, [u8; 16]),
 }
 
 impl Request {
-    /// What k operators approved. Check their signatures first.
+    /// Wraps a step approved by k operators, bypassing the role check. Verify the signatures first.
     pub fn approved(ceremony: Admin) -> Self {
         Self(Asked::Approved(Box::new(ceremony)))
     }
 
-    /// A step that is committed once for each request id. Every later attempt gets the revision of the first attempt.
+    /// Wraps a step that commits once per request id. A retry gets the revision of the first
+    /// attempt.
     pub fn once(step: Admin) -> Self {
         let fingerprint = fingerprint(step.action(), step.resources.join("\0").as_bytes());
         Self(Asked::Change(Box::new(step), fingerprint))
@@ -102,33 +103,33 @@ impl Request {
         }
     }
 
-    /// What authorisation and audit call it.
+    /// The action to authorize and audit.
     pub fn action(&self) -> Action {
         self.operation().action()
     }
 
-    /// Whether [`prepare`](Self::prepare) has much to do.
+    /// Whether [`prepare`](Self::prepare) has slow work left.
     pub fn is_slow(&self) -> bool {
         self.operation().slow().is_some_and(ToMake::is_slow)
     }
 
-    /// Makes what takes long to make, ahead of the decision and where nobody waits. Not doing so
-    /// leaves it to the decision.
+    /// Generates key material before the decision, to avoid blocking other requests. Without this
+    /// call, the decision generates the material.
     pub fn prepare(&self, entropy: &mut dyn Entropy) {
         if let Some(material) = self.operation().slow() {
-            // If it fails the decision finds out.
+            // An error is stored, and the decision reports it.
             let _ = material.get(entropy);
         }
     }
 
-    /// Whether it changes records, so that a retry must not do it again. Such a request has a token
-    /// and a kept answer.
+    /// Whether a retry must not repeat the request. A mutation has an idempotency key and an
+    /// idempotency record.
     pub fn is_mutation(&self) -> bool {
         matches!(self.0, Asked::Change(..))
     }
 
-    /// Whether the shell must make sure that its view is fresh before this is decided: lists are
-    /// not guarded by what they show.
+    /// Whether the server must wait for a ReadIndex before deciding. Listings need a fresh view,
+    /// because the listed records are not guarded.
     pub fn needs_read_index(&self) -> bool {
         matches!(self.0, Asked::List(_))
     }
@@ -158,8 +159,8 @@ macro_rules! asked {
     };
 }
 
-/// The messages' own encoding is canonical enough: two requests under one id are told apart by it, and
-/// a client's retry sends the same.
+/// The hash label of fingerprints, which distinguish requests with equal request ids. The protobuf
+/// encoding is canonical enough, since a retry sends an identical message.
 const FINGERPRINT: &[u8] = b"conclave/kms/request/v2";
 
 fn fingerprint(action: Action, canonical: &[u8]) -> [u8; 16] {
@@ -258,7 +259,7 @@ requests! {
 mod tests {
     use super::*;
 
-    /// A kept format: a retry is told from another request by it, on nodes of other versions too.
+    /// Fingerprints are stored, so nodes of all releases must compute equal values.
     #[test]
     fn golden_fingerprints() {
         let of = |request: Request| match request.0 {
@@ -282,14 +283,14 @@ mod tests {
         let fingerprints = [
             of(deletion.try_into().unwrap()),
             of(creation.try_into().unwrap()),
-            // The messages are alike to the byte: the action tells them apart.
+            // The two messages have identical bytes. Only the action differs.
             of(enabling.try_into().unwrap()),
             of(disabling.try_into().unwrap()),
             of(v1::GenerateRandomRequest { number_of_bytes: Some(1), ..Default::default() }
                 .try_into()
                 .unwrap()),
         ];
-        // Computed by another implementation.
+        // Computed by an independent implementation.
         assert_eq!(
             fingerprints,
             [

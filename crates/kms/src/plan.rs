@@ -1,4 +1,4 @@
-//! What a decision comes to: a plan, or the node's own trouble that kept it from one.
+//! The results of a decision: a plan or an internal error.
 
 use conclave_audit::EntryError;
 use conclave_crypto::ml_kem::EncapsulateError;
@@ -12,75 +12,63 @@ use crate::records::RecordError;
 use crate::refusal::Refusal;
 use crate::response::Response;
 
-/// What to commit, and what to say once it has.
+/// The transaction to commit, and the reply to send afterwards.
 #[derive(Debug)]
 pub struct Plan {
-    /// Guards, writes and the audit entry; on a conflict, decide again over a fresher view.
+    /// Guards, writes and the audit entry. After a conflict, decide again on a fresher view.
     pub body: TxnBody,
-    /// Not to be released before the body has committed. If the body's token turns out to be known,
-    /// the reply is the one of [`replay`](crate::replay) instead.
+    /// Send the reply only after the body has committed. If the store already knows the idempotency
+    /// key, send the result of [`replay`](crate::replay) instead.
     pub reply: Result<Response, Refusal>,
 }
 
-/// Why a node could not decide. All of these are the node's own trouble: the caller is told of an
-/// internal error, and the log of this.
+/// An internal error during a decision. The server logs the details and reports only an internal
+/// error to the caller.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum DecideError {
-    /// Its disk.
+    /// Reading from the disk failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A view that is not one consistent reading.
+    /// The view was not a consistent snapshot.
     #[error("record {record} vanished while it was read; try again")]
-    Vanished {
-        /// Which.
-        record: RecordId,
-    },
-    /// A ceremony read one state and this decision another.
-    #[error("record {record} changed between the ceremony's reading and this one; try again")]
-    ReadTwice {
-        /// Which.
-        record: RecordId,
-    },
-    /// A blob that this domain's keys do not open.
-    #[error("a record does not open: {source}")]
+    Vanished { record: RecordId },
+    /// The decision and the keyring saw different versions of a record.
+    #[error("record {record} changed between two reads of the same request; try again")]
+    ReadTwice { record: RecordId },
+    /// The domain keys cannot decrypt a record. `source` names the record.
+    #[error("cannot decrypt a record: {source}")]
     Open {
-        /// What the keyring said; it names the record.
         #[from]
         source: conclave_seal::keyring::RecordError,
     },
-    /// A blob that opened to something else.
+    /// A record was decrypted, but has invalid contents.
     #[error("record {record} is unusable: {source}")]
-    Record {
-        /// Which.
-        record: RecordId,
-        /// What is wrong with it.
-        source: RecordError,
-    },
-    /// A kept answer that does not open, or one too long to be kept.
+    Record { record: RecordId, source: RecordError },
+    /// An idempotency record cannot be decrypted, or is too long to store.
     #[error(transparent)]
     Answer(#[from] AnswerError),
-    /// A kept answer that opened to something else than its request's.
-    #[error("the kept answer of an earlier attempt is none that this version understands")]
+    /// An idempotency record was decrypted, but has invalid contents.
+    #[error(
+        "cannot decode the idempotency record of an earlier attempt; check that all nodes run the \
+         same version"
+    )]
     AnswerContent,
-    /// Domain keys that do not rotate here and now.
+    /// The domain keys cannot be read or rotated at the moment.
     #[error(transparent)]
     DomainKeys(#[from] DomainKeyError),
-    /// A key pair that did not pass its consistency test.
+    /// A new key pair failed the consistency test.
     #[error(transparent)]
     Generate(#[from] GenerateError),
-    /// A signature that could not be made.
     #[error(transparent)]
     Sign(#[from] SignError),
-    /// Nor a ciphertext.
     #[error(transparent)]
     Encrypt(#[from] EncryptError),
-    /// Nor a shared secret.
     #[error(transparent)]
     Encapsulate(#[from] EncapsulateError),
-    /// An audit entry that breaks its rules: a ceremony's parameters do, or a limit is set wrong.
+    /// The audit entry is invalid, because of an administrative step's parameters or a wrong limit.
     #[error(transparent)]
     Entry(#[from] EntryError),
-    /// The plan is larger than a txn may be.
-    #[error("the decision does not fit into a txn: {0}")]
+    #[error("the decision does not fit into a transaction: {0}")]
     Body(#[from] BodyError),
 }

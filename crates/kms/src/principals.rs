@@ -1,5 +1,4 @@
-//! Who may ask at all. Roles are given when a principal is created and never change; another role
-//! means another principal, or deleting and creating this one, each of which leaves its entry.
+//! Principals and their roles.
 
 use conclave_crypto::Secret;
 use conclave_proto::v1;
@@ -42,8 +41,8 @@ impl Operation for CreatePrincipal {
 }
 
 impl Change for CreatePrincipal {
-    /// Whoever asks exists, so nobody gives themself roles: that is refused like any other existing
-    /// name.
+    /// Operators cannot give themselves roles: the caller's own name exists, and is therefore
+    /// refused.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let name = self.name.as_str();
         if work.reads.principal(name)?.is_some() {
@@ -89,8 +88,8 @@ impl Operation for DeletePrincipal {
 }
 
 impl Change for DeletePrincipal {
-    /// Nobody deletes themself, and only an operator deletes: so the operator who did it remains, and
-    /// with its record guarded there is always one.
+    /// At least one operator always remains: the caller is an operator, cannot delete itself, and
+    /// has a guarded record.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let name = self.name.as_str();
         if name == work.caller.principal {
@@ -118,7 +117,7 @@ impl TryFrom<v1::ListPrincipalsRequest> for ListPrincipals {
     type Error = Refusal;
 
     fn try_from(sent: v1::ListPrincipalsRequest) -> Result<Self, Refusal> {
-        // The marker is a record id in the shape of a key id: principals are listed by theirs.
+        // The marker is a record id, formatted like a key id.
         let after = match sent.marker.as_str() {
             "" => None,
             marker => {
@@ -141,7 +140,7 @@ impl Operation for ListPrincipals {
 }
 
 impl Use for ListPrincipals {
-    /// In order of record id, which is no order of names: names are not what records are found by.
+    /// The order is by record id and not alphabetical, because the store does not index names.
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
         let limit = self.limit.get();
         let (page, truncated) = work.reads.page(Kind::Principal, self.after.as_ref(), limit);

@@ -1,5 +1,7 @@
-//! The only way from a decision to the view: whatever is read here, found or not, becomes a guard, so
-//! that no decision can forget one.
+//! Reads of the replicated state for a decision. Every read adds a guard to the transaction, also
+//! when the record does not exist, so no decision can forget a guard.
+//!
+//! Methods named `unguarded_*` are the exception. Listings call them after a ReadIndex.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,12 +25,12 @@ pub(crate) type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
 pub(crate) type Scans = BTreeMap<Family, Option<GuardDigest>>;
 pub(crate) type Quotas = BTreeMap<Family, u32>;
 
-/// Aliases of one key, as AWS KMS bounds them.
+/// The maximum number of aliases per key, as in AWS KMS.
 pub const ALIASES_MAX: u32 = 50;
-/// Grants of one key, as AWS KMS bounds them.
+/// The maximum number of grants per key, as in AWS KMS.
 pub const GRANTS_MAX: u32 = 50_000;
 
-/// What all keys are under, so that they are counted.
+/// The parent of all keys. The store counts the children of a record for quotas.
 pub(crate) const DOMAIN: RecordId = RecordId::singleton(Kind::Domain);
 
 pub(crate) struct Reads<'a> {
@@ -85,7 +87,7 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// None if the key has the default policy.
+    /// Returns `None` if the key has the default policy.
     pub(crate) fn key_policy(
         &mut self,
         key: KeyId,
@@ -115,8 +117,8 @@ impl<'a> Reads<'a> {
         self.keyring.name_id(Kind::Principal, self.account, name)
     }
 
-    /// The names that a key goes by, sorted. What is guarded is that these are all: an alias that points
-    /// elsewhere has left them.
+    /// The aliases of a key, sorted. Guarding the child set is enough, since moving an alias to a
+    /// different key changes the set.
     pub(crate) fn aliases_of(&mut self, key: KeyId) -> Result<Vec<String>, DecideError> {
         let family = alias_family(key);
         let mut names = Vec::new();
@@ -127,26 +129,27 @@ impl<'a> Reads<'a> {
         Ok(names)
     }
 
-    /// Rests the decision on a record as it is, whatever it holds, and says what that is.
+    /// Guards a record without decoding. Returns the guard, or `None` if the record does not exist.
     pub(crate) fn guard(&mut self, record: RecordId) -> Option<GuardDigest> {
         let guard = self.view.guard(&record);
         self.guards.insert(record, guard);
         guard
     }
 
-    /// The first of what is listed under a record; guarded is that this is what is listed.
+    /// The first `limit` members of a child set. The guard covers the membership of the whole set,
+    /// but not the contents of the members.
     pub(crate) fn children(&mut self, family: Family, limit: usize) -> Vec<RecordId> {
         self.scan(family);
         self.view.family(&family, None, limit)
     }
 
-    /// The key that something is to happen to.
+    /// The key of a scheduled rotation, expiry or destruction.
     pub(crate) fn due(&mut self, record: RecordId) -> Result<Option<KeyId>, DecideError> {
         let stored: Option<record::Due> = self.message(record)?;
         stored.map(|due| key_id(record, &due.key_id)).transpose()
     }
 
-    /// What is left of a destroyed key.
+    /// The time of a key's destruction, and the domain key in use then.
     pub(crate) fn tombstone(
         &mut self,
         key: KeyId,
@@ -159,23 +162,23 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// Whether the domain may have one more key.
     pub(crate) fn has_room_for_key(&mut self, max: u32) -> bool {
         self.has_room(Family::new(DOMAIN, Kind::Key), max)
     }
 
-    /// Whether a key may have one more alias.
     pub(crate) fn has_room_for_alias(&mut self, key: KeyId) -> bool {
         self.has_room(alias_family(key), ALIASES_MAX)
     }
 
-    /// Whether it may have one more grant.
     pub(crate) fn has_room_for_grant(&mut self, key: KeyId) -> bool {
         self.has_room(grant_family(key), GRANTS_MAX)
     }
 
-    /// That there is room is guarded by number alone, so what is made at once conflicts only over the
-    /// last place; that there is none, by who takes it.
+    /// Whether a child set has fewer than `max` members.
+    ///
+    /// Below the quota only the count is guarded, so concurrent creates conflict only for the last
+    /// place. At the quota the membership is guarded, so a refusal is decided again after a
+    /// deletion.
     fn has_room(&mut self, family: Family, max: u32) -> bool {
         let has_room = self.view.count(&family) < max;
         if has_room {
@@ -190,13 +193,12 @@ impl<'a> Reads<'a> {
         self.scans.insert(family, self.view.scan_guard(&family));
     }
 
-    /// When a key was last used, as far as it is known here; not guarded, since every use changes it.
+    /// The last use of a key in the local view. A guard would conflict with every concurrent use.
     pub(crate) fn last_use(&self, key: KeyId) -> Option<LastUse> {
         self.view.last_use(&key_record_id(key))
     }
 
-    /// One page of records, *not* guarded: lists come after a ReadIndex, and are guarded only by what
-    /// authorises them. The flag says whether more follow.
+    /// A page of all records of a kind, and whether more follow.
     pub(crate) fn page(
         &self,
         kind: Kind,
@@ -206,7 +208,7 @@ impl<'a> Reads<'a> {
         cut(self.view.list(kind, after, limit + 1), limit)
     }
 
-    /// The same, of a key's aliases.
+    /// A page of a key's aliases, and whether more follow.
     pub(crate) fn page_of_aliases(
         &self,
         key: KeyId,
@@ -216,7 +218,6 @@ impl<'a> Reads<'a> {
         cut(self.view.family(&alias_family(key), after, limit + 1), limit)
     }
 
-    /// An alias off a page, not guarded, as the page is not.
     pub(crate) fn listed_alias(&self, record: RecordId) -> Result<Arc<AliasRecord>, DecideError> {
         match self.decode(record)? {
             Some((_, Decoded::Alias(alias))) => Ok(alias),
@@ -225,7 +226,6 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// A principal off a page, not guarded, as the page is not.
     pub(crate) fn listed_principal(
         &self,
         record: RecordId,
@@ -237,13 +237,13 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// Which domain keys there are still.
+    /// The epochs of all domain keys, except retired keys.
     pub(crate) fn domain_keys(&mut self) -> Result<Option<DomainKeyEpochs>, DecideError> {
         self.adopt(&Guards::from([self.keyring.domain_keys_guard()]))?;
         Ok(DomainKeyEpochs::read(self.view)?)
     }
 
-    /// Grants in order of id, of one key or of all, *not* guarded, as pages are not.
+    /// Up to `limit` grants of `key`, or of all keys, in order of grant id.
     pub(crate) fn grants_after(
         &self,
         of: Option<KeyId>,
@@ -257,8 +257,7 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// A grant off a page, not guarded, as the page is not; nor kept: there may be so many that nothing
-    /// else would be left in the cache.
+    /// Never adds the grant to the cache, since a long listing would evict all other records.
     pub(crate) fn listed_grant(
         &self,
         record: RecordId,
@@ -274,12 +273,12 @@ impl<'a> Reads<'a> {
         }
     }
 
-    /// The applied index that the view contains.
+    /// The log index of the newest entry in the view.
     pub(crate) fn read_index(&self) -> u64 {
         self.view.applied().0
     }
 
-    /// The domain keys with one more. The change says what it read; see [`Reads::adopt`].
+    /// Creates a new domain key. Pass the guards of the returned change to [`Reads::add_guards`].
     pub(crate) fn rotate_domain_key(
         &self,
         now_ms: u64,
@@ -288,7 +287,7 @@ impl<'a> Reads<'a> {
         self.keyring.rotate_domain_key(self.view, now_ms, entropy)
     }
 
-    /// Takes over what a ceremony read for itself.
+    /// Adds guards for records read by the keyring.
     pub(crate) fn adopt(&mut self, guards: &Guards) -> Result<(), DecideError> {
         for (record, guard) in guards {
             let seen = self.guards.insert(*record, *guard);
@@ -303,7 +302,7 @@ impl<'a> Reads<'a> {
         (self.guards, self.scans, self.fewer)
     }
 
-    /// What is read too seldom to be kept decoded.
+    /// Reads a record without the cache, for rarely needed kinds.
     fn message<M: Message + Default>(
         &mut self,
         record: RecordId,
@@ -359,7 +358,6 @@ pub(crate) fn key_record_id(id: KeyId) -> RecordId {
     RecordId::new(Kind::Key, *id.bytes())
 }
 
-/// Where a key's tombstone is put.
 pub(crate) fn tombstone_record_id(id: KeyId) -> RecordId {
     RecordId::new(Kind::Tombstone, *id.bytes())
 }
@@ -368,7 +366,8 @@ fn key_id(record: RecordId, bytes: &[u8]) -> Result<KeyId, DecideError> {
     bytes.try_into().map(KeyId::new).map_err(|_| misplaced(record))
 }
 
-/// The record of what is to happen to a key at a time. Two keys whose ids begin alike never are.
+/// The id of a key's scheduled action: the time and the first half of the key id. Half an id is
+/// assumed to be unique.
 pub(crate) fn due_record_id(at_ms: u64, id: KeyId) -> RecordId {
     let [a, b, c, d, e, f, g, h, ..] = *id.bytes();
     RecordId::due(TimeMs(at_ms), [a, b, c, d, e, f, g, h])
@@ -390,7 +389,8 @@ fn alias_family(key: KeyId) -> Family {
     Family::new(key_record_id(key), Kind::Alias)
 }
 
-/// `limit` of the records of a page, which has one more if more follow.
+/// Cuts a page to `limit` records. The caller reads `limit + 1` records, to learn whether more
+/// follow.
 fn cut(mut page: Vec<RecordId>, limit: usize) -> (Vec<RecordId>, bool) {
     let truncated = page.len() > limit;
     page.truncate(limit);

@@ -1,9 +1,4 @@
-//! The records that decisions read and write, decoded: keys, aliases, principals here, key policies and
-//! grants in files of their own.
-//!
-//! Key material lives in zeroizing types as soon as it is decoded, and what prost made of it on the
-//! way is wiped. A record that opened but does not decode is damage or a newer version's work,
-//! so it is an error of ours and never a refusal.
+//! Decoded records.
 
 mod grant;
 mod key_policy;
@@ -23,13 +18,13 @@ use crate::spec::{KeySpec, KeyUsage};
 pub(crate) use grant::GrantRecord;
 pub(crate) use key_policy::KeyPolicyRecord;
 
-/// A key with its backing keys.
+/// A decoded key with all backing keys.
 #[derive(Debug)]
 pub(crate) struct KeyRecord {
     pub(crate) id: KeyId,
     pub(crate) spec: KeySpec,
     pub(crate) usage: KeyUsage,
-    /// Its material comes from outside.
+    /// Whether the key material is imported (origin `EXTERNAL`).
     pub(crate) external: bool,
     pub(crate) multi_region: bool,
     pub(crate) description: String,
@@ -37,31 +32,32 @@ pub(crate) struct KeyRecord {
     pub(crate) tags: Vec<(String, String)>,
     pub(crate) state: KeyState,
     pub(crate) created_ms: u64,
-    /// Of a key that waits for its deletion: the waiting time that was chosen.
+    /// The chosen waiting period of a key pending deletion.
     pub(crate) deletion_days: u32,
     pub(crate) rotation: Option<record::AutomaticRotation>,
     pub(crate) on_demand_rotations: u32,
-    /// Version n is at position n − 1; the last is current. Empty only until a first import.
+    /// Version n is at index n − 1, and the last version is current. Empty only before the first
+    /// import.
     pub(crate) backing_keys: Vec<BackingKey>,
-    /// Imported, to become current by the next rotation.
+    /// Imported material that becomes current at the next rotation.
     pub(crate) pending: Option<BackingKey>,
 }
 
-/// Versions of one key: a record must hold them all, and each decision reads the record. At four a year,
-/// automatic rotation comes to an end after 25 years.
+/// The maximum number of versions per key. All versions share a record, and every use of the key
+/// reads the record. Four automatic rotations a year reach the limit after 25 years.
 pub const VERSIONS_MAX: u32 = 100;
 
-/// One version of a key.
+/// A version of a key.
 #[derive(Debug)]
 pub(crate) struct BackingKey {
-    /// None once it was deleted or has expired.
+    /// `None` after imported material was deleted or has expired.
     pub(crate) material: Option<Material>,
     pub(crate) id: MaterialId,
     pub(crate) created_ms: u64,
-    /// How it became current; none of the first.
+    /// How the version became current. `None` for the first version.
     pub(crate) rotation: Option<Rotation>,
     pub(crate) rotated_ms: u64,
-    /// Of imported material, when it expires; none: never.
+    /// The expiry time of imported material. `None` if the material never expires.
     pub(crate) valid_to_ms: Option<u64>,
     pub(crate) description: String,
 }
@@ -74,7 +70,7 @@ pub(crate) enum Rotation {
 }
 
 impl Rotation {
-    /// As AWS KMS spells it.
+    /// The name in the AWS KMS API.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Automatic => "AUTOMATIC",
@@ -90,24 +86,24 @@ impl Rotation {
     }
 }
 
-/// What a key's state lets it do is decided in `keys/state.rs`.
+/// The state of a key. Only enabled keys can be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyState {
-    /// It can be used.
+    /// Ready for use.
     Enabled,
-    /// It cannot, until it is enabled.
+    /// Unusable until EnableKey.
     Disabled,
-    /// It cannot, and may be destroyed from then on.
+    /// Scheduled for destruction.
     PendingDeletion {
-        /// When, in milliseconds of cluster time.
+        /// The earliest time of destruction, in cluster time.
         deletion_ms: u64,
     },
-    /// It cannot, until its key material is imported.
+    /// Waiting for imported key material.
     PendingImport,
 }
 
 impl KeyState {
-    /// As AWS KMS spells it.
+    /// The name in the AWS KMS API.
     pub fn name(self) -> &'static str {
         match self {
             Self::Enabled => "Enabled",
@@ -117,7 +113,7 @@ impl KeyState {
         }
     }
 
-    /// 0 unless the key waits for its deletion.
+    /// The deletion time, or 0 unless the key is pending deletion.
     pub fn deletion_ms(self) -> u64 {
         match self {
             Self::PendingDeletion { deletion_ms } => deletion_ms,
@@ -145,22 +141,22 @@ impl KeyState {
     }
 }
 
-/// A key's record before it is encoded, to be changed in place; wiped when it goes.
+/// The editable protobuf form of a key. Dropping the value wipes the key material.
 #[derive(Debug)]
 pub(crate) struct StoredKey {
     key: record::Key,
-    /// When something was to happen to it, before it was changed.
+    /// The time of the key's scheduled action before any edits.
     pub(crate) was_due_ms: Option<u64>,
 }
 
 impl StoredKey {
-    /// Of a key that was not there before.
+    /// Wraps a key without a stored scheduled action.
     pub(crate) fn new(key: record::Key) -> Self {
         Self { key, was_due_ms: None }
     }
 
-    /// When something is next to happen to it by itself: its deletion, the expiry of a material, a
-    /// rotation. A key that cannot be used is not rotated.
+    /// The time of the next scheduled action: destruction, expiry of material, or rotation. Only
+    /// enabled keys rotate.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         let deletion = Some(self.deletion_ms).filter(|deletion_ms| *deletion_ms != 0);
         let versions = self.backing_keys.iter().chain(&self.pending);
@@ -177,13 +173,13 @@ impl StoredKey {
         self.deletion_ms = state.deletion_ms();
     }
 
-    /// Adds a version, which is current from now on.
+    /// Appends a new current version.
     pub(crate) fn push_version(&mut self, mut added: record::BackingKey) {
         added.version = self.versions() + 1;
         self.backing_keys.push(added);
     }
 
-    /// The same, of a key that had a version before.
+    /// Appends a new current version and records the rotation.
     pub(crate) fn rotate_to(
         &mut self,
         mut next: record::BackingKey,
@@ -196,10 +192,10 @@ impl StoredKey {
     }
 
     pub(crate) fn versions(&self) -> u32 {
-        u32::try_from(self.backing_keys.len()).expect("rotation stops far below")
+        u32::try_from(self.backing_keys.len()).expect("a key has at most VERSIONS_MAX versions")
     }
 
-    /// Whether there is a version, and none lacks its material.
+    /// Whether the key has versions and every version has material.
     pub(crate) fn is_whole(&self) -> bool {
         let mut versions = self.backing_keys.iter();
         !self.backing_keys.is_empty() && versions.all(|version| !version.material.is_empty())
@@ -270,7 +266,7 @@ impl KeyRecord {
         })
     }
 
-    /// To be changed and written again.
+    /// Creates a copy for editing and writing back.
     pub(crate) fn to_stored(&self) -> StoredKey {
         let mut stored = StoredKey::new(record::Key {
             id: self.id.bytes().to_vec(),
@@ -293,31 +289,32 @@ impl KeyRecord {
         stored
     }
 
-    /// Whether there is a version, and none lacks its material.
+    /// Whether the key has versions and every version has material.
     pub(crate) fn is_whole(&self) -> bool {
         let mut versions = self.backing_keys.iter();
         !self.backing_keys.is_empty() && versions.all(|version| version.material.is_some())
     }
 
-    /// The version that encrypts and signs, if it has its material.
+    /// The version for encrypting and signing, with the version number. `None` if the material is
+    /// missing.
     pub(crate) fn current(&self) -> Option<(u32, &BackingKey)> {
         let current = self.backing_keys.last().filter(|current| current.material.is_some());
         current.map(|current| (self.versions(), current))
     }
 
-    /// Any version that decrypts.
+    /// Looks up a version by number, for decryption.
     pub(crate) fn version(&self, version: u32) -> Option<&BackingKey> {
         let position = usize::try_from(version).ok()?.checked_sub(1)?;
         self.backing_keys.get(position)
     }
 
-    /// The key pair of a version that has its material.
+    /// The key pair of a version. `None` if the material is missing or symmetric.
     pub(crate) fn pair(&self, version: u32) -> Option<&Pair> {
         self.version(version)?.material.as_ref()?.pair()
     }
 
     pub(crate) fn versions(&self) -> u32 {
-        u32::try_from(self.backing_keys.len()).expect("rotation stops far below")
+        u32::try_from(self.backing_keys.len()).expect("a key has at most VERSIONS_MAX versions")
     }
 }
 
@@ -366,14 +363,13 @@ impl BackingKey {
     }
 }
 
-/// Pairs of key and value, as they are stored.
 pub(crate) fn stored_tags(tags: &[(String, String)]) -> Vec<record::Tag> {
     let tag =
         |(key, value): &(String, String)| record::Tag { key: key.clone(), value: value.clone() };
     tags.iter().map(tag).collect()
 }
 
-/// A version made here, as it is stored.
+/// The stored form of a version with generated material.
 pub(crate) fn made_here(material: &Material, id: KeyId, now_ms: u64) -> record::BackingKey {
     record::BackingKey {
         version: 1,
@@ -384,14 +380,13 @@ pub(crate) fn made_here(material: &Material, id: KeyId, now_ms: u64) -> record::
     }
 }
 
-/// A name for a key.
 #[derive(Debug)]
 pub(crate) struct AliasRecord {
-    /// With its prefix.
+    /// Includes the prefix `alias/`.
     pub(crate) name: String,
     pub(crate) key: KeyId,
     pub(crate) created_ms: u64,
-    /// When it was last pointed at another key; 0: never.
+    /// When the alias last moved to a different key, or 0 if never.
     pub(crate) updated_ms: u64,
 }
 
@@ -417,7 +412,7 @@ impl AliasRecord {
     }
 }
 
-/// Who a client certificate names, and what they may do.
+/// The roles for the name in a client certificate.
 #[derive(Debug)]
 pub(crate) struct PrincipalRecord {
     pub(crate) name: String,
@@ -437,7 +432,7 @@ impl PrincipalRecord {
     }
 }
 
-/// The record of a principal, as founding and CreatePrincipal write it.
+/// Encodes the record of a principal. Initialization writes this format too.
 pub fn encode_principal(name: &PrincipalName, roles: &Roles, created_ms: u64) -> Vec<u8> {
     let roles = roles.as_slice().iter().map(|role| role.to_proto() as i32).collect();
     record::Principal { name: name.as_str().to_owned(), roles, created_ms }.encode_to_vec()
@@ -447,61 +442,39 @@ pub(crate) fn key_id(bytes: &[u8]) -> Result<KeyId, RecordError> {
     bytes.try_into().map(KeyId::new).map_err(|_| RecordError::Id)
 }
 
-/// A record that opened, but is none that this version can use.
+/// The reason why a decrypted record is unusable. Unknown values come from a newer release.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
 pub enum RecordError {
-    /// Not protobuf.
-    #[error("it does not decode: {0}")]
+    #[error("invalid protobuf: {0}")]
     Decode(#[from] prost::DecodeError),
-    /// An id of other than 16 bytes.
-    #[error("it holds an id of a wrong length")]
+    #[error("an id in the record does not have 16 bytes")]
     Id,
-    /// Another kind of record under this id, or another key's.
-    #[error("it is not the record that its id names")]
+    /// The contents belong to a different kind of record or a different id.
+    #[error("the contents do not match the record id")]
     Misplaced,
-    /// A key without material, or with versions out of order or of a wrong form.
-    #[error("its backing keys are damaged")]
+    /// Material is missing or malformed, or the versions are out of order.
+    #[error("the backing keys are damaged")]
     BackingKeys,
-    /// A newer version's kind of key.
     #[error("key spec {found} is unknown to this version")]
-    Spec {
-        /// As stored.
-        found: i32,
-    },
-    /// A newer version's usage.
+    Spec { found: i32 },
     #[error("key usage {found} is unknown to this version")]
-    Usage {
-        /// As stored.
-        found: i32,
-    },
-    /// A newer version's state.
+    Usage { found: i32 },
     #[error("key state {found} is unknown to this version")]
-    State {
-        /// As stored.
-        found: i32,
-    },
-    /// A newer version's kind of policy.
-    #[error("the key policy is none: {0}")]
+    State { found: i32 },
+    #[error("invalid key policy: {0}")]
     KeyPolicy(#[from] conclave_policy::PolicyError),
-    /// A newer version's kind of grant.
     #[error("grant operation {found} is unknown to this version")]
-    GrantOperation {
-        /// As stored.
-        found: String,
-    },
-    /// A newer version's role.
+    GrantOperation { found: String },
     #[error("role {found} is unknown to this version")]
-    Role {
-        /// As stored.
-        found: i32,
-    },
+    Role { found: i32 },
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A stored format. Everything is filled in, and reads back as it was written.
+    /// Pins the stored format of a key, and checks the round trip.
     #[test]
     fn golden_key() {
         let version = |version: u32| record::BackingKey {

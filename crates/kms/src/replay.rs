@@ -1,5 +1,5 @@
-//! The answer of a retry whose first attempt has committed: nothing is decided or audited again, since
-//! the first attempt's entry stands for it.
+//! The reply to a retry after the first attempt has committed. The retry is neither decided nor
+//! audited again, since the first audit entry covers the request.
 
 use crate::answer::Answer;
 use crate::ctx::Ctx;
@@ -9,12 +9,11 @@ use crate::plan::DecideError;
 use crate::refusal::Refusal;
 use crate::response::Response;
 
-/// What the first attempt of `request` was answered, from the sealed `answer` kept beside its token.
-/// The same request id under another request is refused instead.
+/// Rebuilds the first attempt's reply from the encrypted idempotency record. Refuses a different
+/// request with a reused request id.
 ///
 /// # Errors
-/// [`DecideError::Answer`] if the answer does not open, [`DecideError::AnswerContent`] if it is none
-/// that this version understands.
+/// [`DecideError`] if the record cannot be decrypted or decoded.
 pub fn replay(
     ctx: &Ctx<'_>,
     request: &Request,

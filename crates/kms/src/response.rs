@@ -1,27 +1,27 @@
-//! What the service answers: the protocol's own messages, one variant for each operation.
+//! The responses of all operations, as protocol messages.
 //!
-//! Secrets are in these values and nowhere else. The messages cannot wipe themselves; the allocator
-//! overwrites all that is given back to it.
+//! Secrets leave the crate only in responses. The messages cannot wipe themselves, but the
+//! allocator overwrites all freed memory.
 
 use conclave_proto::v1;
 
-/// A response asked to be another operation's message: a mistake in the face, never the caller's.
+/// A response was converted to the message of a different operation. The cause is a bug in the API
+/// layer, never the caller.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the response is not one of {wanted}")]
+#[error("wrong response type, expected {wanted}")]
 pub struct WrongResponse {
-    /// The message asked for.
+    /// The name of the expected message.
     pub wanted: &'static str,
 }
 
 macro_rules! responses {
     ($($name:ident $method:ident $request:ident $message:ident;)*) => {
-        /// The answer to one request.
+        /// The response to a request.
         #[derive(Debug)]
         #[allow(missing_docs, reason = "each variant answers the operation of its name")]
         pub enum Response {
             $($name(v1::$message),)*
             RotateDomainKey(v1::RotateDomainKeyResponse),
-            /// A ceremony's step, leave to read the audit log, or what was due.
             Done,
         }
 

@@ -1,8 +1,7 @@
-//! Kinds of keys, what each is for and which algorithms it takes, by the names of AWS KMS.
+//! Key specs and key usages, with the names of AWS KMS.
 
 use conclave_proto::record;
 
-/// Enumerations that are spelled as AWS KMS spells them, in requests, responses and records alike.
 macro_rules! named {
     ($(#[$doc:meta])* $name:ident { $($variant:ident = $text:literal,)* }) => {
         $(#[$doc])*
@@ -14,20 +13,17 @@ macro_rules! named {
 
         #[allow(unreachable_pub, reason = "as above")]
         impl $name {
-            /// Every one of them.
+            /// All values.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
-            /// As AWS KMS spells it.
+            /// The name in the AWS KMS API.
             pub fn name(self) -> &'static str {
                 match self {
                     $(Self::$variant => $text,)*
                 }
             }
 
-            /// Reads it from the request's `member`.
-            ///
-            /// # Errors
-            /// [`Invalid`](crate::Invalid) for anything that is none of them.
+            /// Parses the name.
             pub fn parse(member: &'static str, text: &str) -> Result<Self, $crate::Refusal> {
                 let found = Self::ALL.iter().copied().find(|known| known.name() == text);
                 found.ok_or_else(|| {
@@ -42,7 +38,7 @@ macro_rules! named {
 pub(crate) use named;
 
 named! {
-    /// What kind of key material a key has.
+    /// The type of a key's material.
     KeySpec {
         SymmetricDefault = "SYMMETRIC_DEFAULT",
         Rsa2048 = "RSA_2048",
@@ -68,7 +64,7 @@ named! {
 }
 
 named! {
-    /// What a key is for: one thing only, for good.
+    /// The single purpose of a key, fixed at creation.
     KeyUsage {
         EncryptDecrypt = "ENCRYPT_DECRYPT",
         SignVerify = "SIGN_VERIFY",
@@ -79,7 +75,7 @@ named! {
 }
 
 named! {
-    /// Where key material comes from.
+    /// The source of key material.
     Origin {
         AwsKms = "AWS_KMS",
         External = "EXTERNAL",
@@ -89,7 +85,7 @@ named! {
 }
 
 named! {
-    /// How Encrypt and Decrypt do it.
+    /// The algorithms of Encrypt and Decrypt.
     EncryptionAlgorithm {
         SymmetricDefault = "SYMMETRIC_DEFAULT",
         RsaesOaepSha1 = "RSAES_OAEP_SHA_1",
@@ -99,7 +95,7 @@ named! {
 }
 
 named! {
-    /// How Sign and Verify do it.
+    /// The algorithms of Sign and Verify.
     SigningAlgorithm {
         RsassaPssSha256 = "RSASSA_PSS_SHA_256",
         RsassaPssSha384 = "RSASSA_PSS_SHA_384",
@@ -118,7 +114,7 @@ named! {
 }
 
 named! {
-    /// How GenerateMac and VerifyMac do it.
+    /// The algorithms of GenerateMac and VerifyMac.
     MacAlgorithm {
         HmacSha224 = "HMAC_SHA_224",
         HmacSha256 = "HMAC_SHA_256",
@@ -128,21 +124,21 @@ named! {
 }
 
 named! {
-    /// How DeriveSharedSecret does it.
+    /// The algorithms of DeriveSharedSecret.
     KeyAgreementAlgorithm {
         Ecdh = "ECDH",
     }
 }
 
 named! {
-    /// How Encapsulate and Decapsulate do it.
+    /// The algorithms of Encapsulate and Decapsulate.
     EncapsulationAlgorithm {
         MlKem = "ML_KEM",
     }
 }
 
 impl KeySpec {
-    /// What a key of this kind can be for; the first is what it is for if nothing is said.
+    /// The possible usages of the spec. The first usage is the default.
     pub fn usages(self) -> &'static [KeyUsage] {
         use KeyUsage::{
             EncapsulateDecapsulate, EncryptDecrypt, GenerateVerifyMac, KeyAgreement, SignVerify,
@@ -164,7 +160,7 @@ impl KeySpec {
         }
     }
 
-    /// What an alias never moves between.
+    /// The general type of key. UpdateAlias requires equal types.
     pub(crate) fn kind(self) -> &'static str {
         match self {
             Self::Hmac224 | Self::Hmac256 | Self::Hmac384 | Self::Hmac512 => "HMAC",
@@ -173,7 +169,7 @@ impl KeySpec {
         }
     }
 
-    /// Whether there is a public half.
+    /// Whether keys of the spec have a public key.
     pub fn is_asymmetric(self) -> bool {
         !matches!(
             self,
@@ -181,12 +177,12 @@ impl KeySpec {
         )
     }
 
-    /// Whether there are data key pairs of this kind.
+    /// Whether GenerateDataKeyPair accepts the spec.
     pub fn is_data_key_pair(self) -> bool {
         self.is_asymmetric() && !matches!(self, Self::MlDsa44 | Self::MlDsa65 | Self::MlDsa87)
     }
 
-    /// Whether AWS KMS had it when it still called these CustomerMasterKeySpec.
+    /// Whether the spec is a value of AWS's deprecated `CustomerMasterKeySpec`.
     pub fn has_old_name(self) -> bool {
         !matches!(
             self,
@@ -200,7 +196,7 @@ impl KeySpec {
         )
     }
 
-    /// With a key for encryption.
+    /// The algorithms for the usage `ENCRYPT_DECRYPT`.
     pub fn encryption_algorithms(self) -> &'static [EncryptionAlgorithm] {
         use EncryptionAlgorithm::{RsaesOaepSha1, RsaesOaepSha256, Sm2Pke, SymmetricDefault};
         match self {
@@ -211,7 +207,7 @@ impl KeySpec {
         }
     }
 
-    /// With a key for signatures.
+    /// The algorithms for the usage `SIGN_VERIFY`.
     pub fn signing_algorithms(self) -> &'static [SigningAlgorithm] {
         use SigningAlgorithm as Alg;
         match self {
@@ -233,7 +229,7 @@ impl KeySpec {
         }
     }
 
-    /// With a key for MACs.
+    /// The algorithms for the usage `GENERATE_VERIFY_MAC`.
     pub fn mac_algorithms(self) -> &'static [MacAlgorithm] {
         match self {
             Self::Hmac224 => &[MacAlgorithm::HmacSha224],

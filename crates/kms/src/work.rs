@@ -1,4 +1,4 @@
-//! One decision in the making: what it reads, what it will write, what its audit entry will say.
+//! Builds the transaction of a request: guards, writes, idempotency record and audit entry.
 
 use std::sync::Arc;
 
@@ -36,12 +36,13 @@ pub(crate) struct Work<'a> {
     pub(crate) caller: &'a Caller,
     node: &'a str,
     region: &'a str,
-    /// What the operation turned out to be about; empty as long as that is only what was asked for.
+    /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
+    /// in the request.
     resources: Vec<String>,
     writes: Vec<Write>,
-    /// Keys that are used, if it comes to that.
+    /// The uses of keys to record if the request succeeds.
     touches: Vec<Touch>,
-    /// The answer holds something sealed that will be opened again.
+    /// Whether the response holds an import token, encrypted under the domain key.
     seals_answer: bool,
 }
 
@@ -49,13 +50,13 @@ fn is_sealed_write(write: &Write) -> bool {
     write.blob().is_some() && !write.record.kind().is_public()
 }
 
-/// Why an operation did not come to a response.
+/// The reason why an operation ends without a response.
 pub(crate) enum Stop {
-    /// An outcome: the plan goes on without writes.
+    /// An expected outcome. The plan has an audit entry, but no writes.
     Refused(Refusal),
-    /// No plan.
+    /// An internal error, without a plan.
     Failed(DecideError),
-    /// No plan before this is computed.
+    /// A slow computation must run first.
     Unfinished(Computation),
 }
 
@@ -96,7 +97,7 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// The key that a request names, whatever its state.
+    /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.
     pub(crate) fn find_key(&mut self, named: &KeyRef) -> Result<Arc<KeyRecord>, Stop> {
         let unknown = |arn| Refusal::UnknownKey { arn };
         if let Some(home) = named.home.as_ref().filter(|home| *home != self.domain) {
@@ -118,7 +119,7 @@ impl<'a> Work<'a> {
         Ok(key)
     }
 
-    /// The key that a request names, if it can now be used for `action`.
+    /// Finds a key and registers the use with [`Self::use_key`].
     pub(crate) fn usable_key(
         &mut self,
         named: &KeyRef,
@@ -130,7 +131,7 @@ impl<'a> Work<'a> {
         Ok(key)
     }
 
-    /// Whether a key is there for `action`, and can be used now.
+    /// Checks the key's state and usage, and records `action` as the key's last use.
     pub(crate) fn check_use(
         &mut self,
         key: &KeyRecord,
@@ -148,13 +149,13 @@ impl<'a> Work<'a> {
         Ok(())
     }
 
-    /// The current version of a key that is usable, and its number.
+    /// The current version of a usable key, with the version number.
     pub(crate) fn current<'k>(&self, key: &'k KeyRecord) -> Result<(u32, &'k BackingKey), Stop> {
         let pending_import = || Refusal::PendingImport { arn: self.domain.key_arn(key.id) };
         key.current().ok_or_else(|| pending_import().into())
     }
 
-    /// The key pair of a version that has its material.
+    /// The key pair of a version. Refuses symmetric or missing material.
     pub(crate) fn pair<'k>(
         &self,
         key: &KeyRecord,
@@ -165,38 +166,37 @@ impl<'a> Work<'a> {
         pair.ok_or_else(|| Refusal::NotOffered { what: what() }.into())
     }
 
-    /// The last of all checks: what is only tried ends here.
+    /// Ends a dry run. Call this after all other checks.
     pub(crate) fn unless_dry_run(&self, dry_run: bool) -> Result<(), Stop> {
         if dry_run { Err(Refusal::DryRun.into()) } else { Ok(()) }
     }
 
-    /// Names a key as what the operation is about.
+    /// Adds a key to the resources of the audit entry.
     pub(crate) fn concerns_key(&mut self, id: KeyId) {
         self.concerns(self.domain.key_arn(id));
     }
 
-    /// Names what the operation is about.
+    /// Adds a resource to the audit entry, without duplicates.
     pub(crate) fn concerns(&mut self, resource: String) {
         if !self.resources.contains(&resource) {
             self.resources.push(resource);
         }
     }
 
-    /// Writes the record of a key that was not there before.
+    /// Writes a new key as a child of the domain.
     pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) {
         self.put_under(DOMAIN, key_record_id(id), &key.encode());
         self.put_due(id, key);
     }
 
-    /// Writes a key's record.
+    /// Overwrites an existing key.
     pub(crate) fn put_key(&mut self, key: &StoredKey) {
         let id = KeyId::new(key.id.as_slice().try_into().expect("16 bytes"));
         self.put(key_record_id(id), &key.encode());
         self.put_due(id, key);
     }
 
-    /// Writes when something is next to happen to a key: each that has such a time has exactly one
-    /// record of it.
+    /// Updates the key's scheduled action. A key with a due time has exactly one such record.
     fn put_due(&mut self, id: KeyId, key: &StoredKey) {
         let (was_due, is_due) = (key.was_due_ms, key.due_ms());
         if was_due == is_due {
@@ -215,13 +215,13 @@ impl<'a> Work<'a> {
         }
     }
 
-    /// Writes a sealed kind of record.
+    /// Encrypts and writes a record.
     pub(crate) fn put(&mut self, record: RecordId, plaintext: &Secret) {
         let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
         self.writes.push(Write::put(record, blob));
     }
 
-    /// The same, listed under another record.
+    /// Encrypts and writes a record as a child of `parent`.
     pub(crate) fn put_under(&mut self, parent: RecordId, record: RecordId, plaintext: &Secret) {
         let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
         self.writes.push(Write::put(record, blob).under(parent));
@@ -231,28 +231,30 @@ impl<'a> Work<'a> {
         self.writes.push(Write::delete(record));
     }
 
-    /// Seals an import token for the key `id`. It goes to the caller, and comes back.
+    /// Encrypts an import token for the key `id`. The caller returns the token in
+    /// ImportKeyMaterial.
     pub(crate) fn seal_import_token(&mut self, id: KeyId, content: &Secret) -> Vec<u8> {
         self.seals_answer = true;
         self.keyring.seal_import_token(id.bytes(), content, self.entropy)
     }
 
-    /// Takes over writes that a ceremony has made.
+    /// Adds writes prepared by the server or the keyring, without encrypting them.
     pub(crate) fn write_all(&mut self, writes: &[Write]) {
         self.writes.extend_from_slice(writes);
     }
 
-    /// What a mutation by this caller under this request id is known by.
+    /// The idempotency key, derived from the principal and the request id.
     pub(crate) fn token(&self) -> [u8; 32] {
         self.keyring.token(&self.caller.principal, self.caller.request_id.as_str())
     }
 
-    /// Seals the audit entry and, for a change, the answer that its retry will get.
+    /// Builds the plan, with the encrypted audit entry. A request with a `fingerprint` is a
+    /// mutation and also gets an idempotency record.
     ///
-    /// A refused change has token and answer too. Without them its retry could be decided over a
-    /// state that its own first attempt had made, and be told "exists already" of a success; or a
-    /// first attempt that was overtaken by its retry could still take effect. Only what strangers are refused is not
-    /// remembered: everybody with a certificate could fill the table of tokens.
+    /// Refused mutations need the idempotency key and record too. Otherwise a retry could see the
+    /// writes of a successful first attempt and report "already exists", or a delayed first attempt
+    /// could take effect after a refused retry. Only denials of unknown principals get no record,
+    /// because any certificate holder could fill the table.
     pub(crate) fn finish(
         mut self,
         request: &Request,
@@ -278,10 +280,10 @@ impl<'a> Work<'a> {
             _ => (None, Vec::new()),
         };
         if token.is_some() || self.seals_answer || self.writes.iter().any(is_sealed_write) {
-            // A stale keyring must not bring anything back under a domain key that is on its way out.
+            // A stale keyring must not encrypt new data under a domain key that is being retired.
             self.reads.adopt(&Guards::from([self.keyring.domain_keys_guard()]))?;
         }
-        // Checked before it is sealed: nobody could read one later that breaks the format's rules.
+        // Validate before encrypting: a malformed entry would be unreadable later.
         let entry = new_entry(self.entry(request, verdict, reply.as_ref().err()))?;
         let (guards, scans, fewer) = self.reads.into_guards();
         let body = TxnBody {

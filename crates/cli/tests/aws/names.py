@@ -186,12 +186,12 @@ def there_is_one_region():
         refused(what, call, NOT_FOUND, message, KeyId=unknown, **arguments)
         message = f"{single} is not a multi-region primary key."
         refused(what, call, UNSUPPORTED, message, KeyId=single, **arguments)
-        refused(what, call, UNSUPPORTED, lambda told: "not offered here" in told, KeyId=multi, **arguments)
+        refused(what, call, UNSUPPORTED, lambda told: "not supported" in told, KeyId=multi, **arguments)
 
 
 def there_are_no_custom_key_stores():
     create = node().create_custom_key_store
-    refused("Create", create, UNSUPPORTED, lambda told: "not offered here" in told, CustomKeyStoreName="a")
+    refused("Create", create, UNSUPPORTED, lambda told: "not supported" in told, CustomKeyStoreName="a")
     answer = members("Describe", node().describe_custom_key_stores(), {"CustomKeyStores", "Truncated"})
     expect("Describe", (answer["CustomKeyStores"], answer["Truncated"]), ([], False))
     message = "Custom key store 'cks-1' does not exist: there are none here"

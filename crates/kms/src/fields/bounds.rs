@@ -1,10 +1,10 @@
-//! The two checks that every bounded member goes through, refused in the words of AWS KMS.
+//! Range checks for the fields of requests, with the error messages of AWS KMS.
 
 use std::borrow::Cow;
 
 use crate::invalid::Invalid;
 
-/// `len` in whatever the member is counted in.
+/// Checks a length in the field's own unit: bytes, characters or elements.
 pub(super) fn check_len(
     member: impl Into<Cow<'static, str>>,
     len: usize,

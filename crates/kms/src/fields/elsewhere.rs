@@ -1,18 +1,18 @@
-//! Names of what there is in AWS KMS and not here: bounded, audited, and found nowhere.
+//! Parameters of unsupported AWS KMS features. The values are only bounded and audited.
 
 use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
 
-/// The name of a domain, 1 to 32 bytes, as ARNs show it.
+/// The name of a domain as the region of an ARN: 1 to 32 bytes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RegionName(String);
 
 impl RegionName {
-    /// Takes `text` over from the request's `member`.
+    /// Checks the length.
     ///
     /// # Errors
-    /// [`Invalid`] if it is missing or too long.
+    /// [`Invalid`] if the length is out of bounds.
     pub fn parse(member: &'static str, text: String) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member }.into());
@@ -26,23 +26,23 @@ impl RegionName {
     }
 }
 
-/// The id of a custom key store, up to 64 bytes, or its name, up to 256.
+/// The id (up to 64 bytes) or name (up to 256 bytes) of a custom key store.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyStoreName(String);
 
 impl KeyStoreName {
-    /// Takes an id over, if one is given.
+    /// Parses an optional id.
     ///
     /// # Errors
-    /// [`Invalid`] if it is too long.
+    /// [`Invalid`] if the id is too long.
     pub fn parse_id(text: String) -> Result<Option<Self>, Refusal> {
         Self::parse("customKeyStoreId", text, 64)
     }
 
-    /// Takes a name over, if one is given.
+    /// Parses an optional name.
     ///
     /// # Errors
-    /// [`Invalid`] if it is too long.
+    /// [`Invalid`] if the name is too long.
     pub fn parse_name(text: String) -> Result<Option<Self>, Refusal> {
         Self::parse("customKeyStoreName", text, 256)
     }
@@ -57,13 +57,10 @@ impl KeyStoreName {
     }
 }
 
-/// Longest key policy that AWS KMS reads, in characters.
+/// The longest key policy accepted by the AWS KMS API.
 const POLICY_CHARS_MAX: usize = 131_072;
 
-/// Bounds the policy of a key that there will not be.
-///
-/// # Errors
-/// [`Invalid`] if it is too long.
+/// Checks only the length of a replica's policy, since no replica is ever created.
 pub(crate) fn check_policy(text: &str) -> Result<(), Refusal> {
     Ok(check_len("policy", text.chars().count(), 0, POLICY_CHARS_MAX, "")?)
 }

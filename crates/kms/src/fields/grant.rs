@@ -1,4 +1,4 @@
-//! What grants are named by, and what they are bound to.
+//! Names, tokens and constraints of grants.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,20 +18,20 @@ use crate::refusal::Refusal;
 pub struct GrantId([u8; 16]);
 
 impl GrantId {
-    /// The id of these bytes.
+    /// Wraps the binary form.
     pub const fn new(bytes: [u8; 16]) -> Self {
         Self(bytes)
     }
 
-    /// As it stands in record ids and tokens.
+    /// The binary form, used in record ids and grant tokens.
     pub fn bytes(&self) -> &[u8; 16] {
         &self.0
     }
 
-    /// Reads the one form that is shown, in either case.
+    /// Parses 32 hex digits, in upper or lower case.
     ///
     /// # Errors
-    /// [`Refusal::InvalidGrantId`] for anything else, [`Invalid`] for nothing at all.
+    /// [`Invalid`] for an empty text, [`Refusal::InvalidGrantId`] for a malformed id.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member: "grantId" }.into());
@@ -39,10 +39,7 @@ impl GrantId {
         Self::from_hex(text).ok_or_else(|| Refusal::InvalidGrantId { given: shown(text) })
     }
 
-    /// Where a list goes on, after the grant of this id.
-    ///
-    /// # Errors
-    /// [`Refusal::InvalidMarker`] for anything else.
+    /// Parses an optional page marker: the id of the last grant of the previous page.
     pub(crate) fn parse_marker(text: &str) -> Result<Option<Self>, Refusal> {
         match text {
             "" => Ok(None),
@@ -67,10 +64,10 @@ impl fmt::Display for GrantId {
 pub struct GrantName(String);
 
 impl GrantName {
-    /// None if nothing is given.
+    /// Parses an optional name.
     ///
     /// # Errors
-    /// [`Invalid`] for a longer name or other characters.
+    /// [`Invalid`] if the name is too long or has invalid characters.
     pub fn parse(text: String) -> Result<Option<Self>, Refusal> {
         const CHARS_MAX: usize = 256;
         if text.is_empty() {
@@ -89,23 +86,23 @@ impl GrantName {
     }
 }
 
-/// What finds a grant, and does no more: whoever has it may nothing by it. Base64 of a format byte,
-/// the key's id and the grant's.
+/// A reference to a grant, which confers no rights. The text form is base64 of a format byte, the
+/// key id and the grant id.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct GrantToken {
-    /// The grant's key.
+    /// The key of the grant.
     pub key: KeyId,
-    /// The grant.
+    /// The id of the grant.
     pub grant: GrantId,
 }
 
 impl GrantToken {
     const FORMAT: u8 = 1;
 
-    /// Reads the one form that is shown.
+    /// Parses the base64 form.
     ///
     /// # Errors
-    /// [`Refusal::InvalidGrantToken`] for anything else.
+    /// [`Refusal::InvalidGrantToken`] if the text is malformed.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         let bytes = STANDARD.decode(text).map_err(|_| Refusal::InvalidGrantToken)?;
         let (format, ids) = bytes.split_first().ok_or(Refusal::InvalidGrantToken)?;
@@ -127,15 +124,17 @@ impl fmt::Display for GrantToken {
     }
 }
 
-/// Grants that came too late to be known everywhere: here each is, so they are looked at and no more.
+/// The `GrantTokens` parameter, validated and then ignored. AWS KMS needs the tokens until a new
+/// grant has propagated, but Conclave's grants are visible at once.
 #[derive(Debug, Clone, Copy)]
 pub struct GrantTokens;
 
 impl GrantTokens {
-    /// At most ten, of 1 to 8192 characters each.
+    /// Accepts up to ten tokens of 1 to 8192 characters.
     ///
     /// # Errors
-    /// [`Invalid`] out of bounds, [`Refusal::InvalidGrantToken`] for what is none.
+    /// [`Invalid`] if a length is out of bounds, [`Refusal::InvalidGrantToken`] for a malformed
+    /// token.
     pub fn parse(tokens: &[String]) -> Result<Self, Refusal> {
         check_len("grantTokens", tokens.len(), 0, 10, "")?;
         for token in tokens {
@@ -146,20 +145,20 @@ impl GrantTokens {
     }
 }
 
-/// What the encryption context has to be of whatever a grant allows. Both hold where both are given.
+/// A grant's conditions on the encryption context. If both are given, both must hold.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct GrantConstraints {
-    /// These pairs and no others; empty: anything.
+    /// The context must have exactly these pairs. Empty means no constraint.
     pub(crate) equals: EncryptionContext,
-    /// These pairs among others.
+    /// The context must include these pairs.
     pub(crate) subset: EncryptionContext,
 }
 
 impl GrantConstraints {
-    /// At most 8 pairs of each, values of at most 384 characters.
+    /// Accepts up to 8 pairs per constraint, with values of up to 384 characters.
     ///
     /// # Errors
-    /// [`Invalid`] out of bounds, [`Refusal::NotOffered`] for a source ARN.
+    /// [`Invalid`] if a length is out of bounds, [`Refusal::Unsupported`] for a source ARN.
     pub fn parse(sent: Option<v1::GrantConstraints>) -> Result<Self, Refusal> {
         let Some(sent) = sent else { return Ok(Self::default()) };
         if sent.source_arn.is_some_and(|arn| !arn.is_empty()) {

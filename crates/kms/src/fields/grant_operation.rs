@@ -1,4 +1,4 @@
-//! What a grant can be for, by the names of AWS KMS.
+//! The ids and operations of grants.
 
 use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
@@ -6,7 +6,7 @@ use crate::refusal::Refusal;
 use crate::spec::{KeySpec, KeyUsage, named};
 
 named! {
-    /// What a grant lets its grantee do with the key. In order of their names.
+    /// An operation allowed by a grant. Keep the variants in alphabetical order.
     GrantOperation {
         CreateGrant = "CreateGrant",
         Decapsulate = "Decapsulate",
@@ -31,7 +31,7 @@ named! {
 }
 
 impl GrantOperation {
-    /// Whether keys of this kind and use have it.
+    /// Whether keys with the given spec and usage support the operation.
     pub fn is_of(self, spec: KeySpec, usage: KeyUsage) -> bool {
         match self {
             Self::CreateGrant | Self::DescribeKey | Self::RetireGrant => true,
@@ -51,15 +51,15 @@ impl GrantOperation {
     }
 }
 
-/// What a grant is for: sorted by name, each once, at least one.
+/// The operations of a grant: sorted by name, distinct and not empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GrantOperations(Vec<GrantOperation>);
 
 impl GrantOperations {
-    /// Reads the names of operations.
+    /// Parses the names of operations.
     ///
     /// # Errors
-    /// [`Invalid`] for a name that is none, or if there is none at all.
+    /// [`Invalid`] for an unknown name or an empty list.
     pub fn parse(names: &[String]) -> Result<Self, Refusal> {
         const MEMBER: &str = "operations";
         check_len(MEMBER, names.len(), 1, 10 * GrantOperation::ALL.len(), "")?;
@@ -81,10 +81,7 @@ impl GrantOperations {
         self.0.iter().map(|operation| operation.name().to_owned()).collect()
     }
 
-    /// All of them are there for a key of this kind and use.
-    ///
-    /// # Errors
-    /// [`Invalid::GrantOperationOf`] for the first that is not.
+    /// Checks that a key supports all operations. The error names the first unsupported operation.
     pub(crate) fn check_key(&self, spec: KeySpec, usage: KeyUsage) -> Result<(), Invalid> {
         match self.0.iter().find(|operation| !operation.is_of(spec, usage)) {
             None => Ok(()),

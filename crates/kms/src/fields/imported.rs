@@ -1,4 +1,4 @@
-//! What callers write on imported key material, and the ids that they know it by.
+//! Descriptions and ids of imported key material.
 
 use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
@@ -15,10 +15,10 @@ const ID_PATTERN: &str = "^[a-f0-9]+$";
 pub struct MaterialDescription(String);
 
 impl MaterialDescription {
-    /// None if it is empty.
+    /// Parses an optional description.
     ///
     /// # Errors
-    /// [`Invalid`] for other characters, or too many.
+    /// [`Invalid`] if the text is too long or has invalid characters.
     pub fn parse_optional(text: String) -> Result<Option<Self>, Refusal> {
         const MEMBER: &str = "keyMaterialDescription";
         let plain = |b: u8| b.is_ascii_alphanumeric() || b":/_.- \t\n\x0b\x0c\r".contains(&b);
@@ -39,15 +39,15 @@ impl MaterialDescription {
     }
 }
 
-/// The id of a key material, as it is shown: 64 lower-case hex digits.
+/// The id of a key material in a request: 64 lower-case hex digits.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MaterialIdText(String);
 
 impl MaterialIdText {
-    /// None if it is empty.
+    /// Parses an optional id.
     ///
     /// # Errors
-    /// [`Invalid`] for anything else.
+    /// [`Invalid`] if the id is malformed.
     pub fn parse_optional(text: &str) -> Result<Option<Self>, Refusal> {
         const MEMBER: &str = "keyMaterialId";
         if text.is_empty() {

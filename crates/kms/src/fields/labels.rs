@@ -1,4 +1,4 @@
-//! What people write on a key, for themselves: a description and tags.
+//! The description and tags of a key.
 
 use std::collections::BTreeMap;
 
@@ -8,24 +8,24 @@ use crate::fields::bounds::check_len;
 use crate::invalid::{Invalid, InvalidTags};
 use crate::refusal::Refusal;
 
-/// Longest description, in bytes.
+/// The maximum length of a description.
 pub const DESCRIPTION_BYTES_MAX: usize = 8192;
-/// Tags of one key.
+/// The maximum number of tags per key.
 pub const TAGS_MAX: u32 = 50;
-/// All tags of one key together, in bytes: with description and versions they fit into a record.
+/// The maximum total size of a key's tags. Tags, description and versions must fit into a record.
 pub const TAGS_BYTES_MAX: usize = 32 << 10;
 const TAG_KEY_CHARS_MAX: usize = 128;
 const TAG_VALUE_CHARS_MAX: usize = 256;
 
-/// At most 8192 bytes.
+/// The description of a key: at most 8192 bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Description(String);
 
 impl Description {
-    /// Takes `text` over.
+    /// Checks the length.
     ///
     /// # Errors
-    /// [`Invalid`] if it is too long.
+    /// [`Invalid`] if the length is out of bounds.
     pub fn parse(text: String) -> Result<Self, Refusal> {
         check_len("description", text.len(), 0, DESCRIPTION_BYTES_MAX, "")?;
         Ok(Self(text))
@@ -36,12 +36,12 @@ impl Description {
     }
 }
 
-/// A key's tags, sorted by key, each key once.
+/// Tags with distinct tag keys, sorted by tag key.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Tags(Vec<(String, String)>);
 
 impl Tags {
-    /// Sorts `tags`, pairs of key and value.
+    /// Validates and sorts pairs of tag key and value.
     ///
     /// # Errors
     /// [`InvalidTags`] or [`Invalid`].
@@ -71,16 +71,14 @@ impl Tags {
         Self::parse(tags.into_iter().map(|tag| (tag.tag_key, tag.tag_value)))
     }
 
-    /// Those that a key has, with these in the place of those of the same key.
-    ///
-    /// # Errors
-    /// [`InvalidTags`] or [`Invalid`] if they are too many, or too long together.
+    /// Merges the new tags into `present`, replacing the values of equal tag keys. Refuses a result
+    /// beyond the limits.
     pub(crate) fn added_to(&self, present: &[(String, String)]) -> Result<Self, Refusal> {
         let all: BTreeMap<_, _> = present.iter().chain(&self.0).cloned().collect();
         Self::parse(all)
     }
 
-    /// Those that a key has, without those of these keys.
+    /// The tags in `present`, except the tags named in `keys`.
     pub(crate) fn without(present: &[(String, String)], keys: &TagKeys) -> Self {
         let stays = |(key, _): &&(String, String)| !keys.0.contains(key);
         Self(present.iter().filter(stays).cloned().collect())
@@ -91,12 +89,12 @@ impl Tags {
     }
 }
 
-/// Keys of tags, sorted, each once.
+/// Distinct tag keys, sorted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TagKeys(Vec<String>);
 
 impl TagKeys {
-    /// Sorts `keys`. That one stands twice does no harm.
+    /// Validates and sorts tag keys. Duplicates are ignored.
     ///
     /// # Errors
     /// [`InvalidTags`] or [`Invalid`].
@@ -117,20 +115,20 @@ impl TagKeys {
     }
 }
 
-/// Where a page of tags ended.
+/// The last tag key of a page.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TagKey(String);
 
 impl TagKey {
-    /// A marker of [`TagKey::to_marker`]; `None` of any other.
+    /// The inverse of [`TagKey::to_marker`]. Returns `None` for an invalid marker.
     pub(crate) fn of_marker(marker: &str) -> Option<Self> {
-        // No longer than that of the longest key.
+        // A character has up to four bytes, and a byte has two hex digits.
         let bytes = (marker.len() <= 2 * 4 * TAG_KEY_CHARS_MAX).then(|| hex::decode(marker).ok());
         let key = String::from_utf8(bytes.flatten()?).ok()?;
         (1..=TAG_KEY_CHARS_MAX).contains(&key.chars().count()).then_some(Self(key))
     }
 
-    /// In the characters that a marker may have.
+    /// Encodes a tag key in hex, because markers allow only some characters.
     pub(crate) fn to_marker(key: &str) -> String {
         hex::encode(key)
     }
@@ -145,7 +143,7 @@ fn check_tag_key(member: String, key: &str) -> Result<(), Invalid> {
     check_len(member, key.len(), 1, usize::MAX, "")
 }
 
-/// `max` characters; more are repeated to the caller as AWS KMS does, up to a length.
+/// Accepts up to `max` characters. As in AWS KMS the error echoes the text, here truncated.
 fn check_text(member: String, text: &str, max: usize) -> Result<(), Invalid> {
     const SHOWN_MAX: usize = 512;
     if text.chars().count() <= max {

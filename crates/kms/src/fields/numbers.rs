@@ -1,22 +1,22 @@
-//! Numbers with bounds, some with a default.
+//! Numeric parameters with bounds and defaults.
 
 use crate::fields::bounds::check_number;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
 use crate::spec::named;
 
-/// What GenerateDataKey and GenerateRandom give at most, in bytes.
+/// The maximum output of GenerateDataKey and GenerateRandom.
 pub const RANDOM_BYTES_MAX: u32 = 1024;
 
-/// How long a key waits for its deletion: 7 to 30 days.
+/// The waiting period before a key's destruction: 7 to 30 days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Days(u32);
 
 impl Days {
-    /// 30 if nothing is given.
+    /// Parses the period. The default is 30 days.
     ///
     /// # Errors
-    /// [`Invalid`] out of bounds.
+    /// [`Invalid`] if the number is out of bounds.
     pub fn parse(days: Option<i32>) -> Result<Self, Refusal> {
         Ok(Self(check_number("pendingWindowInDays", days.unwrap_or(30), 7, 30)?))
     }
@@ -30,15 +30,15 @@ impl Days {
     }
 }
 
-/// How often a key is rotated by itself: every 90 to 2560 days.
+/// The period of automatic rotation: 90 to 2560 days.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RotationPeriod(u32);
 
 impl RotationPeriod {
-    /// 365 days if nothing is given.
+    /// Parses the period. The default is 365 days.
     ///
     /// # Errors
-    /// [`Invalid`] out of bounds.
+    /// [`Invalid`] if the number is out of bounds.
     pub fn parse(days: Option<i32>) -> Result<Self, Refusal> {
         Ok(Self(check_number("rotationPeriodInDays", days.unwrap_or(365), 90, 2560)?))
     }
@@ -52,13 +52,13 @@ impl RotationPeriod {
     }
 }
 
-/// Days of 24 hours, which is what cluster time knows.
+/// Adds days of exactly 24 hours, since cluster time has no calendar.
 pub(crate) fn after_days(now_ms: u64, days: u32) -> u64 {
     now_ms.saturating_add(u64::from(days) * 86_400_000)
 }
 
 named! {
-    /// Data keys that have a name.
+    /// The named lengths of data keys.
     DataKeySpec {
         Aes256 = "AES_256",
         Aes128 = "AES_128",
@@ -70,10 +70,10 @@ named! {
 pub struct DataKeyBytes(u32);
 
 impl DataKeyBytes {
-    /// By number or by name, exactly one of them.
+    /// Parses either a number of bytes or a key spec.
     ///
     /// # Errors
-    /// [`Invalid`] out of bounds, for an unknown name, for neither or both.
+    /// [`Invalid`] unless exactly one value is given and valid.
     pub fn parse(bytes: Option<i32>, spec: &str) -> Result<Self, Refusal> {
         match (bytes, spec) {
             (Some(bytes), "") => {
@@ -92,15 +92,15 @@ impl DataKeyBytes {
     }
 }
 
-/// How much randomness: 1 to 1024 bytes.
+/// The output length of GenerateRandom: 1 to 1024 bytes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RandomBytes(u32);
 
 impl RandomBytes {
-    /// There is no default.
+    /// Parses the required length.
     ///
     /// # Errors
-    /// [`Invalid`] out of bounds, or if it is missing.
+    /// [`Invalid`] if the number is missing or out of bounds.
     pub fn parse(bytes: Option<i32>) -> Result<Self, Refusal> {
         let bytes = bytes.ok_or(Invalid::NoNumberOfBytes)?;
         Ok(Self(check_number("numberOfBytes", bytes, 1, RANDOM_BYTES_MAX)?))
@@ -111,15 +111,15 @@ impl RandomBytes {
     }
 }
 
-/// How much one page of a list holds.
+/// The maximum number of items on a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PageLimit(u32);
 
 impl PageLimit {
-    /// `default` if nothing is given.
+    /// Parses an optional limit.
     ///
     /// # Errors
-    /// [`Invalid`] out of 1 to `max`.
+    /// [`Invalid`] unless the limit is between 1 and `max`.
     pub fn parse(limit: Option<i32>, default: u32, max: u32) -> Result<Self, Refusal> {
         match limit {
             None => Ok(Self(default)),

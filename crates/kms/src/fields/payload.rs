@@ -1,4 +1,4 @@
-//! What is encrypted and decrypted, and the context it is bound to.
+//! Inputs of cryptographic operations: plaintexts, ciphertexts, messages and encryption contexts.
 
 use std::fmt;
 
@@ -8,27 +8,27 @@ use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
 
-/// Longest plaintext, in bytes.
+/// The maximum length of a plaintext.
 pub const PLAINTEXT_BYTES_MAX: usize = 4096;
-/// Longest ciphertext, in bytes.
+/// The maximum length of a ciphertext.
 pub const CIPHERTEXT_BYTES_MAX: usize = 6144;
-/// All names and values of one encryption context together, in bytes.
+/// The maximum total size of the names and values in an encryption context.
 pub const CONTEXT_BYTES_MAX: usize = 8192;
-/// Pairs of one encryption context: an audit entry holds 256 parameters, and the destination's
-/// context of a ReEncrypt is among them.
+/// The maximum number of pairs in an encryption context. An audit entry holds 256 parameters,
+/// including the destination context of ReEncrypt.
 pub const CONTEXT_PAIRS_MAX: usize = 250;
-/// One name of an encryption context, in bytes, since audit entries bound names too.
+/// The maximum length of a name in an encryption context. Audit entries limit names too.
 pub const CONTEXT_NAME_BYTES_MAX: usize = 1024;
 
-/// What to encrypt: at most 4096 bytes. None at all is a plaintext too, though AWS KMS wants one byte.
+/// A plaintext of at most 4096 bytes. Unlike AWS KMS, Conclave accepts an empty plaintext.
 #[derive(Debug)]
 pub struct Plaintext(Secret);
 
 impl Plaintext {
-    /// Takes `bytes` over.
+    /// Checks the length.
     ///
     /// # Errors
-    /// [`Invalid`] for a length out of bounds; the bytes are wiped then too.
+    /// [`Invalid`] if the length is out of bounds. The bytes are wiped in this case too.
     pub fn parse(bytes: Vec<u8>) -> Result<Self, Refusal> {
         let secret = Secret::from_vec(bytes);
         let hint = "; encrypt larger data under a data key (GenerateDataKey, envelope encryption)";
@@ -41,14 +41,14 @@ impl Plaintext {
     }
 }
 
-/// What to sign or to authenticate: 1 to 4096 bytes.
+/// The message for a signature or MAC: 1 to 4096 bytes.
 pub struct SignedMessage(Vec<u8>);
 
 impl SignedMessage {
-    /// Takes `bytes` over.
+    /// Checks the length.
     ///
     /// # Errors
-    /// [`Invalid`] for a length out of bounds.
+    /// [`Invalid`] if the length is out of bounds.
     pub fn parse(bytes: Vec<u8>) -> Result<Self, Refusal> {
         check_len("message", bytes.len(), 1, PLAINTEXT_BYTES_MAX, "")?;
         Ok(Self(bytes))
@@ -65,15 +65,15 @@ impl fmt::Debug for SignedMessage {
     }
 }
 
-/// A signature or a MAC: 1 to 6144 bytes.
+/// A binary parameter of 1 to 6144 bytes, for example a signature, MAC or import token.
 #[derive(Debug)]
 pub struct Tagged(Vec<u8>);
 
 impl Tagged {
-    /// Takes `bytes` of the request's `member` over.
+    /// Checks the length.
     ///
     /// # Errors
-    /// [`Invalid`] for a length out of bounds.
+    /// [`Invalid`] if the length is out of bounds.
     pub fn parse(member: &'static str, bytes: Vec<u8>) -> Result<Self, Refusal> {
         check_len(member, bytes.len(), 1, CIPHERTEXT_BYTES_MAX, "")?;
         Ok(Self(bytes))
@@ -84,16 +84,16 @@ impl Tagged {
     }
 }
 
-/// What to decrypt: 1 to 6144 bytes. Whether they are one of our ciphertexts is found out later,
-/// since saying no to that is audited.
+/// A ciphertext of 1 to 6144 bytes. The decision checks the format later, so the refusal of a
+/// malformed ciphertext is audited.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CiphertextBlob(Vec<u8>);
 
 impl CiphertextBlob {
-    /// Takes `bytes` over.
+    /// Checks the length.
     ///
     /// # Errors
-    /// [`Invalid`] for a length out of bounds.
+    /// [`Invalid`] if the length is out of bounds.
     pub fn parse(bytes: Vec<u8>) -> Result<Self, Refusal> {
         check_len("ciphertextBlob", bytes.len(), 1, CIPHERTEXT_BYTES_MAX, "")?;
         Ok(Self(bytes))
@@ -110,12 +110,12 @@ impl fmt::Debug for CiphertextBlob {
     }
 }
 
-/// An encryption context: pairs sorted by name, each name once, names not empty, at most 8192 bytes.
+/// An encryption context of at most 8192 bytes. Names are distinct, sorted and not empty.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct EncryptionContext(Vec<(String, String)>);
 
 impl EncryptionContext {
-    /// Sorts `pairs`.
+    /// Validates and sorts the pairs.
     ///
     /// # Errors
     /// [`Invalid`] for a repeated or empty name, or too many bytes.

@@ -1,4 +1,4 @@
-//! Key policies as requests bring them.
+//! Key policies in requests.
 
 use conclave_crypto::sha256;
 use conclave_policy::Policy;
@@ -7,7 +7,7 @@ use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
 use crate::refusal::Refusal;
 
-/// A policy document: its text, which is kept, and what it says.
+/// A parsed key policy, with the original text for storage.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PolicyDocument {
     text: String,
@@ -15,10 +15,10 @@ pub struct PolicyDocument {
 }
 
 impl PolicyDocument {
-    /// Takes `text` over.
+    /// Parses the JSON text.
     ///
     /// # Errors
-    /// [`Refusal::Policy`] for what is none, [`Invalid`] for nothing at all.
+    /// [`Invalid`] for an empty text, [`Refusal::Policy`] for an invalid policy.
     pub fn parse(text: String) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member: "policy" }.into());
@@ -35,24 +35,24 @@ impl PolicyDocument {
         &self.policy
     }
 
-    /// SHA-256 of the text in hex: an audit entry has no room for the whole.
+    /// The SHA-256 hash of the text, in hex. The whole text would not fit into an audit entry.
     pub(crate) fn digest(&self) -> String {
         hex::encode(sha256(&[self.text.as_bytes()]))
     }
 }
 
-/// The name of a key's one policy: `default`.
+/// The name of a key's only policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PolicyName;
 
 impl PolicyName {
-    /// As it is shown.
+    /// The only valid name.
     pub const TEXT: &str = "default";
 
-    /// What is meant where none is given.
+    /// Accepts `default` or an empty text.
     ///
     /// # Errors
-    /// [`Refusal::UnknownPolicy`] for any other.
+    /// [`Refusal::UnknownPolicy`] for any other name.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         const CHARS_MAX: usize = 128;
         check_len("policyName", text.len(), 0, CHARS_MAX, "")?;

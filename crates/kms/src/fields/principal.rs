@@ -1,4 +1,4 @@
-//! Who asks, in which roles, and by which id the request is known.
+//! References to principals, and request ids.
 
 use conclave_policy::{UserArn, is_principal_name};
 use conclave_proto::record;
@@ -10,15 +10,15 @@ use crate::refusal::Refusal;
 
 const REQUEST_ID_BYTES_MAX: usize = 128;
 
-/// The name of a principal, by the rule of the certificates that carry it.
+/// The name of a principal. The rules for names in client certificates apply.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrincipalName(String);
 
 impl PrincipalName {
-    /// 1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit.
+    /// Accepts 1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit.
     ///
     /// # Errors
-    /// [`Invalid::PrincipalName`] for anything else.
+    /// [`Invalid::PrincipalName`] for an invalid name.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if !is_principal_name(text) {
             return Err(Invalid::PrincipalName { given: shown(text) }.into());
@@ -31,19 +31,19 @@ impl PrincipalName {
     }
 }
 
-/// How a request names a principal: by its name, or by its ARN, `arn:aws:iam::ACCOUNT:user/NAME`.
+/// A principal as named in a request: a bare name or `arn:aws:iam::ACCOUNT:user/NAME`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PrincipalRef {
-    /// The ARN's; none when only the name was given.
+    /// `None` for a bare name.
     account: Option<String>,
     name: String,
 }
 
 impl PrincipalRef {
-    /// Reads either form from the request's `member`.
+    /// Parses a name or an ARN.
     ///
     /// # Errors
-    /// [`Refusal::InvalidPrincipal`] for anything else.
+    /// [`Refusal::InvalidPrincipal`] if the text is malformed.
     pub fn parse(member: &'static str, text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
             return Err(Invalid::Missing { member }.into());
@@ -57,7 +57,7 @@ impl PrincipalRef {
         Ok(Self { account, name: arn.name().to_owned() })
     }
 
-    /// The same, where it may be left out.
+    /// Like [`Self::parse`], but returns `None` for an empty text.
     pub(crate) fn parse_optional(
         member: &'static str,
         text: &str,
@@ -65,10 +65,7 @@ impl PrincipalRef {
         if text.is_empty() { Ok(None) } else { Self::parse(member, text).map(Some) }
     }
 
-    /// The one form that is kept and shown: its ARN.
-    ///
-    /// # Errors
-    /// [`Refusal::InvalidPrincipal`] for a principal of another account.
+    /// The canonical form for records and responses. Refuses a principal of a different account.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> Result<String, Refusal> {
         match &self.account {
             Some(account) if *account != domain.account => {
@@ -78,7 +75,7 @@ impl PrincipalRef {
         }
     }
 
-    /// As it was given.
+    /// The form used in the request.
     pub(crate) fn told(&self) -> String {
         match &self.account {
             Some(account) => format!("arn:aws:iam::{account}:user/{}", self.name),
@@ -87,13 +84,15 @@ impl PrincipalRef {
     }
 }
 
-/// What one request, and its retries, are known by: 1 to 128 visible ASCII characters.
+/// The id shared by all attempts of a request: 1 to 128 visible ASCII characters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RequestId(String);
 
 impl RequestId {
+    /// Validates an id.
+    ///
     /// # Errors
-    /// [`Invalid::RequestId`] for anything else.
+    /// [`Invalid::RequestId`] for a wrong length or invalid characters.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         let fits = (1..=REQUEST_ID_BYTES_MAX).contains(&text.len());
         if fits && text.bytes().all(|byte| byte.is_ascii_graphic()) {
@@ -103,27 +102,27 @@ impl RequestId {
         }
     }
 
-    /// A new one.
+    /// Generates a random UUID.
     pub fn random() -> Self {
         Self(uuid::Uuid::new_v4().to_string())
     }
 
-    /// The id itself.
+    /// The id as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
 }
 
-/// What a principal may do.
+/// A set of permissions. `Action::roles` has the full table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
-    /// Nodes and principals.
+    /// Manages nodes and principals.
     Operator,
-    /// The life of keys, not their use.
+    /// Manages keys, but cannot use keys.
     KeyAdministrator,
-    /// The use of keys.
+    /// Performs cryptographic operations.
     KeyUser,
-    /// Reading what was done.
+    /// Reads the audit log and metadata.
     Auditor,
 }
 
@@ -132,7 +131,7 @@ impl Role {
     pub const ALL: [Self; 4] =
         [Self::Operator, Self::KeyAdministrator, Self::KeyUser, Self::Auditor];
 
-    /// As requests and listings spell it.
+    /// The name in requests and listings.
     pub fn name(self) -> &'static str {
         match self {
             Self::Operator => "operator",
@@ -156,15 +155,15 @@ impl Role {
     }
 }
 
-/// A principal's roles: sorted, each once, at least one.
+/// The roles of a principal: sorted, distinct and not empty.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Roles(Vec<Role>);
 
 impl Roles {
-    /// Reads the names of roles.
+    /// Parses the names of roles.
     ///
     /// # Errors
-    /// [`Invalid`] for a name that is none, or if there is none at all.
+    /// [`Invalid`] for an unknown name or an empty list.
     pub fn parse(names: &[String]) -> Result<Self, Refusal> {
         check_len("roles", names.len(), 1, Role::ALL.len(), "")?;
         let known = |name: &String| {

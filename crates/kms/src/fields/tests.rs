@@ -1,4 +1,4 @@
-//! Bounds, defaults and spellings, as a caller is told of them.
+//! Bounds, defaults and error messages of parameters.
 
 use super::*;
 use crate::refusal::Refusal;
@@ -14,7 +14,7 @@ fn pairs(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(name, value)| ((*name).into(), (*value).into())).collect()
 }
 
-/// Promised in the README: the limit is AWS's, and the refusal says what to do.
+/// The README promises AWS's limit, and a refusal with advice.
 #[test]
 fn a_plaintext_has_at_most_4096_bytes() {
     assert_eq!(told(Plaintext::parse(vec![0; 4096])), "ok");
@@ -80,14 +80,15 @@ fn roles_are_known_names() {
     };
     assert_eq!(parse(&["key-user", "operator", "key-user"]).unwrap().as_slice().len(), 2);
     assert!(parse(&[]).is_err());
-    assert!(told(parse(&["root"])).contains("'root' is no role"));
+    assert!(told(parse(&["root"])).contains("'root' is not a valid role"));
     for role in Role::ALL {
         assert_eq!(Role::from_proto(role.to_proto() as i32), Some(role));
     }
     assert_eq!(Role::from_proto(0), None);
 }
 
-/// A kept format: callers hold tokens. Computed by another implementation.
+/// Callers hold grant tokens, so the format is fixed. An independent implementation computed the
+/// text.
 #[test]
 fn golden_grant_token() {
     let token =
@@ -103,7 +104,7 @@ fn golden_grant_token() {
     }
 }
 
-/// A name and its ARN are one principal, another account's is none.
+/// A name and the matching ARN are equivalent. ARNs of foreign accounts are refused.
 #[test]
 fn principals_have_one_form() {
     let domain = crate::key_ref::DomainInfo { name: "eu".into(), account: "000000000001".into() };
@@ -119,6 +120,7 @@ fn principals_have_one_form() {
         assert!(told(PrincipalRef::parse("p", bad)).starts_with("InvalidArnException: "), "{bad}");
     }
     assert!(told(PrincipalRef::parse("p", "")).starts_with("ValidationException: "));
-    // Twelve digits are a name too: what a certificate could carry comes first.
+    // Twelve digits are a valid name in a certificate, so the text counts as a name and not as an
+    // account.
     assert!(PrincipalRef::parse("p", "000000000001").is_ok());
 }

@@ -1,5 +1,3 @@
-//! CreateGrant.
-
 use conclave_crypto::sha256;
 use conclave_proto::v1;
 use conclave_store::Kind;
@@ -73,8 +71,9 @@ impl Operation for CreateGrant {
 }
 
 impl Change for CreateGrant {
-    /// The id of a grant with a name derives from all that is asked for, so the same request comes to
-    /// the same grant; else from the request's token, so however late a retry comes, it makes no other.
+    /// The id of a named grant derives from all parameters, so equal requests yield a single grant.
+    /// The id of an unnamed grant derives from the idempotency key, so even a very late retry
+    /// creates no duplicate.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let key = work.find_key(&self.key)?;
         let arn = work.domain.key_arn(key.id);
@@ -118,7 +117,7 @@ impl Change for CreateGrant {
 }
 
 impl CreateGrant {
-    /// As it is to be kept, its id aside.
+    /// Builds the record with a placeholder id.
     fn grant(&self, work: &Work<'_>, key: KeyId) -> Result<GrantRecord, Refusal> {
         let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(work.domain));
         Ok(GrantRecord {

@@ -1,5 +1,3 @@
-//! A page of grants, and how each is shown.
-
 use std::sync::Arc;
 
 use conclave_proto::v1;
@@ -10,12 +8,12 @@ use crate::key_ref::DomainInfo;
 use crate::records::GrantRecord;
 use crate::work::{Stop, Work};
 
-/// Grants that are looked at for one page: where few are wanted it ends before it is full, and says
-/// that more follow. Each is decrypted, and all other requests wait meanwhile.
+/// The maximum number of grants examined for a page. Every grant must be decrypted while other
+/// requests wait, so a selective filter yields a short page with a marker.
 pub(super) const LOOKED_AT_MAX: usize = 200;
 
-/// At most `limit` of `records` that are wanted. `records` has at most one more than
-/// [`LOOKED_AT_MAX`].
+/// Builds a page of up to `limit` matching grants. `records` holds at most [`SCANNED_GRANTS_MAX`] +
+/// 1 ids.
 pub(super) fn page(
     work: &Work<'_>,
     records: &[RecordId],

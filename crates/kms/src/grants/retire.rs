@@ -1,5 +1,3 @@
-//! RetireGrant: a grant ends by those that it is for.
-
 use std::sync::Arc;
 
 use conclave_proto::v1;
@@ -78,7 +76,7 @@ impl Change for RetireGrant {
     }
 }
 
-/// A grant of this key, whatever the key's state.
+/// Finds a grant of a key. The key may be in any state.
 pub(super) fn find_grant(
     work: &mut Work<'_>,
     key: &KeyRef,

@@ -1,8 +1,3 @@
-//! DeleteImportedKeyMaterial, and what becomes of material that has expired: the same.
-//!
-//! A version whose material is gone stays, with its id, and waits for the same material. Material that
-//! was not current yet leaves nothing behind.
-
 use conclave_proto::{record, v1};
 use zeroize::Zeroize;
 
@@ -22,7 +17,7 @@ use crate::work::{Stop, Work};
 #[derive(Debug)]
 pub(crate) struct DeleteImportedKeyMaterial {
     key: KeyRef,
-    /// None: the current one.
+    /// `None` selects the current material.
     material_id: Option<MaterialIdText>,
 }
 
@@ -64,7 +59,8 @@ impl Change for DeleteImportedKeyMaterial {
             }
         };
         let mut stored = key.to_stored();
-        // What is gone already is left as it is: every use under way would conflict.
+        // Skip the write if the material is already gone. A write would conflict with every
+        // concurrent use of the key.
         if take_away(&mut stored, |known| id.is_some_and(|id| known.id == id)) {
             work.put_key(&stored);
         }
@@ -83,14 +79,14 @@ impl Change for DeleteImportedKeyMaterial {
     }
 }
 
-/// Takes away all material that has expired at `now_ms`, and says whether there was any. That it has
-/// is for the caller to make sure of: one clock is not enough.
+/// Wipes all material expired at `now_ms`, and returns whether the key changed. A majority of
+/// clocks must have passed `now_ms`: a single clock is not enough.
 pub(crate) fn without_expired(stored: &mut StoredKey, now_ms: u64) -> bool {
     take_away(stored, |known| known.valid_to_ms.is_some_and(|valid_to_ms| valid_to_ms <= now_ms))
 }
 
-/// Takes away the material that is meant, and says whether there was any. The key waits for what its
-/// versions lack, unless it is to be destroyed anyway.
+/// Wipes the selected material, and returns whether the key changed. A key with missing material
+/// becomes `PendingImport`, unless the key is pending deletion.
 fn take_away(stored: &mut StoredKey, is_meant: impl Fn(&record::BackingKey) -> bool) -> bool {
     let mut is_changed = false;
     for version in &mut stored.backing_keys {
@@ -126,7 +122,8 @@ mod tests {
         }
     }
 
-    /// What expires later, or never, stays; of what waited nothing does; a date is met at its millisecond.
+    /// Material expires at the exact millisecond, and unexpired material stays. Expired pending
+    /// material leaves no trace.
     #[test]
     fn what_has_expired_is_taken_away() {
         let key = |state: KeyState| {

@@ -1,5 +1,3 @@
-//! ImportKeyMaterial: the first material of a key, one that was there before, or the next one.
-
 use std::sync::Arc;
 
 use conclave_crypto::sha256;
@@ -24,7 +22,7 @@ use crate::response::Response;
 use crate::spec::{KeySpec, named};
 use crate::work::{Stop, Work};
 
-/// How far ahead material may expire: 365 days.
+/// The maximum time until imported material expires: 365 days.
 const VALID_MS_MAX: u64 = 365 * 86_400_000;
 
 named! {
@@ -36,7 +34,7 @@ named! {
 }
 
 named! {
-    /// Whether the material was the key's before.
+    /// Whether the material is new to the key or imported again.
     ImportType {
         New = "NEW_KEY_MATERIAL",
         Existing = "EXISTING_KEY_MATERIAL",
@@ -48,7 +46,7 @@ pub(crate) struct ImportKeyMaterial {
     key: KeyRef,
     token: Tagged,
     wrapped: Tagged,
-    /// None: never.
+    /// `None` if the material never expires.
     valid_to_ms: Option<u64>,
     import_type: Option<ImportType>,
     description: Option<MaterialDescription>,
@@ -129,7 +127,8 @@ impl Change for ImportKeyMaterial {
         }
         let mut stored = key.to_stored();
         self.place(&key, &mut stored, material, id, work.now_ms, &arn)?;
-        // What was disabled stays so; what waited for this need wait no longer.
+        // A key pending import becomes enabled once all material is present. A disabled key stays
+        // disabled.
         let state = match key.state {
             KeyState::PendingImport if stored.is_whole() => KeyState::Enabled,
             state => state,
@@ -150,14 +149,14 @@ impl Change for ImportKeyMaterial {
     }
 }
 
-/// Only materials of keys for symmetric encryption have an id that is shown.
+/// The material id for a response. Empty except for symmetric encryption keys.
 pub(super) fn shown_id(spec: KeySpec, id: MaterialId) -> Vec<u8> {
     if spec == KeySpec::SymmetricDefault { id.to_vec() } else { Vec::new() }
 }
 
 impl ImportKeyMaterial {
-    /// Opens what was wrapped for the token, and checks that it is material of such a key, which takes
-    /// private operations of RSA.
+    /// Unwraps and validates the material. RSA private-key operations are slow, so the work runs as
+    /// a [`Computation`].
     fn unwrap(
         &self,
         token: ImportToken,
@@ -171,7 +170,8 @@ impl ImportKeyMaterial {
         })
     }
 
-    /// Keys of other kinds have one material, for good.
+    /// Refuses the parameters for multiple materials. Only symmetric encryption keys can have
+    /// several materials.
     fn check_members(&self, spec: KeySpec) -> Result<(), Refusal> {
         if spec == KeySpec::SymmetricDefault {
             return Ok(());
@@ -197,7 +197,8 @@ impl ImportKeyMaterial {
         }
     }
 
-    /// Puts the material where it belongs.
+    /// Stores the material in an existing version, as the first version, or as the pending
+    /// material.
     fn place(
         &self,
         key: &KeyRecord,

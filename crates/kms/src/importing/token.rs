@@ -1,11 +1,11 @@
-//! The import token: all that is known between GetParametersForImport and ImportKeyMaterial, held by
-//! the caller and by nobody else. It opens only here, and only for the key that it was made for.
+//! The import token, which carries all state from GetParametersForImport to ImportKeyMaterial. Only
+//! the caller stores the token, and only the issuing domain can decrypt it.
 //!
 //! ```text
-//! magic C0 4E 49 ‖ format 01 ‖ domain key epoch, u32 ‖ sealed message
-//! in it: algorithm, 1 ‖ wrapping key spec, 1 ‖ ends, ms u64 ‖ private key, PKCS #8
+//! magic C0 4E 49 ‖ format 01 ‖ domain key epoch, u32 ‖ encrypted content
+//! content: algorithm, 1 ‖ wrapping key spec, 1 ‖ expiry, ms u64 ‖ private key, PKCS #8
 //! ```
-//! Integers are big-endian. The key is bound by the sealing (`conclave_seal`, `import_token.rs`).
+//! Integers are big-endian. The keyring's encryption binds the token to a single key.
 
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::DecryptingKey;
@@ -19,26 +19,26 @@ use crate::work::Work;
 
 const MAGIC_AND_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x49, 0x01];
 const HEAD_LEN: usize = 10;
-/// How long a token is good for.
+/// The lifetime of an import token: 24 hours.
 pub(super) const VALID_MS: u64 = 24 * 3_600_000;
 
 #[derive(Debug)]
 pub(super) struct ImportToken {
     pub(super) wrapping: Wrapping,
-    /// When it ends, in milliseconds of cluster time.
+    /// In cluster time.
     pub(super) ends_ms: u64,
     /// PKCS #8.
     pub(super) private_key: Secret,
 }
 
 impl ImportToken {
-    /// For the key `id` alone.
+    /// Encrypts the token, bound to the key `id`.
     pub(super) fn seal(&self, id: KeyId, work: &mut Work<'_>) -> Vec<u8> {
         let sealed = work.seal_import_token(id, &self.encode());
         [&MAGIC_AND_FORMAT[..], &sealed].concat()
     }
 
-    /// What was sealed for the key `id` and has not ended at `now_ms`.
+    /// Decrypts a token of the key `id`, and refuses an expired token.
     pub(super) fn open(
         bytes: &[u8],
         id: KeyId,
@@ -55,7 +55,8 @@ impl ImportToken {
         if token.ends_ms <= now_ms { Err(Refusal::ExpiredImportToken) } else { Ok(token) }
     }
 
-    /// What was wrapped for this token, or a refusal that does not say why there is nothing.
+    /// Unwraps key material with the token's private key. A refusal does not reveal why unwrapping
+    /// failed.
     pub(super) fn unwrap(&self, wrapped: &[u8]) -> Result<Secret, Refusal> {
         let key = DecryptingKey::from_pkcs8(self.wrapping.size, self.private_key.expose());
         let key = key.map_err(|_| Refusal::InvalidImportToken)?;
@@ -86,7 +87,8 @@ impl ImportToken {
 mod tests {
     use super::*;
 
-    /// A format that other nodes and later versions read, for a day. Every algorithm and every size.
+    /// Pins the format for every algorithm and size. Other nodes and later releases read a token
+    /// for up to a day.
     #[test]
     fn golden_contents() {
         let algorithms = [

@@ -1,4 +1,4 @@
-//! How key material is wrapped on its way here, by the names of AWS KMS.
+//! The algorithms that protect imported key material in transit.
 
 use conclave_crypto::rsa::{DecryptingKey, Oaep, Size};
 use conclave_crypto::{Secret, rsa_aes_wrap};
@@ -8,7 +8,7 @@ use crate::refusal::Refusal;
 use crate::spec::{KeySpec, named};
 
 named! {
-    /// What key material is wrapped by.
+    /// All wrapping algorithms of AWS KMS, including unsupported algorithms.
     WrappingAlgorithm {
         RsaesPkcs1 = "RSAES_PKCS1_V1_5",
         RsaesOaepSha1 = "RSAES_OAEP_SHA_1",
@@ -20,7 +20,7 @@ named! {
 }
 
 named! {
-    /// What kind of key it is wrapped under.
+    /// The type of the wrapping key.
     WrappingKeySpec {
         Rsa2048 = "RSA_2048",
         Rsa3072 = "RSA_3072",
@@ -29,7 +29,7 @@ named! {
     }
 }
 
-/// An algorithm and a size of key that are offered.
+/// A supported combination of algorithm and key size.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Wrapping {
     method: Method,
@@ -39,9 +39,9 @@ pub(super) struct Wrapping {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Method {
-    /// The material itself under RSA.
+    /// RSA-OAEP encrypts the material.
     Direct,
-    /// An AES key under RSA, and the material under that.
+    /// RSA-OAEP encrypts an AES key, and the AES key wraps the material.
     RsaAes,
 }
 
@@ -59,7 +59,8 @@ impl Wrapping {
         (WrappingKeySpec::Rsa4096, Size::Rsa4096, KeySpec::Rsa4096),
     ];
 
-    /// As requests name it. What AWS KMS has and nobody should use is refused by its name.
+    /// Parses the names in a request. Discouraged algorithms of AWS KMS are refused as unsupported,
+    /// by name.
     pub(super) fn parse(algorithm: &str, spec: &str) -> Result<Self, Refusal> {
         if algorithm.is_empty() {
             return Err(Invalid::Missing { member: "wrappingAlgorithm" }.into());
@@ -79,20 +80,20 @@ impl Wrapping {
         Ok(Self { method, oaep, size })
     }
 
-    /// The algorithm and the kind of key, as AWS KMS spells them.
+    /// The names of the algorithm and the wrapping key spec in the AWS KMS API.
     pub(super) fn names(self) -> (&'static str, &'static str) {
         let [algorithm, size] = self.places();
         (Self::METHODS[algorithm].0.name(), Self::SIZES[size].0.name())
     }
 
-    /// The wrapping key as a kind of key.
     pub(super) fn key_spec(self) -> KeySpec {
         Self::SIZES[self.places()[1]].2
     }
 
-    /// In tokens: both numbered from 1. A stored format: what is added goes to the end.
+    /// The form in import tokens: the positions in `METHODS` and `SIZES`, counted from 1. Only
+    /// append to these tables.
     pub(super) fn encode(self) -> [u8; 2] {
-        self.places().map(|place| u8::try_from(place + 1).expect("there are a few of each"))
+        self.places().map(|place| u8::try_from(place + 1).expect("the tables are short"))
     }
 
     pub(super) fn decode([algorithm, size]: [u8; 2]) -> Option<Self> {
@@ -107,10 +108,13 @@ impl Wrapping {
         let size = |(_, size, _): &(_, _, _)| *size == self.size;
         let algorithm = Self::METHODS.iter().position(method);
         let size = Self::SIZES.iter().position(size);
-        [algorithm.expect("all of them are listed"), size.expect("all of them are listed")]
+        [
+            algorithm.expect("every value comes from the tables"),
+            size.expect("every value comes from the tables"),
+        ]
     }
 
-    /// Whether the material of such keys is short enough to be wrapped so.
+    /// Whether material of `spec` is short enough for the wrapping.
     pub(super) fn has_room_for(self, spec: KeySpec) -> bool {
         match (self.method, spec) {
             (Method::RsaAes, _) => true,
@@ -120,7 +124,7 @@ impl Wrapping {
         }
     }
 
-    /// `None` if it does not open: nothing says why.
+    /// Returns `None` on failure, without revealing the cause.
     pub(super) fn unwrap(self, key: &DecryptingKey, wrapped: &[u8]) -> Option<Secret> {
         match self.method {
             Method::Direct => key.decrypt(self.oaep, wrapped).ok(),

@@ -1,8 +1,3 @@
-//! CreateAlias, UpdateAlias, DeleteAlias: names for keys, each for one key at a time.
-//!
-//! An alias is a record under its key, found by its name; a key with its aliases is listed in
-//! `list_aliases.rs`. What names a key does not change it: uses under its id go on meanwhile.
-
 use std::sync::Arc;
 
 use conclave_proto::v1;
@@ -20,7 +15,7 @@ use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::work::{Stop, Work};
 
-/// What CreateAlias and UpdateAlias are told.
+/// The parameters of CreateAlias and UpdateAlias.
 #[derive(Debug)]
 struct Naming {
     alias: AliasName,
@@ -104,7 +99,7 @@ impl Change for UpdateAlias {
         let key = work.find_key(key)?;
         let arn = work.domain.key_arn(key.id);
         check_labelled(key.state, &arn)?;
-        // Its state does not matter: it loses a name, no more.
+        // The old key only loses a name, so any state is acceptable.
         let old = work.reads.key(named.key)?;
         work.concerns_key(named.key);
         if let Some(old) = old.filter(|old| type_of(old) != type_of(&key)) {
@@ -112,7 +107,8 @@ impl Change for UpdateAlias {
             let alias = work.domain.alias_arn(alias);
             return Err(Refusal::AliasOfOtherType { alias, key: arn, new, old }.into());
         }
-        // Sealing the same again would change the digest, and every use under this name would conflict.
+        // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
+        // of the alias would conflict.
         if named.key != key.id {
             check_room(work, key.id)?;
             let moved = AliasRecord {
@@ -131,7 +127,7 @@ impl Change for UpdateAlias {
     }
 }
 
-/// What a caller who uses a key by its alias relies on.
+/// The type and usage of a key. Users of an alias rely on both.
 fn type_of(key: &KeyRecord) -> String {
     format!("{} {}", key.spec.kind(), key.usage.name())
 }
@@ -160,7 +156,7 @@ impl Operation for DeleteAlias {
 }
 
 impl Change for DeleteAlias {
-    /// Whatever the state of its key: that one is not even read.
+    /// The key's state does not matter, so the key is not read.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let (record, named) = find_alias(work, &self.alias)?;
         work.concerns_key(named.key);
@@ -173,7 +169,7 @@ impl Change for DeleteAlias {
     }
 }
 
-/// The alias that a request names, and where it stands.
+/// Finds an alias and its record id, and adds the alias to the audit entry.
 fn find_alias(
     work: &mut Work<'_>,
     alias: &AliasName,
@@ -184,7 +180,7 @@ fn find_alias(
     Ok((work.reads.alias_record_id(alias), named))
 }
 
-/// A name that is free, for a key that has room for it.
+/// Writes a new alias, if the name is free and the key is below the quota.
 pub(crate) fn create_alias(work: &mut Work<'_>, alias: &AliasName, key: KeyId) -> Result<(), Stop> {
     if work.reads.alias(alias)?.is_some() {
         return Err(Refusal::AliasExists { arn: work.domain.alias_arn(alias) }.into());

@@ -1,6 +1,3 @@
-//! EnableKey, DisableKey, ScheduleKeyDeletion, CancelKeyDeletion, RotateKeyOnDemand: what moves a key
-//! from one state to another, or to its next version.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -18,7 +15,7 @@ use crate::response::Response;
 use crate::spec::KeySpec;
 use crate::work::{Stop, Work};
 
-/// Rotations that were not automatic, of one key, as AWS KMS allows them.
+/// The maximum number of on-demand rotations per key, as in AWS KMS.
 pub const ON_DEMAND_ROTATIONS_MAX: u32 = 25;
 
 #[derive(Debug)]
@@ -74,7 +71,7 @@ impl Change for ChangeKey {
             return Err(Refusal::NoRotation.into());
         }
         let state = match after(self.transition, key.state, work.now_ms, &arn)? {
-            // Kept after all, a key that lacks material waits for it again.
+            // After a cancelled deletion, a key with missing material is pending import again.
             KeyState::Disabled if !key.is_whole() => KeyState::PendingImport,
             state => state,
         };
@@ -85,7 +82,8 @@ impl Change for ChangeKey {
             Transition::ScheduleDeletion(days) => stored.deletion_days = days.get(),
             Transition::Enable | Transition::Disable | Transition::CancelDeletion => {}
         }
-        // Sealing the same again would change the digest, and every use under way would conflict.
+        // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
+        // of the key would conflict.
         if state != key.state || self.transition == Transition::Rotate {
             work.put_key(&stored);
         }
@@ -121,7 +119,7 @@ impl Change for ChangeKey {
     }
 }
 
-/// A new version: made here, or the imported one that waits.
+/// Adds a version with generated material, or with the pending imported material.
 fn rotate_on_demand(
     work: &mut Work<'_>,
     key: &KeyRecord,

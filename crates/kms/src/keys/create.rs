@@ -1,5 +1,3 @@
-//! CreateKey.
-
 use conclave_proto::{record, v1};
 
 use crate::action::Action;
@@ -20,7 +18,6 @@ use crate::response::Response;
 use crate::spec::{KeySpec, KeyUsage, Origin};
 use crate::work::{Stop, Work};
 
-/// A key to be made.
 #[derive(Debug)]
 pub(crate) struct CreateKey {
     shape: Shape,
@@ -110,8 +107,8 @@ impl Operation for CreateKey {
 }
 
 impl Change for CreateKey {
-    /// The id derives from the token of the request. However late a retry comes, it makes no second key, not even after the
-    /// first one was destroyed.
+    /// The key id derives from the idempotency key. Even a very late retry creates no second key,
+    /// also after the first key was destroyed.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let id = KeyId::new(work.keyring.derived_key_id(&work.token()));
         work.concerns_key(id);

@@ -1,5 +1,3 @@
-//! UpdateKeyDescription.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -33,7 +31,7 @@ impl Operation for UpdateKeyDescription {
         Action::UpdateKeyDescription
     }
 
-    /// An empty description is told too: the old one is taken away.
+    /// An empty description is audited too, because the request then removes the old description.
     fn tell(&self, told: &mut Told<'_>) {
         told.key(&self.key);
         told.put("Description", self.description.as_str());
@@ -44,7 +42,8 @@ impl Change for UpdateKeyDescription {
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let key = work.find_key(&self.key)?;
         check_labelled(key.state, &work.domain.key_arn(key.id))?;
-        // Sealing the same again would change the digest, and every use under way would conflict.
+        // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
+        // of the key would conflict.
         if key.description != self.description.as_str() {
             let mut stored = key.to_stored();
             stored.description = self.description.as_str().to_owned();

@@ -1,7 +1,3 @@
-//! What happens to a key by itself when its time has come: its rotation, the expiry of imported
-//! material, its destruction. No principal asks for it, and what it rests on is looked at again in
-//! the decision.
-
 use conclave_crypto::Secret;
 use conclave_proto::record;
 use conclave_store::{Family, Kind, RecordId};
@@ -22,16 +18,15 @@ use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::work::{Stop, Work};
 
-/// Grants that go in one txn: with what else it writes it stays below the store's bound.
+/// The maximum number of grants deleted per transaction, to stay below the store's limit on writes.
 const GRANTS_AT_ONCE: usize = 50;
 
-/// One thing that is due.
 #[derive(Debug)]
 struct FallDue {
     key: KeyId,
     due: RecordId,
     what: What,
-    /// The time that a majority of the voters' clocks have passed.
+    /// A time that the clocks of a majority of voters have passed.
     passed_ms: u64,
 }
 
@@ -40,14 +35,15 @@ enum What {
     Rotate,
     Expire,
     Destroy,
-    /// The grants of a key that is gone.
+    /// Deletes the grants of a destroyed key.
     Sweep,
 }
 
 impl Request {
-    /// What is to happen to a key by its `due` record, the time of which has come if `passed_ms` is
-    /// past it: a time that a majority of the voters say their own clocks have passed. `None`: nothing, as
-    /// far as this view shows.
+    /// Builds the request for the scheduled action in the record `due`. Returns `None` if the view
+    /// shows no due action.
+    ///
+    /// A majority of voters must have confirmed that their clocks have passed `passed_ms`.
     ///
     /// # Errors
     /// [`DecideError`] if the records cannot be read.
@@ -68,10 +64,11 @@ impl Request {
     }
 }
 
-/// What a key's own dates say; destruction before all else.
+/// The action due by the key's own dates. Destruction takes priority.
 fn what(key: &KeyRecord, passed_ms: u64) -> Option<What> {
     let passed = |at_ms: u64| at_ms <= passed_ms;
-    // Only imported material expires. Somebody may have written a date to another key, where nobody sees it.
+    // Only imported material expires. An expiry date written to a generated key would be invisible
+    // to users, and is ignored.
     let versions = key.backing_keys.iter().chain(&key.pending).filter(|_| key.external);
     let mut expiries =
         versions.filter(|version| version.material.is_some()).filter_map(|it| it.valid_to_ms);
@@ -104,7 +101,7 @@ impl Operation for FallDue {
 impl Use for FallDue {
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
         let not_due = || Stop::from(Refusal::NotDue { arn: work.domain.key_arn(self.key) });
-        // Whoever was first has taken the record away, or moved it.
+        // An earlier transaction may have deleted or moved the record.
         if work.reads.due(self.due)? != Some(self.key) {
             return Err(not_due());
         }
@@ -138,7 +135,8 @@ fn rotate(work: &mut Work<'_>, key: &KeyRecord) -> Result<(), Stop> {
     Ok(())
 }
 
-/// Takes the key away, with its names and its policy, and leaves a tombstone. Its grants follow.
+/// Deletes the key, the aliases and the policy, and writes a tombstone. Later transactions delete
+/// the grants.
 fn destroy(work: &mut Work<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Stop> {
     let record = key_record_id(key.id);
     work.delete(record);
@@ -160,7 +158,7 @@ fn destroy(work: &mut Work<'_>, key: &KeyRecord, due: RecordId) -> Result<(), St
     Ok(())
 }
 
-/// Nothing can be granted of a key that is gone, so these become fewer.
+/// Deletes a batch of grants. A destroyed key gets no new grants, so the batches come to an end.
 fn sweep(work: &mut Work<'_>, key: KeyId, due: RecordId) -> Result<(), Stop> {
     let grants = Family::new(key_record_id(key), Kind::Grant);
     let page = work.reads.children(grants, GRANTS_AT_ONCE);

@@ -1,5 +1,3 @@
-//! GetKeyLastUsage.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -44,7 +42,7 @@ impl Use for GetKeyLastUsage {
         Ok(v1::GetKeyLastUsageResponse {
             key_id: work.domain.key_arn(key.id),
             key_last_usage: last,
-            // Every use is noted from the first on.
+            // Uses are tracked from the creation of the key.
             tracking_start_date_ms: key.created_ms,
             key_creation_date_ms: key.created_ms,
         }

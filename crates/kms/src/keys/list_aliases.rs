@@ -1,5 +1,3 @@
-//! ListAliases. The names are read from the view as it is: the shell has made sure that it is fresh.
-
 use conclave_proto::v1;
 use conclave_store::{Kind, RecordId};
 
@@ -15,7 +13,7 @@ use crate::work::{Stop, Work};
 
 #[derive(Debug)]
 pub(crate) struct ListAliases {
-    /// Of this key alone.
+    /// `None` lists the aliases of all keys.
     key: Option<KeyRef>,
     limit: PageLimit,
     after: Option<RecordId>,
@@ -25,7 +23,7 @@ impl TryFrom<v1::ListAliasesRequest> for ListAliases {
     type Error = Refusal;
 
     fn try_from(sent: v1::ListAliasesRequest) -> Result<Self, Refusal> {
-        // The marker is a record id in the shape of a key id: aliases are listed by theirs.
+        // The marker is a record id, formatted like a key id.
         let after = match sent.marker.as_str() {
             "" => None,
             marker => {
@@ -55,7 +53,7 @@ impl Operation for ListAliases {
 }
 
 impl Use for ListAliases {
-    /// In order of record id, which is no order of names: names are not what records are found by.
+    /// The order is by record id and not alphabetical, because the store does not index names.
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
         let (limit, after) = (self.limit.get(), self.after.as_ref());
         let (page, truncated) = match &self.key {
@@ -86,7 +84,7 @@ fn entry(alias: &AliasRecord, domain: &DomainInfo) -> v1::AliasListEntry {
         alias_arn: domain.named_arn(&alias.name),
         target_key_id: alias.key.to_string(),
         creation_date_ms: alias.created_ms,
-        // That it was made for its key is the first time that it was pointed at one.
+        // Creation counts as the first update.
         last_updated_date_ms: alias.updated_ms.max(alias.created_ms),
     }
 }

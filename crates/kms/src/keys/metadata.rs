@@ -1,5 +1,3 @@
-//! How a key is shown.
-
 use conclave_proto::v1;
 
 use crate::key_ref::{DomainInfo, KeyId};
@@ -7,7 +5,7 @@ use crate::material::MaterialId;
 use crate::records::{KeyRecord, KeyState};
 use crate::spec::{EncapsulationAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsage};
 
-/// What a key is, whatever becomes of it.
+/// The properties of a key that are fixed at creation.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Shape {
     pub(crate) spec: KeySpec,
@@ -39,7 +37,7 @@ impl KeyRecord {
 }
 
 impl Shape {
-    /// What follows from these alone; the rest is empty.
+    /// Builds the metadata implied by the properties and arguments. The remaining fields are empty.
     pub(crate) fn metadata(
         self,
         domain: &DomainInfo,
@@ -84,7 +82,7 @@ impl Shape {
     }
 }
 
-/// The names of the algorithms that a key takes; those of other usages are empty.
+/// The names of a key's algorithms. Only the list for the key's usage is filled.
 #[derive(Debug, Default)]
 pub(crate) struct Algorithms {
     pub(crate) encryption: Vec<String>,

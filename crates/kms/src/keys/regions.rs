@@ -1,6 +1,3 @@
-//! ReplicateKey, UpdatePrimaryRegion: there is one domain, so a multi-region key stays where it is. What
-//! is asked for is checked and audited all the same, and refused by what is wrong with it first.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -24,7 +21,7 @@ impl TryFrom<v1::ReplicateKeyRequest> for ReplicateKey {
     type Error = Refusal;
 
     fn try_from(sent: v1::ReplicateKeyRequest) -> Result<Self, Refusal> {
-        // What it says is of no use before there is a replica that it could be about.
+        // Without a replica, the contents of the policy do not matter.
         check_policy(&sent.policy)?;
         Ok(Self {
             key: KeyRef::parse_key(&sent.key_id)?,

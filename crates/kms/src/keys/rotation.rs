@@ -1,6 +1,3 @@
-//! EnableKeyRotation, DisableKeyRotation, GetKeyRotationStatus, ListKeyRotations: rotation that comes by
-//! itself, and what came of all rotations. The rotating itself is in `change.rs` and `due.rs`.
-
 use conclave_proto::{record, v1};
 
 use crate::action::Action;
@@ -17,7 +14,6 @@ use crate::response::Response;
 use crate::spec::{KeySpec, named};
 use crate::work::{Stop, Work};
 
-/// Turns automatic rotation on or off.
 #[derive(Debug)]
 pub(crate) struct ChangeRotation {
     key: KeyRef,
@@ -62,13 +58,13 @@ impl Change for ChangeRotation {
         let key = work.find_key(&self.key)?;
         check_rotates(&key)?;
         let arn = work.domain.key_arn(key.id);
-        // Material from outside is rotated to what was imported for that, on demand.
+        // Keys with imported material rotate only on demand, to newly imported material.
         if key.external {
             return Err(Refusal::Origin { arn, origin: "EXTERNAL" }.into());
         }
         check_usable(key.state, &arn)?;
         let asked = self.period.map(RotationPeriod::days);
-        // Turned on again as it is, the next rotation stays where it was.
+        // An unchanged period keeps the date of the next rotation.
         if key.rotation.map(|rotation| rotation.period_days) != asked {
             let mut stored = key.to_stored();
             stored.rotation = self.period.map(|period| record::AutomaticRotation {
@@ -116,7 +112,8 @@ impl Use for GetKeyRotationStatus {
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
         let key = work.find_key(&self.key)?;
         check_rotates(&key)?;
-        // As AWS KMS shows it: none while the key waits for its deletion, the same again if it is kept.
+        // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
+        // after a cancellation.
         let waits = matches!(key.state, KeyState::PendingDeletion { .. });
         let rotation = key.rotation.filter(|_| !waits);
         let more = key.versions() < VERSIONS_MAX;
@@ -126,7 +123,7 @@ impl Use for GetKeyRotationStatus {
             rotation_period_in_days: rotation
                 .map(|it| it.period_days.try_into().unwrap_or(i32::MAX)),
             next_rotation_date_ms: rotation.filter(|_| more).map(|rotation| rotation.next_ms),
-            // On demand it is done at once.
+            // An on-demand rotation completes at once, and is never in progress.
             on_demand_rotation_start_date_ms: None,
         }
         .into())
@@ -134,7 +131,7 @@ impl Use for GetKeyRotationStatus {
 }
 
 named! {
-    /// What a listing of rotations includes.
+    /// The filter of the listing.
     IncludeKeyMaterial {
         RotationsOnly = "ROTATIONS_ONLY",
         AllKeyMaterial = "ALL_KEY_MATERIAL",
@@ -146,7 +143,7 @@ pub(crate) struct ListKeyRotations {
     key: KeyRef,
     include: IncludeKeyMaterial,
     limit: PageLimit,
-    /// The last version of an earlier page.
+    /// The last version of the previous page, or 0.
     after: u32,
 }
 
@@ -179,7 +176,7 @@ impl Operation for ListKeyRotations {
 }
 
 impl Use for ListKeyRotations {
-    /// Oldest first; a material that waits for its rotation comes last.
+    /// Lists the oldest version first, and pending material last.
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
         let key = work.find_key(&self.key)?;
         check_rotates(&key)?;
@@ -229,7 +226,7 @@ fn entry(key: &KeyRecord, arn: &str, version: &BackingKey, state: &str) -> v1::R
     }
 }
 
-/// Whether there is anything to say of a key's rotation.
+/// Only symmetric encryption keys can be rotated.
 fn check_rotates(key: &KeyRecord) -> Result<(), Refusal> {
     if key.spec == KeySpec::SymmetricDefault { Ok(()) } else { Err(Refusal::NoRotation) }
 }

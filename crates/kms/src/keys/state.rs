@@ -1,25 +1,20 @@
-//! What a key's state allows, and where a change leads: the whole table, and nothing else.
+//! The key-state table: the operations allowed in every state, and all transitions.
 
 use crate::fields::Days;
 use crate::records::KeyState;
 use crate::refusal::Refusal;
 
-/// What changes a key's state, or needs it to be one that allows it.
+/// An operation that changes a key's state or version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Transition {
-    /// Make it usable.
     Enable,
-    /// Make it unusable for now.
     Disable,
-    /// Give it a new version.
     Rotate,
-    /// Make it unusable, and let it be destroyed when the days are over.
     ScheduleDeletion(Days),
-    /// Keep it after all, disabled.
     CancelDeletion,
 }
 
-/// Whether a key in `state` encrypts, signs, and so on.
+/// Checks that the state allows cryptographic operations.
 pub(crate) fn check_usable(state: KeyState, arn: &str) -> Result<(), Refusal> {
     let arn = arn.to_owned();
     match state {
@@ -30,7 +25,7 @@ pub(crate) fn check_usable(state: KeyState, arn: &str) -> Result<(), Refusal> {
     }
 }
 
-/// Whether what people call a key in `state`, and write on it, can be changed.
+/// Checks that the state allows changes to aliases, tags and the description.
 pub(crate) fn check_labelled(state: KeyState, arn: &str) -> Result<(), Refusal> {
     match state {
         KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => Ok(()),
@@ -68,7 +63,8 @@ pub(crate) fn after(
 mod tests {
     use super::*;
 
-    /// Every state against every operation; a new one of either does not compile without a cell.
+    /// Checks every state against every operation. The matches are exhaustive, so a new state or
+    /// transition needs a cell.
     #[test]
     fn the_table() {
         let seven = Days::parse(Some(7)).unwrap();

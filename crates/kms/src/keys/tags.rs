@@ -1,6 +1,3 @@
-//! TagResource, UntagResource, ListResourceTags: what people write on a key to sort their keys by. Tags
-//! decide nothing here.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -72,7 +69,7 @@ impl Operation for UntagResource {
         Action::UntagResource
     }
 
-    /// Under the names that TagResource has for them, without values.
+    /// Uses the parameter names of TagResource, with empty values.
     fn tell(&self, told: &mut Told<'_>) {
         told.key(&self.key);
         for key in self.tag_keys.as_slice() {
@@ -82,7 +79,7 @@ impl Operation for UntagResource {
 }
 
 impl Change for UntagResource {
-    /// A tag that the key does not have is as good as taken off.
+    /// Removing an absent tag succeeds.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         change_tags(work, &self.key, |key| Ok(Tags::without(&key.tags, &self.tag_keys)))
     }
@@ -100,7 +97,8 @@ fn change_tags(
     let key = work.find_key(key)?;
     check_labelled(key.state, &work.domain.key_arn(key.id))?;
     let tags = change(&key)?;
-    // Sealing the same again would change the digest, and every use under way would conflict.
+    // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use of
+    // the key would conflict.
     if tags.pairs() != key.tags {
         let mut stored = key.to_stored();
         stored.tags = stored_tags(tags.pairs());
@@ -141,7 +139,7 @@ impl Operation for ListResourceTags {
 }
 
 impl Use for ListResourceTags {
-    /// Off the key's record, which is guarded: no list of records, so it needs no fresher view.
+    /// The tags are part of the key's guarded record, so the listing needs no ReadIndex.
     fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
         let key = work.find_key(&self.key)?;
         let start = match &self.after {

@@ -1,5 +1,3 @@
-//! GetKeyPolicy.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -47,7 +45,7 @@ impl Use for GetKeyPolicy {
     }
 }
 
-/// What a key has that was given none, laid out as AWS KMS does it.
+/// The policy of a key without a stored policy, formatted as in AWS KMS.
 fn default_policy(domain: &DomainInfo) -> String {
     let root = domain.root_arn();
     format!(

@@ -1,5 +1,3 @@
-//! ListKeyPolicies: of each key the same.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -22,7 +20,7 @@ impl TryFrom<v1::ListKeyPoliciesRequest> for ListKeyPolicies {
     fn try_from(sent: v1::ListKeyPoliciesRequest) -> Result<Self, Refusal> {
         PageLimit::parse(sent.limit, 100, 1000)?;
         if !sent.marker.is_empty() {
-            // One name fits on a page, so no page ever gave one.
+            // The only name fits on the first page, so no marker is ever valid.
             return Err(Refusal::InvalidMarker);
         }
         Ok(Self { key: KeyRef::parse_key(&sent.key_id)? })

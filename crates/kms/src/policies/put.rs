@@ -1,5 +1,3 @@
-//! PutKeyPolicy, and what CreateKey does with the policy it is given.
-
 use conclave_policy::Question;
 use conclave_proto::v1;
 
@@ -48,7 +46,8 @@ impl Operation for PutKeyPolicy {
 }
 
 impl Change for PutKeyPolicy {
-    /// Whatever the key's state: of one that is to be deleted the policy says who may yet keep it.
+    /// Works in every key state. The policy of a key pending deletion still says who may cancel the
+    /// deletion.
     fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
         let key = work.find_key(&self.key)?;
         put_policy(work, key.id, &self.policy, self.bypass_lockout_check)?;
@@ -60,8 +59,8 @@ impl Change for PutKeyPolicy {
     }
 }
 
-/// Gives a key a policy that names nobody from elsewhere and, unless the caller takes that upon
-/// themself, leaves them the means to change it again.
+/// Validates and writes a key policy. The policy must not name foreign accounts, and must let the
+/// caller change the policy again, unless the caller bypasses the lockout check.
 pub(crate) fn put_policy(
     work: &mut Work<'_>,
     key: KeyId,
@@ -79,14 +78,14 @@ pub(crate) fn put_policy(
     if !bypass_lockout_check && !policy.allows_surely(&asked) {
         return Err(Refusal::PolicyLockout.into());
     }
-    // Read, so that of two changes at once the later one is told of the earlier one.
+    // The read adds a guard, so concurrent changes conflict.
     work.reads.key_policy(key)?;
     let record = key_policy_record_id(key);
     work.put_under(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
     Ok(())
 }
 
-/// By its digest: an entry has no room for the whole.
+/// Audits a policy by digest. The whole text would not fit into an audit entry.
 pub(crate) fn tell_policy(told: &mut Told<'_>, document: &PolicyDocument, bypassed: bool) {
     told.put("PolicySha256", &document.digest());
     if bypassed {

@@ -1,4 +1,4 @@
-//! A grant, beneath its key's record.
+//! The record of a grant, a child of the key's record.
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
@@ -18,11 +18,11 @@ pub(crate) struct GrantRecord {
     /// An ARN.
     pub(crate) retiring: Option<String>,
     pub(crate) operations: GrantOperations,
-    /// Pairs, sorted; none: no such constraint.
+    /// Sorted pairs. Empty means no constraint.
     pub(crate) context_equals: Vec<(String, String)>,
-    /// The same.
+    /// Sorted pairs. Empty means no constraint.
     pub(crate) context_subset: Vec<(String, String)>,
-    /// The ARN of who made it.
+    /// The ARN of the grant's creator.
     pub(crate) issuer: String,
     pub(crate) created_ms: u64,
 }
@@ -55,7 +55,8 @@ impl GrantRecord {
         Secret::from_vec(self.to_stored().encode_to_vec())
     }
 
-    /// What was asked for, without what came of it: the same for the same request, whoever makes it.
+    /// Encodes the grant without id, issuer and time. Equal requests give equal bytes for every
+    /// caller.
     pub(crate) fn asked(&self) -> Vec<u8> {
         let (id, issuer, created_ms) = Default::default();
         record::Grant { id, issuer, created_ms, ..self.to_stored() }.encode_to_vec()
@@ -92,7 +93,7 @@ fn tags(pairs: &[(String, String)]) -> Vec<record::Tag> {
 mod tests {
     use super::*;
 
-    /// A stored format, and what a named grant's id is made of. Everything is filled in.
+    /// Pins the stored format with all fields set, and the input for the id of a named grant.
     #[test]
     fn golden_grant() {
         let pair = |key: &str, value: &str| vec![(key.to_owned(), value.to_owned())];

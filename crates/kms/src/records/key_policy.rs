@@ -1,4 +1,4 @@
-//! A key's policy, under the key's id and beneath its record.
+//! The record of a key policy, a child of the key's record. The record id reuses the key id.
 
 use conclave_crypto::Secret;
 use conclave_policy::Policy;
@@ -9,10 +9,10 @@ use crate::records::RecordError;
 
 #[derive(Debug)]
 pub(crate) struct KeyPolicyRecord {
-    /// As it was given.
+    /// The original text.
     pub(crate) text: String,
-    /// What it says. Nothing is decided by it yet.
-    #[expect(dead_code, reason = "kept for what evaluates it, and read so that damage is found")]
+    /// Not enforced yet.
+    #[expect(dead_code, reason = "not enforced yet, but parsing detects damage")]
     pub(crate) policy: Policy,
 }
 

@@ -1,5 +1,3 @@
-//! DeriveSharedSecret, Encapsulate, Decapsulate: secrets that two ends come to share.
-
 use conclave_crypto::ecdh;
 use conclave_proto::v1;
 
@@ -16,7 +14,7 @@ use crate::response::Response;
 use crate::spec::{EncapsulationAlgorithm, KeyAgreementAlgorithm, KeyUsage};
 use crate::work::{Stop, Work};
 
-/// Longest public key that is looked at, in bytes.
+/// The maximum length of the peer's public key.
 const PUBLIC_KEY_BYTES_MAX: usize = 8192;
 
 #[derive(Debug)]

@@ -1,5 +1,3 @@
-//! GenerateDataKey, with its plaintext or without.
-
 use conclave_crypto::Secret;
 use conclave_proto::v1;
 
@@ -14,7 +12,7 @@ use crate::usage::encrypt::{Encrypted, Under, encrypt};
 use crate::usage::random::draw;
 use crate::work::{Stop, Work};
 
-/// A data key to be made.
+/// The parameters shared with GenerateDataKeyWithoutPlaintext.
 #[derive(Debug)]
 struct DataKey {
     bytes: DataKeyBytes,

@@ -1,5 +1,3 @@
-//! GenerateDataKeyPair, with the private key's plaintext or without.
-
 use conclave_crypto::Secret;
 use conclave_proto::v1;
 
@@ -17,7 +15,7 @@ use crate::spec::{KeySpec, KeyUsage};
 use crate::usage::encrypt::{Encrypted, Under, encrypt};
 use crate::work::{Stop, Work};
 
-/// A data key pair to be made.
+/// The parameters shared with GenerateDataKeyPairWithoutPlaintext.
 #[derive(Debug)]
 struct DataKeyPair {
     spec: KeySpec,

@@ -1,5 +1,3 @@
-//! Decrypt: also the first half of ReEncrypt.
-
 use std::sync::Arc;
 
 use conclave_crypto::Secret;
@@ -27,24 +25,23 @@ pub(crate) struct Decrypt {
     dry_run: bool,
 }
 
-/// A ciphertext, and what is said to be known of it.
+/// A ciphertext with the parameters for decryption.
 #[derive(Debug)]
 pub(crate) struct Sealed {
     ciphertext: CiphertextBlob,
     algorithm: EncryptionAlgorithm,
     pub(crate) context: EncryptionContext,
-    /// Without it the ciphertext says which key, which only those of symmetric keys do.
+    /// Optional for symmetric keys, where the ciphertext's header names the key.
     pub(crate) key: Option<KeyRef>,
     opened: Computed<Option<Secret>>,
 }
 
-/// What came of it.
 pub(crate) struct Decrypted {
     pub(crate) plaintext: Secret,
     /// The key's ARN.
     pub(crate) key: String,
     pub(crate) algorithm: &'static str,
-    /// Of symmetric keys.
+    /// Only set for symmetric keys.
     pub(crate) material: Option<String>,
 }
 
@@ -129,7 +126,7 @@ impl Use for Decrypt {
     }
 }
 
-/// The ciphertext says which key; a key that the request names beside it must be that one.
+/// Decrypts a ciphertext. A key named in the request must match the key in the ciphertext's header.
 pub(crate) fn decrypt(
     work: &mut Work<'_>,
     action: Action,

@@ -1,5 +1,3 @@
-//! Encrypt: also the second half of ReEncrypt and GenerateDataKey.
-
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::{EncryptError, Oaep};
 use conclave_proto::v1;
@@ -25,7 +23,7 @@ pub(crate) struct Encrypt {
     dry_run: bool,
 }
 
-/// What to encrypt under.
+/// The key, algorithm and context for an encryption.
 #[derive(Debug)]
 pub(crate) struct Under {
     pub(crate) key: KeyRef,
@@ -33,18 +31,16 @@ pub(crate) struct Under {
     pub(crate) context: EncryptionContext,
 }
 
-/// What came of it.
 pub(crate) struct Encrypted {
     pub(crate) ciphertext: Vec<u8>,
     /// The key's ARN.
     pub(crate) key: String,
     pub(crate) algorithm: &'static str,
-    /// Of symmetric keys.
+    /// Only set for symmetric keys.
     pub(crate) material: Option<String>,
 }
 
 impl Under {
-    /// A key for symmetric encryption.
     pub(crate) fn symmetric(key: KeyRef, context: EncryptionContext) -> Self {
         Self { key, algorithm: EncryptionAlgorithm::SymmetricDefault, context }
     }
@@ -61,7 +57,7 @@ impl Under {
     }
 }
 
-/// SYMMETRIC_DEFAULT if nothing is given.
+/// The default is `SYMMETRIC_DEFAULT`.
 pub(crate) fn algorithm(member: &'static str, text: &str) -> Result<EncryptionAlgorithm, Refusal> {
     match text {
         "" => Ok(EncryptionAlgorithm::SymmetricDefault),
@@ -73,7 +69,7 @@ impl TryFrom<v1::EncryptRequest> for Encrypt {
     type Error = Refusal;
 
     fn try_from(sent: v1::EncryptRequest) -> Result<Self, Refusal> {
-        // First of all, so that a refusal of the rest wipes it too.
+        // Wrap the plaintext first, so the bytes are wiped even if a later field is invalid.
         let plaintext = Plaintext::parse(sent.plaintext);
         GrantTokens::parse(&sent.grant_tokens)?;
         let algorithm = algorithm("encryptionAlgorithm", &sent.encryption_algorithm)?;
@@ -145,7 +141,7 @@ pub(crate) fn encrypt(
     Ok(Encrypted { ciphertext, key: arn, algorithm, material })
 }
 
-/// The padding that an algorithm of RSA keys is.
+/// The padding of an RSA algorithm, or `None` for other algorithms.
 pub(crate) fn oaep(algorithm: EncryptionAlgorithm) -> Option<Oaep> {
     match algorithm {
         EncryptionAlgorithm::RsaesOaepSha1 => Some(Oaep::Sha1),

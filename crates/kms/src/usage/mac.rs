@@ -1,5 +1,3 @@
-//! GenerateMac and VerifyMac.
-
 use conclave_crypto::hmac::MacKey;
 use conclave_proto::v1;
 
@@ -14,7 +12,7 @@ use crate::response::Response;
 use crate::spec::{KeyUsage, MacAlgorithm};
 use crate::work::{Stop, Work};
 
-/// What a MAC is of, and how.
+/// The parameters of GenerateMac and VerifyMac.
 #[derive(Debug)]
 struct Maced {
     key: KeyRef,
@@ -46,7 +44,7 @@ impl Maced {
         told.dry_run(self.dry_run);
     }
 
-    /// Does `with` the key, and gives its ARN.
+    /// Passes the MAC key to `use_key`. Returns the result and the key's ARN.
     fn with_key<T>(
         &self,
         work: &mut Work<'_>,

@@ -1,5 +1,3 @@
-//! ReEncrypt: the plaintext stays inside.
-
 use conclave_proto::v1;
 
 use crate::action::Action;
@@ -13,7 +11,6 @@ use crate::usage::decrypt::{Sealed, decrypt};
 use crate::usage::encrypt::{Under, algorithm, encrypt};
 use crate::work::{Stop, Work};
 
-/// From one key, or context, to another.
 #[derive(Debug)]
 pub(crate) struct ReEncrypt {
     source: Sealed,
@@ -47,8 +44,8 @@ impl Operation for ReEncrypt {
         Action::ReEncrypt
     }
 
-    /// There are two contexts: the source's stands where the only one of other requests does, the
-    /// destination's among the parameters.
+    /// An audit entry has a single encryption context, used for the source. The destination's
+    /// context goes into the parameters.
     fn tell(&self, told: &mut Told<'_>) {
         self.source.tell(told);
         if let Some(key) = &self.source.key {

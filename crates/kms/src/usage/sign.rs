@@ -1,5 +1,3 @@
-//! Sign and Verify.
-
 use std::sync::Arc;
 
 use conclave_crypto::rsa::{Padding, Scheme};
@@ -22,7 +20,7 @@ use crate::spec::{KeySpec, KeyUsage, SigningAlgorithm, named};
 use crate::work::{Stop, Work};
 
 named! {
-    /// What the message of a signature is.
+    /// Whether the message is raw or already hashed.
     MessageType {
         Raw = "RAW",
         Digest = "DIGEST",
@@ -30,7 +28,7 @@ named! {
     }
 }
 
-/// What is signed or verified, and how.
+/// The parameters of Sign and Verify.
 #[derive(Debug)]
 struct Signing {
     key: KeyRef,
@@ -81,7 +79,7 @@ impl Signing {
         told.dry_run(self.dry_run);
     }
 
-    /// The key, if it is one for this.
+    /// Finds the key and checks state, usage and algorithm.
     fn key(&self, work: &mut Work<'_>, action: Action) -> Result<Arc<KeyRecord>, Stop> {
         let key = work.usable_key(&self.key, KeyUsage::SignVerify, action)?;
         self.check_algorithm(key.spec)?;
@@ -141,7 +139,8 @@ impl Signing {
     }
 }
 
-/// Only of the algorithms of RSA keys, which is checked before.
+/// The padding and hash of an algorithm. The caller has already checked that the algorithm is for
+/// RSA.
 fn rsa_scheme(algorithm: SigningAlgorithm) -> Scheme {
     use SigningAlgorithm as Alg;
     let padding = match algorithm {
@@ -278,12 +277,12 @@ impl Verify {
     }
 }
 
-/// What Verify answers of a key of `spec` with this public key (SubjectPublicKeyInfo, DER): for published
-/// vectors, which come without the private keys that a record needs. Nothing but the finding of the
-/// key is left out, and no face leads here.
+/// Runs Verify with a DER-encoded SubjectPublicKeyInfo instead of a stored key. Published test
+/// vectors lack the private key needed for a record. Only the key lookup is skipped, and no API
+/// calls the function.
 ///
 /// # Errors
-/// The operation's refusals; [`Invalid::PublicKey`] for what is no public key of `spec`.
+/// The refusals of Verify, or [`Invalid::PublicKey`] if `spki` is not a public key of `spec`.
 #[doc(hidden)]
 pub fn verify_published(
     sent: v1::VerifyRequest,

@@ -1,4 +1,4 @@
-//! Who may do what, and that a decision cannot outlive what it was decided by.
+//! Authorization, and the guards that stop a stale decision from committing.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use conclave_store::{
     ReadError, RecordId, View, Write,
 };
 
-/// The whole table, written down a second time: o operator, a key administrator, u key user, x auditor.
+/// An independent copy of the role table: o operator, a key administrator, u key user, x auditor.
 const TABLE: &[(&str, &str)] = &[
     ("AddNodes", "o"),
     ("RemoveNode", "o"),
@@ -89,7 +89,7 @@ const TABLE: &[(&str, &str)] = &[
 
 const NO_KEY: &str = "01234567-89ab-4def-8123-456789abcdef";
 
-/// Every role, and nobody at all, against every action.
+/// Checks every action for every role and for an unknown principal.
 #[test]
 fn role_by_action() {
     let mut service = Service::new();
@@ -97,7 +97,7 @@ fn role_by_action() {
     let ciphertext = service.encrypt(&key, b"x");
     let requests = every_request(&key, &key, &ciphertext);
     let names: BTreeSet<_> = requests.iter().map(|request| request.action().name()).collect();
-    // What is for nobody to ask comes by itself: `due.rs`.
+    // Actions without roles are tested in `scheduled.rs`.
     let asked_for = Action::ALL.iter().filter(|action| !action.roles().is_empty());
     assert_eq!(names, asked_for.map(|action| action.name()).collect());
     for request in &requests {
@@ -126,7 +126,7 @@ fn role_by_action() {
     }
 }
 
-/// Notes whatever is read.
+/// A view that records all reads.
 struct Spy<'a> {
     store: &'a MemoryStore,
     read: RefCell<BTreeSet<RecordId>>,
@@ -161,8 +161,8 @@ impl View for Spy<'_> {
     }
 }
 
-/// Whatever a decision read is guarded, found or absent, allowed or denied: change any of it, and the
-/// txn conflicts. Only the contents of a page are not, by design.
+/// Changing any record read by a decision causes a conflict, also for absent records and denials.
+/// By design, only the contents of a page are unguarded.
 #[test]
 fn every_read_record_is_a_guard_that_holds() {
     let mut service = Service::new();
@@ -183,7 +183,8 @@ fn every_read_record_is_a_guard_that_holds() {
                 read.retain(|id| plan.body.guards.contains_key(id));
             }
             if request.is_mutation() {
-                // What the keyring was read from, of which this txn is to bear the seal.
+                // The transaction encrypts with the keyring, so the keyring's record counts as
+                // read.
                 read.insert(RecordId::singleton(Kind::DomainKeys));
             }
             let guarded: BTreeSet<_> = plan.body.guards.keys().copied().collect();
@@ -213,7 +214,7 @@ fn every_read_record_is_a_guard_that_holds() {
     assert!(tried > 300, "{tried}");
 }
 
-/// P2: a use decided before a disable does not commit after it.
+/// P2: a use decided before DisableKey does not commit afterwards.
 #[test]
 fn a_use_under_way_does_not_outlive_a_disable() {
     let mut service = Service::new();
@@ -228,7 +229,7 @@ fn a_use_under_way_does_not_outlive_a_disable() {
     assert_eq!(service.call_as(&caller, &request).reply.unwrap_err().name(), "DisabledException");
 }
 
-/// Enabling what is enabled writes nothing, so uses under way go on.
+/// Enabling an enabled key causes no write, so concurrent uses commit.
 #[test]
 fn a_change_that_changes_nothing_disturbs_nobody() {
     let mut service = Service::new();
@@ -273,7 +274,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
     );
 }
 
-/// Two operators who delete each other at once: one of them conflicts.
+/// If two operators delete each other concurrently, the second transaction conflicts.
 #[test]
 fn the_last_two_operators_cannot_delete_each_other() {
     let mut service = Service::new();
@@ -304,7 +305,8 @@ fn principals_are_listed_page_by_page() {
     assert_eq!(listed, BTreeSet::from(expected));
 }
 
-/// A ceremony's writes go into the same txn, guarded by what it read and by who may.
+/// An administrative step commits as a single transaction, guarded by the step's reads and the
+/// caller's record.
 #[test]
 fn a_ceremony_is_one_txn() {
     let mut service = Service::new();
@@ -328,7 +330,7 @@ fn a_ceremony_is_one_txn() {
     assert_eq!(service.store.blob(&record).unwrap().unwrap()[..], [1, 2, 3]);
 }
 
-/// A step that rests on what is not so any more writes nothing, and comes to an end: that is audited.
+/// A step with stale reads ends in an audited refusal, without writes.
 #[test]
 fn a_ceremony_that_was_overtaken_is_told_so() {
     let mut service = Service::new();
@@ -351,7 +353,7 @@ fn a_ceremony_that_was_overtaken_is_told_so() {
     assert_ne!(service.store.blob(&other).unwrap().as_deref(), Some(&[1, 2, 3][..]));
 }
 
-/// Damage is our trouble, never a refusal: the caller is told of an internal error, and nothing commits.
+/// A damaged record is an internal error without a commit, and never a refusal.
 #[test]
 fn a_record_that_does_not_open_is_no_outcome() {
     let mut service = Service::new();

@@ -1,4 +1,4 @@
-//! What happens to keys when their time has come: once, and only when the clocks say so.
+//! Scheduled actions run once, and only after a majority of clocks have passed the due time.
 
 use crate::common::{self, NOW_MS, Service, Told, encrypt};
 use conclave_kms::{Refusal, Request};
@@ -63,7 +63,7 @@ fn a_key_is_rotated_when_its_period_is_over_and_opens_what_it_sealed() {
     assert_eq!(told.next_rotation_date_ms, Some(next));
     assert_eq!(told.rotation_period_in_days, Some(90));
 
-    // Turned on again as it is, nothing moves; with another period it does.
+    // An unchanged period keeps the date of the next rotation.
     service.now_ms += DAY_MS;
     service.call("ada", enable_rotation(&key, 90)).reply.unwrap();
     assert_eq!(status(&mut service, &key).next_rotation_date_ms, Some(next));
@@ -151,8 +151,7 @@ fn a_key_is_destroyed_with_its_names_and_leaves_a_tombstone() {
     let told = service.call("aud", tombstone.clone());
     assert_eq!(refusal(told).name(), "NotFoundException");
 
-    // Two years ahead by this node's clock, or by cluster time: nothing happens before the clocks of a
-    // majority are past the date.
+    // The node's time is two years ahead, but only the clocks of a majority count.
     service.now_ms = date + 730 * DAY_MS;
     assert!(service.fall_due(date - 1).is_empty());
     assert_eq!(lines(&service.fall_due(date)), ["ok | DestroyKey Success schedule"]);
@@ -168,7 +167,7 @@ fn a_key_is_destroyed_with_its_names_and_leaves_a_tombstone() {
     let told = v1::GetKeyTombstoneResponse::try_from(told).unwrap();
     assert_eq!((told.domain_key, told.domain_key_retired), (1, false));
     assert_eq!(told.destroyed_date_ms, service.now_ms);
-    // The name is free.
+    // The alias is free again.
     service.key("alias/a");
 }
 
@@ -182,14 +181,14 @@ fn a_cancelled_deletion_and_a_moved_one_leave_nothing_due() {
     assert!(!status(&mut service, &key).key_rotation_enabled);
     let request = v1::CancelKeyDeletionRequest { key_id: key.clone() };
     service.call("ada", request).reply.unwrap();
-    // It is disabled then, and not rotated.
+    // After the cancellation the key is disabled, and does not rotate.
     assert!(service.due().is_empty());
     service.call("ada", v1::EnableKeyRequest { key_id: key.clone() }).reply.unwrap();
     assert_eq!(service.due()[0].due_at().unwrap().0, NOW_MS + 365 * DAY_MS);
     assert!(status(&mut service, &key).key_rotation_enabled);
 }
 
-/// Two nodes that both think they lead: the second finds nothing to do.
+/// Two nodes both act as leader. The second node finds no due action.
 #[test]
 fn what_two_nodes_do_at_once_happens_once() {
     let mut service = Service::new();

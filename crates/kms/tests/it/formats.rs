@@ -1,4 +1,4 @@
-//! Golden bytes of the ciphertext, and what must never open.
+//! Golden bytes of the ciphertext format, and inputs that must never decrypt.
 
 use conclave_crypto::{Key, Secret, SeededEntropy, aead};
 use conclave_kms::KeyId;
@@ -22,7 +22,7 @@ fn sealed(context: &EncryptionContext, plaintext: &[u8]) -> Vec<u8> {
     seal(HEADER, &key(1), context, &plaintext, &mut SeededEntropy::from_number(1))
 }
 
-/// A kept format: if this fails, every ciphertext that users hold is lost.
+/// A failure means that users can no longer decrypt existing ciphertexts.
 #[test]
 fn golden_ciphertext() {
     let context = context(&[("purpose", "test"), ("a", "")]);
@@ -41,7 +41,7 @@ fn golden_ciphertext() {
     assert_eq!(aead::open(&key(1), &aad, &golden[24..]).unwrap().expose(), b"plaintext");
 }
 
-/// Names and values cannot move into one another.
+/// The boundaries between names and values are authenticated.
 #[test]
 fn contexts_of_the_same_letters_differ() {
     let ciphertext = sealed(&context(&[("ab", "c")]), b"x");

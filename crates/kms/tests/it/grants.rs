@@ -1,4 +1,4 @@
-//! Grants: made, listed, retired, revoked, by whom and on what keys; nothing else is decided by them yet.
+//! Creating, listing, retiring and revoking grants. Grants are not enforced yet.
 
 use std::collections::BTreeSet;
 
@@ -58,10 +58,10 @@ fn granted(told: Told) -> v1::CreateGrantResponse {
 trait Grants {
     fn grant(&mut self, request: v1::CreateGrantRequest) -> v1::CreateGrantResponse;
 
-    /// As the auditor sees it.
+    /// Lists grants as the auditor.
     fn page(&mut self, request: impl TryInto<Request, Error = Refusal>) -> v1::ListGrantsResponse;
 
-    /// What a caller is told of a request, parsed or not.
+    /// Returns "ok" or the refusal, including refusals from parsing.
     fn told(&mut self, who: &str, request: impl TryInto<Request, Error = Refusal>) -> String;
 }
 
@@ -121,7 +121,7 @@ fn a_grant_is_shown_as_it_was_made() {
         constraints: request.constraints,
     };
     assert_eq!(page.grants, [shown]);
-    // Beneath its key, and told apart from it.
+    // The grant is a child of the key, with a separate id.
     let record = |kind, id: &[u8]| RecordId::new(kind, id.try_into().unwrap());
     let family = Family::new(record(Kind::Key, KeyId::parse(&key).unwrap().bytes()), Kind::Grant);
     let id = hex::decode(&made.grant_id).unwrap();
@@ -129,8 +129,8 @@ fn a_grant_is_shown_as_it_was_made() {
     assert_ne!(made.grant_id, key.replace('-', ""));
 }
 
-/// The same request under the same name is the same grant; without a name each is another; a retry is
-/// the one that it retries.
+/// Equal named requests and retries return the existing grant. Every unnamed request creates a new
+/// grant.
 #[test]
 fn names_and_retries_make_no_second_grant() {
     let mut service = Service::new();
@@ -142,10 +142,10 @@ fn names_and_retries_make_no_second_grant() {
     let first = service.grant(named(&key, "n", &["Encrypt", "Decrypt"]));
     let mut by_arn = named(&key, "n", &["Decrypt", "Encrypt"]);
     by_arn.grantee_principal = arn("uma");
-    assert_eq!(service.grant(by_arn), first, "however it is said");
+    assert_eq!(service.grant(by_arn), first, "a different spelling");
     service.set_principal("alf", "key-administrator");
     let again = granted(service.call("alf", named(&key, "n", &["Encrypt", "Decrypt"])));
-    assert_eq!(again, first, "whoever says it");
+    assert_eq!(again, first, "a different caller");
     let mut all = BTreeSet::from([first.grant_id.clone()]);
     for other in [
         named(&key, "m", &["Encrypt", "Decrypt"]),
@@ -154,7 +154,7 @@ fn names_and_retries_make_no_second_grant() {
         create(&key, "uma", &["Encrypt", "Decrypt"]),
         create(&key, "uma", &["Encrypt", "Decrypt"]),
     ] {
-        assert!(all.insert(service.grant(other).grant_id), "each is another");
+        assert!(all.insert(service.grant(other).grant_id), "every request creates a new grant");
     }
     let caller = service.caller("ada");
     let request = create(&key, "uma", &["Sign"]).try_into().unwrap();
@@ -165,12 +165,12 @@ fn names_and_retries_make_no_second_grant() {
     let made = granted(service.call_as(&caller, &request));
     assert_eq!(granted(service.call_as(&caller, &request)), made);
     assert_eq!(service.page(list(&key)).grants.len(), 6);
-    // Once it is gone, its name is free again.
+    // Revoking the grant frees the name.
     assert!(service.call("ada", revoke(&key, &first.grant_id)).reply.is_ok());
     assert_eq!(service.grant(named(&key, "n", &["Encrypt", "Decrypt"])), first);
 }
 
-/// A retry so late that its answer is forgotten finds its grant, or another request's, and says so.
+/// Without the idempotency record, a retry still finds the grant or detects a reused request id.
 #[test]
 fn a_very_late_retry_makes_no_second_grant() {
     let mut service = Service::new();
@@ -187,7 +187,7 @@ fn a_very_late_retry_makes_no_second_grant() {
     assert!(refused.message().contains("was already used for another request"), "{refused}");
 }
 
-/// The operations of AWS KMS against every kind of key.
+/// Checks every grant operation against every kind of key.
 #[test]
 fn operation_by_kind_of_key() {
     use KeySpec::{EccNistP256, Hmac256, MlDsa44, MlKem768, Rsa2048, SymmetricDefault};
@@ -266,11 +266,11 @@ fn what_is_wrong_is_said() {
         ),
         (
             v1::CreateGrantRequest { grantee_service_principal: "s".to_owned(), ..good() },
-            "UnsupportedOperationException: A service principal is not offered here",
+            "UnsupportedOperationException: A service principal is not supported",
         ),
         (
             v1::CreateGrantRequest { retiring_service_principal: "s".to_owned(), ..good() },
-            "UnsupportedOperationException: A service principal is not offered here",
+            "UnsupportedOperationException: A service principal is not supported",
         ),
         (
             create(&key, "uma", &[]),
@@ -306,7 +306,7 @@ fn what_is_wrong_is_said() {
         ),
         (
             v1::CreateGrantRequest { constraints: Some(from_elsewhere), ..good() },
-            "UnsupportedOperationException: SourceArn is not offered here",
+            "UnsupportedOperationException: SourceArn is not supported",
         ),
         (
             v1::CreateGrantRequest { name: "a b".to_owned(), ..good() },
@@ -325,10 +325,9 @@ fn what_is_wrong_is_said() {
         let told = service.told("ada", request);
         assert!(told.starts_with(expected), "{told}\n{expected}");
     }
-    assert_eq!(service.page(list(&key)).grants.len(), 2, "what was refused or tried made none");
+    assert_eq!(service.page(list(&key)).grants.len(), 2, "refusals and dry runs create no grant");
 }
 
-/// Whoever retires, and whoever may not.
 #[test]
 fn who_may_retire_a_grant() {
     let mut service = Service::new();
@@ -346,7 +345,7 @@ fn who_may_retire_a_grant() {
         ("ulf", "ulf", &["Encrypt"], true),
         ("ulf", "", &["RetireGrant"], false),
         ("ada", "", &["Encrypt"], true),
-        // The roles come first.
+        // The role check comes first.
         ("aud", "aud", &["Encrypt"], false),
     ];
     for (caller, retiring, operations, may) in cases {
@@ -500,7 +499,7 @@ fn grants_are_listed_page_by_page() {
     assert!(service.told("aud", retirable(&foreign)).starts_with("InvalidArnException"));
 }
 
-/// A page ends before it is full where too many have to be looked at, and the next goes on from there.
+/// A page ends early at the scan limit, and the next page continues from there.
 #[test]
 fn a_page_looks_at_so_many_and_no_more() {
     let mut service = Service::new();
@@ -518,7 +517,8 @@ fn a_page_looks_at_so_many_and_no_more() {
     assert_eq!([ids(&first), ids(&second)].concat(), [one.grant_id]);
 }
 
-/// Apply counts: of two grants at the last place one conflicts, and is then refused.
+/// The store counts at apply time. Of two grants for the last place, the second conflicts and is
+/// then refused.
 #[test]
 fn a_key_has_so_many_grants_and_no_more() {
     let mut service = Service::new();
@@ -545,14 +545,14 @@ fn a_key_has_so_many_grants_and_no_more() {
     );
     let refused = decide(&mut service);
     assert_eq!(refused.reply.unwrap_err().name(), "LimitExceededException");
-    // The refusal rests on who they are: with one gone it is decided again.
+    // The refusal guards the child set, so a deletion forces a new decision.
     service.store.write(vec![Write::delete(RecordId::numbered(Kind::Grant, 1))]);
     let outcome = service.store.commit(refused.body, service.now_ms);
     assert!(matches!(outcome, Outcome::Conflict { .. }), "{outcome:?}");
     assert!(decide(&mut service).reply.is_ok());
 }
 
-/// Two at once end it once.
+/// A concurrent revocation and retirement conflict.
 #[test]
 fn a_grant_ends_once() {
     let mut service = Service::new();
@@ -569,7 +569,7 @@ fn a_grant_ends_once() {
     assert!(matches!(service.store.commit(other.body, service.now_ms), Outcome::Conflict { .. }));
 }
 
-/// Grant tokens of uses are looked at and no more: roles alone decide.
+/// Grant tokens are only validated. Roles alone authorize a request.
 #[test]
 fn a_grant_lets_nobody_in_yet() {
     let mut service = Service::new();

@@ -1,4 +1,4 @@
-//! Key material from outside: wrapped, imported, deleted, imported again; and what is never taken.
+//! Importing, deleting and importing key material again, and refusals of invalid imports.
 
 use crate::common::{self, Service, created};
 use crate::importing::{
@@ -32,7 +32,7 @@ fn name<T: std::fmt::Debug>(refused: Result<T, String>) -> String {
     refused.unwrap_err().split(':').next().unwrap().to_owned()
 }
 
-/// Each kind for each of its uses, by each of the ways to wrap it.
+/// Covers every key spec and usage, and cycles through the wrapping algorithms.
 #[test]
 fn every_kind_is_imported_used_deleted_and_imported_again() {
     let mut service = Service::new();
@@ -61,7 +61,7 @@ fn every_kind_is_imported_used_deleted_and_imported_again() {
             assert_eq!(public.public_key, spki, "{what}");
         }
 
-        // Another is refused while there is one and while there is none; the same is taken again.
+        // Only the original material is accepted, both before and after the deletion.
         let other = wrapped.request(&other);
         assert_eq!(name(import(&mut service, &other)), "IncorrectKeyMaterialException", "{what}");
         assert_eq!(delete(&mut service, &key, "").unwrap(), imported.key_material_id);
@@ -87,12 +87,11 @@ fn what_is_no_material_of_the_key_is_refused() {
     for len in [0, 1, 16, 31, 33, 64] {
         let refused = import(&mut service, &wrapped.request(&vec![7; len])).unwrap_err();
         let said = format!(
-            "InvalidCiphertextException: the key material has {len} bytes, that of a key of \
-             SYMMETRIC_DEFAULT has 32"
+            "InvalidCiphertextException: the key material has {len} bytes, but key spec SYMMETRIC_DEFAULT needs 32"
         );
         assert_eq!(refused, said);
     }
-    // Nothing says why what does not open does not.
+    // The refusal does not reveal why unwrapping failed.
     let whole = wrapped.request(&[7; 32]);
     let mut bad =
         vec![vec![1], vec![0; 256], vec![0xff; 6144], whole.encrypted_key_material.clone()];
@@ -163,7 +162,8 @@ fn a_token_is_for_one_key_and_for_a_day() {
     assert_eq!(describe(&mut service, &key).current_key_material_id, imported.key_material_id);
 }
 
-/// Tokens last until the domain key is replaced, and none comes under a key that was replaced while it was made.
+/// A domain key rotation expires import tokens, and conflicts with the concurrent creation of a
+/// token.
 #[test]
 fn a_token_lasts_as_long_as_its_domain_key() {
     let mut service = Service::new();
@@ -229,17 +229,17 @@ fn material_has_a_date_to_expire_at_or_none() {
     let far = now_ms + 365 * DAY_MS;
     import(&mut service, &with("", Some(far))).unwrap();
     assert_eq!(shown(&mut service), (expires.to_owned(), Some(far)));
-    // The same material again changes the date, and takes it away.
+    // Importing the material again changes or removes the expiry date.
     import(&mut service, &with(expires, Some(now_ms + 1))).unwrap();
     assert_eq!(shown(&mut service), (expires.to_owned(), Some(now_ms + 1)));
-    // That it has come is for a majority of clocks to say: until then the key is used.
+    // The key stays usable until a majority of clocks have passed the date.
     service.now_ms += 2;
     service.encrypt(&key, b"x");
     import(&mut service, &with(unending, None)).unwrap();
     assert_eq!(shown(&mut service), (unending.to_owned(), None));
 }
 
-/// A second material: it waits, becomes current by a rotation, and then both are needed.
+/// A second material is pending until a rotation. Afterwards the key needs both materials.
 #[test]
 fn a_key_of_several_materials_needs_all_of_them() {
     let mut service = Service::new();
@@ -263,7 +263,7 @@ fn a_key_of_several_materials_needs_all_of_them() {
         )
     );
 
-    // B waits; nothing else does beside it; what is known is not new.
+    // While B is pending, both known and further materials are refused as new.
     let id_b = import(&mut service, &of_type(&b, new)).unwrap().key_material_id.unwrap();
     let shown = describe(&mut service, &key);
     assert_eq!((shown.current_key_material_id.as_ref(), shown.versions), (Some(&id_a), 1));
@@ -280,7 +280,7 @@ fn a_key_of_several_materials_needs_all_of_them() {
              pending rotation."
         )
     );
-    // What waits can be deleted, and is then forgotten.
+    // Deleting pending material leaves no trace.
     assert_eq!(delete(&mut service, &key, &id_b).unwrap(), Some(id_b.clone()));
     assert_eq!(state(&mut service, &key), "Enabled");
     assert_eq!(name(delete(&mut service, &key, &id_b)), "NotFoundException");
@@ -299,7 +299,8 @@ fn a_key_of_several_materials_needs_all_of_them() {
     };
     assert_eq!(opens(&mut service, &by_a).unwrap(), ("by a".to_owned(), id_a.clone()));
 
-    // Either gone, nothing works; the current one's id stays; each comes back as itself only.
+    // Deleting either material makes the key unusable. The current id stays, and only the original
+    // material restores a version.
     for (id, bytes, other) in [(&id_a, &a, &b), (&id_b, &b, &a)] {
         delete(&mut service, &key, id).unwrap();
         let shown = describe(&mut service, &key);
@@ -317,13 +318,13 @@ fn a_key_of_several_materials_needs_all_of_them() {
             ..of_type(bytes, existing)
         };
         assert_eq!(name(import(&mut service, &named(other, id))), incorrect);
-        // The other is there already: that makes the key no more whole than it was.
+        // Importing the material that is still present does not help.
         import(&mut service, &of_type(other, existing)).unwrap();
         assert_eq!(state(&mut service, &key), "PendingImport");
         import(&mut service, &named(bytes, id)).unwrap();
         assert_eq!(state(&mut service, &key), "Enabled");
     }
-    // Of several dates the earliest is shown: with it the key is not usable any more.
+    // DescribeKey shows the earliest expiry, when the key becomes unusable.
     for (bytes, days) in [(&a, 1), (&b, 2)] {
         let valid_to_ms = Some(common::NOW_MS + days * DAY_MS);
         let dated = v1::ImportKeyMaterialRequest {
@@ -338,7 +339,7 @@ fn a_key_of_several_materials_needs_all_of_them() {
     assert_eq!(opens(&mut service, &by_b).unwrap(), ("by b".to_owned(), id_b));
 }
 
-/// Told once is told again, whatever became of the key meanwhile.
+/// Later changes to the key do not affect the reply to a retry.
 #[test]
 fn a_retry_is_told_what_its_first_attempt_was() {
     let mut service = Service::new();
@@ -371,8 +372,8 @@ fn told_of(refusal: &Refusal) -> String {
     told(refusal)
 }
 
-/// Disabled stays disabled, unless the key comes back from waiting; what is to be deleted takes nothing
-/// in, gives up what it has, and waits again if it is kept.
+/// An import enables a key pending import, but not a disabled key. A key pending deletion refuses
+/// imports, allows deleting material, and is then pending import after a cancellation.
 #[test]
 fn what_a_keys_state_makes_of_it() {
     let mut service = Service::new();
@@ -449,7 +450,7 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
     let p521 = make(&mut service, KeySpec::EccNistP521, KeyUsage::SignVerify);
     assert_eq!(name(asked(&mut service, &p521, "RSAES_OAEP_SHA_256", "RSA_2048")), unsupported);
 
-    // Members that only keys for symmetric encryption know.
+    // Parameters for symmetric encryption keys only.
     let id = "0".repeat(64);
     for request in [
         v1::ImportKeyMaterialRequest { import_type: "NEW_KEY_MATERIAL".into(), ..whole.clone() },
@@ -474,12 +475,12 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
         assert_eq!(name(import(&mut service, &request)), "ValidationException");
     }
     assert_eq!(name(delete(&mut service, &hmac, &id)), "NotFoundException");
-    // Nothing was ever imported: nothing goes.
+    // Deleting before the first import has no effect.
     assert_eq!(delete(&mut service, &hmac, ""), Ok(None));
     import(&mut service, &whole).unwrap();
 }
 
-/// Unwrapping takes private operations of RSA, so it is done where nobody waits, once.
+/// Unwrapping needs slow RSA private-key operations, and runs only once.
 #[test]
 fn what_was_wrapped_is_opened_outside_the_decision() {
     let mut service = Service::new();

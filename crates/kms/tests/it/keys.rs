@@ -1,4 +1,5 @@
-//! The life and use of keys, as scripts: requests in, one line each out, refusals and audit included.
+//! The life cycle and use of keys, as scripts. Every request yields a line with the reply and the
+//! audit entry.
 
 use crate::common::{self, Service, Told, created, decrypt, encrypt, pairs};
 use conclave_crypto::Entropy;
@@ -108,7 +109,7 @@ fn state_by_operation() {
                 "key-user" => "uma",
                 _ => "ada",
             };
-            // Decided, not committed: the state stays.
+            // The plan is not committed, so the key keeps the state.
             let caller = service.caller(principal);
             let plan = service.decide(&caller, request);
             let told = plan.reply.map_or_else(|refusal| refusal.name(), |_| "ok");
@@ -137,7 +138,7 @@ fn a_rotated_key_decrypts_what_every_version_encrypted_until_the_limit() {
     }
 }
 
-/// The names and messages of AWS KMS, where it has them.
+/// Exception names and messages match AWS KMS.
 #[test]
 fn refusals_say_what_aws_says() {
     let mut service = Service::new();
@@ -337,7 +338,7 @@ fn no_secret_shows_in_debug_output() {
     assert!(shown.contains("material:Some(Symmetric([secret]))"));
 }
 
-/// The largest key record that requests can make fits into the store.
+/// The largest possible key record fits into the store.
 #[test]
 fn the_largest_key_can_be_created_and_rotated() {
     let mut service = Service::new();
@@ -373,7 +374,7 @@ fn the_largest_key_can_be_created_and_rotated() {
     assert!(service.call("uma", request).reply.is_ok());
 }
 
-/// Those that wait to be deleted count; those that are destroyed do not, and the last place is taken once.
+/// Keys pending deletion count, and destroyed keys do not. Only one request gets the last place.
 #[test]
 fn a_domain_has_at_most_so_many_keys() {
     let mut service = Service::new();
@@ -398,8 +399,7 @@ fn a_domain_has_at_most_so_many_keys() {
     let refused = service.call_as(&late, &request).reply.unwrap_err();
     assert_eq!(
         refused.reason(),
-        "LimitExceededException: The domain has 3 keys, the most that it may have; delete keys, or \
-         have its operators raise limits.keys"
+        "LimitExceededException: The domain has 3 keys and has reached its quota; delete keys, or ask an operator to raise limits.keys"
     );
 
     service.now_ms = deletion_ms;

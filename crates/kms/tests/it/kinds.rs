@@ -1,12 +1,12 @@
-//! Every kind of key through the service: made, used as it is for, refused for anything else.
+//! Every kind of key can be created, works for its usage, and is refused for other usages.
 
 use crate::common::{self, Service, created};
 use conclave_crypto::{ecdh, rsa};
 use conclave_kms::{KeySpec, KeyUsage, Request};
 use conclave_proto::v1;
 
-/// All that can be made, each for each of its usages. RSA is made in the smallest size here, since
-/// tests are not optimised; the other sizes differ in a number.
+/// All combinations of spec and usage. RSA has only the smallest size, since test builds are slow
+/// and the sizes share all code.
 fn kinds() -> Vec<(KeySpec, KeyUsage)> {
     let slow = [KeySpec::Rsa3072, KeySpec::Rsa4096, KeySpec::Sm2];
     let specs = KeySpec::ALL.iter().copied().filter(|spec| !slow.contains(spec));
@@ -27,7 +27,7 @@ fn make(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
     key.key_id
 }
 
-/// What an operation answered, or the exception it was refused with.
+/// Sends a request. Returns the response, or the refusal as text.
 fn ask<R>(
     service: &mut Service,
     request: impl TryInto<Request, Error = conclave_kms::Refusal>,
@@ -213,7 +213,7 @@ fn encapsulates(service: &mut Service, key: &str) {
     assert_eq!(opened.shared_secret, made.shared_secret);
 }
 
-/// Each usage's operation, on a key of each other usage.
+/// Tries the operation of every usage on keys of all other usages.
 #[test]
 fn a_key_is_for_one_thing_only() {
     let mut service = Service::new();
@@ -299,7 +299,7 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
     assert_eq!(told(&rotated.reply.unwrap_err()), "UnsupportedOperationException: ");
 }
 
-/// A pair is of use without the service, and its private key comes back by Decrypt.
+/// A pair works without the service, and Decrypt returns the private key.
 #[test]
 fn data_key_pairs_are_whole() {
     let mut service = Service::new();
@@ -325,7 +325,7 @@ fn data_key_pairs_are_whole() {
     }
 }
 
-/// The last check of all: whatever else would be refused is refused as it is.
+/// DryRun is the last check, so other refusals take priority.
 #[test]
 fn a_dry_run_changes_nothing_and_says_that_it_would_have_been_done() {
     let mut service = Service::new();
@@ -340,7 +340,7 @@ fn a_dry_run_changes_nothing_and_says_that_it_would_have_been_done() {
     assert!(refused.starts_with("DisabledException"), "{refused}");
 }
 
-/// Only what was done counts: a refused use is none.
+/// A refused request does not count as a use.
 #[test]
 fn the_last_use_of_a_key_is_known() {
     let mut service = Service::new();

@@ -1,5 +1,5 @@
-//! The life of a key under operations in any order, against a model that knows nothing of records.
-//! Of keys whose material comes from outside: `imported_life/`.
+//! A model-based test of a key's life cycle, with operations in any order. `imported_life/` covers
+//! keys with imported material.
 
 use crate::common::{NOW_MS, Service, decrypt, encrypt};
 use conclave_kms::{ON_DEMAND_ROTATIONS_MAX, Refusal, Request, Response};
@@ -22,14 +22,13 @@ enum Step {
     },
     DisableRotation,
     Encrypt,
-    /// One of the ciphertexts that there are, by whatever version.
+    /// Decrypts an earlier ciphertext of any version.
     Decrypt(prop::sample::Index),
-    /// Everybody's clock goes on, and what is due happens.
+    /// All clocks advance, and due actions run.
     Pass {
         days: u64,
     },
-    /// What is due by all clocks happens; then one node's clock goes on, and what it alone takes
-    /// for due does not.
+    /// Due actions run. Then a single node's clock advances, and no further action may run.
     PassAlone {
         days: u64,
     },
@@ -59,21 +58,21 @@ enum State {
     Destroyed,
 }
 
-/// What becomes of a key, said in another way than the service says it.
+/// An independent model of the key's life cycle.
 #[derive(Debug)]
 struct Model {
     now_ms: u64,
     state: State,
     versions: u32,
     on_demand: u32,
-    /// Every so many days, next at.
+    /// The period in days, and the time of the next rotation.
     rotation: Option<(u64, u64)>,
 }
 
 type Told = Result<(), &'static str>;
 
 impl Model {
-    /// Whether the key can be used, or rotated.
+    /// Whether the key can be used or rotated.
     fn usable(&self) -> Told {
         match self.state {
             State::Enabled => Ok(()),
@@ -83,7 +82,7 @@ impl Model {
         }
     }
 
-    /// Whether it is there, and not on its way out.
+    /// Whether the key exists and is not pending deletion.
     fn changeable(&self) -> Told {
         match self.state {
             State::Disabled => Ok(()),
@@ -131,7 +130,7 @@ impl Model {
             }
             Step::Encrypt => self.usable(),
             Step::Decrypt(_) => match self.usable() {
-                // Of a key that is not there nobody can tell what it once was.
+                // The ciphertext of a destroyed key looks like any invalid ciphertext.
                 Err("NotFoundException") => Err("InvalidCiphertextException"),
                 told => told,
             },
@@ -154,7 +153,7 @@ impl Model {
     }
 }
 
-/// The same, of the service.
+/// Applies a step to the service.
 fn take(
     service: &mut Service,
     key: &str,
@@ -218,7 +217,7 @@ fn take(
     .map(drop)
 }
 
-/// What can be seen of the key.
+/// Compares the visible state of the key with the model.
 fn check(service: &mut Service, key: &str, model: &Model) {
     let describe = v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
     let told = service.call("aud", describe).reply;
@@ -245,7 +244,7 @@ fn check(service: &mut Service, key: &str, model: &Model) {
     let rotation = model.rotation.filter(|_| deletion_ms.is_none());
     assert_eq!(status.next_rotation_date_ms, rotation.map(|(_, next_ms)| next_ms));
 
-    // One record of what is next to happen, or none.
+    // A key has at most one scheduled action.
     let rotates = model.rotation.filter(|_| model.state == State::Enabled);
     let next = deletion_ms.or(rotates.map(|(_, next_ms)| next_ms));
     let due: Vec<u64> = service.due().iter().map(|due| due.due_at().unwrap().0).collect();

@@ -1,4 +1,4 @@
-//! Key policies: what is taken, what is shown of it, and that nothing is decided by it yet.
+//! Validating, storing and returning key policies. Policies are not enforced yet.
 
 use crate::common::{ACCOUNT, Service, Told, created};
 use conclave_kms::{KeyId, Request};
@@ -8,7 +8,7 @@ use conclave_store::{Family, Kind, Outcome, RecordId, View};
 const DENY_ALL: &str =
     r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
 
-/// Lets one principal do everything.
+/// A policy that allows a principal every action.
 fn of(principal: &str) -> String {
     format!(
         r#"{{"Version": "2012-10-17", "Statement": [{{"Effect": "Allow", "Action": "kms:*", "Resource": "*",
@@ -40,7 +40,7 @@ fn record(kind: Kind, key: &str) -> RecordId {
     RecordId::new(kind, *KeyId::parse(key).unwrap().bytes())
 }
 
-/// What a caller is told of a request, parsed or not.
+/// Returns "ok" or the refusal, including refusals from parsing.
 fn reason(service: &mut Service, request: v1::PutKeyPolicyRequest) -> String {
     match Request::try_from(request) {
         Err(refusal) => refusal.name().to_owned() + ": " + &refusal.message(),
@@ -59,7 +59,7 @@ fn a_key_has_the_default_policy_until_it_has_another() {
     let default = get(&mut service, &key);
     assert!(default.contains(r#""Id" : "key-default-1""#));
     assert!(default.contains(&format!(r#""AWS" : "arn:aws:iam::{ACCOUNT}:root""#)));
-    // What is shown can be put, and is shown as it was put.
+    // The default policy is valid input, and GetKeyPolicy returns the exact text.
     for policy in [default, of("ada")] {
         let told = service.call("ada", put(&key, &policy));
         assert_eq!(told.line(), "ok | PutKeyPolicy Success role:key-administrator");
@@ -70,7 +70,7 @@ fn a_key_has_the_default_policy_until_it_has_another() {
     let listed: v1::ListKeyPoliciesResponse =
         service.call("ada", listed).reply.unwrap().try_into().unwrap();
     assert_eq!((listed.policy_names, listed.truncated), (vec!["default".to_owned()], false));
-    // One record, found from its key.
+    // The policy is a single child record of the key.
     let family = Family::new(record(Kind::Key, &key), Kind::KeyPolicy);
     assert_eq!(service.store.family(&family, None, 9), [record(Kind::KeyPolicy, &key)]);
 }
@@ -100,7 +100,7 @@ fn what_is_no_policy_for_this_key_is_refused() {
             "MalformedPolicyDocumentException: Policy contains a statement with one or more invalid \
              principals. Statement[0].Principal.AWS names 'arn:aws:iam::000000000002:user/ada'",
         ),
-        // Bypassing the one check is not bypassing the other.
+        // Bypassing the lockout check does not bypass the account check.
         (bypassing(put(&key, &foreign)), "MalformedPolicyDocumentException: Policy contains"),
         (put(&key, &of("uma")), lockout),
         (put(&key, DENY_ALL), lockout),
@@ -119,7 +119,7 @@ fn what_is_no_policy_for_this_key_is_refused() {
     assert_eq!(Request::try_from(other).unwrap_err().name(), "NotFoundException");
 }
 
-/// The longest there is fits into a record and a txn.
+/// The longest policy fits into a record and a transaction.
 #[test]
 fn the_longest_policy_is_kept() {
     let mut service = Service::new();
@@ -170,7 +170,7 @@ fn a_key_can_be_made_with_its_policy() {
     let request = create(&of("ada")).try_into().unwrap();
     let made = created(service.call_as(&caller, &request));
     assert_eq!(get(&mut service, &made.key_id), of("ada"));
-    // Its retry is this key.
+    // A retry returns the first key.
     assert_eq!(created(service.call_as(&caller, &request)), made);
     let unlocked =
         v1::CreateKeyRequest { bypass_policy_lockout_safety_check: true, ..create(&of("uma")) };
@@ -178,7 +178,7 @@ fn a_key_can_be_made_with_its_policy() {
     assert_eq!(get(&mut service, &made.key_id), of("uma"));
 }
 
-/// Kept, and no more: whoever relies on a policy today has to know. The day it counts this test goes.
+/// Documents that policies are only stored. Remove the test when policies are enforced.
 #[test]
 fn roles_alone_decide() {
     let mut service = Service::new();

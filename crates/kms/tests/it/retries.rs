@@ -1,4 +1,4 @@
-//! Exactly once: a retry of a mutation does nothing, and is told what its first attempt was.
+//! Exactly-once mutations: a retry has no effect and gets the reply of the first attempt.
 
 use crate::common::{Service, caller, created};
 use conclave_kms::{Caller, DecideError, Request, Response, replay};
@@ -32,7 +32,7 @@ fn a_retried_creation_is_the_same_key() {
     let mut service = Service::new();
     let request = create("alias/a", "first");
     let first = created(service.call_as(&ada(), &request));
-    // Meanwhile the key changed, and time went on; the answer is still the first one.
+    // The retry gets the first response, although the key and the time have changed.
     service.now_ms += 60_000;
     service.call("ada", v1::DisableKeyRequest { key_id: first.key_id.clone() }).reply.unwrap();
     let again = created(service.call_as(&ada(), &request));
@@ -44,7 +44,7 @@ fn a_retried_creation_is_the_same_key() {
     assert_eq!(keys(&service), 1);
 }
 
-/// The same request id of another principal is another request.
+/// Two principals can use equal request ids independently.
 #[test]
 fn request_ids_belong_to_their_principal() {
     let mut service = Service::new();
@@ -74,7 +74,7 @@ fn another_request_under_the_same_id_is_refused() {
     assert_eq!(keys(&service), 1);
 }
 
-/// Every change, retried over the state that it made itself, is told its first answer.
+/// Every mutation is retried on the state after the first attempt.
 #[test]
 fn a_retried_change_is_told_how_the_key_stood_then() {
     let mut service = Service::new();
@@ -116,7 +116,7 @@ fn retried_principals() {
     }
 }
 
-/// A first attempt that its own retry overtook, and that was refused there, takes no effect later.
+/// A delayed first attempt takes no effect after the retry was refused.
 #[test]
 fn a_refusal_is_final_for_its_request_id() {
     let mut service = Service::new();
@@ -137,7 +137,7 @@ fn a_refusal_is_final_for_its_request_id() {
     assert!(told.line().starts_with("key PendingDeletion"));
 }
 
-/// A refusal too long to be kept is told again in part, and still fits.
+/// A long message is truncated to fit into the idempotency record.
 #[test]
 fn a_long_refusal_is_kept_shortened() {
     let mut service = Service::new();
@@ -151,7 +151,7 @@ fn a_long_refusal_is_kept_shortened() {
     assert!(again.message().len() <= 128);
 }
 
-/// However late: when the token has been forgotten, the id that derives from it has not.
+/// The derived key id prevents a duplicate even after the idempotency key has expired.
 #[test]
 fn a_creation_whose_answer_is_forgotten_creates_nothing() {
     let mut service = Service::new();
@@ -165,7 +165,7 @@ fn a_creation_whose_answer_is_forgotten_creates_nothing() {
     assert_eq!(keys(&service), 1);
 }
 
-/// A retry that is denied meanwhile is told what its first attempt did, not that it did nothing.
+/// A denial would wrongly suggest that the first attempt had no effect.
 #[test]
 fn a_retry_after_the_principal_is_gone_is_told_the_truth() {
     let mut service = Service::new();
@@ -203,7 +203,7 @@ fn refresh(service: &mut Service) {
     }
 }
 
-/// A retry, worked out from the state that its first attempt made, does not rotate again.
+/// The retry sees the state after the first attempt, and must not rotate again.
 #[test]
 fn a_retried_rotation_is_one_rotation() {
     let mut service = Service::new();
@@ -212,7 +212,7 @@ fn a_retried_rotation_is_one_rotation() {
     assert_eq!(service.keyring.domain_key_epoch(), 3);
 }
 
-/// Fifteen older ones at most: then the records have to catch up.
+/// With fifteen older domain keys, re-encryption must catch up first.
 #[test]
 fn a_rotation_too_many_is_refused_and_audited() {
     let mut service = Service::new();
@@ -225,8 +225,8 @@ fn a_rotation_too_many_is_refused_and_audited() {
     assert_eq!(told.reply.unwrap_err().name(), "LimitExceededException");
 }
 
-/// A mutation decided with keys from before a rotation does not commit after it, a refused one
-/// neither: its answer would be under the old key.
+/// A mutation decided before a domain key rotation conflicts, even a refused mutation. The
+/// idempotency record would use the old key.
 #[test]
 fn a_mutation_does_not_outlive_a_rotation() {
     let mut service = Service::new();
@@ -243,8 +243,8 @@ fn a_mutation_does_not_outlive_a_rotation() {
     assert!(service.call_as(&ada(), &create("alias/b", "")).reply.is_ok());
 }
 
-/// The kept answer is not sealed again: it opens until its key is retired, and then nobody is told
-/// something else.
+/// Idempotency records are not re-encrypted. After the old domain key is retired, a retry gets an
+/// error and never a wrong reply.
 #[test]
 fn an_answer_outlives_a_rotation_and_no_wrong_one_takes_its_place() {
     let mut service = Service::new();
@@ -275,7 +275,7 @@ fn an_answer_outlives_a_rotation_and_no_wrong_one_takes_its_place() {
 
     let plan = service.decide(&ada(), &request);
     let Committed::Known { answer, .. } = service.store.commit(plan.body, service.now_ms) else {
-        panic!("the token is forgotten")
+        panic!("the idempotency key has expired")
     };
     let store = service.store.clone();
     let told = replay(&service.ctx(&store, &ada()), &request, &answer);

@@ -1,5 +1,5 @@
-//! A service in memory: a founded domain, one open node, and a committed store under it. A test asks
-//! through [`Service::call`] and looks at what was told and what was audited.
+//! An in-memory service: an initialized domain, an open node and a store. Tests send requests with
+//! [`Service::call`] and inspect the reply and the audit entry.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 pub(crate) const ACCOUNT: &str = "000000000001";
 
-/// Who there is, one for each role, and `nobody`, who has no record.
+/// A principal for every role. Tests also use `nobody`, a name without a record.
 pub(crate) const PRINCIPALS: [(&str, &str); 4] =
     [("olga", "operator"), ("ada", "key-administrator"), ("uma", "key-user"), ("aud", "auditor")];
 
@@ -31,7 +31,7 @@ pub(crate) struct Service {
     requests: u64,
 }
 
-/// What a caller was told, and what the log says about it.
+/// The reply and the audit entry of a call.
 pub(crate) struct Told {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) entry: audit::Entry,
@@ -77,7 +77,7 @@ impl Service {
         service
     }
 
-    /// Writes a principal past the service.
+    /// Writes a principal directly to the store.
     pub(crate) fn set_principal(&mut self, name: &str, role: &str) {
         let id = self.keyring.name_id(Kind::Principal, ACCOUNT, name);
         let roles = Roles::parse(&[role.to_owned()]).unwrap();
@@ -120,7 +120,7 @@ impl Service {
         }
     }
 
-    /// As the shell does it: decide, commit, and on a known token replay.
+    /// Acts like the server: decides, commits, and replays if the request was already applied.
     pub(crate) fn call_as(&mut self, caller: &Caller, request: &Request) -> Told {
         let plan = self.decide(caller, request);
         self.commit(caller, request, plan)
@@ -152,12 +152,12 @@ impl Service {
         self.call_as(&caller, &request.try_into().unwrap())
     }
 
-    /// What is to happen to keys at a time, the first first.
+    /// The records of scheduled actions, earliest first.
     pub(crate) fn due(&self) -> Vec<RecordId> {
         self.store.list(Kind::Due, None, 100)
     }
 
-    /// Everything that is due by these clocks, in the order in which the scheduler would find it.
+    /// Runs all actions due at `passed_ms`, in the scheduler's order.
     pub(crate) fn fall_due(&mut self, passed_ms: u64) -> Vec<Told> {
         let caller = self.caller("node/node-1");
         let mut told = Vec::new();
@@ -170,13 +170,13 @@ impl Service {
         told
     }
 
-    /// A new key of the administrator's; its id.
+    /// Creates a key and returns the id.
     pub(crate) fn key(&mut self, alias: &str) -> String {
         let request = v1::CreateKeyRequest { alias: alias.to_owned(), ..Default::default() };
         created(self.call("ada", request)).key_id
     }
 
-    /// The id of the key that an alias names.
+    /// Resolves an alias to a key id.
     pub(crate) fn id_of(&mut self, alias: &str) -> String {
         let request = v1::DescribeKeyRequest { key_id: alias.to_owned(), ..Default::default() };
         let told = self.call("aud", request).reply.unwrap();
@@ -190,7 +190,7 @@ impl Service {
 }
 
 impl Told {
-    /// One line: what was told, and what was audited. Key ids are not shown.
+    /// Summarizes the reply and the audit entry in a line, without key ids.
     pub(crate) fn line(&self) -> String {
         let told = match &self.reply {
             Ok(Response::CreateKey(made)) => metadata_line(&made.key_metadata),
@@ -254,9 +254,8 @@ pub(crate) fn decrypt(ciphertext: &[u8]) -> v1::DecryptRequest {
     v1::DecryptRequest { ciphertext_blob: ciphertext.to_vec(), ..Default::default() }
 }
 
-/// One request for every action, about `key` and a ciphertext of it.
-///
-/// `key` is an id; `alias` names it, or another key, where an alias may.
+/// Builds a request for every action. `key` is a key id, and `alias` is used wherever aliases are
+/// allowed.
 pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Request> {
     use conclave_kms::{Admin, AdminAction, ReadAudit};
     let key = key.to_owned();
@@ -425,7 +424,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     requests
 }
 
-/// The same, of what gives keys names and labels, and of what there is elsewhere.
+/// Adds the requests for aliases, tags, descriptions and unsupported features.
 fn add_names(requests: &mut Vec<Request>, key: &str, alias: &str) {
     let (key_id, alias_name) = (key.to_owned(), alias.to_owned());
     let store = "cks-1".to_owned();

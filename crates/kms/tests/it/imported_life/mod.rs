@@ -1,6 +1,5 @@
-//! The life of a key whose material comes from outside, under operations in any order, against a model
-//! that knows nothing of records: imports of every kind, deletions, expiries, rotations to what waits.
-//! The lives of keys that are made here are in `life.rs`.
+//! A model-based test of a key with imported material: imports, deletions, expiries and rotations
+//! in any order. `life.rs` covers generated keys.
 
 mod model;
 
@@ -16,10 +15,10 @@ use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
 
 const DAY_MS: u64 = 86_400_000;
-/// So many different materials are imported.
+/// The number of distinct materials.
 const MATERIALS: usize = 4;
 
-/// One service, in which the life begins again and again.
+/// A service that is reset for every test case.
 struct Life {
     service: Service,
     born: MemoryStore,
@@ -38,8 +37,8 @@ impl Life {
         let mut service = Service::new();
         let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
         let born = service.store.clone();
-        // Parameters that last for all of a life, from a node whose clock is far ahead; nobody needs to
-        // have agreed to its answer.
+        // A clock far in the future yields import parameters that outlast every test case. The plan
+        // needs no commit.
         let caller = service.caller("ada");
         service.now_ms += 100 * 365 * DAY_MS;
         let request = asking(&key, AES).try_into().unwrap();
@@ -47,7 +46,7 @@ impl Life {
         let parameters = v1::GetParametersForImportResponse::try_from(answer).unwrap();
         service.now_ms = NOW_MS;
         let wrapped = Wrapped { key: key.clone(), algorithm: AES, parameters };
-        // Ids are of the material and the key alone, so they are the same in every life.
+        // Material ids depend only on the material and the key, so all test cases share the ids.
         let mut ids = Vec::new();
         for number in 0..MATERIALS {
             let imported = import(&mut service, &wrapped.request(&material(number))).unwrap();
@@ -142,7 +141,7 @@ impl Life {
         done.map_err(|refused| refused.split(':').next().unwrap().to_owned())
     }
 
-    /// What can be seen of the key.
+    /// Compares the visible state of the key with the model.
     fn check(&mut self, model: &Model) {
         let (service, key_id) = (&mut self.service, self.key.clone());
         let due: Vec<_> = service.due().iter().map(|due| due.due_at().unwrap().0).collect();
@@ -161,7 +160,7 @@ impl Life {
         let current = model.versions.last();
         let current_id = current.map(|current| &self.ids[current.material]);
         assert_eq!(shown.current_key_material_id.as_ref(), current_id);
-        // The first to expire makes the whole key wait.
+        // The first expiry makes the whole key pending import.
         let first = model.versions.iter().filter_map(|version| version.valid_to_ms).min();
         let is_there = current.is_some_and(|current| current.is_there);
         assert_eq!(shown.valid_to_ms, first.filter(|_| is_there));
@@ -202,7 +201,7 @@ impl Life {
     }
 }
 
-/// A failure names the steps that lead to it, made as few as they can be.
+/// A failure reports a minimal sequence of steps.
 #[test]
 fn a_key_of_imported_material_does_what_the_model_does() {
     let life = RefCell::new(Life::new());
@@ -224,7 +223,7 @@ fn a_key_of_imported_material_does_what_the_model_does() {
     lived.unwrap();
 }
 
-/// That the life above reaches what it is for: of each of these there are many in a run.
+/// A fixed script with the situations that the random test is meant to reach.
 #[test]
 fn a_life_with_everything_in_it() {
     let mut life = Life::new();
@@ -234,7 +233,7 @@ fn a_life_with_everything_in_it() {
     let script = [
         (import(0, None, None), "Enabled"),
         (Step::Encrypt, "Enabled"),
-        // The same again, of another refused.
+        // The original material is accepted again, and a different material is refused.
         (import(0, None, Some(30)), "Enabled"),
         (import(1, None, None), "Enabled"),
         (import(1, new, Some(20)), "Enabled"),

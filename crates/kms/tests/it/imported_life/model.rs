@@ -1,4 +1,4 @@
-//! What can happen to a key of imported material, and what becomes of it.
+//! The steps and the reference model for a key with imported material.
 
 use proptest::prelude::*;
 
@@ -17,19 +17,19 @@ pub(crate) enum Step {
     Import {
         material: usize,
         import_type: Option<ImportType>,
-        /// None: for good.
+        /// `None` means no expiry.
         days: Option<u64>,
     },
-    /// None: the current one, by no id.
+    /// `None` deletes the current material, without an id.
     Delete(Option<usize>),
     Encrypt,
-    /// One of the ciphertexts that there are, by whatever version.
+    /// Decrypts an earlier ciphertext of any version.
     Decrypt(usize),
-    /// Everybody's clock goes on, and what is due happens.
+    /// All clocks advance, and due actions run.
     Pass {
         days: u64,
     },
-    /// One node's clock goes on, and what it takes for due does not happen.
+    /// A single node's clock advances, and no action may run.
     PassAlone {
         days: u64,
     },
@@ -67,7 +67,7 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Switch {
-    /// What it is when it has all of its material.
+    /// Enabled, provided all material is present.
     On,
     Off,
     PendingDeletion {
@@ -76,7 +76,7 @@ pub(crate) enum Switch {
     Destroyed,
 }
 
-/// A material of the key's, as its listing shows it.
+/// A key material, as listed by ListKeyRotations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Version {
     pub(crate) material: usize,
@@ -84,14 +84,14 @@ pub(crate) struct Version {
     pub(crate) valid_to_ms: Option<u64>,
 }
 
-/// What becomes of a key, said in another way than the service says it.
+/// An independent model of the key's life cycle.
 #[derive(Debug)]
 pub(crate) struct Model {
     pub(crate) now_ms: u64,
     pub(crate) switch: Switch,
     pub(crate) versions: Vec<Version>,
     pub(crate) pending: Option<Version>,
-    /// By which version each ciphertext was made, the first being 0.
+    /// The version of every ciphertext, counted from 0.
     pub(crate) sealed: Vec<usize>,
 }
 
@@ -121,7 +121,7 @@ impl Model {
         }
     }
 
-    /// Whether the key can be used, or rotated.
+    /// Whether the key can be used or rotated.
     fn usable(&self) -> Told {
         match self.state() {
             "Enabled" => Ok(()),
@@ -131,7 +131,7 @@ impl Model {
         }
     }
 
-    /// Whether it is there, and not on its way out.
+    /// Whether the key exists and is not pending deletion.
     fn there(&self) -> Told {
         match self.switch {
             Switch::On | Switch::Off => Ok(()),
@@ -156,7 +156,8 @@ impl Model {
                 self.switch = Switch::PendingDeletion { at_ms };
             }
             Step::Cancel => match self.switch {
-                // Kept after all it is off, or on when it next has all of its material.
+                // The key becomes disabled. A key with missing material becomes enabled after the
+                // import.
                 Switch::PendingDeletion { .. } => {
                     self.switch = if self.is_whole() { Switch::Off } else { Switch::On };
                 }
@@ -193,7 +194,7 @@ impl Model {
                     return Ok(());
                 }
                 match self.usable() {
-                    // Of a key that is not there nobody can tell what it once was.
+                    // The ciphertext of a destroyed key looks like any invalid ciphertext.
                     GONE => return Err("InvalidCiphertextException"),
                     told => told?,
                 }
@@ -239,7 +240,7 @@ impl Model {
             (ImportType::New, None) if one_waits => return STATE,
             (ImportType::New, None) => self.pending = Some(new),
         }
-        // What it waited for it need wait for no longer, whatever it was before.
+        // Importing the last missing material enables the key, regardless of the earlier state.
         if !was_whole && self.is_whole() {
             self.switch = Switch::On;
         }
@@ -253,7 +254,7 @@ impl Model {
         self.pending.take_if(|pending| is_meant(pending));
     }
 
-    /// When something is next to happen to it by itself.
+    /// The time of the next scheduled action.
     pub(crate) fn due_ms(&self) -> Option<u64> {
         let deletion_ms = match self.switch {
             Switch::PendingDeletion { at_ms } => Some(at_ms),

@@ -1,4 +1,4 @@
-//! The wrapping side of an import, as a client does it, and one use of each kind of key.
+//! Helpers for the client side of an import, and a round trip for every key usage.
 
 use conclave_crypto::ec::Curve;
 use conclave_crypto::rsa::{EncryptingKey, Oaep, Size};
@@ -8,18 +8,18 @@ use conclave_proto::v1;
 
 use crate::common::{Service, created, decrypt, encrypt};
 
-/// The way that takes everything.
+/// The wrapping algorithm that fits every key spec.
 pub(crate) const AES: &str = "RSA_AES_KEY_WRAP_SHA_256";
 
-/// All that can be imported, each for each of its usages; RSA in the smallest size, since tests are not
-/// optimised.
+/// All importable combinations of spec and usage. RSA has only the smallest size, since test builds
+/// are slow.
 pub(crate) fn kinds() -> Vec<(KeySpec, KeyUsage)> {
     let slow = [KeySpec::Rsa3072, KeySpec::Rsa4096, KeySpec::Sm2];
     let specs = KeySpec::ALL.iter().copied().filter(|spec| !slow.contains(spec));
     specs.flat_map(|spec| spec.usages().iter().map(move |usage| (spec, *usage))).collect()
 }
 
-/// The ways to wrap the material of such a key under RSA-2048.
+/// The wrapping algorithms that fit `spec` with an RSA-2048 wrapping key.
 pub(crate) fn fitting(spec: KeySpec) -> &'static [&'static str] {
     match spec {
         KeySpec::Rsa2048 | KeySpec::EccNistP521 => &[AES, "RSA_AES_KEY_WRAP_SHA_1"],
@@ -31,7 +31,7 @@ pub(crate) fn told(refusal: &Refusal) -> String {
     format!("{}: {}", refusal.name(), refusal.message())
 }
 
-/// What an operation answered, or what it was refused with.
+/// Sends a request. Returns the response, or the refusal as text.
 pub(crate) fn ask<R: TryFrom<Response>>(
     service: &mut Service,
     principal: &str,
@@ -43,7 +43,7 @@ pub(crate) fn ask<R: TryFrom<Response>>(
     reply.map(|response| R::try_from(response).ok().unwrap()).map_err(|refusal| told(&refusal))
 }
 
-/// A key that waits for its material.
+/// Creates a key pending import.
 pub(crate) fn make(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
     let request = v1::CreateKeyRequest {
         key_spec: spec.name().to_owned(),
@@ -74,7 +74,7 @@ pub(crate) fn import(
     ask(service, "ada", request.clone())
 }
 
-/// What a client wraps with.
+/// The client's parameters for wrapping material.
 #[derive(Clone)]
 pub(crate) struct Wrapped {
     pub(crate) key: String,
@@ -98,7 +98,7 @@ impl Wrapped {
         }
     }
 
-    /// The import of `material`, for good.
+    /// Builds a request to import `material` without expiry.
     pub(crate) fn request(&self, material: &[u8]) -> v1::ImportKeyMaterialRequest {
         v1::ImportKeyMaterialRequest {
             key_id: self.key.clone(),
@@ -110,7 +110,7 @@ impl Wrapped {
     }
 }
 
-/// New material as a caller has it, and its public half.
+/// Generates material to import, with the public key of a pair.
 pub(crate) fn material(spec: KeySpec, usage: KeyUsage) -> (Vec<u8>, Option<Vec<u8>>) {
     let entropy = &mut SystemEntropy;
     let mut random = |len: usize| {
@@ -164,8 +164,8 @@ pub(crate) fn material(spec: KeySpec, usage: KeyUsage) -> (Vec<u8>, Option<Vec<u
     pair(key.to_pkcs8(), key.public().to_spki())
 }
 
-/// Uses a key one way and then the other, or only the other for what the first made earlier; gives
-/// back what the first made, or the exception's name.
+/// Runs an operation and the inverse, for example Sign and Verify. `earlier` replaces the output of
+/// the first operation. Returns the output or the exception's name.
 pub(crate) fn uses(
     service: &mut Service,
     spec: KeySpec,
@@ -211,7 +211,7 @@ fn signs(
     key: &str,
     earlier: Option<Vec<u8>>,
 ) -> Result<Vec<u8>, String> {
-    // Of Ed25519 the first is the one that takes a message.
+    // For Ed25519, the first algorithm takes a raw message.
     let signing_algorithm = spec.signing_algorithms()[0].name().to_owned();
     let request = v1::SignRequest {
         key_id: key.to_owned(),
@@ -262,7 +262,7 @@ fn macs(
     Ok(mac)
 }
 
-/// With the key's own public half for the other end: made earlier, the secret is the same again.
+/// Uses the key's own public key as the peer, so the secret is reproducible.
 fn agrees(service: &mut Service, key: &str, earlier: Option<Vec<u8>>) -> Result<Vec<u8>, String> {
     let request = v1::GetPublicKeyRequest { key_id: key.to_owned(), ..Default::default() };
     let public: v1::GetPublicKeyResponse = ask(service, "uma", request)?;
@@ -288,7 +288,7 @@ fn encapsulates(
         encapsulation_algorithm: "ML_KEM".to_owned(),
         ..Default::default()
     };
-    // What was made: the secret and, behind it, what it comes from.
+    // The output is the shared secret, followed by the ciphertext.
     let made = match earlier {
         Some(earlier) => earlier,
         None => {

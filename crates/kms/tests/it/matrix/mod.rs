@@ -1,9 +1,8 @@
-//! Every operation that is about a key, on a key in every state: one table, which is the whole of what
-//! a key's state allows. It agrees with AWS KMS's own table ("Key states of AWS KMS keys") but for what
-//! is said beside a row.
+//! Checks every key operation in every key state. The table matches "Key states of AWS KMS keys",
+//! except where a row has a comment.
 //!
-//! Operations come from the protocol, so a new one fails here until it has a row or is said to be about
-//! no key.
+//! The list of operations comes from the protocol, so a new operation needs a row or an entry in
+//! `KEYLESS_OPERATIONS`.
 
 mod table;
 
@@ -43,17 +42,17 @@ enum State {
     Destroyed,
 }
 
-/// A key, and what was made with it while it could be used.
+/// A key, with outputs from the time when the key was enabled.
 #[derive(Debug, Clone)]
 struct Key {
     usage: KeyUsage,
     external: bool,
     id: String,
     alias: String,
-    /// A ciphertext, signature, MAC, public key, or shared secret with its ciphertext.
+    /// A ciphertext, signature, MAC, public key, or shared secret with ciphertext.
     made: Vec<u8>,
     grant: v1::CreateGrantResponse,
-    /// Of its own material again.
+    /// Imports the key's own material again.
     import: v1::ImportKeyMaterialRequest,
 }
 
@@ -102,7 +101,7 @@ impl Key {
         Self { usage, external, id, alias, made, grant, import: request }
     }
 
-    /// Brings it there from Enabled.
+    /// Moves the key from Enabled to `state`.
     fn bring(&self, service: &mut Service, state: State) {
         let key_id = self.id.clone();
         let schedule = v1::ScheduleKeyDeletionRequest {
@@ -129,7 +128,7 @@ fn create_grant(key: &str) -> v1::CreateGrantRequest {
     }
 }
 
-/// What a row asks is about a key for this.
+/// The key usage needed by a row.
 fn usage_of(row: &str) -> KeyUsage {
     match row {
         "Sign" | "Verify" | "GetPublicKey" => KeyUsage::SignVerify,
@@ -140,8 +139,8 @@ fn usage_of(row: &str) -> KeyUsage {
     }
 }
 
-/// A row's request about `key`; where there are two keys, the other one is `other`, which is enabled.
-#[allow(clippy::needless_update, reason = "some messages have no more members than are named")]
+/// Builds a row's request for `key`. Operations on two keys also use the enabled key `other`.
+#[allow(clippy::needless_update, reason = "some messages have no further fields")]
 fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
     let key_id = key.id.clone();
     let made = key.made.clone();
@@ -260,7 +259,7 @@ fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
 const POLICY: &str = r#"{"Version": "2012-10-17", "Statement":
     {"Effect": "Allow", "Principal": "*", "Action": "kms:*", "Resource": "*"}}"#;
 
-/// What somebody is told who may ask it, the names of key and alias aside.
+/// The reply to an authorized caller, with placeholders for key and alias.
 fn outcome(service: &mut Service, row: &str, key: &Key, other: &Key) -> String {
     let request = request(row, key, other).unwrap();
     let roles = request.action().roles();
@@ -280,7 +279,7 @@ fn every_operation_in_every_state() {
     for external in [false, true] {
         keys.extend(KeyUsage::ALL.iter().map(|usage| Key::make(&mut service, *usage, external)));
     }
-    // One that stays as it is.
+    // A second key stays enabled throughout.
     let other = v1::CreateKeyRequest { alias: "alias/other".to_owned(), ..Default::default() };
     let other = common::created(service.call("ada", other)).key_id;
     let made = service.encrypt(&other, b"plaintext");
@@ -327,7 +326,7 @@ fn every_operation_in_every_state() {
     assert!(differs.is_empty(), "{differs:#?}");
 }
 
-/// The same grant's token, of another key.
+/// Replaces the key id in a grant token.
 fn of_other_key(token: &str, key: &str) -> String {
     use base64::prelude::*;
     let mut bytes = BASE64_STANDARD.decode(token).unwrap();

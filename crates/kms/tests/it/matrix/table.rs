@@ -1,4 +1,4 @@
-//! The table: what is told of a key, called KEY, and of its alias, ALIAS.
+//! The expected replies. KEY and ALIAS stand for the ARNs of the key and the alias.
 
 pub(crate) const OK: &str = "ok";
 const DIS: &str = "DisabledException: KEY is disabled.";
@@ -9,7 +9,8 @@ const NO_NEXT: &str =
     "KMSInvalidStateException: No available key material pending rotation for the key: KEY.";
 const NONE: &str = "NotFoundException: Key 'KEY' does not exist";
 const NO_NAME: &str = "NotFoundException: Alias ALIAS is not found.";
-const KEPT: &str = "NotFoundException: Key 'KEY' was not destroyed here: it exists, or never did";
+const KEPT: &str =
+    "NotFoundException: Key 'KEY' has no tombstone: the key still exists or never existed";
 const NO_BLOB: &str = "InvalidCiphertextException: ";
 const OURS: &str =
     "UnsupportedOperationException: KEY origin is AWS_KMS which is not valid for this operation.";
@@ -17,8 +18,8 @@ const THEIRS: &str =
     "UnsupportedOperationException: KEY origin is EXTERNAL which is not valid for this operation.";
 const ONE: &str = "UnsupportedOperationException: KEY is not a multi-region primary key.";
 
-/// Of origin AWS_KMS: Enabled, Disabled, PendingDeletion, destroyed, never there; of origin EXTERNAL:
-/// Enabled, Disabled, PendingDeletion, PendingImport, destroyed.
+/// Columns for origin AWS_KMS: Enabled, Disabled, PendingDeletion, destroyed, never created.
+/// Columns for origin EXTERNAL: Enabled, Disabled, PendingDeletion, PendingImport, destroyed.
 #[rustfmt::skip]
 pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("DescribeKey", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
@@ -33,22 +34,23 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
 
     ("EnableKeyRotation", [OK, DIS, DEL, NONE, NONE], [THEIRS, THEIRS, THEIRS, THEIRS, NONE]),
     ("DisableKeyRotation", [OK, DIS, DEL, NONE, NONE], [THEIRS, THEIRS, THEIRS, THEIRS, NONE]),
-    // AWS KMS's table refuses a key that is pending deletion, its page of the operation says that the
-    // status is false then; it is what the clients' waiting loops live on, so it is answered. Of
-    // imported material the table is older than its rotation on demand, of which this tells.
+    // AWS's table refuses a key pending deletion, but the operation's page says that the status is
+    // false. Conclave responds, because clients poll the status. For imported material, AWS's table
+    // predates on-demand rotation.
     ("GetKeyRotationStatus", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("ListKeyRotations", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("RotateKeyOnDemand", [OK, DIS, DEL, NONE, NONE], [NO_NEXT, DIS, DEL, IMP, NONE]),
 
-    // AWS KMS's page of the operation names Enabled and PendingImport only, its table Disabled too.
+    // AWS's page of the operation lists only Enabled and PendingImport, but AWS's table also allows
+    // Disabled.
     ("GetParametersForImport", [OURS, OURS, OURS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
     ("ImportKeyMaterial", [OURS, OURS, OURS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
     ("DeleteImportedKeyMaterial", [OURS, OURS, OURS, NONE, NONE], [OK, OK, OK, OK, NONE]),
 
-    // Where AWS KMS answers one of two exceptions of a key that is pending deletion
-    // (DisabledException or KMSInvalidStateException), here it is always the latter.
+    // For a key pending deletion, AWS KMS raises DisabledException or KMSInvalidStateException.
+    // Conclave always raises KMSInvalidStateException.
     ("Encrypt", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
-    // Nobody can tell what key a ciphertext was of that is not there.
+    // The ciphertext of a missing key looks like any invalid ciphertext.
     ("Decrypt", [OK, DIS, DEL, NO_BLOB, NO_BLOB], [OK, DIS, DEL, IMP, NO_BLOB]),
     ("Decrypt, named", [OK, DIS, DEL, NONE, NO_BLOB], [OK, DIS, DEL, IMP, NONE]),
     ("ReEncrypt, from", [OK, DIS, DEL, NO_BLOB, NO_BLOB], [OK, DIS, DEL, IMP, NO_BLOB]),
@@ -66,7 +68,7 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("Decapsulate", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
 
     ("GetKeyPolicy", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
-    // Whoever a policy keeps from calling a deletion off must be able to be let.
+    // A policy that blocks CancelKeyDeletion must remain changeable.
     ("PutKeyPolicy", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("ListKeyPolicies", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("CreateGrant", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
@@ -85,7 +87,7 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("ListResourceTags", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("UpdateKeyDescription", [OK, OK, DEL, NONE, NONE], [OK, OK, DEL, OK, NONE]),
 
-    // No key here has replicas, whatever its state: what it is comes before what it is like.
+    // The multi-region check comes before the state check, and no key has replicas.
     ("ReplicateKey", [ONE, ONE, ONE, NONE, NONE], [ONE, ONE, ONE, ONE, NONE]),
     ("UpdatePrimaryRegion", [ONE, ONE, ONE, NONE, NONE], [ONE, ONE, ONE, ONE, NONE]),
 ];

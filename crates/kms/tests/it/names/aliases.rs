@@ -9,7 +9,7 @@ use conclave_store::{Guarded, Outcome, View};
 use super::{NO_KEY, arn, delete_alias, described, done, key_of, refusal_of, refused, to_delete};
 use crate::common::{NOW_MS, Service, create_alias, decrypt, encrypt, update_alias};
 
-/// All aliases, or those of one key, in pages of `limit`.
+/// Lists the aliases of `key`, or all aliases, in pages of `limit`.
 fn aliases(service: &mut Service, key: &str, limit: i32) -> Vec<v1::AliasListEntry> {
     let (mut listed, mut marker) = (Vec::new(), String::new());
     loop {
@@ -28,7 +28,7 @@ fn names(listed: &[v1::AliasListEntry]) -> BTreeSet<&str> {
     listed.iter().map(|alias| alias.alias_name.as_str()).collect()
 }
 
-/// Uses follow an alias: to its new key, to nothing, to the key that has it next.
+/// Encrypt follows an alias through update, deletion and a second creation.
 #[test]
 fn the_life_of_an_alias() {
     let mut service = Service::new();
@@ -58,7 +58,7 @@ fn the_life_of_an_alias() {
     assert_eq!(uses(&mut service), "one");
 }
 
-/// A use under way by an alias that moves is decided again, over its new key.
+/// A concurrent UpdateAlias forces a new decision with the new key.
 #[test]
 fn a_use_by_alias_conflicts_with_its_move_and_one_by_id_does_not() {
     let mut service = Service::new();
@@ -71,7 +71,7 @@ fn a_use_by_alias_conflicts_with_its_move_and_one_by_id_does_not() {
     let outcome = service.store.commit(slow.body, service.now_ms);
     assert!(matches!(outcome, Outcome::Conflict { .. }));
     assert!(service.commit(&caller, &by_id, free).reply.is_ok());
-    // Pointing it where it points already seals nothing again.
+    // An update to the current target causes no write.
     let slow = service.decide(&caller, &by_alias);
     done(&mut service, update_alias("alias/a", &two));
     assert!(service.commit(&caller, &by_alias, slow).reply.is_ok());
@@ -124,7 +124,7 @@ fn refusals_of_aliases() {
     let other = |alias: &str, key: &str, new: &str, old: &str| {
         format!(
             "ValidationException: Alias {} cannot be associated with key {}, a key of type {new}: \
-             the key that it names now is of type {old}. Choose a key of that type, or delete the \
+             the alias's current key has type {old}. Choose a key of that type, or delete the \
              alias and create it again",
             arn(alias),
             arn(&format!("key/{key}"))
@@ -172,7 +172,7 @@ fn refusals_of_aliases() {
         let request = v1::ListAliasesRequest { marker, ..Default::default() };
         assert!(refused(&mut service, request).starts_with("InvalidMarkerException: "));
     }
-    // The old key's state is nobody's hindrance, nor is the kind of key if the usage is the same.
+    // The old key's state does not matter, and the spec may differ if type and usage match.
     done(&mut service, update_alias("alias/b", &key));
     done(&mut service, update_alias("alias/b", &key));
     done(&mut service, to_delete(&key));
@@ -184,7 +184,7 @@ fn refusals_of_aliases() {
     assert_eq!(service.id_of("alias/signing"), ed25519);
 }
 
-/// Fifty to a key; making and moving are counted alike, and the last place is taken once.
+/// The quota covers CreateAlias and UpdateAlias, and only one request gets the last place.
 #[test]
 fn a_key_has_at_most_fifty_aliases() {
     let mut service = Service::new();
@@ -192,7 +192,7 @@ fn a_key_has_at_most_fifty_aliases() {
     for number in 1..ALIASES_MAX - 1 {
         done(&mut service, create_alias(&format!("alias/{number}"), &key));
     }
-    // Two at once for the last place: one conflicts over the number, and is refused when it looks again.
+    // Two requests race for the last place. The second conflicts on the count and is then refused.
     let caller = service.caller("ada");
     let [first, second]: [Request; 2] =
         ["alias/first", "alias/second"].map(|alias| create_alias(alias, &key).try_into().unwrap());
@@ -205,14 +205,14 @@ fn a_key_has_at_most_fifty_aliases() {
     };
     assert_eq!(service.store.count(&family), ALIASES_MAX);
     let limit = format!(
-        "LimitExceededException: Key {} has 50 aliases, the most that a key can have; delete one first",
+        "LimitExceededException: Key {} has 50 aliases and has reached its quota; delete an alias first",
         arn(&format!("key/{key}"))
     );
     assert_eq!(refusal_of(&mut service, Ok(second)), limit);
     assert_eq!(refused(&mut service, update_alias("alias/other", &key)), limit);
     done(&mut service, update_alias("alias/0", &key));
 
-    // That there was no room is guarded too: whoever leaves makes the refusal look again.
+    // The refusal is guarded too, so removing an alias forces a new decision.
     let request = create_alias("alias/second", &key).try_into().unwrap();
     let caller = service.caller("ada");
     let full = service.decide(&caller, &request);
@@ -226,7 +226,7 @@ fn a_key_has_at_most_fifty_aliases() {
     assert_eq!(described(&mut service, &key).aliases.len(), ALIASES_MAX as usize);
 }
 
-/// Aliases that are made at once for one key do not get into each other's way before it is full.
+/// Below the quota, concurrent CreateAlias requests for a key all commit.
 #[test]
 fn aliases_made_at_once_do_not_conflict() {
     let mut service = Service::new();

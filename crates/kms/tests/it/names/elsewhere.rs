@@ -1,11 +1,11 @@
-//! What other deployments have and this one has not: replicas in other regions, custom key stores.
+//! Unsupported features: replicas in other regions, and custom key stores.
 
 use conclave_proto::v1;
 
 use super::{NO_KEY, arn, refused};
 use crate::common::{Service, created, tags};
 
-/// There is one domain, and no key store but the cluster itself.
+/// A cluster has a single domain and is the only key store.
 #[test]
 fn what_there_is_elsewhere() {
     let mut service = Service::new();
@@ -32,7 +32,7 @@ fn what_there_is_elsewhere() {
     );
     let not_offered = |what: &str| {
         format!(
-            "UnsupportedOperationException: {what} is not offered here, see docs/aws-compatibility.md"
+            "UnsupportedOperationException: {what} is not supported, see docs/aws-compatibility.md"
         )
     };
     for (told, expected) in [
@@ -85,7 +85,7 @@ fn what_there_is_elsewhere() {
     assert!(refused(&mut service, marker).starts_with("InvalidMarkerException: "));
     let unknown = |given: &str| {
         format!(
-            "CustomKeyStoreNotFoundException: Custom key store '{given}' does not exist: there are none here"
+            "CustomKeyStoreNotFoundException: Custom key store '{given}' does not exist: custom key stores are not supported"
         )
     };
     let by_id = v1::DescribeCustomKeyStoresRequest {

@@ -51,7 +51,7 @@ fn tags_are_added_changed_and_taken_off() {
     done(&mut service, untag(&key, &[]));
 }
 
-/// A page goes on after its last tag even if that one is gone meanwhile; the longest marker fits.
+/// A marker stays valid after the tag is removed, and the longest marker is accepted.
 #[test]
 fn pages_of_tags_outlive_changes() {
     let mut service = Service::new();
@@ -141,7 +141,7 @@ fn refusals_of_tags_and_descriptions() {
     for (request, expected) in cases {
         assert_eq!(refusal_of(&mut service, request), expected);
     }
-    // Forty of the longest are more than a record has room for; those it has can be changed.
+    // Forty tags of maximum size exceed the record limit. Existing tags can still be changed.
     let value = "\u{10FFFF}".repeat(256);
     let long: Vec<_> = fifty[..40].iter().map(|(key, _)| (*key, value.as_str())).collect();
     assert!(refused(&mut service, tag(&key, &long)).starts_with("ValidationException: "));

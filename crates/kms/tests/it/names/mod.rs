@@ -1,4 +1,4 @@
-//! What keys are called and what is written on them, and what there is elsewhere and not here.
+//! Aliases, tags, descriptions and unsupported features.
 
 mod aliases;
 mod elsewhere;
@@ -46,7 +46,7 @@ fn describe_as(key: &str, description: &str) -> v1::UpdateKeyDescriptionRequest 
     v1::UpdateKeyDescriptionRequest { key_id, description }
 }
 
-/// Exception and message, whether the request is refused before it is decided or after.
+/// The exception and message of a refusal, from parsing or from the decision.
 fn refused(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> String {
     refusal_of(service, request.try_into())
 }
@@ -78,7 +78,7 @@ fn described(service: &mut Service, key: &str) -> v1::KeyMetadata {
     v1::DescribeKeyResponse::try_from(told).unwrap().key_metadata.unwrap()
 }
 
-/// What changes nothing writes nothing, so uses under way go on.
+/// A request without changes causes no write, so concurrent uses commit.
 #[test]
 fn labels_that_say_the_same_disturb_nobody() {
     let mut service = Service::new();
@@ -97,7 +97,7 @@ fn labels_that_say_the_same_disturb_nobody() {
     assert!(service.commit(&caller, &request, plan).reply.is_ok());
 }
 
-/// Every change here, retried over the state that it made, is told its first answer and does nothing.
+/// A retry of every mutation gets the first reply and has no effect.
 #[test]
 fn a_retry_is_told_the_same() {
     let mut service = Service::new();

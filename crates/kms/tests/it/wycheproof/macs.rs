@@ -32,7 +32,7 @@ fn every_set_of_hmac() {
     ]);
 }
 
-/// A truncated MAC is compared with the beginning of ours: what is offered is the whole one.
+/// Conclave supports only full MACs, so a truncated vector is compared with a prefix.
 fn check(tally: &mut Tally, name: TestName, spec: KeySpec, len: usize) {
     let mut key = Imported::new(spec, KeyUsage::GenerateVerifyMac);
     let mac_algorithm = spec.mac_algorithms()[0].name().to_owned();

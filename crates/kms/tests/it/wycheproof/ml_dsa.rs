@@ -16,7 +16,8 @@ const ALL: [(KeySpec, Parameters, &str); 3] = [
     (KeySpec::MlDsa87, Parameters::MlDsa87, "0609608648016503040313"),
 ];
 
-/// FIPS 204, Algorithms 6 and 7: of the public key's hash and the message with an empty context.
+/// Computes µ from the public key's hash and the message, with an empty context (FIPS 204,
+/// Algorithms 6 and 7).
 fn mu(public: &[u8], message: &[u8]) -> Vec<u8> {
     let hash = |parts: &[&[u8]]| {
         let mut shake = Shake256::new();
@@ -40,7 +41,7 @@ fn every_set_of_signatures() {
                 let mu = mu(&group.pubkey, &test.msg);
                 let verified = by.verify(&test.msg, Some(("EXTERNAL_MU", &mu)), &test.sig);
                 if test.ctx.as_ref().is_some_and(|context| !context.is_empty()) {
-                    // What was signed with a context is not valid without one.
+                    // A signature with a context is invalid without the context.
                     assert_eq!(verified, Err(BAD_SIGNATURE.to_owned()), "{test:?}");
                     tally.count("with a context");
                 } else if let Err(refused) = &verified
@@ -62,8 +63,8 @@ fn every_set_of_signatures() {
     ]);
 }
 
-/// Ours are hedged, so none is equal to a vector's: the service must verify theirs under the key of
-/// their seed, and its own.
+/// Conclave's signatures are hedged and never equal a vector. The key from the seed must verify
+/// both the vector's signature and a new signature.
 #[test]
 fn every_set_of_seeds() {
     use mldsa_sign::{TestName, TestSet};
@@ -84,7 +85,7 @@ fn every_set_of_seeds() {
             let request = v1::GetPublicKeyRequest { key_id: key.key.clone(), ..Default::default() };
             let public: v1::GetPublicKeyResponse = key.ask(request).unwrap();
             assert_eq!(public.public_key, spki(id, &raw));
-            // The seed alone is what is kept, however the key came.
+            // Only the seed is stored, for every input encoding.
             if let Some(pkcs8) = &group.privkey_pkcs8 {
                 let whole = SigningKey::from_pkcs8(parameters, pkcs8).unwrap();
                 let same = SigningKey::from_seed(parameters, seed).unwrap();
@@ -155,7 +156,7 @@ fn verify(
     key.ask::<v1::VerifyResponse>(request).map(|answer| assert!(answer.signature_valid))
 }
 
-/// An expanded key is not taken, since only of a seed can be told what it belongs to.
+/// Expanded keys are refused, because only a seed can be checked for consistency.
 #[test]
 fn every_set_of_expanded_keys() {
     use mldsa_sign::{TestName, TestSet};

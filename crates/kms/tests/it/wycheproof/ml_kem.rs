@@ -26,7 +26,7 @@ fn public_key(key: &mut Imported) -> Vec<u8> {
     key.ask::<v1::GetPublicKeyResponse>(request).unwrap().public_key
 }
 
-/// Among them ciphertexts that come to a secret which nobody has.
+/// The vectors include implicit rejections, which yield an unrelated secret.
 #[test]
 fn every_set_of_ciphertexts() {
     let mut tally = Tally::default();
@@ -78,8 +78,8 @@ fn every_set_of_seeds() {
     tally.assert(&[("valid", 300)]);
 }
 
-/// An expanded key is not taken; and nobody brings a public key of their own to Encapsulate, so what
-/// `crates/crypto` does with those vectors cannot be done here.
+/// Expanded keys are refused. Encapsulate takes no public key from the caller, so only
+/// `crates/crypto` runs the encapsulation vectors.
 #[test]
 fn every_set_that_has_no_seed() {
     let mut tally = Tally::default();

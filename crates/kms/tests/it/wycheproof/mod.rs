@@ -1,10 +1,8 @@
-//! Wycheproof's vectors for all that is offered, through the operations themselves: what comes in is a
-//! request, what is looked at is the answer or the refusal. A file for each family. `crates/crypto`
-//! holds the algorithms below to the same vectors.
+//! Runs the Wycheproof vectors as requests, with a file per algorithm family. `crates/crypto` runs
+//! the vectors on the primitives.
 //!
-//! Every vector of a family is counted under what became of it, and the counts are literal, so that
-//! nothing is left out in silence: what is not offered (another curve, hash function, salt, size) has its
-//! number too.
+//! Every vector is counted by outcome and compared with literal counts, so no vector is skipped
+//! silently. Unsupported curves, hash functions, salts and sizes are counted too.
 
 #[path = "../../../../crypto/tests/it/shake.rs"]
 #[allow(dead_code, reason = "the vectors of other families need more of it")]
@@ -29,13 +27,13 @@ use conclave_store::MemoryStore;
 use crate::common::Service;
 use crate::importing::{AES, Wrapped, ask, import, make};
 
-/// A key of a kind in a service of its own, which gets one material after another, each by an import
-/// as if it were the first.
+/// A key in a separate service. The store is reset before every import, so the key accepts any
+/// material.
 struct Imported {
     service: Service,
     key: String,
     wrapped: Wrapped,
-    /// Before the import, and after the last one.
+    /// The store before any import. `full` is the store after the latest import.
     empty: MemoryStore,
     full: MemoryStore,
 }
@@ -49,7 +47,7 @@ impl Imported {
         Self { service, key, wrapped, full: empty.clone(), empty }
     }
 
-    /// Takes the material of before away, and imports this.
+    /// Replaces the key's material.
     fn import(&mut self, material: &[u8]) -> Result<(), String> {
         self.import_wrapped(self.wrapped.wrap(material))
     }
@@ -65,8 +63,8 @@ impl Imported {
         imported.map(drop)
     }
 
-    /// What the operation answers, or the exception with its message. The store forgets it, so that
-    /// thousands of vectors cost no more than the first.
+    /// Sends a request and returns the response or the refusal. Resetting the store keeps the cost
+    /// constant over thousands of vectors.
     fn ask<R: TryFrom<Response>>(
         &mut self,
         request: impl TryInto<Request, Error = Refusal>,
@@ -76,7 +74,7 @@ impl Imported {
     }
 }
 
-/// How many vectors came to what.
+/// The number of vectors per outcome.
 #[derive(Default)]
 struct Tally(BTreeMap<&'static str, usize>);
 
@@ -96,7 +94,7 @@ impl Tally {
     }
 }
 
-/// An exception that came with no message, or with any.
+/// Whether a refusal is the given exception, with any message.
 fn is(refused: &str, exception: &str) -> bool {
     refused.split_once(": ").is_some_and(|(name, _)| name == exception)
 }
@@ -113,13 +111,13 @@ fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     [head, content].concat()
 }
 
-/// PKCS #8 of what an algorithm, by its identifier's content in hex, takes for a private key.
+/// Wraps a private key in PKCS #8. `algorithm` is the content of the algorithm identifier, in hex.
 fn pkcs8(algorithm: &str, key: &[u8]) -> Vec<u8> {
     let algorithm = der(0x30, &[&hex::decode(algorithm).unwrap()]);
     der(0x30, &[&[2, 1, 0], &algorithm, &der(4, &[key])])
 }
 
-/// SubjectPublicKeyInfo in the same way.
+/// Wraps a public key in SubjectPublicKeyInfo. See [`pkcs8`] for `algorithm`.
 fn spki(algorithm: &str, key: &[u8]) -> Vec<u8> {
     let algorithm = der(0x30, &[&hex::decode(algorithm).unwrap()]);
     der(0x30, &[&algorithm, &der(3, &[&[0], key])])

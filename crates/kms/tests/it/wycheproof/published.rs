@@ -1,4 +1,4 @@
-//! Verify, of public keys without their private ones: in every way that a message can be sent in.
+//! Verify with public keys only, for every message type.
 
 use conclave_crypto::{Hash, Secret};
 use conclave_kms::{KeySpec, KeyUsage, SigningAlgorithm, verify_published};
@@ -10,7 +10,7 @@ use crate::importing::{material, told};
 
 pub(crate) const BAD_SIGNATURE: &str = "KMSInvalidSignatureException: ";
 
-/// What is verified by.
+/// A public key and a signing algorithm.
 #[derive(Clone, Copy)]
 pub(crate) struct By<'a> {
     pub(crate) spec: KeySpec,
@@ -32,8 +32,8 @@ impl By<'_> {
         answer.map(|answer| assert!(answer.signature_valid)).map_err(|refusal| told(&refusal))
     }
 
-    /// The message itself and, where there is such a form, its digest or its µ, `prehashed`. A message
-    /// that is out of the bounds of one form must still come to the same in the other.
+    /// Verifies the raw message and, if given, the digest or µ in `prehashed`. Both results must
+    /// agree, unless the raw message is out of bounds.
     pub(crate) fn verify(
         self,
         message: &[u8],
@@ -52,7 +52,7 @@ impl By<'_> {
     }
 }
 
-/// Counts a vector whose outcome is as it must be.
+/// Checks and counts the outcome of a vector.
 #[track_caller]
 pub(crate) fn check(
     tally: &mut Tally,
@@ -83,7 +83,7 @@ pub(crate) fn hash(function: HashFunction) -> Option<Hash> {
     }
 }
 
-/// What verifies without a record is what the operation verifies with one.
+/// `verify_published` behaves like Verify with a stored key.
 #[test]
 fn published_keys_are_verified_with_as_the_operation_does() {
     for spec in KeySpec::ALL {

@@ -68,8 +68,8 @@ fn every_set_of_pss() {
         let has_our_mask = group.mgf_hash == Some(group.hash);
         let is_ours = has_our_mask && group.salt_size == hash_function.digest_len();
         let changed_to_ours = format!("s_len changed to {}", hash_function.digest_len());
-        // Such a key is for PSS alone and names its parameters. Keys here are rsaEncryption: the same
-        // key as one of those verifies, or does not, as any other.
+        // The vector's key is PSS-only, with parameters. Conclave needs rsaEncryption keys, so the
+        // test encodes the key again.
         let with_parameters = group.test_type == TestGroupTypeId::RsaPssVerifyWithParam;
         let plain = super::spki("06092a864886f70d0101010500", &group.asn_key);
         let by = By { spec, algorithm, spki: if with_parameters { &plain } else { &group.der } };
@@ -87,7 +87,7 @@ fn every_set_of_pss() {
                 assert_eq!((verified, test.result.must_fail()), (Ok(()), true), "{test:?}");
                 tally.count("salt changed to ours");
             } else {
-                // Valid or not with their salt and mask, with ours they are not.
+                // A signature with a different salt length or mask is always invalid for Conclave.
                 let refused = verified.unwrap_err();
                 let bounded = test.sig.is_empty() && is(&refused, "ValidationException");
                 assert!(bounded || refused == BAD_SIGNATURE, "{refused} {test:?}");
