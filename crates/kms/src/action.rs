@@ -76,7 +76,7 @@ impl Action {
     }
 
     /// The inverse of [`Self::use_number`].
-    pub(crate) fn of_use(number: u32) -> Option<Self> {
+    pub(crate) fn from_use_number(number: u32) -> Option<Self> {
         Self::ALL.iter().copied().find(|action| action.use_number() == Some(number))
     }
 }

@@ -7,18 +7,19 @@ use conclave_seal::keyring::rotation::DomainKeyError;
 use conclave_store::{GuardDigest, RecordId, Write};
 
 use crate::action::Action;
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::key_ref::DomainInfo;
-use crate::operation::{Change, Operation, Use};
+use crate::operation::{Operation, ReadOperation, WriteOperation};
 use crate::plan::DecideError;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// A step of an administrative procedure, prepared by the server. The step's writes and the audit
 /// entry go into a single transaction.
 #[derive(Debug)]
+//> Admin AdminStep
 pub struct Admin {
     /// The action to authorize.
     pub action: AdminAction,
@@ -70,31 +71,31 @@ impl Operation for Admin {
         }
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.resources.iter().for_each(|resource| told.resource(resource.clone()));
-        told.put_all("", &self.parameters);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.resources.iter().for_each(|resource| audit.add_resource(resource.clone()));
+        audit.put_all("", &self.parameters);
     }
 }
 
-impl Use for Admin {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
+impl ReadOperation for Admin {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         for (record, read) in &self.guards {
-            if work.reads.guard(*record) != *read {
+            if txn.reads.guard(*record) != *read {
                 return Err(Refusal::Overtaken.into());
             }
         }
-        work.write_all(&self.writes);
+        txn.write_all(&self.writes);
         Ok(Response::Done)
     }
 }
 
-impl Change for Admin {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        Use::perform(self, work)?;
-        Ok(Kept::nothing(work.now_ms))
+impl WriteOperation for Admin {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        ReadOperation::perform(self, txn)?;
+        Ok(WriteOutcome::empty(txn.now_ms))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         Response::Done
     }
 }
@@ -104,14 +105,14 @@ impl Operation for ReadAudit {
         if self.export { Action::ExportAudit } else { Action::ListAudit }
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put_all("", &self.parameters);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put_all("", &self.parameters);
     }
 }
 
-impl Use for ReadAudit {
+impl ReadOperation for ReadAudit {
     /// Only the audit entry is needed, with the reader's name and the requested range.
-    fn perform(&self, _: &mut Work<'_>) -> Result<Response, Stop> {
+    fn perform(&self, _: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         Ok(Response::Done)
     }
 }
@@ -132,12 +133,12 @@ impl Operation for RotateDomainKey {
         Action::RotateDomainKey
     }
 
-    fn tell(&self, _: &mut Told<'_>) {}
+    fn describe(&self, _: &mut AuditFields<'_>) {}
 }
 
-impl Change for RotateDomainKey {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let change = match work.reads.rotate_domain_key(work.now_ms, work.entropy) {
+impl WriteOperation for RotateDomainKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let change = match txn.reads.rotate_domain_key(txn.now_ms, txn.entropy) {
             Ok(change) => change,
             Err(DomainKeyError::TooMany { older }) => {
                 return Err(Refusal::TooManyDomainKeys { older }.into());
@@ -145,14 +146,14 @@ impl Change for RotateDomainKey {
             Err(DomainKeyError::Pending) => return Err(Refusal::ShareEpochPending.into()),
             Err(error) => return Err(DecideError::from(error).into()),
         };
-        work.reads.adopt(&change.guards)?;
-        work.write_all(&change.writes);
+        txn.reads.add_guards(&change.guards)?;
+        txn.write_all(&change.writes);
         let epoch = change.epochs.current;
-        work.concerns(format!("domain-key/{epoch}"));
-        Ok(Kept { epoch, ..Kept::nothing(work.now_ms) })
+        txn.add_resource(format!("domain-key/{epoch}"));
+        Ok(WriteOutcome { epoch, ..WriteOutcome::empty(txn.now_ms) })
     }
 
-    fn response(&self, kept: &Kept, _: &DomainInfo) -> Response {
-        v1::RotateDomainKeyResponse { domain_key: kept.epoch }.into()
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        v1::RotateDomainKeyResponse { domain_key: outcome.epoch }.into()
     }
 }

@@ -89,36 +89,38 @@ impl Action {
 
 /// The result of authorization, with the reason.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum Authorization {
     Allowed {
         by: Vec<Role>,
     },
     /// A scheduled action is due. The scheduler needs no role.
-    Due,
+    Scheduled,
     /// A threshold of k operators signed the request.
     Approved,
     /// The principal lacks the role or does not exist.
     Denied {
-        known: bool,
+        principal_exists: bool,
     },
 }
 
-impl Verdict {
+impl Authorization {
     /// The reason for the audit entry.
     pub(crate) fn decided_by(&self) -> Vec<String> {
         match self {
             Self::Allowed { by } => by.iter().map(|role| format!("role:{}", role.name())).collect(),
-            Self::Due => vec!["schedule".to_owned()],
+            Self::Scheduled => vec!["schedule".to_owned()],
             Self::Approved => vec!["approval:operators".to_owned()],
-            Self::Denied { known: true } => vec!["default:deny".to_owned()],
-            Self::Denied { known: false } => vec!["principal:unknown".to_owned()],
+            Self::Denied { principal_exists: true } => vec!["default:deny".to_owned()],
+            Self::Denied { principal_exists: false } => vec!["principal:unknown".to_owned()],
         }
     }
 }
 
 /// Checks the roles of a principal. `None` stands for a caller without a principal record.
-pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> Verdict {
-    let Some(principal) = principal else { return Verdict::Denied { known: false } };
+pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> Authorization {
+    let Some(principal) = principal else {
+        return Authorization::Denied { principal_exists: false };
+    };
     let by: Vec<_> = principal
         .roles
         .as_slice()
@@ -126,7 +128,11 @@ pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> 
         .copied()
         .filter(|role| action.roles().contains(role))
         .collect();
-    if by.is_empty() { Verdict::Denied { known: true } } else { Verdict::Allowed { by } }
+    if by.is_empty() {
+        Authorization::Denied { principal_exists: true }
+    } else {
+        Authorization::Allowed { by }
+    }
 }
 
 /// Whether a principal may retire a grant. `arn` is the ARN of the principal.
@@ -134,9 +140,10 @@ pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> 
 /// Allowed are the retiring principal, the grantee if the grant includes RetireGrant, and every
 /// principal with the right to revoke grants.
 pub(crate) fn may_retire(principal: &PrincipalRecord, arn: &str, grant: &GrantRecord) -> bool {
-    let retires = grant.retiring.as_deref() == Some(arn);
-    let gives_up = grant.grantee == arn && grant.operations.contains(GrantOperation::RetireGrant);
-    let revokes =
-        matches!(authorize(Some(principal), Action::RevokeGrant), Verdict::Allowed { .. });
-    retires || gives_up || revokes
+    let is_retiring_principal = grant.retiring.as_deref() == Some(arn);
+    let is_allowed_grantee =
+        grant.grantee == arn && grant.operations.contains(GrantOperation::RetireGrant);
+    let may_revoke =
+        matches!(authorize(Some(principal), Action::RevokeGrant), Authorization::Allowed { .. });
+    is_retiring_principal || is_allowed_grantee || may_revoke
 }

@@ -26,10 +26,10 @@ struct Generations {
     old: HashMap<RecordId, Entry>,
 }
 
-type Entry = (BlobDigest, Decoded);
+type Entry = (BlobDigest, CachedRecord);
 
 #[derive(Debug, Clone)]
-pub(crate) enum Decoded {
+pub(crate) enum CachedRecord {
     Key(Arc<KeyRecord>),
     Alias(Arc<AliasRecord>),
     Principal(Arc<PrincipalRecord>),
@@ -48,17 +48,17 @@ impl Cache {
         *self.generations() = Generations::default();
     }
 
-    pub(crate) fn get(&self, id: &RecordId, digest: &BlobDigest) -> Option<Decoded> {
+    pub(crate) fn get(&self, id: &RecordId, digest: &BlobDigest) -> Option<CachedRecord> {
         let mut generations = self.generations();
-        if let Some(found) = hit(&generations.young, id, digest) {
+        if let Some(found) = lookup(&generations.young, id, digest) {
             return Some(found);
         }
-        let found = hit(&generations.old, id, digest)?;
+        let found = lookup(&generations.old, id, digest)?;
         generations.insert(*id, (*digest, found.clone()));
         Some(found)
     }
 
-    pub(crate) fn put(&self, id: RecordId, digest: BlobDigest, decoded: Decoded) {
+    pub(crate) fn put(&self, id: RecordId, digest: BlobDigest, decoded: CachedRecord) {
         self.generations().insert(id, (digest, decoded));
     }
 
@@ -78,12 +78,12 @@ impl Generations {
     }
 }
 
-fn hit(
+fn lookup(
     generation: &HashMap<RecordId, Entry>,
     id: &RecordId,
     digest: &BlobDigest,
-) -> Option<Decoded> {
-    generation.get(id).filter(|(of, _)| of == digest).map(|(_, decoded)| decoded.clone())
+) -> Option<CachedRecord> {
+    generation.get(id).filter(|(cached, _)| cached == digest).map(|(_, decoded)| decoded.clone())
 }
 
 #[cfg(test)]
@@ -93,11 +93,11 @@ mod tests {
     use super::*;
     use crate::key_ref::KeyId;
 
-    fn alias(n: u64) -> (RecordId, Decoded) {
+    fn alias(n: u64) -> (RecordId, CachedRecord) {
         let key = KeyId::new([0; 16]);
         (
             RecordId::numbered(Kind::Alias, n),
-            Decoded::Alias(Arc::new(AliasRecord {
+            CachedRecord::Alias(Arc::new(AliasRecord {
                 key,
                 name: String::new(),
                 created_ms: 0,
@@ -110,7 +110,7 @@ mod tests {
     fn only_the_blob_that_was_decoded_is_a_hit() {
         let cache = Cache::new();
         let (id, decoded) = alias(1);
-        let (digest, other) = (BlobDigest::of(b"a"), BlobDigest::of(b"b"));
+        let (digest, other) = (BlobDigest::cached(b"a"), BlobDigest::cached(b"b"));
         cache.put(id, digest, decoded);
         assert!(cache.get(&id, &digest).is_some());
         assert!(cache.get(&id, &other).is_none());
@@ -119,9 +119,9 @@ mod tests {
     }
 
     #[test]
-    fn it_is_bounded_and_keeps_what_is_used() {
+    fn the_cache_is_bounded_and_keeps_used_entries() {
         let cache = Cache::new();
-        let digest = BlobDigest::of(b"a");
+        let digest = BlobDigest::cached(b"a");
         let (used, _) = alias(0);
         for n in 0..3 * CACHE_ENTRIES_MAX as u64 {
             let (id, decoded) = alias(n);

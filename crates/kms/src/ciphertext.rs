@@ -41,6 +41,7 @@ impl Header {
 }
 
 /// Encrypts a plaintext. `key` must be the backing key named in `header`.
+//> seal encrypt
 pub fn seal(
     header: Header,
     key: &Key,
@@ -49,8 +50,9 @@ pub fn seal(
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
     let header = header.encode();
-    let sealed = aead::seal(key, entropy, &associated_data(&header, context), plaintext.expose());
-    [header.as_slice(), &sealed].concat()
+    let encrypted =
+        aead::seal(key, entropy, &associated_data(&header, context), plaintext.expose());
+    [header.as_slice(), &encrypted].concat()
 }
 
 /// A ciphertext with a parsed header, before decryption.
@@ -59,27 +61,28 @@ pub struct Envelope<'a> {
     /// Not authenticated yet.
     pub header: Header,
     header_bytes: &'a [u8; HEADER_LEN],
-    sealed: &'a [u8],
+    encrypted: &'a [u8],
 }
 
 impl<'a> Envelope<'a> {
     /// Parses the header. Returns `None` if the bytes are not in Conclave's format.
     pub fn parse(ciphertext: &'a [u8]) -> Option<Self> {
-        let (header_bytes, sealed) = ciphertext.split_first_chunk::<HEADER_LEN>()?;
+        let (header_bytes, encrypted) = ciphertext.split_first_chunk::<HEADER_LEN>()?;
         let (magic, rest) = header_bytes.split_first_chunk::<4>()?;
         let (key, rest) = rest.split_first_chunk::<16>()?;
         let version = u32::from_be_bytes(*rest.first_chunk::<4>()?);
         (*magic == MAGIC_AND_FORMAT).then(|| Self {
             header: Header { key: KeyId::new(*key), version },
             header_bytes,
-            sealed,
+            encrypted,
         })
     }
 
     /// Decrypts the ciphertext. Returns `None` for a wrong key, a wrong context or any modified
     /// byte.
+    //> open decrypt
     pub fn open(&self, key: &Key, context: &EncryptionContext) -> Option<Secret> {
-        aead::open(key, &associated_data(self.header_bytes, context), self.sealed).ok()
+        aead::open(key, &associated_data(self.header_bytes, context), self.encrypted).ok()
     }
 }
 

@@ -25,37 +25,37 @@ impl fmt::Debug for Computation {
 }
 
 /// A result, tagged with the input: the id of a key material or the hash of an import token.
-type Place<T> = Mutex<Option<([u8; 32], Arc<T>)>>;
+type ResultSlot<T> = Mutex<Option<([u8; 32], Arc<T>)>>;
 
-pub(crate) struct Computed<T>(Arc<Place<T>>);
+pub(crate) struct ComputedValue<T>(Arc<ResultSlot<T>>);
 
-impl<T> Default for Computed<T> {
+impl<T> Default for ComputedValue<T> {
     fn default() -> Self {
         Self(Arc::default())
     }
 }
 
-impl<T> fmt::Debug for Computed<T> {
+impl<T> fmt::Debug for ComputedValue<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Computed")
     }
 }
 
-impl<T: Send + Sync + 'static> Computed<T> {
+impl<T: Send + Sync + 'static> ComputedValue<T> {
     /// Returns the stored result for `input_id`, or else the computation to run first.
     pub(crate) fn get(
         &self,
-        with: [u8; 32],
+        input_id: [u8; 32],
         compute: impl FnOnce() -> T + Send + 'static,
     ) -> Result<Arc<T>, Computation> {
-        let done = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some((_, result)) = done.filter(|(of, _)| *of == with) {
+        let stored = self.0.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let Some((_, result)) = stored.filter(|(stored_id, _)| *stored_id == input_id) {
             return Ok(result);
         }
-        let place = Arc::clone(&self.0);
+        let slot = Arc::clone(&self.0);
         Err(Computation(Box::new(move || {
             let result = Arc::new(compute());
-            *place.lock().unwrap_or_else(PoisonError::into_inner) = Some((with, result));
+            *slot.lock().unwrap_or_else(PoisonError::into_inner) = Some((input_id, result));
         })))
     }
 }

@@ -10,6 +10,7 @@ use crate::fields::RequestId;
 use crate::key_ref::DomainInfo;
 
 /// All inputs of a decision except the request.
+//> Ctx RequestContext
 pub struct Ctx<'a> {
     /// The applied state. The view may be stale, since the plan guards every read.
     pub view: &'a dyn View,
@@ -61,6 +62,7 @@ impl Caller {
     }
 
     /// Starts an audit entry for `action`, without resources and outcome. `now_ms` is Unix time.
+    //> entry new_audit_entry
     pub fn entry(&self, action: &str, (node, region): (&str, &str), now_ms: u64) -> audit::Entry {
         audit::Entry {
             time_ms: now_ms,

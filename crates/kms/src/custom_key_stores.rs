@@ -3,13 +3,13 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::{KeyStoreName, PageLimit};
 use crate::invalid::Invalid;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct CreateCustomKeyStore {
@@ -19,9 +19,9 @@ pub(crate) struct CreateCustomKeyStore {
 impl TryFrom<v1::CreateCustomKeyStoreRequest> for CreateCustomKeyStore {
     type Error = Refusal;
 
-    fn try_from(sent: v1::CreateCustomKeyStoreRequest) -> Result<Self, Refusal> {
-        let name = KeyStoreName::parse_name(sent.custom_key_store_name)?;
-        Ok(Self { name: name.ok_or(Invalid::Missing { member: "customKeyStoreName" })? })
+    fn try_from(request: v1::CreateCustomKeyStoreRequest) -> Result<Self, Refusal> {
+        let name = KeyStoreName::parse_name(request.custom_key_store_name)?;
+        Ok(Self { name: name.ok_or(Invalid::Missing { field: "customKeyStoreName" })? })
     }
 }
 
@@ -30,14 +30,14 @@ impl Operation for CreateCustomKeyStore {
         Action::CreateCustomKeyStore
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put("CustomKeyStoreName", self.name.as_str());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("CustomKeyStoreName", self.name.as_str());
     }
 }
 
-impl Use for CreateCustomKeyStore {
-    fn perform(&self, _: &mut Work<'_>) -> Result<Response, Stop> {
-        Err(Refusal::NotOffered { what: "A custom key store".to_owned() }.into())
+impl ReadOperation for CreateCustomKeyStore {
+    fn perform(&self, _: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        Err(Refusal::Unsupported { feature: "A custom key store".to_owned() }.into())
     }
 }
 
@@ -51,14 +51,14 @@ pub(crate) struct DescribeCustomKeyStores {
 impl TryFrom<v1::DescribeCustomKeyStoresRequest> for DescribeCustomKeyStores {
     type Error = Refusal;
 
-    fn try_from(sent: v1::DescribeCustomKeyStoresRequest) -> Result<Self, Refusal> {
-        if !sent.marker.is_empty() {
+    fn try_from(request: v1::DescribeCustomKeyStoresRequest) -> Result<Self, Refusal> {
+        if !request.marker.is_empty() {
             return Err(Refusal::InvalidMarker);
         }
         Ok(Self {
-            id: KeyStoreName::parse_id(sent.custom_key_store_id)?,
-            name: KeyStoreName::parse_name(sent.custom_key_store_name)?,
-            limit: PageLimit::parse(sent.limit, 100, 1000)?,
+            id: KeyStoreName::parse_id(request.custom_key_store_id)?,
+            name: KeyStoreName::parse_name(request.custom_key_store_name)?,
+            limit: PageLimit::parse(request.limit, 100, 1000)?,
         })
     }
 }
@@ -68,21 +68,21 @@ impl Operation for DescribeCustomKeyStores {
         Action::DescribeCustomKeyStores
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
+    fn describe(&self, audit: &mut AuditFields<'_>) {
         if let Some(id) = &self.id {
-            told.put("CustomKeyStoreId", id.as_str());
+            audit.put("CustomKeyStoreId", id.as_str());
         }
         if let Some(name) = &self.name {
-            told.put("CustomKeyStoreName", name.as_str());
+            audit.put("CustomKeyStoreName", name.as_str());
         }
-        told.put("Limit", &self.limit.get().to_string());
+        audit.put("Limit", &self.limit.get().to_string());
     }
 }
 
-impl Use for DescribeCustomKeyStores {
-    fn perform(&self, _: &mut Work<'_>) -> Result<Response, Stop> {
+impl ReadOperation for DescribeCustomKeyStores {
+    fn perform(&self, _: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         match self.id.as_ref().or(self.name.as_ref()) {
-            Some(named) => Err(unknown(named).into()),
+            Some(store) => Err(unknown_key_store(store).into()),
             None => Ok(v1::DescribeCustomKeyStoresResponse::default().into()),
         }
     }
@@ -100,9 +100,9 @@ macro_rules! messages {
         impl TryFrom<v1::$message> for UseCustomKeyStore {
             type Error = Refusal;
 
-            fn try_from(sent: v1::$message) -> Result<Self, Refusal> {
-                let id = KeyStoreName::parse_id(sent.custom_key_store_id)?;
-                let id = id.ok_or(Invalid::Missing { member: "customKeyStoreId" })?;
+            fn try_from(request: v1::$message) -> Result<Self, Refusal> {
+                let id = KeyStoreName::parse_id(request.custom_key_store_id)?;
+                let id = id.ok_or(Invalid::Missing { field: "customKeyStoreId" })?;
                 Ok(Self { action: Action::$action, id })
             }
         }
@@ -120,17 +120,17 @@ impl Operation for UseCustomKeyStore {
         self.action
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put("CustomKeyStoreId", self.id.as_str());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("CustomKeyStoreId", self.id.as_str());
     }
 }
 
-impl Use for UseCustomKeyStore {
-    fn perform(&self, _: &mut Work<'_>) -> Result<Response, Stop> {
-        Err(unknown(&self.id).into())
+impl ReadOperation for UseCustomKeyStore {
+    fn perform(&self, _: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        Err(unknown_key_store(&self.id).into())
     }
 }
 
-fn unknown(named: &KeyStoreName) -> Refusal {
-    Refusal::UnknownCustomKeyStore { given: named.as_str().to_owned() }
+fn unknown_key_store(store: &KeyStoreName) -> Refusal {
+    Refusal::UnknownCustomKeyStore { given: store.as_str().to_owned() }
 }

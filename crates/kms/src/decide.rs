@@ -1,15 +1,15 @@
 //! Turns a request into a plan. Every request is authorized, performed and audited, in this order.
 
-use crate::answer::Kept;
-use crate::audit_entry::Told;
-use crate::authorize::{Verdict, authorize};
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
+use crate::authorize::{Authorization, authorize};
 use crate::computation::Computation;
 use crate::ctx::Ctx;
-use crate::operation::{Asked, Request};
+use crate::operation::{Request, RequestKind};
 use crate::plan::{DecideError, Plan};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// The result of [`decide`].
 #[derive(Debug)]
@@ -25,6 +25,7 @@ pub enum Decision {
 ///
 /// # Errors
 /// See [`decide`].
+//> decide_whole decide_blocking
 pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, DecideError> {
     loop {
         match decide(ctx, request)? {
@@ -40,33 +41,35 @@ pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, Decide
 /// [`DecideError`] if the node cannot decide. The server must then skip the commit and report an
 /// internal error.
 pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideError> {
-    let mut work = Work::new(ctx);
-    let mut verdict = match request.0 {
-        Asked::Due(_) => Verdict::Due,
-        Asked::Approved(_) => Verdict::Approved,
+    let mut txn = TxnBuilder::new(ctx);
+    let mut authorization = match request.0 {
+        RequestKind::Scheduled(_) => Authorization::Scheduled,
+        RequestKind::Approved(_) => Authorization::Approved,
         _ => {
-            let principal = work.reads.principal(&work.caller.principal)?;
+            let principal = txn.reads.principal(&txn.caller.principal)?;
             authorize(principal.as_deref(), request.action())
         }
     };
-    let done = match &verdict {
-        Verdict::Allowed { .. } | Verdict::Due | Verdict::Approved => perform(&mut work, request),
-        Verdict::Denied { .. } => Err(denied(&work, request).into()),
+    let done = match &authorization {
+        Authorization::Allowed { .. } | Authorization::Scheduled | Authorization::Approved => {
+            perform(&mut txn, request)
+        }
+        Authorization::Denied { .. } => Err(denied(&txn, request).into()),
     };
     let reply = match done {
         Ok(done) => Ok(done),
-        Err(Stop::Refused(refusal)) => {
+        Err(Abort::Refused(refusal)) => {
             // An operation can deny a caller with the right role, as RetireGrant does.
             let is_denied = matches!(refusal, Refusal::Denied { .. });
-            if is_denied && matches!(verdict, Verdict::Allowed { .. }) {
-                verdict = Verdict::Denied { known: true };
+            if is_denied && matches!(authorization, Authorization::Allowed { .. }) {
+                authorization = Authorization::Denied { principal_exists: true };
             }
             Err(refusal)
         }
-        Err(Stop::Failed(error)) => return Err(error),
-        Err(Stop::Unfinished(computation)) => return Ok(Decision::Compute(computation)),
+        Err(Abort::Failed(error)) => return Err(error),
+        Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
     };
-    work.finish(request, &verdict, reply).map(Decision::Plan)
+    txn.finish(request, &authorization, reply).map(Decision::Plan)
 }
 
 /// Checks the caller's roles against the local view. The result is only advisory: [`decide`] checks
@@ -74,32 +77,33 @@ pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideEr
 ///
 /// # Errors
 /// [`DecideError`] if the principal's record cannot be read.
+//> may_ask is_authorized
 pub fn may_ask(ctx: &mut Ctx<'_>, request: &Request) -> Result<bool, DecideError> {
-    let mut work = Work::new(ctx);
-    let principal = work.reads.principal(&work.caller.principal)?;
-    Ok(matches!(authorize(principal.as_deref(), request.action()), Verdict::Allowed { .. }))
+    let mut txn = TxnBuilder::new(ctx);
+    let principal = txn.reads.principal(&txn.caller.principal)?;
+    Ok(matches!(authorize(principal.as_deref(), request.action()), Authorization::Allowed { .. }))
 }
 
 /// A response and, for a mutation, the outcome to store for retries.
-pub(crate) type Performed = (Response, Option<Kept>);
+pub(crate) type OperationOutput = (Response, Option<WriteOutcome>);
 
-fn perform(work: &mut Work<'_>, request: &Request) -> Result<Performed, Stop> {
+fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutput, Abort> {
     match &request.0 {
-        Asked::Use(operation)
-        | Asked::List(operation)
-        | Asked::Due(operation)
-        | Asked::Approved(operation) => Ok((operation.perform(work)?, None)),
-        Asked::Change(operation, _) => {
-            let kept = operation.perform(work)?;
-            Ok((operation.response(&kept, work.domain), Some(kept)))
+        RequestKind::Read(operation)
+        | RequestKind::List(operation)
+        | RequestKind::Scheduled(operation)
+        | RequestKind::Approved(operation) => Ok((operation.perform(txn)?, None)),
+        RequestKind::Write(operation, _) => {
+            let outcome = operation.perform(txn)?;
+            Ok((operation.response(&outcome, txn.domain), Some(outcome)))
         }
     }
 }
 
-fn denied(work: &Work<'_>, request: &Request) -> Refusal {
-    let resource = Told::by(request.operation(), work.domain).resources.into_iter().next();
+fn denied(txn: &TxnBuilder<'_>, request: &Request) -> Refusal {
+    let resource = AuditFields::by(request.operation(), txn.domain).resources.into_iter().next();
     Refusal::Denied {
-        principal: work.caller.principal.clone(),
+        principal: txn.caller.principal.clone(),
         action: request.action(),
         resource: resource.unwrap_or_else(|| "*".to_owned()),
     }

@@ -72,9 +72,9 @@ impl Exception {
     }
 
     /// The general cause of the exception.
-    pub fn fault(self) -> Fault {
+    pub fn class(self) -> RefusalClass {
         match self {
-            Self::Unspecified => Fault::Ours,
+            Self::Unspecified => RefusalClass::Internal,
             Self::Validation
             | Self::Tag
             | Self::InvalidAliasName
@@ -91,19 +91,21 @@ impl Exception {
             | Self::InvalidArn
             | Self::InvalidImportToken
             | Self::ExpiredImportToken
-            | Self::IncorrectKeyMaterial => Fault::Request,
-            Self::NotFound | Self::CustomKeyStoreNotFound => Fault::Missing,
-            Self::AlreadyExists => Fault::Exists,
-            Self::AccessDenied => Fault::Denied,
-            Self::Disabled | Self::InvalidState | Self::DryRun | Self::Conflict => Fault::State,
-            Self::LimitExceeded => Fault::Limit,
+            | Self::IncorrectKeyMaterial => RefusalClass::Request,
+            Self::NotFound | Self::CustomKeyStoreNotFound => RefusalClass::Missing,
+            Self::AlreadyExists => RefusalClass::Exists,
+            Self::AccessDenied => RefusalClass::Denied,
+            Self::Disabled | Self::InvalidState | Self::DryRun | Self::Conflict => {
+                RefusalClass::State
+            }
+            Self::LimitExceeded => RefusalClass::Limit,
         }
     }
 }
 
 /// The general cause of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Fault {
+pub enum RefusalClass {
     /// The request is invalid in every state of the service.
     Request,
     /// A named resource does not exist.
@@ -117,10 +119,10 @@ pub enum Fault {
     /// A quota is exhausted.
     Limit,
     /// The caller is not at fault.
-    Ours,
+    Internal,
 }
 
-impl Fault {
+impl RefusalClass {
     /// The status code for the gRPC API.
     pub fn grpc_code(self) -> GrpcCode {
         match self {
@@ -130,7 +132,7 @@ impl Fault {
             Self::Denied => GrpcCode::PermissionDenied,
             Self::Limit => GrpcCode::ResourceExhausted,
             Self::State => GrpcCode::FailedPrecondition,
-            Self::Ours => GrpcCode::Internal,
+            Self::Internal => GrpcCode::Internal,
         }
     }
 }

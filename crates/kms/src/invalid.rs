@@ -9,49 +9,49 @@ use std::borrow::Cow;
 pub enum Invalid {
     /// Too many bytes, characters or elements.
     #[error(
-        "1 validation error detected: Value at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value at '{field}' failed to satisfy constraint: \
          Member must have length less than or equal to {max}{hint}"
     )]
     TooLong {
-        member: Cow<'static, str>,
+        field: Cow<'static, str>,
         max: usize,
         /// Advice to append to the message. May be empty.
         hint: &'static str,
     },
     /// Too many characters. The message echoes the value, so never use the variant for secrets.
     #[error(
-        "1 validation error detected: Value '{value}' at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value '{value}' at '{field}' failed to satisfy constraint: \
          Member must have length less than or equal to {max}"
     )]
-    TooLongText { member: String, value: String, max: usize },
+    TooLongText { field: String, value: String, max: usize },
     #[error(
-        "1 validation error detected: Value at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value at '{field}' failed to satisfy constraint: \
          Member must have length greater than or equal to {min}"
     )]
-    TooShort { member: Cow<'static, str>, min: usize },
+    TooShort { field: Cow<'static, str>, min: usize },
     #[error(
-        "1 validation error detected: Value '{value}' at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value '{value}' at '{field}' failed to satisfy constraint: \
          Member must have value less than or equal to {max}"
     )]
-    TooLarge { member: &'static str, value: i32, max: u32 },
+    TooLarge { field: &'static str, value: i32, max: u32 },
     #[error(
-        "1 validation error detected: Value '{value}' at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value '{value}' at '{field}' failed to satisfy constraint: \
          Member must have value greater than or equal to {min}"
     )]
-    TooSmall { member: &'static str, value: i32, min: u32 },
+    TooSmall { field: &'static str, value: i32, min: u32 },
     /// A name occurs twice in an encryption context.
-    #[error("'{member}' contains a name twice; give each name once")]
-    Repeated { member: &'static str },
+    #[error("'{field}' contains a name twice; give each name once")]
+    Repeated { field: &'static str },
     #[error(
-        "1 validation error detected: Value '{value}' at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value '{value}' at '{field}' failed to satisfy constraint: \
          Member must satisfy enum value set: [{all}]"
     )]
-    NoneOf { member: &'static str, value: String, all: String },
+    UnknownEnumValue { field: &'static str, value: String, all: String },
     #[error(
-        "1 validation error detected: Value null at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value null at '{field}' failed to satisfy constraint: \
          Member must not be null"
     )]
-    Missing { member: &'static str },
+    Missing { field: &'static str },
     /// Like `Missing`, in the special wording of AWS KMS.
     #[error("NumberOfBytes is required.")]
     NoNumberOfBytes,
@@ -62,11 +62,11 @@ pub enum Invalid {
     )]
     NoKeyUsage,
     #[error("KeyUsage {usage} is not compatible with KeySpec {spec}")]
-    UsageOfSpec { usage: &'static str, spec: &'static str },
+    IncompatibleUsage { usage: &'static str, spec: &'static str },
     #[error("You cannot specify KeySpec and CustomerMasterKeySpec in the same request.")]
-    TwoSpecs,
+    ConflictingSpecs,
     #[error("EncryptionContext is not supported for asymmetric keys; leave it out")]
-    ContextOfAsymmetric,
+    ContextWithAsymmetricKey,
     /// The plaintext is too long for the RSA modulus.
     #[error(
         "Algorithm {algorithm} and key spec {spec} cannot encrypt data larger than {max} bytes."
@@ -75,7 +75,7 @@ pub enum Invalid {
     #[error("Digest is invalid length for algorithm {algorithm}.")]
     DigestLength { algorithm: &'static str },
     #[error("MessageType {message_type} is not valid for algorithm {algorithm}.")]
-    MessageTypeOf { message_type: &'static str, algorithm: &'static str },
+    IncompatibleMessageType { message_type: &'static str, algorithm: &'static str },
     #[error("Key spec {spec} is not supported for data key pairs")]
     NoDataKeyPair { spec: &'static str },
     /// The public key is malformed or not on the key's curve.
@@ -84,18 +84,18 @@ pub enum Invalid {
     #[error(
         "Grant operation {operation} is not supported for a key of usage {usage} and spec {spec}."
     )]
-    GrantOperationOf { operation: &'static str, usage: &'static str, spec: &'static str },
+    IncompatibleGrantOperation { operation: &'static str, usage: &'static str, spec: &'static str },
     #[error(
         "Encryption context constraints are only valid for grants on symmetric encryption keys."
     )]
-    GrantConstraintsOfAsymmetric,
+    ConstraintsNeedSymmetricKey,
     #[error("Please specify either a grant token, or both key id and grant id.")]
-    GrantNamedTwice,
+    AmbiguousGrant,
     #[error(
-        "1 validation error detected: Value '{value}' at '{member}' failed to satisfy constraint: \
+        "1 validation error detected: Value '{value}' at '{field}' failed to satisfy constraint: \
          Member must satisfy regular expression pattern: {pattern}"
     )]
-    Pattern { member: &'static str, value: String, pattern: &'static str },
+    Pattern { field: &'static str, value: String, pattern: &'static str },
     #[error(
         "Alias must start with the prefix \"alias/\". Please see \
          https://docs.aws.amazon.com/kms/latest/developerguide/kms-alias.html"
@@ -106,13 +106,13 @@ pub enum Invalid {
     #[error(
         "A validTo date must not be set if the ExpirationModel is KEY_MATERIAL_DOES_NOT_EXPIRE"
     )]
-    ValidToOfUnending,
+    ValidToWithoutExpiry,
     #[error("The validTo date must be in the future")]
     ValidToPast,
     #[error("The validTo date must be at most 365 days ahead")]
-    ValidToFar,
+    ValidToTooLate,
     #[error("You cannot specify KeyMaterialId with ImportType NEW_KEY_MATERIAL.")]
-    IdOfNewMaterial,
+    IdWithNewMaterial,
     /// The name is not valid in a certificate.
     #[error(
         "'{given}' is not a valid principal name: use 1 to 63 of a-z, 0-9, '.', '_' and '-', \

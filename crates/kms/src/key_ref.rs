@@ -46,11 +46,11 @@ impl DomainInfo {
 
     /// `arn:aws:kms:<domain>:<account>:alias/<name>`.
     pub fn alias_arn(&self, alias: &AliasName) -> String {
-        self.named_arn(alias.as_str())
+        self.stored_alias_arn(alias.as_str())
     }
 
     /// Like [`Self::alias_arn`], for the name in an alias record.
-    pub(crate) fn named_arn(&self, alias: &str) -> String {
+    pub(crate) fn stored_alias_arn(&self, alias: &str) -> String {
         format!("arn:aws:kms:{}:{}:{alias}", self.name, self.account)
     }
 }
@@ -94,7 +94,7 @@ impl AliasName {
     /// [`Refusal`] if the name is missing, malformed or reserved by AWS.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member: "aliasName" }.into());
+            return Err(Invalid::Missing { field: "aliasName" }.into());
         }
         if !text.starts_with(ALIAS_PREFIX) {
             return Err(Invalid::AliasPrefix.into());
@@ -102,10 +102,10 @@ impl AliasName {
         if text.starts_with(ALIAS_RESERVED) {
             return Err(Refusal::AliasReserved);
         }
-        Self::well_formed(text).ok_or(Refusal::AliasCharacters)
+        Self::parse_syntax(text).ok_or(Refusal::AliasCharacters)
     }
 
-    fn well_formed(text: &str) -> Option<Self> {
+    fn parse_syntax(text: &str) -> Option<Self> {
         let rest = text.strip_prefix(ALIAS_PREFIX)?;
         let fits = (1..=ALIAS_CHARS_MAX).contains(&rest.len());
         let plain = rest.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_-".contains(&b));
@@ -128,7 +128,7 @@ impl fmt::Display for AliasName {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct KeyRef {
     /// The region and account of an ARN. `None` for a bare id or alias.
-    pub(crate) home: Option<DomainInfo>,
+    pub(crate) arn_domain: Option<DomainInfo>,
     pub(crate) name: KeyName,
 }
 
@@ -139,8 +139,8 @@ pub(crate) enum KeyName {
 }
 
 impl KeyRef {
-    pub(crate) fn of(key: KeyId) -> Self {
-        Self { home: None, name: KeyName::Id(key) }
+    pub(crate) fn from_id(key: KeyId) -> Self {
+        Self { arn_domain: None, name: KeyName::Id(key) }
     }
 
     /// Parses any of the four forms.
@@ -149,27 +149,27 @@ impl KeyRef {
     /// [`Refusal::InvalidKeyRef`] if the text is malformed.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member: "keyId" }.into());
+            return Err(Invalid::Missing { field: "keyId" }.into());
         }
-        let parsed = if text.len() > KEY_REF_BYTES_MAX { None } else { Self::any_form(text) };
-        parsed.ok_or_else(|| Refusal::InvalidKeyRef { given: shown(text) })
+        let parsed = if text.len() > KEY_REF_BYTES_MAX { None } else { Self::parse_any_form(text) };
+        parsed.ok_or_else(|| Refusal::InvalidKeyRef { given: truncated(text) })
     }
 
     /// Parses a key id or key ARN. AWS KMS accepts aliases for using a key, but not for managing a
     /// key.
-    pub(crate) fn parse_key(text: &str) -> Result<Self, Refusal> {
-        Self::parse_key_as("keyId", text)
+    pub(crate) fn parse_id(text: &str) -> Result<Self, Refusal> {
+        Self::parse_id_field("keyId", text)
     }
 
     /// Like [`Self::parse_id`], for a field with a different name than `keyId`.
-    pub(crate) fn parse_key_as(member: &'static str, text: &str) -> Result<Self, Refusal> {
+    pub(crate) fn parse_id_field(field: &'static str, text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member }.into());
+            return Err(Invalid::Missing { field }.into());
         }
         let parsed = Self::parse(text)?;
         match parsed.name {
             KeyName::Id(_) => Ok(parsed),
-            KeyName::Alias(_) => Err(Refusal::InvalidKeyRef { given: shown(text) }),
+            KeyName::Alias(_) => Err(Refusal::InvalidKeyRef { given: truncated(text) }),
         }
     }
 
@@ -178,36 +178,36 @@ impl KeyRef {
         if text.is_empty() { Ok(None) } else { Self::parse(text).map(Some) }
     }
 
-    fn any_form(text: &str) -> Option<Self> {
+    fn parse_any_form(text: &str) -> Option<Self> {
         let Some(arn) = text.strip_prefix("arn:aws:kms:") else {
             let name = match KeyId::parse(text) {
                 Some(id) => KeyName::Id(id),
-                None => KeyName::Alias(AliasName::well_formed(text)?),
+                None => KeyName::Alias(AliasName::parse_syntax(text)?),
             };
-            return Some(Self { home: None, name });
+            return Some(Self { arn_domain: None, name });
         };
         let mut parts = arn.splitn(3, ':');
         let (region, account, resource) = (parts.next()?, parts.next()?, parts.next()?);
         let name = match resource.strip_prefix("key/") {
             Some(id) => KeyName::Id(KeyId::parse(id)?),
-            None => KeyName::Alias(AliasName::well_formed(resource)?),
+            None => KeyName::Alias(AliasName::parse_syntax(resource)?),
         };
-        let home = DomainInfo { name: region.to_owned(), account: account.to_owned() };
-        Some(Self { home: Some(home), name })
+        let arn_domain = DomainInfo { name: region.to_owned(), account: account.to_owned() };
+        Some(Self { arn_domain: Some(arn_domain), name })
     }
 
     /// The reference as an ARN. A bare id or alias belongs to `domain`.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> String {
-        let home = self.home.as_ref().unwrap_or(domain);
+        let arn_domain = self.arn_domain.as_ref().unwrap_or(domain);
         match &self.name {
-            KeyName::Id(id) => home.key_arn(*id),
-            KeyName::Alias(alias) => home.alias_arn(alias),
+            KeyName::Id(id) => arn_domain.key_arn(*id),
+            KeyName::Alias(alias) => arn_domain.alias_arn(alias),
         }
     }
 }
 
 /// Shortens a value for an error message, so a request cannot flood the log.
-pub(crate) fn shown(text: &str) -> String {
+pub(crate) fn truncated(text: &str) -> String {
     const CHARS_MAX: usize = 128;
     text.chars().take(CHARS_MAX).collect()
 }
@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn what_names_no_key_is_refused_as_aws_does() {
+    fn a_malformed_key_ref_is_refused_as_in_aws() {
         for bad in [
             "fake-key-id",
             "0123456789ab4def8123456789abcdef",

@@ -22,12 +22,12 @@ pub(crate) type MaterialId = [u8; 32];
 pub(crate) enum Material {
     Symmetric(Key),
     Mac { bytes: Secret, key: Box<MacKey> },
-    Pair { pkcs8: Secret, pair: Box<Pair> },
+    KeyPair { pkcs8: Secret, pair: Box<KeyPair> },
 }
 
 /// A key pair, parsed for the key's usage.
 #[derive(Debug)]
-pub(crate) enum Pair {
+pub(crate) enum KeyPair {
     RsaSign(Box<rsa::SigningKey>),
     RsaDecrypt(rsa::DecryptingKey),
     Ecdsa(ecdsa::SigningKey),
@@ -39,7 +39,7 @@ pub(crate) enum Pair {
 
 /// The public key of a signing pair. Verification never sees the private key.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Public<'k> {
+pub(crate) enum VerifyingKeyRef<'k> {
     Rsa(&'k rsa::VerifyingKey),
     Ecdsa(&'k ecdsa::VerifyingKey),
     Ed25519(ed25519::VerifyingKey),
@@ -47,7 +47,7 @@ pub(crate) enum Public<'k> {
 }
 
 /// A key spec in the terms of `conclave_crypto`.
-enum Family {
+enum AlgorithmFamily {
     Symmetric,
     Mac(MacAlgorithm),
     Rsa(rsa::Size),
@@ -58,27 +58,27 @@ enum Family {
 }
 
 /// Returns `None` for the unsupported SM2.
-fn family(spec: KeySpec) -> Option<Family> {
+fn algorithm_family(spec: KeySpec) -> Option<AlgorithmFamily> {
     Some(match spec {
-        KeySpec::SymmetricDefault => Family::Symmetric,
-        KeySpec::Rsa2048 => Family::Rsa(rsa::Size::Rsa2048),
-        KeySpec::Rsa3072 => Family::Rsa(rsa::Size::Rsa3072),
-        KeySpec::Rsa4096 => Family::Rsa(rsa::Size::Rsa4096),
-        KeySpec::EccNistP256 => Family::Ec(Curve::P256),
-        KeySpec::EccNistP384 => Family::Ec(Curve::P384),
-        KeySpec::EccNistP521 => Family::Ec(Curve::P521),
-        KeySpec::EccSecgP256k1 => Family::Ec(Curve::Secp256k1),
-        KeySpec::EccNistEdwards25519 => Family::Ed25519,
-        KeySpec::Hmac224 => Family::Mac(MacAlgorithm::HmacSha224),
-        KeySpec::Hmac256 => Family::Mac(MacAlgorithm::HmacSha256),
-        KeySpec::Hmac384 => Family::Mac(MacAlgorithm::HmacSha384),
-        KeySpec::Hmac512 => Family::Mac(MacAlgorithm::HmacSha512),
-        KeySpec::MlDsa44 => Family::MlDsa(ml_dsa::Parameters::MlDsa44),
-        KeySpec::MlDsa65 => Family::MlDsa(ml_dsa::Parameters::MlDsa65),
-        KeySpec::MlDsa87 => Family::MlDsa(ml_dsa::Parameters::MlDsa87),
-        KeySpec::MlKem512 => Family::MlKem(ml_kem::Parameters::MlKem512),
-        KeySpec::MlKem768 => Family::MlKem(ml_kem::Parameters::MlKem768),
-        KeySpec::MlKem1024 => Family::MlKem(ml_kem::Parameters::MlKem1024),
+        KeySpec::SymmetricDefault => AlgorithmFamily::Symmetric,
+        KeySpec::Rsa2048 => AlgorithmFamily::Rsa(rsa::Size::Rsa2048),
+        KeySpec::Rsa3072 => AlgorithmFamily::Rsa(rsa::Size::Rsa3072),
+        KeySpec::Rsa4096 => AlgorithmFamily::Rsa(rsa::Size::Rsa4096),
+        KeySpec::EccNistP256 => AlgorithmFamily::Ec(Curve::P256),
+        KeySpec::EccNistP384 => AlgorithmFamily::Ec(Curve::P384),
+        KeySpec::EccNistP521 => AlgorithmFamily::Ec(Curve::P521),
+        KeySpec::EccSecgP256k1 => AlgorithmFamily::Ec(Curve::Secp256k1),
+        KeySpec::EccNistEdwards25519 => AlgorithmFamily::Ed25519,
+        KeySpec::Hmac224 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha224),
+        KeySpec::Hmac256 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha256),
+        KeySpec::Hmac384 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha384),
+        KeySpec::Hmac512 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha512),
+        KeySpec::MlDsa44 => AlgorithmFamily::MlDsa(ml_dsa::Parameters::MlDsa44),
+        KeySpec::MlDsa65 => AlgorithmFamily::MlDsa(ml_dsa::Parameters::MlDsa65),
+        KeySpec::MlDsa87 => AlgorithmFamily::MlDsa(ml_dsa::Parameters::MlDsa87),
+        KeySpec::MlKem512 => AlgorithmFamily::MlKem(ml_kem::Parameters::MlKem512),
+        KeySpec::MlKem768 => AlgorithmFamily::MlKem(ml_kem::Parameters::MlKem768),
+        KeySpec::MlKem1024 => AlgorithmFamily::MlKem(ml_kem::Parameters::MlKem1024),
         KeySpec::Sm2 => return None,
     })
 }
@@ -86,30 +86,31 @@ fn family(spec: KeySpec) -> Option<Family> {
 /// Key material generated on first use, and only once even if the request is decided again. The
 /// server triggers slow generation before the decision, to avoid blocking other requests.
 #[derive(Debug)]
-pub(crate) struct ToMake {
+pub(crate) struct LazyMaterial {
     spec: KeySpec,
     usage: KeyUsage,
-    made: OnceLock<Result<Material, GenerateError>>,
+    generated: OnceLock<Result<Material, GenerateError>>,
 }
 
-impl ToMake {
+impl LazyMaterial {
     pub(crate) fn new(spec: KeySpec, usage: KeyUsage) -> Self {
-        Self { spec, usage, made: OnceLock::new() }
+        Self { spec, usage, generated: OnceLock::new() }
     }
 
     pub(crate) fn is_slow(&self) -> bool {
-        self.spec.is_slow_to_make() && self.made.get().is_none()
+        self.spec.is_slow_to_generate() && self.generated.get().is_none()
     }
 
     pub(crate) fn get(&self, entropy: &mut dyn Entropy) -> Result<&Material, GenerateError> {
-        let made = self.made.get_or_init(|| Material::generate(self.spec, self.usage, entropy));
-        made.as_ref().map_err(|error| *error)
+        let generated =
+            self.generated.get_or_init(|| Material::generate(self.spec, self.usage, entropy));
+        generated.as_ref().map_err(|error| *error)
     }
 }
 
 impl KeySpec {
     /// Whether key generation is too slow to run inside a decision.
-    fn is_slow_to_make(self) -> bool {
+    fn is_slow_to_generate(self) -> bool {
         matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
     }
 }
@@ -121,63 +122,71 @@ impl Material {
         usage: KeyUsage,
         entropy: &mut dyn Entropy,
     ) -> Result<Self, GenerateError> {
-        let Some(family) = family(spec) else {
+        let Some(family) = algorithm_family(spec) else {
             return Err(GenerateError { algorithm: spec.name() });
         };
-        let agrees = usage == KeyUsage::KeyAgreement;
+        let for_key_agreement = usage == KeyUsage::KeyAgreement;
         let pair = match family {
-            Family::Symmetric => return Ok(Self::Symmetric(Key::generate(entropy))),
-            Family::Mac(algorithm) => {
+            AlgorithmFamily::Symmetric => return Ok(Self::Symmetric(Key::generate(entropy))),
+            AlgorithmFamily::Mac(algorithm) => {
                 let bytes = algorithm.generate(entropy);
                 return Ok(Self::Mac { key: Box::new(MacKey::new(algorithm, &bytes)), bytes });
             }
-            Family::Rsa(size) if usage == KeyUsage::SignVerify => {
-                Pair::RsaSign(Box::new(rsa::SigningKey::generate(size)?))
+            AlgorithmFamily::Rsa(size) if usage == KeyUsage::SignVerify => {
+                KeyPair::RsaSign(Box::new(rsa::SigningKey::generate(size)?))
             }
-            Family::Rsa(size) => Pair::RsaDecrypt(rsa::DecryptingKey::generate(size)?),
-            Family::Ec(curve) if agrees => Pair::Ecdh(ecdh::PrivateKey::generate(curve)?),
-            Family::Ec(curve) => Pair::Ecdsa(ecdsa::SigningKey::generate(curve)?),
-            Family::Ed25519 => Pair::Ed25519(ed25519::SigningKey::generate(entropy)?),
-            Family::MlDsa(parameters) => {
-                Pair::MlDsa(ml_dsa::SigningKey::generate(parameters, entropy)?)
+            AlgorithmFamily::Rsa(size) => KeyPair::RsaDecrypt(rsa::DecryptingKey::generate(size)?),
+            AlgorithmFamily::Ec(curve) if for_key_agreement => {
+                KeyPair::Ecdh(ecdh::PrivateKey::generate(curve)?)
             }
-            Family::MlKem(parameters) => {
-                Pair::MlKem(ml_kem::DecapsulationKey::generate(parameters, entropy)?)
+            AlgorithmFamily::Ec(curve) => KeyPair::Ecdsa(ecdsa::SigningKey::generate(curve)?),
+            AlgorithmFamily::Ed25519 => KeyPair::Ed25519(ed25519::SigningKey::generate(entropy)?),
+            AlgorithmFamily::MlDsa(parameters) => {
+                KeyPair::MlDsa(ml_dsa::SigningKey::generate(parameters, entropy)?)
+            }
+            AlgorithmFamily::MlKem(parameters) => {
+                KeyPair::MlKem(ml_kem::DecapsulationKey::generate(parameters, entropy)?)
             }
         };
-        Ok(Self::Pair { pkcs8: pair.to_pkcs8(), pair: Box::new(pair) })
+        Ok(Self::KeyPair { pkcs8: pair.to_pkcs8(), pair: Box::new(pair) })
     }
 
     /// Parses stored or imported bytes.
     pub(crate) fn parse(spec: KeySpec, usage: KeyUsage, bytes: &[u8]) -> Result<Self, KeyError> {
-        let Some(family) = family(spec) else {
+        let Some(family) = algorithm_family(spec) else {
             return Err(KeyError::OtherAlgorithm { expected: spec.name() });
         };
-        let agrees = usage == KeyUsage::KeyAgreement;
+        let for_key_agreement = usage == KeyUsage::KeyAgreement;
         let pair = match family {
-            Family::Symmetric => {
+            AlgorithmFamily::Symmetric => {
                 let key = Key::from_slice(bytes).map_err(|_| KeyError::Inconsistent)?;
                 return Ok(Self::Symmetric(key));
             }
-            Family::Mac(algorithm) => {
+            AlgorithmFamily::Mac(algorithm) => {
                 let bytes = Secret::copy_from(bytes);
                 return Ok(Self::Mac { key: Box::new(MacKey::new(algorithm, &bytes)), bytes });
             }
-            Family::Rsa(size) if usage == KeyUsage::SignVerify => {
-                Pair::RsaSign(Box::new(rsa::SigningKey::from_pkcs8(size, bytes)?))
+            AlgorithmFamily::Rsa(size) if usage == KeyUsage::SignVerify => {
+                KeyPair::RsaSign(Box::new(rsa::SigningKey::from_pkcs8(size, bytes)?))
             }
-            Family::Rsa(size) => Pair::RsaDecrypt(rsa::DecryptingKey::from_pkcs8(size, bytes)?),
-            Family::Ec(curve) if agrees => Pair::Ecdh(ecdh::PrivateKey::from_pkcs8(curve, bytes)?),
-            Family::Ec(curve) => Pair::Ecdsa(ecdsa::SigningKey::from_pkcs8(curve, bytes)?),
-            Family::Ed25519 => Pair::Ed25519(ed25519::SigningKey::from_pkcs8(bytes)?),
-            Family::MlDsa(parameters) => {
-                Pair::MlDsa(ml_dsa::SigningKey::from_pkcs8(parameters, bytes)?)
+            AlgorithmFamily::Rsa(size) => {
+                KeyPair::RsaDecrypt(rsa::DecryptingKey::from_pkcs8(size, bytes)?)
             }
-            Family::MlKem(parameters) => {
-                Pair::MlKem(ml_kem::DecapsulationKey::from_pkcs8(parameters, bytes)?)
+            AlgorithmFamily::Ec(curve) if for_key_agreement => {
+                KeyPair::Ecdh(ecdh::PrivateKey::from_pkcs8(curve, bytes)?)
+            }
+            AlgorithmFamily::Ec(curve) => {
+                KeyPair::Ecdsa(ecdsa::SigningKey::from_pkcs8(curve, bytes)?)
+            }
+            AlgorithmFamily::Ed25519 => KeyPair::Ed25519(ed25519::SigningKey::from_pkcs8(bytes)?),
+            AlgorithmFamily::MlDsa(parameters) => {
+                KeyPair::MlDsa(ml_dsa::SigningKey::from_pkcs8(parameters, bytes)?)
+            }
+            AlgorithmFamily::MlKem(parameters) => {
+                KeyPair::MlKem(ml_kem::DecapsulationKey::from_pkcs8(parameters, bytes)?)
             }
         };
-        Ok(Self::Pair { pkcs8: Secret::copy_from(bytes), pair: Box::new(pair) })
+        Ok(Self::KeyPair { pkcs8: Secret::copy_from(bytes), pair: Box::new(pair) })
     }
 
     /// Parses imported material and checks it like generated material. The result has the canonical
@@ -186,20 +195,20 @@ impl Material {
         spec: KeySpec,
         usage: KeyUsage,
         bytes: &Secret,
-    ) -> Result<Self, WrongMaterial> {
-        let expected = match family(spec) {
-            Some(Family::Symmetric) => Some(KEY_LEN),
-            Some(Family::Mac(algorithm)) => Some(algorithm.key_len()),
+    ) -> Result<Self, MaterialError> {
+        let expected = match algorithm_family(spec) {
+            Some(AlgorithmFamily::Symmetric) => Some(KEY_LEN),
+            Some(AlgorithmFamily::Mac(algorithm)) => Some(algorithm.key_len()),
             _ => None,
         };
         let found = bytes.len();
         if let Some(expected) = expected.filter(|expected| *expected != found) {
-            return Err(WrongMaterial::Length { spec: spec.name(), expected, found });
+            return Err(MaterialError::Length { spec: spec.name(), expected, found });
         }
         match Self::parse(spec, usage, bytes.expose())? {
-            Self::Pair { pair, .. } => {
+            Self::KeyPair { pair, .. } => {
                 pair.check()?;
-                Ok(Self::Pair { pkcs8: pair.to_pkcs8(), pair })
+                Ok(Self::KeyPair { pkcs8: pair.to_pkcs8(), pair })
             }
             symmetric => Ok(symmetric),
         }
@@ -210,7 +219,7 @@ impl Material {
         match self {
             Self::Symmetric(key) => key.expose(),
             Self::Mac { bytes, .. } => bytes.expose(),
-            Self::Pair { pkcs8, .. } => pkcs8.expose(),
+            Self::KeyPair { pkcs8, .. } => pkcs8.expose(),
         }
     }
 
@@ -224,26 +233,26 @@ impl Material {
     pub(crate) fn symmetric(&self) -> Option<&Key> {
         match self {
             Self::Symmetric(key) => Some(key),
-            Self::Mac { .. } | Self::Pair { .. } => None,
+            Self::Mac { .. } | Self::KeyPair { .. } => None,
         }
     }
 
     pub(crate) fn mac(&self) -> Option<&MacKey> {
         match self {
             Self::Mac { key, .. } => Some(key),
-            Self::Symmetric(_) | Self::Pair { .. } => None,
+            Self::Symmetric(_) | Self::KeyPair { .. } => None,
         }
     }
 
-    pub(crate) fn pair(&self) -> Option<&Pair> {
+    pub(crate) fn pair(&self) -> Option<&KeyPair> {
         match self {
-            Self::Pair { pair, .. } => Some(pair),
+            Self::KeyPair { pair, .. } => Some(pair),
             Self::Symmetric(_) | Self::Mac { .. } => None,
         }
     }
 }
 
-impl Pair {
+impl KeyPair {
     /// Runs the pairwise consistency test.
     fn check(&self) -> Result<(), KeyError> {
         match self {
@@ -258,12 +267,12 @@ impl Pair {
     }
 
     /// Returns `None` unless the pair is for signing.
-    pub(crate) fn public(&self) -> Option<Public<'_>> {
+    pub(crate) fn public(&self) -> Option<VerifyingKeyRef<'_>> {
         match self {
-            Self::RsaSign(key) => Some(Public::Rsa(key.public())),
-            Self::Ecdsa(key) => Some(Public::Ecdsa(key.public())),
-            Self::Ed25519(key) => Some(Public::Ed25519(key.verifying_key())),
-            Self::MlDsa(key) => Some(Public::MlDsa(key.public())),
+            Self::RsaSign(key) => Some(VerifyingKeyRef::Rsa(key.public())),
+            Self::Ecdsa(key) => Some(VerifyingKeyRef::Ecdsa(key.public())),
+            Self::Ed25519(key) => Some(VerifyingKeyRef::Ed25519(key.verifying_key())),
+            Self::MlDsa(key) => Some(VerifyingKeyRef::MlDsa(key.public())),
             Self::RsaDecrypt(_) | Self::Ecdh(_) | Self::MlKem(_) => None,
         }
     }
@@ -294,30 +303,35 @@ impl Pair {
     }
 }
 
-impl Public<'_> {
+impl VerifyingKeyRef<'_> {
     /// Parses a DER-encoded SubjectPublicKeyInfo for `spec` and passes the key to `use_key`.
     pub(crate) fn with_spki<T>(
         spec: KeySpec,
         spki: &[u8],
-        with: impl FnOnce(Public<'_>) -> T,
+        use_key: impl FnOnce(VerifyingKeyRef<'_>) -> T,
     ) -> Result<T, KeyError> {
         let other = KeyError::OtherAlgorithm { expected: spec.name() };
-        Ok(match family(spec) {
-            Some(Family::Rsa(size)) => {
+        Ok(match algorithm_family(spec) {
+            Some(AlgorithmFamily::Rsa(size)) => {
                 let key = rsa::VerifyingKey::from_spki(spki)?;
                 if key.size() != size {
                     return Err(other);
                 }
-                with(Public::Rsa(&key))
+                use_key(VerifyingKeyRef::Rsa(&key))
             }
-            Some(Family::Ec(curve)) => {
-                with(Public::Ecdsa(&ecdsa::VerifyingKey::from_spki(curve, spki)?))
+            Some(AlgorithmFamily::Ec(curve)) => {
+                use_key(VerifyingKeyRef::Ecdsa(&ecdsa::VerifyingKey::from_spki(curve, spki)?))
             }
-            Some(Family::Ed25519) => with(Public::Ed25519(ed25519::VerifyingKey::from_spki(spki)?)),
-            Some(Family::MlDsa(parameters)) => {
-                with(Public::MlDsa(&ml_dsa::VerifyingKey::from_spki(parameters, spki)?))
+            Some(AlgorithmFamily::Ed25519) => {
+                use_key(VerifyingKeyRef::Ed25519(ed25519::VerifyingKey::from_spki(spki)?))
             }
-            Some(Family::Symmetric | Family::Mac(_) | Family::MlKem(_)) | None => {
+            Some(AlgorithmFamily::MlDsa(parameters)) => {
+                use_key(VerifyingKeyRef::MlDsa(&ml_dsa::VerifyingKey::from_spki(parameters, spki)?))
+            }
+            Some(
+                AlgorithmFamily::Symmetric | AlgorithmFamily::Mac(_) | AlgorithmFamily::MlKem(_),
+            )
+            | None => {
                 return Err(other);
             }
         })
@@ -327,7 +341,7 @@ impl Public<'_> {
 /// The reason why imported bytes are not valid key material.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
-pub enum WrongMaterial {
+pub enum MaterialError {
     #[error("the key material has {found} bytes, but key spec {spec} needs {expected}")]
     Length { spec: &'static str, expected: usize, found: usize },
     /// The bytes are not a private key of the key spec.

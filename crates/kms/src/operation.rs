@@ -8,8 +8,8 @@ use prost::Message;
 
 use crate::action::Action;
 use crate::administration::{Admin, ReadAudit, RotateDomainKey};
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::custom_key_stores::{CreateCustomKeyStore, DescribeCustomKeyStores, UseCustomKeyStore};
 use crate::grants::{CreateGrant, ListGrants, ListRetirableGrants, RetireGrant, RevokeGrant};
 use crate::importing::{DeleteImportedKeyMaterial, GetParametersForImport, ImportKeyMaterial};
@@ -22,7 +22,7 @@ use crate::keys::{
     CreateAlias, DeleteAlias, ListAliases, ListResourceTags, ReplicateKey, TagResource,
     UntagResource, UpdateAlias, UpdateKeyDescription, UpdatePrimaryRegion,
 };
-use crate::material::ToMake;
+use crate::material::LazyMaterial;
 use crate::policies::{GetKeyPolicy, ListKeyPolicies, PutKeyPolicy};
 use crate::principals::{CreatePrincipal, DeletePrincipal, ListPrincipals};
 use crate::refusal::Refusal;
@@ -32,17 +32,17 @@ use crate::usage::{
     GenerateDataKeyPair, GenerateDataKeyPairWithoutPlaintext, GenerateDataKeyWithoutPlaintext,
     GenerateMac, GenerateRandom, ReEncrypt, Sign, Verify, VerifyMac,
 };
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// A parsed request, as seen by authorization and audit.
 pub(crate) trait Operation: fmt::Debug + Send + Sync {
     fn action(&self) -> Action;
 
     /// Adds the request's resources and parameters to the audit entry. Never add a secret.
-    fn tell(&self, told: &mut Told<'_>);
+    fn describe(&self, audit: &mut AuditFields<'_>);
 
     /// The key material for [`Request::prepare`] to generate.
-    fn slow(&self) -> Option<&ToMake> {
+    fn material_to_generate(&self) -> Option<&LazyMaterial> {
         None
     }
 }
@@ -51,55 +51,56 @@ pub(crate) trait Operation: fmt::Debug + Send + Sync {
 ///
 /// API operations of this kind write no records. Scheduled actions and administrative steps may
 /// write, and rely on guards to take effect only once.
-pub(crate) trait Use: Operation {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop>;
+pub(crate) trait ReadOperation: Operation {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort>;
 }
 
 /// A mutation that takes effect once per request id. For a retry, `response` rebuilds the first
 /// response from the stored [`WriteOutcome`].
-pub(crate) trait Change: Operation {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop>;
+pub(crate) trait WriteOperation: Operation {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort>;
 
-    fn response(&self, kept: &Kept, domain: &DomainInfo) -> Response;
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response;
 }
 
 /// A parsed and validated request. Convert a protocol message with `try_from`.
 #[derive(Debug)]
-pub struct Request(pub(crate) Asked);
+pub struct Request(pub(crate) RequestKind);
 
 #[derive(Debug)]
-pub(crate) enum Asked {
-    Use(Box<dyn Use>),
+pub(crate) enum RequestKind {
+    Read(Box<dyn ReadOperation>),
     /// A listing. The listed records are not guarded, so the server needs a ReadIndex first.
-    List(Box<dyn Use>),
+    List(Box<dyn ReadOperation>),
     /// An action of the scheduler, without a principal.
-    Due(Box<dyn Use>),
+    Scheduled(Box<dyn ReadOperation>),
     /// A step signed by k operators. The caller's roles do not matter.
-    Approved(Box<dyn Use>),
+    Approved(Box<dyn ReadOperation>),
     /// A mutation, with the request's fingerprint.
-    Change(Box<dyn Change>, [u8; 16]),
+    Write(Box<dyn WriteOperation>, [u8; 16]),
 }
 
 impl Request {
     /// Wraps a step approved by k operators, bypassing the role check. Verify the signatures first.
-    pub fn approved(ceremony: Admin) -> Self {
-        Self(Asked::Approved(Box::new(ceremony)))
+    pub fn approved(step: Admin) -> Self {
+        Self(RequestKind::Approved(Box::new(step)))
     }
 
     /// Wraps a step that commits once per request id. A retry gets the revision of the first
     /// attempt.
+    //> once idempotent
     pub fn once(step: Admin) -> Self {
         let fingerprint = fingerprint(step.action(), step.resources.join("\0").as_bytes());
-        Self(Asked::Change(Box::new(step), fingerprint))
+        Self(RequestKind::Write(Box::new(step), fingerprint))
     }
 
     pub(crate) fn operation(&self) -> &dyn Operation {
         match &self.0 {
-            Asked::Use(operation)
-            | Asked::List(operation)
-            | Asked::Due(operation)
-            | Asked::Approved(operation) => &**operation,
-            Asked::Change(operation, _) => &**operation,
+            RequestKind::Read(operation)
+            | RequestKind::List(operation)
+            | RequestKind::Scheduled(operation)
+            | RequestKind::Approved(operation) => &**operation,
+            RequestKind::Write(operation, _) => &**operation,
         }
     }
 
@@ -110,13 +111,13 @@ impl Request {
 
     /// Whether [`prepare`](Self::prepare) has slow work left.
     pub fn is_slow(&self) -> bool {
-        self.operation().slow().is_some_and(ToMake::is_slow)
+        self.operation().material_to_generate().is_some_and(LazyMaterial::is_slow)
     }
 
     /// Generates key material before the decision, to avoid blocking other requests. Without this
     /// call, the decision generates the material.
     pub fn prepare(&self, entropy: &mut dyn Entropy) {
-        if let Some(material) = self.operation().slow() {
+        if let Some(material) = self.operation().material_to_generate() {
             // An error is stored, and the decision reports it.
             let _ = material.get(entropy);
         }
@@ -125,46 +126,46 @@ impl Request {
     /// Whether a retry must not repeat the request. A mutation has an idempotency key and an
     /// idempotency record.
     pub fn is_mutation(&self) -> bool {
-        matches!(self.0, Asked::Change(..))
+        matches!(self.0, RequestKind::Write(..))
     }
 
     /// Whether the server must wait for a ReadIndex before deciding. Listings need a fresh view,
     /// because the listed records are not guarded.
     pub fn needs_read_index(&self) -> bool {
-        matches!(self.0, Asked::List(_))
+        matches!(self.0, RequestKind::List(_))
     }
 }
 
 impl From<Admin> for Request {
-    fn from(ceremony: Admin) -> Self {
-        Self(Asked::Use(Box::new(ceremony)))
+    fn from(step: Admin) -> Self {
+        Self(RequestKind::Read(Box::new(step)))
     }
 }
 
 impl From<ReadAudit> for Request {
-    fn from(reading: ReadAudit) -> Self {
-        Self(Asked::List(Box::new(reading)))
+    fn from(read: ReadAudit) -> Self {
+        Self(RequestKind::List(Box::new(read)))
     }
 }
 
 macro_rules! asked {
-    (Change, $sent:ident, $operation:ty) => {{
-        let canonical = $sent.encode_to_vec();
-        let operation = <$operation>::try_from($sent)?;
+    (Write, $request:ident, $operation:ty) => {{
+        let canonical = $request.encode_to_vec();
+        let operation = <$operation>::try_from($request)?;
         let fingerprint = fingerprint(operation.action(), &canonical);
-        Asked::Change(Box::new(operation), fingerprint)
+        RequestKind::Write(Box::new(operation), fingerprint)
     }};
-    ($kind:ident, $sent:ident, $operation:ty) => {
-        Asked::$kind(Box::new(<$operation>::try_from($sent)?))
+    ($kind:ident, $request:ident, $operation:ty) => {
+        RequestKind::$kind(Box::new(<$operation>::try_from($request)?))
     };
 }
 
 /// The hash label of fingerprints, which distinguish requests with equal request ids. The protobuf
 /// encoding is canonical enough, since a retry sends an identical message.
-const FINGERPRINT: &[u8] = b"conclave/kms/request/v2";
+const FINGERPRINT_LABEL: &[u8] = b"conclave/kms/request/v2";
 
 fn fingerprint(action: Action, canonical: &[u8]) -> [u8; 16] {
-    let hash = sha256(&[FINGERPRINT, action.name().as_bytes(), b"\0", canonical]);
+    let hash = sha256(&[FINGERPRINT_LABEL, action.name().as_bytes(), b"\0", canonical]);
     *hash.first_chunk().expect("SHA-256 has 32 bytes")
 }
 
@@ -173,14 +174,14 @@ macro_rules! requests {
         impl TryFrom<v1::$message> for Request {
             type Error = Refusal;
 
-            fn try_from(sent: v1::$message) -> Result<Self, Refusal> {
-                Ok(Self(asked!($kind, sent, $operation)))
+            fn try_from(request: v1::$message) -> Result<Self, Refusal> {
+                Ok(Self(asked!($kind, request, $operation)))
             }
         }
     )*)*};
 }
 requests! {
-    Use:
+    Read:
         DescribeKeyRequest => DescribeKey,
         GetKeyRotationStatusRequest => GetKeyRotationStatus,
         ListKeyRotationsRequest => ListKeyRotations,
@@ -212,7 +213,7 @@ requests! {
         ListGrantsRequest => ListGrants,
         ListRetirableGrantsRequest => ListRetirableGrants,
     ;
-    Change:
+    Write:
         CreateKeyRequest => CreateKey,
         EnableKeyRequest => ChangeKey,
         DisableKeyRequest => ChangeKey,
@@ -231,7 +232,7 @@ requests! {
         RetireGrantRequest => RetireGrant,
         RevokeGrantRequest => RevokeGrant,
     ;
-    Change:
+    Write:
         CreateAliasRequest => CreateAlias,
         UpdateAliasRequest => UpdateAlias,
         DeleteAliasRequest => DeleteAlias,
@@ -242,7 +243,7 @@ requests! {
     List:
         ListAliasesRequest => ListAliases,
     ;
-    Use:
+    Read:
         ListResourceTagsRequest => ListResourceTags,
         ReplicateKeyRequest => ReplicateKey,
         UpdatePrimaryRegionRequest => UpdatePrimaryRegion,
@@ -262,8 +263,8 @@ mod tests {
     /// Fingerprints are stored, so nodes of all releases must compute equal values.
     #[test]
     fn golden_fingerprints() {
-        let of = |request: Request| match request.0 {
-            Asked::Change(_, fingerprint) => hex::encode(fingerprint),
+        let fingerprint_of = |request: Request| match request.0 {
+            RequestKind::Write(_, fingerprint) => hex::encode(fingerprint),
             _ => "none".to_owned(),
         };
         let key_id = "12345678-1234-4234-9234-123456789012".to_owned();
@@ -281,14 +282,16 @@ mod tests {
         let enabling = v1::EnableKeyRequest { key_id: key_id.clone() };
         let disabling = v1::DisableKeyRequest { key_id };
         let fingerprints = [
-            of(deletion.try_into().unwrap()),
-            of(creation.try_into().unwrap()),
+            fingerprint_of(deletion.try_into().unwrap()),
+            fingerprint_of(creation.try_into().unwrap()),
             // The two messages have identical bytes. Only the action differs.
-            of(enabling.try_into().unwrap()),
-            of(disabling.try_into().unwrap()),
-            of(v1::GenerateRandomRequest { number_of_bytes: Some(1), ..Default::default() }
-                .try_into()
-                .unwrap()),
+            fingerprint_of(enabling.try_into().unwrap()),
+            fingerprint_of(disabling.try_into().unwrap()),
+            fingerprint_of(
+                v1::GenerateRandomRequest { number_of_bytes: Some(1), ..Default::default() }
+                    .try_into()
+                    .unwrap(),
+            ),
         ];
         // Computed by an independent implementation.
         assert_eq!(

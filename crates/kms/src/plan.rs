@@ -35,10 +35,10 @@ pub enum DecideError {
     Vanished { record: RecordId },
     /// The decision and the keyring saw different versions of a record.
     #[error("record {record} changed between two reads of the same request; try again")]
-    ReadTwice { record: RecordId },
+    InconsistentRead { record: RecordId },
     /// The domain keys cannot decrypt a record. `source` names the record.
     #[error("cannot decrypt a record: {source}")]
-    Open {
+    Decrypt {
         #[from]
         source: conclave_seal::keyring::RecordError,
     },
@@ -47,13 +47,14 @@ pub enum DecideError {
     Record { record: RecordId, source: RecordError },
     /// An idempotency record cannot be decrypted, or is too long to store.
     #[error(transparent)]
+    //> Answer IdempotencyRecord
     Answer(#[from] AnswerError),
     /// An idempotency record was decrypted, but has invalid contents.
     #[error(
         "cannot decode the idempotency record of an earlier attempt; check that all nodes run the \
          same version"
     )]
-    AnswerContent,
+    MalformedIdempotencyRecord,
     /// The domain keys cannot be read or rotated at the moment.
     #[error(transparent)]
     DomainKeys(#[from] DomainKeyError),

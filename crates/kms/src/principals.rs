@@ -5,15 +5,15 @@ use conclave_proto::v1;
 use conclave_store::{Kind, RecordId};
 
 use crate::action::Action;
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::fields::{PageLimit, PrincipalName, Roles};
 use crate::key_ref::{DomainInfo, KeyId};
-use crate::operation::{Change, Operation, Use};
+use crate::operation::{Operation, ReadOperation, WriteOperation};
 use crate::records::{PrincipalRecord, encode_principal};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct CreatePrincipal {
@@ -24,8 +24,11 @@ pub(crate) struct CreatePrincipal {
 impl TryFrom<v1::CreatePrincipalRequest> for CreatePrincipal {
     type Error = Refusal;
 
-    fn try_from(sent: v1::CreatePrincipalRequest) -> Result<Self, Refusal> {
-        Ok(Self { name: PrincipalName::parse(&sent.name)?, roles: Roles::parse(&sent.roles)? })
+    fn try_from(request: v1::CreatePrincipalRequest) -> Result<Self, Refusal> {
+        Ok(Self {
+            name: PrincipalName::parse(&request.name)?,
+            roles: Roles::parse(&request.roles)?,
+        })
     }
 }
 
@@ -34,31 +37,31 @@ impl Operation for CreatePrincipal {
         Action::CreatePrincipal
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.resource(format!("principal/{}", self.name.as_str()));
-        told.put("Roles", &role_names(&self.roles).join(","));
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_resource(format!("principal/{}", self.name.as_str()));
+        audit.put("Roles", &role_names(&self.roles).join(","));
     }
 }
 
-impl Change for CreatePrincipal {
+impl WriteOperation for CreatePrincipal {
     /// Operators cannot give themselves roles: the caller's own name exists, and is therefore
     /// refused.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
-        if work.reads.principal(name)?.is_some() {
+        if txn.reads.principal(name)?.is_some() {
             return Err(Refusal::PrincipalExists { name: name.to_owned() }.into());
         }
-        let record = work.reads.principal_record_id(name);
-        let encoded = encode_principal(&self.name, &self.roles, work.now_ms);
-        work.put(record, &Secret::from_vec(encoded));
-        Ok(Kept::nothing(work.now_ms))
+        let record = txn.reads.principal_record_id(name);
+        let encoded = encode_principal(&self.name, &self.roles, txn.now_ms);
+        txn.put(record, &Secret::from_vec(encoded));
+        Ok(WriteOutcome::empty(txn.now_ms))
     }
 
-    fn response(&self, kept: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
         let principal = v1::PrincipalInfo {
             name: self.name.as_str().to_owned(),
             roles: role_names(&self.roles),
-            created_ms: kept.now_ms,
+            created_ms: outcome.now_ms,
         };
         v1::CreatePrincipalResponse { principal: Some(principal) }.into()
     }
@@ -72,8 +75,8 @@ pub(crate) struct DeletePrincipal {
 impl TryFrom<v1::DeletePrincipalRequest> for DeletePrincipal {
     type Error = Refusal;
 
-    fn try_from(sent: v1::DeletePrincipalRequest) -> Result<Self, Refusal> {
-        Ok(Self { name: PrincipalName::parse(&sent.name)? })
+    fn try_from(request: v1::DeletePrincipalRequest) -> Result<Self, Refusal> {
+        Ok(Self { name: PrincipalName::parse(&request.name)? })
     }
 }
 
@@ -82,27 +85,27 @@ impl Operation for DeletePrincipal {
         Action::DeletePrincipal
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.resource(format!("principal/{}", self.name.as_str()));
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_resource(format!("principal/{}", self.name.as_str()));
     }
 }
 
-impl Change for DeletePrincipal {
+impl WriteOperation for DeletePrincipal {
     /// At least one operator always remains: the caller is an operator, cannot delete itself, and
     /// has a guarded record.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
-        if name == work.caller.principal {
+        if name == txn.caller.principal {
             return Err(Refusal::OwnPrincipal { principal: name.to_owned() }.into());
         }
-        if work.reads.principal(name)?.is_none() {
+        if txn.reads.principal(name)?.is_none() {
             return Err(Refusal::UnknownPrincipal { name: name.to_owned() }.into());
         }
-        work.delete(work.reads.principal_record_id(name));
-        Ok(Kept::nothing(work.now_ms))
+        txn.delete(txn.reads.principal_record_id(name));
+        Ok(WriteOutcome::empty(txn.now_ms))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         v1::DeletePrincipalResponse {}.into()
     }
 }
@@ -116,16 +119,16 @@ pub(crate) struct ListPrincipals {
 impl TryFrom<v1::ListPrincipalsRequest> for ListPrincipals {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListPrincipalsRequest) -> Result<Self, Refusal> {
+    fn try_from(request: v1::ListPrincipalsRequest) -> Result<Self, Refusal> {
         // The marker is a record id, formatted like a key id.
-        let after = match sent.marker.as_str() {
+        let after = match request.marker.as_str() {
             "" => None,
             marker => {
                 let id = KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?;
                 Some(RecordId::new(Kind::Principal, *id.bytes()))
             }
         };
-        Ok(Self { limit: PageLimit::parse(sent.limit, 100, 1000)?, after })
+        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after })
     }
 }
 
@@ -134,33 +137,34 @@ impl Operation for ListPrincipals {
         Action::ListPrincipals
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put("Limit", &self.limit.get().to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Limit", &self.limit.get().to_string());
     }
 }
 
-impl Use for ListPrincipals {
+impl ReadOperation for ListPrincipals {
     /// The order is by record id and not alphabetical, because the store does not index names.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let limit = self.limit.get();
-        let (page, truncated) = work.reads.page(Kind::Principal, self.after.as_ref(), limit);
+        let (page, truncated) =
+            txn.reads.unguarded_page(Kind::Principal, self.after.as_ref(), limit);
         let mut principals = Vec::with_capacity(page.len());
         for record in &page {
-            let listed = work.reads.listed_principal(*record)?;
-            principals.extend(listed.map(|principal| info(&principal)));
+            let listed = txn.reads.unguarded_principal(*record)?;
+            principals.extend(listed.map(|principal| principal_info(&principal)));
         }
         let last = page.last().filter(|_| truncated);
         Ok(v1::ListPrincipalsResponse {
             principals,
             next_marker: last.map(|record| KeyId::new(*record.id()).to_string()),
             truncated,
-            read_index: work.reads.read_index(),
+            read_index: txn.reads.read_index(),
         }
         .into())
     }
 }
 
-fn info(principal: &PrincipalRecord) -> v1::PrincipalInfo {
+fn principal_info(principal: &PrincipalRecord) -> v1::PrincipalInfo {
     v1::PrincipalInfo {
         name: principal.name.clone(),
         roles: role_names(&principal.roles),

@@ -13,7 +13,7 @@ use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainK
 use conclave_store::{Family, GuardDigest, Kind, LastUse, RecordId, TimeMs, View};
 use prost::Message;
 
-use crate::cache::{Cache, Decoded};
+use crate::cache::{Cache, CachedRecord};
 use crate::fields::GrantId;
 use crate::key_ref::{AliasName, KeyId};
 use crate::plan::DecideError;
@@ -21,9 +21,9 @@ use crate::records::{
     AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
 };
 
-pub(crate) type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
-pub(crate) type Scans = BTreeMap<Family, Option<GuardDigest>>;
-pub(crate) type Quotas = BTreeMap<Family, u32>;
+pub(crate) type RecordGuards = BTreeMap<RecordId, Option<GuardDigest>>;
+pub(crate) type ChildSetGuards = BTreeMap<Family, Option<GuardDigest>>;
+pub(crate) type CountLimits = BTreeMap<Family, u32>;
 
 /// The maximum number of aliases per key, as in AWS KMS.
 pub const ALIASES_MAX: u32 = 50;
@@ -38,9 +38,9 @@ pub(crate) struct Reads<'a> {
     keyring: &'a Keyring,
     cache: &'a Cache,
     account: &'a str,
-    guards: Guards,
-    scans: Scans,
-    fewer: Quotas,
+    guards: RecordGuards,
+    child_set_guards: ChildSetGuards,
+    count_limits: CountLimits,
 }
 
 impl<'a> Reads<'a> {
@@ -50,15 +50,15 @@ impl<'a> Reads<'a> {
         cache: &'a Cache,
         account: &'a str,
     ) -> Self {
-        let (guards, scans, fewer) = Default::default();
-        Self { view, keyring, cache, account, guards, scans, fewer }
+        let (guards, child_set_guards, count_limits) = Default::default();
+        Self { view, keyring, cache, account, guards, child_set_guards, count_limits }
     }
 
     pub(crate) fn key(&mut self, id: KeyId) -> Result<Option<Arc<KeyRecord>>, DecideError> {
         let record = key_record_id(id);
-        match self.decoded(record)? {
+        match self.read_cached(record)? {
             None => Ok(None),
-            Some(Decoded::Key(key)) if key.id == id => Ok(Some(key)),
+            Some(CachedRecord::Key(key)) if key.id == id => Ok(Some(key)),
             Some(_) => Err(misplaced(record)),
         }
     }
@@ -68,9 +68,9 @@ impl<'a> Reads<'a> {
         name: &AliasName,
     ) -> Result<Option<Arc<AliasRecord>>, DecideError> {
         let record = self.alias_record_id(name);
-        match self.decoded(record)? {
+        match self.read_cached(record)? {
             None => Ok(None),
-            Some(Decoded::Alias(alias)) => Ok(Some(alias)),
+            Some(CachedRecord::Alias(alias)) => Ok(Some(alias)),
             Some(_) => Err(misplaced(record)),
         }
     }
@@ -80,9 +80,11 @@ impl<'a> Reads<'a> {
         name: &str,
     ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
         let record = self.principal_record_id(name);
-        match self.decoded(record)? {
+        match self.read_cached(record)? {
             None => Ok(None),
-            Some(Decoded::Principal(principal)) if principal.name == name => Ok(Some(principal)),
+            Some(CachedRecord::Principal(principal)) if principal.name == name => {
+                Ok(Some(principal))
+            }
             Some(_) => Err(misplaced(record)),
         }
     }
@@ -93,18 +95,18 @@ impl<'a> Reads<'a> {
         key: KeyId,
     ) -> Result<Option<Arc<KeyPolicyRecord>>, DecideError> {
         let record = key_policy_record_id(key);
-        match self.decoded(record)? {
+        match self.read_cached(record)? {
             None => Ok(None),
-            Some(Decoded::KeyPolicy(policy)) => Ok(Some(policy)),
+            Some(CachedRecord::KeyPolicy(policy)) => Ok(Some(policy)),
             Some(_) => Err(misplaced(record)),
         }
     }
 
     pub(crate) fn grant(&mut self, id: GrantId) -> Result<Option<Arc<GrantRecord>>, DecideError> {
         let record = grant_record_id(id);
-        match self.decoded(record)? {
+        match self.read_cached(record)? {
             None => Ok(None),
-            Some(Decoded::Grant(grant)) if grant.id == id => Ok(Some(grant)),
+            Some(CachedRecord::Grant(grant)) if grant.id == id => Ok(Some(grant)),
             Some(_) => Err(misplaced(record)),
         }
     }
@@ -120,10 +122,10 @@ impl<'a> Reads<'a> {
     /// The aliases of a key, sorted. Guarding the child set is enough, since moving an alias to a
     /// different key changes the set.
     pub(crate) fn aliases_of(&mut self, key: KeyId) -> Result<Vec<String>, DecideError> {
-        let family = alias_family(key);
+        let set = alias_set(key);
         let mut names = Vec::new();
-        for record in self.children(family, ALIASES_MAX as usize) {
-            names.push(self.listed_alias(record)?.name.clone());
+        for record in self.children(set, ALIASES_MAX as usize) {
+            names.push(self.unguarded_alias(record)?.name.clone());
         }
         names.sort();
         Ok(names)
@@ -138,15 +140,15 @@ impl<'a> Reads<'a> {
 
     /// The first `limit` members of a child set. The guard covers the membership of the whole set,
     /// but not the contents of the members.
-    pub(crate) fn children(&mut self, family: Family, limit: usize) -> Vec<RecordId> {
-        self.scan(family);
-        self.view.family(&family, None, limit)
+    pub(crate) fn children(&mut self, set: Family, limit: usize) -> Vec<RecordId> {
+        self.guard_members(set);
+        self.view.family(&set, None, limit)
     }
 
     /// The key of a scheduled rotation, expiry or destruction.
-    pub(crate) fn due(&mut self, record: RecordId) -> Result<Option<KeyId>, DecideError> {
-        let stored: Option<record::Due> = self.message(record)?;
-        stored.map(|due| key_id(record, &due.key_id)).transpose()
+    pub(crate) fn scheduled_key(&mut self, record: RecordId) -> Result<Option<KeyId>, DecideError> {
+        let stored: Option<record::Due> = self.read_uncached(record)?;
+        stored.map(|due| parse_key_id(record, &due.key_id)).transpose()
     }
 
     /// The time of a key's destruction, and the domain key in use then.
@@ -155,9 +157,11 @@ impl<'a> Reads<'a> {
         key: KeyId,
     ) -> Result<Option<record::Tombstone>, DecideError> {
         let record = tombstone_record_id(key);
-        let stored: Option<record::Tombstone> = self.message(record)?;
+        let stored: Option<record::Tombstone> = self.read_uncached(record)?;
         match &stored {
-            Some(tombstone) if key_id(record, &tombstone.key_id)? != key => Err(misplaced(record)),
+            Some(tombstone) if parse_key_id(record, &tombstone.key_id)? != key => {
+                Err(misplaced(record))
+            }
             _ => Ok(stored),
         }
     }
@@ -167,11 +171,11 @@ impl<'a> Reads<'a> {
     }
 
     pub(crate) fn has_room_for_alias(&mut self, key: KeyId) -> bool {
-        self.has_room(alias_family(key), ALIASES_MAX)
+        self.has_room(alias_set(key), ALIASES_MAX)
     }
 
     pub(crate) fn has_room_for_grant(&mut self, key: KeyId) -> bool {
-        self.has_room(grant_family(key), GRANTS_MAX)
+        self.has_room(grant_set(key), GRANTS_MAX)
     }
 
     /// Whether a child set has fewer than `max` members.
@@ -179,96 +183,99 @@ impl<'a> Reads<'a> {
     /// Below the quota only the count is guarded, so concurrent creates conflict only for the last
     /// place. At the quota the membership is guarded, so a refusal is decided again after a
     /// deletion.
-    fn has_room(&mut self, family: Family, max: u32) -> bool {
-        let has_room = self.view.count(&family) < max;
+    fn has_room(&mut self, set: Family, max: u32) -> bool {
+        let has_room = self.view.count(&set) < max;
         if has_room {
-            self.fewer.insert(family, max);
+            self.count_limits.insert(set, max);
         } else {
-            self.scan(family);
+            self.guard_members(set);
         }
         has_room
     }
 
-    fn scan(&mut self, family: Family) {
-        self.scans.insert(family, self.view.scan_guard(&family));
+    fn guard_members(&mut self, set: Family) {
+        self.child_set_guards.insert(set, self.view.scan_guard(&set));
     }
 
     /// The last use of a key in the local view. A guard would conflict with every concurrent use.
-    pub(crate) fn last_use(&self, key: KeyId) -> Option<LastUse> {
+    pub(crate) fn unguarded_last_use(&self, key: KeyId) -> Option<LastUse> {
         self.view.last_use(&key_record_id(key))
     }
 
     /// A page of all records of a kind, and whether more follow.
-    pub(crate) fn page(
+    pub(crate) fn unguarded_page(
         &self,
         kind: Kind,
         after: Option<&RecordId>,
         limit: usize,
     ) -> (Vec<RecordId>, bool) {
-        cut(self.view.list(kind, after, limit + 1), limit)
+        split_page(self.view.list(kind, after, limit + 1), limit)
     }
 
     /// A page of a key's aliases, and whether more follow.
-    pub(crate) fn page_of_aliases(
+    pub(crate) fn unguarded_page_of_aliases(
         &self,
         key: KeyId,
         after: Option<&RecordId>,
         limit: usize,
     ) -> (Vec<RecordId>, bool) {
-        cut(self.view.family(&alias_family(key), after, limit + 1), limit)
+        split_page(self.view.family(&alias_set(key), after, limit + 1), limit)
     }
 
-    pub(crate) fn listed_alias(&self, record: RecordId) -> Result<Arc<AliasRecord>, DecideError> {
-        match self.decode(record)? {
-            Some((_, Decoded::Alias(alias))) => Ok(alias),
+    pub(crate) fn unguarded_alias(
+        &self,
+        record: RecordId,
+    ) -> Result<Arc<AliasRecord>, DecideError> {
+        match self.unguarded(record)? {
+            Some((_, CachedRecord::Alias(alias))) => Ok(alias),
             Some(_) => Err(misplaced(record)),
             None => Err(DecideError::Vanished { record }),
         }
     }
 
-    pub(crate) fn listed_principal(
+    pub(crate) fn unguarded_principal(
         &self,
         record: RecordId,
     ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
-        match self.decode(record)? {
+        match self.unguarded(record)? {
             None => Ok(None),
-            Some((_, Decoded::Principal(principal))) => Ok(Some(principal)),
+            Some((_, CachedRecord::Principal(principal))) => Ok(Some(principal)),
             Some(_) => Err(misplaced(record)),
         }
     }
 
     /// The epochs of all domain keys, except retired keys.
     pub(crate) fn domain_keys(&mut self) -> Result<Option<DomainKeyEpochs>, DecideError> {
-        self.adopt(&Guards::from([self.keyring.domain_keys_guard()]))?;
+        self.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
         Ok(DomainKeyEpochs::read(self.view)?)
     }
 
     /// Up to `limit` grants of `key`, or of all keys, in order of grant id.
-    pub(crate) fn grants_after(
+    pub(crate) fn unguarded_grants(
         &self,
-        of: Option<KeyId>,
+        key: Option<KeyId>,
         after: Option<GrantId>,
         limit: usize,
     ) -> Vec<RecordId> {
         let after = after.map(grant_record_id);
-        match of {
-            Some(key) => self.view.family(&grant_family(key), after.as_ref(), limit),
+        match key {
+            Some(key) => self.view.family(&grant_set(key), after.as_ref(), limit),
             None => self.view.list(Kind::Grant, after.as_ref(), limit),
         }
     }
 
     /// Never adds the grant to the cache, since a long listing would evict all other records.
-    pub(crate) fn listed_grant(
+    pub(crate) fn unguarded_grant(
         &self,
         record: RecordId,
     ) -> Result<Option<Arc<GrantRecord>>, DecideError> {
         let Some(digest) = self.view.digest(&record) else { return Ok(None) };
         let decoded = match self.cache.get(&record, &digest) {
             Some(decoded) => decoded,
-            None => self.open(record)?,
+            None => self.decrypt_and_decode(record)?,
         };
         match decoded {
-            Decoded::Grant(grant) => Ok(Some(grant)),
+            CachedRecord::Grant(grant) => Ok(Some(grant)),
             _ => Err(misplaced(record)),
         }
     }
@@ -288,34 +295,34 @@ impl<'a> Reads<'a> {
     }
 
     /// Adds guards for records read by the keyring.
-    pub(crate) fn adopt(&mut self, guards: &Guards) -> Result<(), DecideError> {
+    pub(crate) fn add_guards(&mut self, guards: &RecordGuards) -> Result<(), DecideError> {
         for (record, guard) in guards {
-            let seen = self.guards.insert(*record, *guard);
-            if seen.is_some_and(|seen| seen != *guard) {
-                return Err(DecideError::ReadTwice { record: *record });
+            let earlier = self.guards.insert(*record, *guard);
+            if earlier.is_some_and(|earlier| earlier != *guard) {
+                return Err(DecideError::InconsistentRead { record: *record });
             }
         }
         Ok(())
     }
 
-    pub(crate) fn into_guards(self) -> (Guards, Scans, Quotas) {
-        (self.guards, self.scans, self.fewer)
+    pub(crate) fn into_guards(self) -> (RecordGuards, ChildSetGuards, CountLimits) {
+        (self.guards, self.child_set_guards, self.count_limits)
     }
 
     /// Reads a record without the cache, for rarely needed kinds.
-    fn message<M: Message + Default>(
+    fn read_uncached<M: Message + Default>(
         &mut self,
         record: RecordId,
     ) -> Result<Option<M>, DecideError> {
         self.guard(record);
         let Some(blob) = self.view.blob(&record)? else { return Ok(None) };
-        let opened = self.keyring.open_record(&record, &blob)?;
+        let plaintext = self.keyring.open_record(&record, &blob)?;
         let unusable = |source| DecideError::Record { record, source };
-        M::decode(opened.expose()).map(Some).map_err(|error| unusable(error.into()))
+        M::decode(plaintext.expose()).map(Some).map_err(|error| unusable(error.into()))
     }
 
-    fn decoded(&mut self, record: RecordId) -> Result<Option<Decoded>, DecideError> {
-        let found = self.decode(record)?;
+    fn read_cached(&mut self, record: RecordId) -> Result<Option<CachedRecord>, DecideError> {
+        let found = self.unguarded(record)?;
         let (guard, decoded) = match found {
             None => (None, None),
             Some((guard, decoded)) => (Some(guard), Some(decoded)),
@@ -324,31 +331,37 @@ impl<'a> Reads<'a> {
         Ok(decoded)
     }
 
-    fn decode(&self, record: RecordId) -> Result<Option<(GuardDigest, Decoded)>, DecideError> {
+    fn unguarded(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<(GuardDigest, CachedRecord)>, DecideError> {
         let Some(digest) = self.view.digest(&record) else { return Ok(None) };
         if let Some(decoded) = self.cache.get(&record, &digest) {
             return Ok(Some((digest.guard(), decoded)));
         }
-        let decoded = self.open(record)?;
+        let decoded = self.decrypt_and_decode(record)?;
         self.cache.put(record, digest, decoded.clone());
         Ok(Some((digest.guard(), decoded)))
     }
 
-    fn open(&self, record: RecordId) -> Result<Decoded, DecideError> {
+    fn decrypt_and_decode(&self, record: RecordId) -> Result<CachedRecord, DecideError> {
         let Some(blob) = self.view.blob(&record)? else {
             return Err(DecideError::Vanished { record });
         };
-        let opened = self.keyring.open_record(&record, &blob)?;
+        let plaintext = self.keyring.open_record(&record, &blob)?;
         let decoded = match record.kind() {
-            Kind::Key => KeyRecord::decode(&opened).map(|key| Decoded::Key(Arc::new(key))),
+            Kind::Key => KeyRecord::decode(&plaintext).map(|key| CachedRecord::Key(Arc::new(key))),
             Kind::Alias => {
-                AliasRecord::decode(&opened).map(|alias| Decoded::Alias(Arc::new(alias)))
+                AliasRecord::decode(&plaintext).map(|alias| CachedRecord::Alias(Arc::new(alias)))
             }
             Kind::KeyPolicy => {
-                KeyPolicyRecord::decode(&opened).map(|it| Decoded::KeyPolicy(Arc::new(it)))
+                KeyPolicyRecord::decode(&plaintext).map(|it| CachedRecord::KeyPolicy(Arc::new(it)))
             }
-            Kind::Grant => GrantRecord::decode(&opened).map(|it| Decoded::Grant(Arc::new(it))),
-            _ => PrincipalRecord::decode(&opened).map(|name| Decoded::Principal(Arc::new(name))),
+            Kind::Grant => {
+                GrantRecord::decode(&plaintext).map(|it| CachedRecord::Grant(Arc::new(it)))
+            }
+            _ => PrincipalRecord::decode(&plaintext)
+                .map(|name| CachedRecord::Principal(Arc::new(name))),
         };
         decoded.map_err(|source| DecideError::Record { record, source })
     }
@@ -362,13 +375,13 @@ pub(crate) fn tombstone_record_id(id: KeyId) -> RecordId {
     RecordId::new(Kind::Tombstone, *id.bytes())
 }
 
-fn key_id(record: RecordId, bytes: &[u8]) -> Result<KeyId, DecideError> {
+fn parse_key_id(record: RecordId, bytes: &[u8]) -> Result<KeyId, DecideError> {
     bytes.try_into().map(KeyId::new).map_err(|_| misplaced(record))
 }
 
 /// The id of a key's scheduled action: the time and the first half of the key id. Half an id is
 /// assumed to be unique.
-pub(crate) fn due_record_id(at_ms: u64, id: KeyId) -> RecordId {
+pub(crate) fn scheduled_action_record_id(at_ms: u64, id: KeyId) -> RecordId {
     let [a, b, c, d, e, f, g, h, ..] = *id.bytes();
     RecordId::due(TimeMs(at_ms), [a, b, c, d, e, f, g, h])
 }
@@ -381,17 +394,17 @@ pub(crate) fn grant_record_id(id: GrantId) -> RecordId {
     RecordId::new(Kind::Grant, *id.bytes())
 }
 
-fn grant_family(key: KeyId) -> Family {
+fn grant_set(key: KeyId) -> Family {
     Family::new(key_record_id(key), Kind::Grant)
 }
 
-fn alias_family(key: KeyId) -> Family {
+fn alias_set(key: KeyId) -> Family {
     Family::new(key_record_id(key), Kind::Alias)
 }
 
 /// Cuts a page to `limit` records. The caller reads `limit + 1` records, to learn whether more
 /// follow.
-fn cut(mut page: Vec<RecordId>, limit: usize) -> (Vec<RecordId>, bool) {
+fn split_page(mut page: Vec<RecordId>, limit: usize) -> (Vec<RecordId>, bool) {
     let truncated = page.len() > limit;
     page.truncate(limit);
     (page, truncated)

@@ -12,7 +12,7 @@ use zeroize::Zeroize;
 
 use crate::fields::{PrincipalName, Role, Roles};
 use crate::key_ref::KeyId;
-use crate::material::{Material, MaterialId, Pair};
+use crate::material::{KeyPair, Material, MaterialId};
 use crate::spec::{KeySpec, KeyUsage};
 
 pub(crate) use grant::GrantRecord;
@@ -146,13 +146,13 @@ impl KeyState {
 pub(crate) struct StoredKey {
     key: record::Key,
     /// The time of the key's scheduled action before any edits.
-    pub(crate) was_due_ms: Option<u64>,
+    pub(crate) stored_due_ms: Option<u64>,
 }
 
 impl StoredKey {
     /// Wraps a key without a stored scheduled action.
     pub(crate) fn new(key: record::Key) -> Self {
-        Self { key, was_due_ms: None }
+        Self { key, stored_due_ms: None }
     }
 
     /// The time of the next scheduled action: destruction, expiry of material, or rotation. Only
@@ -196,7 +196,7 @@ impl StoredKey {
     }
 
     /// Whether the key has versions and every version has material.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn has_all_material(&self) -> bool {
         let mut versions = self.backing_keys.iter();
         !self.backing_keys.is_empty() && versions.all(|version| !version.material.is_empty())
     }
@@ -228,8 +228,8 @@ impl Drop for StoredKey {
 }
 
 impl KeyRecord {
-    pub(crate) fn decode(opened: &Secret) -> Result<Self, RecordError> {
-        let stored = StoredKey::new(record::Key::decode(opened.expose())?);
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let stored = StoredKey::new(record::Key::decode(plaintext.expose())?);
         let spec =
             KeySpec::from_proto(stored.spec).ok_or(RecordError::Spec { found: stored.spec })?;
         let usage =
@@ -241,12 +241,12 @@ impl KeyRecord {
             .map(|(key, version)| BackingKey::decode(spec, usage, key, version))
             .collect::<Result<_, _>>()?;
         let pending = stored.pending.as_ref().map(|key| BackingKey::decode(spec, usage, key, 0));
-        let is_whole = stored.is_whole();
-        if !is_whole && !stored.external {
+        let has_all_material = stored.has_all_material();
+        if !has_all_material && !stored.external {
             return Err(RecordError::BackingKeys);
         }
         Ok(Self {
-            id: key_id(&stored.id)?,
+            id: decode_key_id(&stored.id)?,
             spec,
             usage,
             external: stored.external,
@@ -254,7 +254,9 @@ impl KeyRecord {
             description: stored.description.clone(),
             tags: stored.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
             state: match state {
-                KeyState::Enabled | KeyState::Disabled if !is_whole => KeyState::PendingImport,
+                KeyState::Enabled | KeyState::Disabled if !has_all_material => {
+                    KeyState::PendingImport
+                }
                 state => state,
             },
             created_ms: stored.created_ms,
@@ -285,12 +287,12 @@ impl KeyRecord {
             pending: self.pending.as_ref().map(|key| BackingKey::encode((key, 0))),
             on_demand_rotations: self.on_demand_rotations,
         });
-        stored.was_due_ms = stored.due_ms();
+        stored.stored_due_ms = stored.due_ms();
         stored
     }
 
     /// Whether the key has versions and every version has material.
-    pub(crate) fn is_whole(&self) -> bool {
+    pub(crate) fn has_all_material(&self) -> bool {
         let mut versions = self.backing_keys.iter();
         !self.backing_keys.is_empty() && versions.all(|version| version.material.is_some())
     }
@@ -309,7 +311,7 @@ impl KeyRecord {
     }
 
     /// The key pair of a version. `None` if the material is missing or symmetric.
-    pub(crate) fn pair(&self, version: u32) -> Option<&Pair> {
+    pub(crate) fn pair(&self, version: u32) -> Option<&KeyPair> {
         self.version(version)?.material.as_ref()?.pair()
     }
 
@@ -370,7 +372,7 @@ pub(crate) fn stored_tags(tags: &[(String, String)]) -> Vec<record::Tag> {
 }
 
 /// The stored form of a version with generated material.
-pub(crate) fn made_here(material: &Material, id: KeyId, now_ms: u64) -> record::BackingKey {
+pub(crate) fn new_version(material: &Material, id: KeyId, now_ms: u64) -> record::BackingKey {
     record::BackingKey {
         version: 1,
         material: material.bytes().to_vec(),
@@ -391,10 +393,10 @@ pub(crate) struct AliasRecord {
 }
 
 impl AliasRecord {
-    pub(crate) fn decode(opened: &Secret) -> Result<Self, RecordError> {
-        let stored = record::Alias::decode(opened.expose())?;
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let stored = record::Alias::decode(plaintext.expose())?;
         Ok(Self {
-            key: key_id(&stored.key_id)?,
+            key: decode_key_id(&stored.key_id)?,
             name: stored.name,
             created_ms: stored.created_ms,
             updated_ms: stored.updated_ms,
@@ -421,8 +423,8 @@ pub(crate) struct PrincipalRecord {
 }
 
 impl PrincipalRecord {
-    pub(crate) fn decode(opened: &Secret) -> Result<Self, RecordError> {
-        let stored = record::Principal::decode(opened.expose())?;
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let stored = record::Principal::decode(plaintext.expose())?;
         let role = |role: &i32| Role::from_proto(*role).ok_or(RecordError::Role { found: *role });
         Ok(Self {
             name: stored.name,
@@ -438,7 +440,7 @@ pub fn encode_principal(name: &PrincipalName, roles: &Roles, created_ms: u64) ->
     record::Principal { name: name.as_str().to_owned(), roles, created_ms }.encode_to_vec()
 }
 
-pub(crate) fn key_id(bytes: &[u8]) -> Result<KeyId, RecordError> {
+pub(crate) fn decode_key_id(bytes: &[u8]) -> Result<KeyId, RecordError> {
     bytes.try_into().map(KeyId::new).map_err(|_| RecordError::Id)
 }
 

@@ -7,9 +7,9 @@ use conclave_policy::PolicyError;
 use conclave_proto::audit;
 
 use crate::action::Action;
-use crate::exception::{Exception, Fault, GrpcCode};
+use crate::exception::{Exception, GrpcCode, RefusalClass};
 use crate::invalid::{Invalid, InvalidTags};
-use crate::material::WrongMaterial;
+use crate::material::MaterialError;
 
 /// The reason why a request was refused. `Display` gives the message for the caller, in the wording
 /// of AWS KMS. Fields named `given` echo the request, with a bounded length.
@@ -48,7 +48,7 @@ pub enum Refusal {
          current key has type {old}. Choose a key of that type, or delete the alias and create it \
          again"
     )]
-    AliasOfOtherType { alias: String, key: String, new: String, old: String },
+    AliasTypeMismatch { alias: String, key: String, new: String, old: String },
     #[error(
         "The domain has {max} keys and has reached its quota; delete keys, or ask an operator to \
          raise limits.keys"
@@ -80,13 +80,13 @@ pub enum Refusal {
     #[error("{arn} key usage is {usage} which is not valid for {}.", .action.name())]
     KeyUsage { arn: String, usage: &'static str, action: Action },
     #[error("Algorithm {algorithm} is incompatible with key spec {spec}.")]
-    AlgorithmOfSpec { algorithm: &'static str, spec: &'static str },
+    IncompatibleAlgorithm { algorithm: &'static str, spec: &'static str },
     /// Keys of this spec cannot be rotated.
     #[error("")]
-    NoRotation,
+    NotRotatable,
     /// Rotating a key with imported material needs a prior import of new material.
     #[error("No available key material pending rotation for the key: {arn}.")]
-    NothingToRotateTo { arn: String },
+    NoPendingMaterial { arn: String },
     /// The scheduled action has already run or was rescheduled.
     #[error("No action is due for {arn}: the action has already run or was rescheduled.")]
     NotDue { arn: String },
@@ -102,22 +102,26 @@ pub enum Refusal {
         "Wrapping algorithm {algorithm} with wrapping key spec {wrapping_spec} is too small for \
          key material of key spec {spec}; use RSA_AES_KEY_WRAP_SHA_256"
     )]
-    WrappingOfSpec { algorithm: &'static str, wrapping_spec: &'static str, spec: &'static str },
-    #[error("{member} is supported for symmetric encryption keys only; leave it out")]
-    OnlyOfSymmetric { member: &'static str },
+    IncompatibleWrapping {
+        algorithm: &'static str,
+        wrapping_spec: &'static str,
+        spec: &'static str,
+    },
+    #[error("{field} is supported for symmetric encryption keys only; leave it out")]
+    SymmetricKeysOnly { field: &'static str },
     /// The import token belongs to a different key or was modified.
     #[error("the import token is not valid for this key; call GetParametersForImport again")]
     InvalidImportToken,
     #[error("the import token has expired; call GetParametersForImport again")]
     ExpiredImportToken,
     #[error(transparent)]
-    WrongMaterial(#[from] WrongMaterial),
+    MaterialError(#[from] MaterialError),
     #[error("the key material differs from the material previously imported into this key")]
-    OtherKeyMaterial,
+    KeyMaterialMismatch,
     #[error(
         "the key material is associated with this key already; import it as EXISTING_KEY_MATERIAL"
     )]
-    KnownKeyMaterial,
+    DuplicateKeyMaterial,
     #[error(
         "New key material (id: {new}) cannot be imported into KMS key {key}, because another key \
          material (id: {pending}) is pending rotation."
@@ -126,10 +130,10 @@ pub enum Refusal {
     #[error("Key material '{id}' of key '{arn}' does not exist")]
     UnknownKeyMaterial { arn: String, id: String },
     /// Conclave does not support a feature of AWS KMS.
-    #[error("{what} is not supported, see docs/aws-compatibility.md")]
-    NotOffered {
+    #[error("{feature} is not supported, see docs/aws-compatibility.md")]
+    Unsupported {
         /// The subject of the message's sentence.
-        what: String,
+        feature: String,
     },
     #[error(transparent)]
     Policy(#[from] PolicyError),
@@ -174,6 +178,7 @@ pub enum Refusal {
     ShareEpochPending,
     /// A record has changed since the server prepared an administrative step.
     #[error("the cluster's state changed during the operation; run the command again")]
+    //> Overtaken Conflict
     Overtaken,
     #[error(
         "{older} older domain keys are still in use, which is the maximum; wait until the records \
@@ -189,14 +194,14 @@ pub enum Refusal {
     IncorrectKey,
     /// The refusal of the first attempt, repeated for a retry. A long message is truncated.
     #[error("{message}")]
-    Earlier { exception: Exception, message: String },
+    Replayed { exception: Exception, message: String },
 }
 
 impl Refusal {
     /// The corresponding AWS KMS exception.
     pub fn exception(&self) -> Exception {
         match self {
-            Self::Invalid(_) | Self::AliasOfOtherType { .. } => Exception::Validation,
+            Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
             Self::Tags(_) => Exception::Tag,
             Self::AliasReserved | Self::AliasCharacters => Exception::InvalidAliasName,
             Self::InvalidMarker => Exception::InvalidMarker,
@@ -223,7 +228,7 @@ impl Refusal {
             Self::Disabled { .. } => Exception::Disabled,
             Self::PendingDeletion { .. }
             | Self::PendingImport { .. }
-            | Self::NothingToRotateTo { .. }
+            | Self::NoPendingMaterial { .. }
             | Self::NotPendingDeletion { .. }
             | Self::NotDue { .. }
             | Self::OtherMaterialPending { .. }
@@ -233,23 +238,27 @@ impl Refusal {
             | Self::TooManyDomainKeys { .. }
             | Self::KeyLimit { .. }
             | Self::AliasLimit { .. } => Exception::LimitExceeded,
-            Self::InvalidCiphertext | Self::WrongMaterial(_) => Exception::InvalidCiphertext,
+            Self::InvalidCiphertext | Self::MaterialError(_) => Exception::InvalidCiphertext,
             Self::IncorrectKey => Exception::IncorrectKey,
-            Self::KeyUsage { .. } | Self::AlgorithmOfSpec { .. } => Exception::InvalidKeyUsage,
-            Self::NoRotation
+            Self::KeyUsage { .. } | Self::IncompatibleAlgorithm { .. } => {
+                Exception::InvalidKeyUsage
+            }
+            Self::NotRotatable
             | Self::NotPrimary { .. }
-            | Self::NotOffered { .. }
+            | Self::Unsupported { .. }
             | Self::Origin { .. }
-            | Self::WrappingOfSpec { .. }
-            | Self::OnlyOfSymmetric { .. } => Exception::UnsupportedOperation,
+            | Self::IncompatibleWrapping { .. }
+            | Self::SymmetricKeysOnly { .. } => Exception::UnsupportedOperation,
             Self::InvalidImportToken => Exception::InvalidImportToken,
             Self::ExpiredImportToken => Exception::ExpiredImportToken,
-            Self::OtherKeyMaterial | Self::KnownKeyMaterial => Exception::IncorrectKeyMaterial,
+            Self::KeyMaterialMismatch | Self::DuplicateKeyMaterial => {
+                Exception::IncorrectKeyMaterial
+            }
             Self::UnknownCustomKeyStore { .. } => Exception::CustomKeyStoreNotFound,
             Self::InvalidSignature => Exception::InvalidSignature,
             Self::InvalidMac => Exception::InvalidMac,
             Self::DryRun => Exception::DryRun,
-            Self::Earlier { exception, .. } => *exception,
+            Self::Replayed { exception, .. } => *exception,
         }
     }
 
@@ -264,19 +273,19 @@ impl Refusal {
     }
 
     /// The general cause of the refusal.
-    pub fn fault(&self) -> Fault {
-        self.exception().fault()
+    pub fn class(&self) -> RefusalClass {
+        self.exception().class()
     }
 
     /// The status code for the gRPC API.
     pub fn grpc_code(&self) -> GrpcCode {
-        self.fault().grpc_code()
+        self.class().grpc_code()
     }
 
     /// The outcome in the audit entry.
     pub(crate) fn outcome(&self) -> audit::Outcome {
-        match self.fault() {
-            Fault::Denied => audit::Outcome::Denied,
+        match self.class() {
+            RefusalClass::Denied => audit::Outcome::Denied,
             _ => audit::Outcome::Refused,
         }
     }

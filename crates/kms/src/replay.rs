@@ -1,10 +1,10 @@
 //! The reply to a retry after the first attempt has committed. The retry is neither decided nor
 //! audited again, since the first audit entry covers the request.
 
-use crate::answer::Answer;
+use crate::answer::IdempotencyRecord;
 use crate::ctx::Ctx;
 use crate::invalid::Invalid;
-use crate::operation::{Asked, Request};
+use crate::operation::{Request, RequestKind};
 use crate::plan::DecideError;
 use crate::refusal::Refusal;
 use crate::response::Response;
@@ -20,13 +20,13 @@ pub fn replay(
     answer: &[u8],
 ) -> Result<Result<Response, Refusal>, DecideError> {
     let request_id = ctx.caller.request_id.as_str();
-    let token = ctx.keyring.token(&ctx.caller.principal, request_id);
-    let answer = Answer::open(ctx.keyring, &token, answer)?;
+    let idempotency_key = ctx.keyring.token(&ctx.caller.principal, request_id);
+    let answer = IdempotencyRecord::decrypt(ctx.keyring, &idempotency_key, answer)?;
     match &request.0 {
-        Asked::Change(change, fingerprint) if answer.fingerprint == fingerprint => {
+        RequestKind::Write(operation, fingerprint) if answer.fingerprint == fingerprint => {
             match answer.refusal() {
                 Some(refusal) => Ok(Err(refusal)),
-                None => Ok(Ok(change.response(&answer.kept()?, ctx.domain))),
+                None => Ok(Ok(operation.response(&answer.outcome()?, ctx.domain))),
             }
         }
         _ => Ok(Err(Invalid::RequestIdReused { request_id: request_id.to_owned() }.into())),

@@ -24,12 +24,12 @@ macro_rules! named {
             }
 
             /// Parses the name.
-            pub fn parse(member: &'static str, text: &str) -> Result<Self, $crate::Refusal> {
+            pub fn parse(field: &'static str, text: &str) -> Result<Self, $crate::Refusal> {
                 let found = Self::ALL.iter().copied().find(|known| known.name() == text);
                 found.ok_or_else(|| {
                     let all: Vec<_> = Self::ALL.iter().map(|known| known.name()).collect();
-                    let (value, all) = ($crate::key_ref::shown(text), all.join(", "));
-                    $crate::invalid::Invalid::NoneOf { member, value, all }.into()
+                    let (value, all) = ($crate::key_ref::truncated(text), all.join(", "));
+                    $crate::invalid::Invalid::UnknownEnumValue { field, value, all }.into()
                 })
             }
         }
@@ -183,7 +183,7 @@ impl KeySpec {
     }
 
     /// Whether the spec is a value of AWS's deprecated `CustomerMasterKeySpec`.
-    pub fn has_old_name(self) -> bool {
+    pub fn is_customer_master_key_spec(self) -> bool {
         !matches!(
             self,
             Self::EccNistEdwards25519
@@ -291,7 +291,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_stored_reads_back() {
+    fn specs_and_usages_survive_a_round_trip() {
         for spec in KeySpec::ALL {
             let known = (*spec != KeySpec::Sm2).then_some(*spec);
             assert_eq!(KeySpec::from_proto(spec.to_proto() as i32), known);
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_name_is_refused_with_all_that_there_are() {
+    fn the_refusal_of_an_unknown_name_lists_all_values() {
         let refused = KeyUsage::parse("keyUsage", "sign").unwrap_err().reason();
         assert_eq!(
             refused,

@@ -10,23 +10,23 @@ use conclave_store::{RecordId, Touch, TxnBody, Write};
 use prost::Message;
 
 use crate::action::Action;
-use crate::answer::{Answer, Kept};
-use crate::audit_entry::Told;
-use crate::authorize::Verdict;
+use crate::answer::{IdempotencyRecord, WriteOutcome};
+use crate::audit_entry::AuditFields;
+use crate::authorize::Authorization;
 use crate::computation::Computation;
 use crate::ctx::{Caller, Ctx};
-use crate::decide::Performed;
+use crate::decide::OperationOutput;
 use crate::key_ref::{DomainInfo, KeyId, KeyName, KeyRef};
 use crate::keys::check_usable;
-use crate::material::{Material, Pair};
-use crate::operation::{Asked, Request};
+use crate::material::{KeyPair, Material};
+use crate::operation::{Request, RequestKind};
 use crate::plan::{DecideError, Plan};
-use crate::reads::{DOMAIN, Guards, Reads, due_record_id, key_record_id};
+use crate::reads::{DOMAIN, Reads, RecordGuards, key_record_id, scheduled_action_record_id};
 use crate::records::{BackingKey, KeyRecord, StoredKey};
 use crate::refusal::Refusal;
 use crate::spec::KeyUsage;
 
-pub(crate) struct Work<'a> {
+pub(crate) struct TxnBuilder<'a> {
     pub(crate) reads: Reads<'a>,
     pub(crate) keyring: &'a Keyring,
     pub(crate) entropy: &'a mut dyn Entropy,
@@ -43,42 +43,42 @@ pub(crate) struct Work<'a> {
     /// The uses of keys to record if the request succeeds.
     touches: Vec<Touch>,
     /// Whether the response holds an import token, encrypted under the domain key.
-    seals_answer: bool,
+    returns_import_token: bool,
 }
 
-fn is_sealed_write(write: &Write) -> bool {
+fn is_encrypted_write(write: &Write) -> bool {
     write.blob().is_some() && !write.record.kind().is_public()
 }
 
 /// The reason why an operation ends without a response.
-pub(crate) enum Stop {
+pub(crate) enum Abort {
     /// An expected outcome. The plan has an audit entry, but no writes.
     Refused(Refusal),
     /// An internal error, without a plan.
     Failed(DecideError),
     /// A slow computation must run first.
-    Unfinished(Computation),
+    NeedsComputation(Computation),
 }
 
-impl From<Computation> for Stop {
+impl From<Computation> for Abort {
     fn from(computation: Computation) -> Self {
-        Self::Unfinished(computation)
+        Self::NeedsComputation(computation)
     }
 }
 
-impl From<Refusal> for Stop {
+impl From<Refusal> for Abort {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
     }
 }
 
-impl From<DecideError> for Stop {
+impl From<DecideError> for Abort {
     fn from(error: DecideError) -> Self {
         Self::Failed(error)
     }
 }
 
-impl<'a> Work<'a> {
+impl<'a> TxnBuilder<'a> {
     pub(crate) fn new(ctx: &'a mut Ctx<'_>) -> Self {
         Self {
             reads: Reads::new(ctx.view, ctx.keyring, ctx.cache, &ctx.domain.account),
@@ -93,51 +93,53 @@ impl<'a> Work<'a> {
             resources: Vec::new(),
             writes: Vec::new(),
             touches: Vec::new(),
-            seals_answer: false,
+            returns_import_token: false,
         }
     }
 
     /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.
-    pub(crate) fn find_key(&mut self, named: &KeyRef) -> Result<Arc<KeyRecord>, Stop> {
+    pub(crate) fn find_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
         let unknown = |arn| Refusal::UnknownKey { arn };
-        if let Some(home) = named.home.as_ref().filter(|home| *home != self.domain) {
-            return Err(if home.name == self.domain.name {
-                unknown(named.arn(self.domain)).into()
+        if let Some(arn_domain) =
+            key_ref.arn_domain.as_ref().filter(|arn_domain| *arn_domain != self.domain)
+        {
+            return Err(if arn_domain.name == self.domain.name {
+                unknown(key_ref.arn(self.domain)).into()
             } else {
-                Refusal::ForeignArn { region: home.name.clone() }.into()
+                Refusal::ForeignArn { region: arn_domain.name.clone() }.into()
             });
         }
-        let id = match &named.name {
+        let id = match &key_ref.name {
             KeyName::Id(id) => *id,
             KeyName::Alias(alias) => match self.reads.alias(alias)? {
                 Some(alias) => alias.key,
-                None => return Err(Refusal::UnknownAlias { arn: named.arn(self.domain) }.into()),
+                None => return Err(Refusal::UnknownAlias { arn: key_ref.arn(self.domain) }.into()),
             },
         };
         let key = self.reads.key(id)?.ok_or_else(|| unknown(self.domain.key_arn(id)))?;
-        self.concerns_key(key.id);
+        self.add_key_resource(key.id);
         Ok(key)
     }
 
     /// Finds a key and registers the use with [`Self::use_key`].
-    pub(crate) fn usable_key(
+    pub(crate) fn find_usable_key(
         &mut self,
-        named: &KeyRef,
+        key_ref: &KeyRef,
         usage: KeyUsage,
         action: Action,
-    ) -> Result<Arc<KeyRecord>, Stop> {
-        let key = self.find_key(named)?;
-        self.check_use(&key, usage, action)?;
+    ) -> Result<Arc<KeyRecord>, Abort> {
+        let key = self.find_key(key_ref)?;
+        self.use_key(&key, usage, action)?;
         Ok(key)
     }
 
     /// Checks the key's state and usage, and records `action` as the key's last use.
-    pub(crate) fn check_use(
+    pub(crate) fn use_key(
         &mut self,
         key: &KeyRecord,
         usage: KeyUsage,
         action: Action,
-    ) -> Result<(), Stop> {
+    ) -> Result<(), Abort> {
         let arn = self.domain.key_arn(key.id);
         check_usable(key.state, &arn)?;
         if key.usage != usage {
@@ -150,34 +152,37 @@ impl<'a> Work<'a> {
     }
 
     /// The current version of a usable key, with the version number.
-    pub(crate) fn current<'k>(&self, key: &'k KeyRecord) -> Result<(u32, &'k BackingKey), Stop> {
+    pub(crate) fn current_version<'k>(
+        &self,
+        key: &'k KeyRecord,
+    ) -> Result<(u32, &'k BackingKey), Abort> {
         let pending_import = || Refusal::PendingImport { arn: self.domain.key_arn(key.id) };
         key.current().ok_or_else(|| pending_import().into())
     }
 
     /// The key pair of a version. Refuses symmetric or missing material.
-    pub(crate) fn pair<'k>(
+    pub(crate) fn key_pair<'k>(
         &self,
         key: &KeyRecord,
         version: &'k BackingKey,
-    ) -> Result<&'k Pair, Stop> {
-        let what = || format!("A key pair of {}", key.spec.name());
+    ) -> Result<&'k KeyPair, Abort> {
+        let feature = || format!("A key pair of {}", key.spec.name());
         let pair = version.material.as_ref().and_then(Material::pair);
-        pair.ok_or_else(|| Refusal::NotOffered { what: what() }.into())
+        pair.ok_or_else(|| Refusal::Unsupported { feature: feature() }.into())
     }
 
     /// Ends a dry run. Call this after all other checks.
-    pub(crate) fn unless_dry_run(&self, dry_run: bool) -> Result<(), Stop> {
+    pub(crate) fn check_dry_run(&self, dry_run: bool) -> Result<(), Abort> {
         if dry_run { Err(Refusal::DryRun.into()) } else { Ok(()) }
     }
 
     /// Adds a key to the resources of the audit entry.
-    pub(crate) fn concerns_key(&mut self, id: KeyId) {
-        self.concerns(self.domain.key_arn(id));
+    pub(crate) fn add_key_resource(&mut self, id: KeyId) {
+        self.add_resource(self.domain.key_arn(id));
     }
 
     /// Adds a resource to the audit entry, without duplicates.
-    pub(crate) fn concerns(&mut self, resource: String) {
+    pub(crate) fn add_resource(&mut self, resource: String) {
         if !self.resources.contains(&resource) {
             self.resources.push(resource);
         }
@@ -185,30 +190,30 @@ impl<'a> Work<'a> {
 
     /// Writes a new key as a child of the domain.
     pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) {
-        self.put_under(DOMAIN, key_record_id(id), &key.encode());
-        self.put_due(id, key);
+        self.put_child(DOMAIN, key_record_id(id), &key.encode());
+        self.put_scheduled_action(id, key);
     }
 
     /// Overwrites an existing key.
     pub(crate) fn put_key(&mut self, key: &StoredKey) {
         let id = KeyId::new(key.id.as_slice().try_into().expect("16 bytes"));
         self.put(key_record_id(id), &key.encode());
-        self.put_due(id, key);
+        self.put_scheduled_action(id, key);
     }
 
     /// Updates the key's scheduled action. A key with a due time has exactly one such record.
-    fn put_due(&mut self, id: KeyId, key: &StoredKey) {
-        let (was_due, is_due) = (key.was_due_ms, key.due_ms());
+    fn put_scheduled_action(&mut self, id: KeyId, key: &StoredKey) {
+        let (was_due, is_due) = (key.stored_due_ms, key.due_ms());
         if was_due == is_due {
             return;
         }
         if let Some(at_ms) = was_due {
-            let record = due_record_id(at_ms, id);
+            let record = scheduled_action_record_id(at_ms, id);
             self.reads.guard(record);
             self.delete(record);
         }
         if let Some(at_ms) = is_due {
-            let record = due_record_id(at_ms, id);
+            let record = scheduled_action_record_id(at_ms, id);
             self.reads.guard(record);
             let due = record::Due { key_id: id.bytes().to_vec() };
             self.put(record, &Secret::from_vec(due.encode_to_vec()));
@@ -222,7 +227,7 @@ impl<'a> Work<'a> {
     }
 
     /// Encrypts and writes a record as a child of `parent`.
-    pub(crate) fn put_under(&mut self, parent: RecordId, record: RecordId, plaintext: &Secret) {
+    pub(crate) fn put_child(&mut self, parent: RecordId, record: RecordId, plaintext: &Secret) {
         let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
         self.writes.push(Write::put(record, blob).under(parent));
     }
@@ -233,8 +238,8 @@ impl<'a> Work<'a> {
 
     /// Encrypts an import token for the key `id`. The caller returns the token in
     /// ImportKeyMaterial.
-    pub(crate) fn seal_import_token(&mut self, id: KeyId, content: &Secret) -> Vec<u8> {
-        self.seals_answer = true;
+    pub(crate) fn encrypt_import_token(&mut self, id: KeyId, content: &Secret) -> Vec<u8> {
+        self.returns_import_token = true;
         self.keyring.seal_import_token(id.bytes(), content, self.entropy)
     }
 
@@ -244,7 +249,7 @@ impl<'a> Work<'a> {
     }
 
     /// The idempotency key, derived from the principal and the request id.
-    pub(crate) fn token(&self) -> [u8; 32] {
+    pub(crate) fn idempotency_key(&self) -> [u8; 32] {
         self.keyring.token(&self.caller.principal, self.caller.request_id.as_str())
     }
 
@@ -258,38 +263,44 @@ impl<'a> Work<'a> {
     pub(crate) fn finish(
         mut self,
         request: &Request,
-        verdict: &Verdict,
-        reply: Result<Performed, Refusal>,
+        authorization: &Authorization,
+        reply: Result<OperationOutput, Refusal>,
     ) -> Result<Plan, DecideError> {
         if reply.is_err() {
             self.writes.clear();
             self.touches.clear();
-            self.seals_answer = false;
+            self.returns_import_token = false;
         }
         let (token, answer) = match &request.0 {
-            Asked::Change(..) if *verdict == (Verdict::Denied { known: false }) => {
-                (Some(self.token()), Vec::new())
+            RequestKind::Write(..)
+                if *authorization == (Authorization::Denied { principal_exists: false }) =>
+            {
+                (Some(self.idempotency_key()), Vec::new())
             }
-            Asked::Change(_, fingerprint) => {
-                let token = self.token();
-                let nothing = Kept::nothing(self.now_ms);
-                let kept = reply.as_ref().map(|(_, kept)| kept.as_ref().unwrap_or(&nothing));
-                let answer = Answer::of(*fingerprint, self.now_ms, kept);
-                (Some(token), answer.seal(self.keyring, &token, self.entropy)?)
+            RequestKind::Write(_, fingerprint) => {
+                let token = self.idempotency_key();
+                let nothing = WriteOutcome::empty(self.now_ms);
+                let outcome =
+                    reply.as_ref().map(|(_, outcome)| outcome.as_ref().unwrap_or(&nothing));
+                let answer = IdempotencyRecord::new(*fingerprint, self.now_ms, outcome);
+                (Some(token), answer.encrypt(self.keyring, &token, self.entropy)?)
             }
             _ => (None, Vec::new()),
         };
-        if token.is_some() || self.seals_answer || self.writes.iter().any(is_sealed_write) {
+        if token.is_some()
+            || self.returns_import_token
+            || self.writes.iter().any(is_encrypted_write)
+        {
             // A stale keyring must not encrypt new data under a domain key that is being retired.
-            self.reads.adopt(&Guards::from([self.keyring.domain_keys_guard()]))?;
+            self.reads.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
         }
         // Validate before encrypting: a malformed entry would be unreadable later.
-        let entry = new_entry(self.entry(request, verdict, reply.as_ref().err()))?;
-        let (guards, scans, fewer) = self.reads.into_guards();
+        let entry = new_entry(self.entry(request, authorization, reply.as_ref().err()))?;
+        let (guards, child_set_guards, count_limits) = self.reads.into_guards();
         let body = TxnBody {
             guards,
-            scans,
-            fewer,
+            scans: child_set_guards,
+            fewer: count_limits,
             writes: self.writes,
             touches: self.touches,
             token,
@@ -303,23 +314,23 @@ impl<'a> Work<'a> {
     fn entry(
         &mut self,
         request: &Request,
-        verdict: &Verdict,
+        authorization: &Authorization,
         refusal: Option<&Refusal>,
     ) -> audit::Entry {
-        let told = Told::by(request.operation(), self.domain);
+        let audit = AuditFields::by(request.operation(), self.domain);
         let mut resources = std::mem::take(&mut self.resources);
         if resources.is_empty() {
-            resources = told.resources;
+            resources = audit.resources;
         }
         let outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome);
         let node = (self.node, self.region);
         audit::Entry {
             resources,
-            parameters: told.parameters,
-            encryption_context: told.context,
+            parameters: audit.parameters,
+            encryption_context: audit.context,
             outcome: outcome as i32,
             reason: refusal.map(Refusal::reason).unwrap_or_default(),
-            decided_by: verdict.decided_by(),
+            decided_by: authorization.decided_by(),
             ..self.caller.entry(request.action().name(), node, self.now_ms)
         }
     }

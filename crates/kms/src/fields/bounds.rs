@@ -6,30 +6,30 @@ use crate::invalid::Invalid;
 
 /// Checks a length in the field's own unit: bytes, characters or elements.
 pub(super) fn check_len(
-    member: impl Into<Cow<'static, str>>,
+    field: impl Into<Cow<'static, str>>,
     len: usize,
     min: usize,
     max: usize,
     hint: &'static str,
 ) -> Result<(), Invalid> {
     if len > max {
-        return Err(Invalid::TooLong { member: member.into(), max, hint });
+        return Err(Invalid::TooLong { field: field.into(), max, hint });
     }
     if len < min {
-        return Err(Invalid::TooShort { member: member.into(), min });
+        return Err(Invalid::TooShort { field: field.into(), min });
     }
     Ok(())
 }
 
 pub(super) fn check_number(
-    member: &'static str,
+    field: &'static str,
     value: i32,
     min: u32,
     max: u32,
 ) -> Result<u32, Invalid> {
     match u32::try_from(value) {
         Ok(value) if (min..=max).contains(&value) => Ok(value),
-        Ok(more) if more > max => Err(Invalid::TooLarge { member, value, max }),
-        _ => Err(Invalid::TooSmall { member, value, min }),
+        Ok(more) if more > max => Err(Invalid::TooLarge { field, value, max }),
+        _ => Err(Invalid::TooSmall { field, value, min }),
     }
 }

@@ -13,11 +13,11 @@ impl RegionName {
     ///
     /// # Errors
     /// [`Invalid`] if the length is out of bounds.
-    pub fn parse(member: &'static str, text: String) -> Result<Self, Refusal> {
+    pub fn parse(field: &'static str, text: String) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member }.into());
+            return Err(Invalid::Missing { field }.into());
         }
-        check_len(member, text.len(), 1, 32, "")?;
+        check_len(field, text.len(), 1, 32, "")?;
         Ok(Self(text))
     }
 
@@ -47,8 +47,8 @@ impl KeyStoreName {
         Self::parse("customKeyStoreName", text, 256)
     }
 
-    fn parse(member: &'static str, text: String, max: usize) -> Result<Option<Self>, Refusal> {
-        check_len(member, text.len(), 0, max, "")?;
+    fn parse(field: &'static str, text: String, max: usize) -> Result<Option<Self>, Refusal> {
+        check_len(field, text.len(), 0, max, "")?;
         Ok(Some(Self(text)).filter(|given| !given.0.is_empty()))
     }
 
@@ -61,6 +61,6 @@ impl KeyStoreName {
 const POLICY_CHARS_MAX: usize = 131_072;
 
 /// Checks only the length of a replica's policy, since no replica is ever created.
-pub(crate) fn check_policy(text: &str) -> Result<(), Refusal> {
+pub(crate) fn check_policy_len(text: &str) -> Result<(), Refusal> {
     Ok(check_len("policy", text.chars().count(), 0, POLICY_CHARS_MAX, "")?)
 }

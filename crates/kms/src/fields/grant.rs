@@ -10,7 +10,7 @@ use conclave_proto::v1;
 use crate::fields::bounds::check_len;
 use crate::fields::payload::EncryptionContext;
 use crate::invalid::Invalid;
-use crate::key_ref::{KeyId, shown};
+use crate::key_ref::{KeyId, truncated};
 use crate::refusal::Refusal;
 
 /// A grant's id: 16 bytes, shown as 32 hex digits.
@@ -34,9 +34,9 @@ impl GrantId {
     /// [`Invalid`] for an empty text, [`Refusal::InvalidGrantId`] for a malformed id.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member: "grantId" }.into());
+            return Err(Invalid::Missing { field: "grantId" }.into());
         }
-        Self::from_hex(text).ok_or_else(|| Refusal::InvalidGrantId { given: shown(text) })
+        Self::from_hex(text).ok_or_else(|| Refusal::InvalidGrantId { given: truncated(text) })
     }
 
     /// Parses an optional page marker: the id of the last grant of the previous page.
@@ -75,8 +75,8 @@ impl GrantName {
         }
         check_len("name", text.len(), 1, CHARS_MAX, "")?;
         if !text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":/_-".contains(&byte)) {
-            let (value, pattern) = (shown(&text), "^[a-zA-Z0-9:/_-]+$");
-            return Err(Invalid::Pattern { member: "name", value, pattern }.into());
+            let (value, pattern) = (truncated(&text), "^[a-zA-Z0-9:/_-]+$");
+            return Err(Invalid::Pattern { field: "name", value, pattern }.into());
         }
         Ok(Some(Self(text)))
     }
@@ -159,14 +159,20 @@ impl GrantConstraints {
     ///
     /// # Errors
     /// [`Invalid`] if a length is out of bounds, [`Refusal::Unsupported`] for a source ARN.
-    pub fn parse(sent: Option<v1::GrantConstraints>) -> Result<Self, Refusal> {
-        let Some(sent) = sent else { return Ok(Self::default()) };
-        if sent.source_arn.is_some_and(|arn| !arn.is_empty()) {
-            return Err(Refusal::NotOffered { what: "SourceArn".to_owned() });
+    pub fn parse(request: Option<v1::GrantConstraints>) -> Result<Self, Refusal> {
+        let Some(request) = request else { return Ok(Self::default()) };
+        if request.source_arn.is_some_and(|arn| !arn.is_empty()) {
+            return Err(Refusal::Unsupported { feature: "SourceArn".to_owned() });
         }
         Ok(Self {
-            equals: context("constraints.encryptionContextEquals", sent.encryption_context_equals)?,
-            subset: context("constraints.encryptionContextSubset", sent.encryption_context_subset)?,
+            equals: context(
+                "constraints.encryptionContextEquals",
+                request.encryption_context_equals,
+            )?,
+            subset: context(
+                "constraints.encryptionContextSubset",
+                request.encryption_context_subset,
+            )?,
         })
     }
 
@@ -176,14 +182,14 @@ impl GrantConstraints {
 }
 
 fn context(
-    member: &'static str,
+    field: &'static str,
     pairs: BTreeMap<String, String>,
 ) -> Result<EncryptionContext, Refusal> {
     const PAIRS_MAX: usize = 8;
     const VALUE_CHARS_MAX: usize = 384;
-    check_len(member, pairs.len(), 0, PAIRS_MAX, "")?;
+    check_len(field, pairs.len(), 0, PAIRS_MAX, "")?;
     for value in pairs.values() {
-        check_len(member, value.chars().count(), 0, VALUE_CHARS_MAX, "")?;
+        check_len(field, value.chars().count(), 0, VALUE_CHARS_MAX, "")?;
     }
     EncryptionContext::parse(pairs)
 }

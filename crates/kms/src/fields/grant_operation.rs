@@ -32,7 +32,7 @@ named! {
 
 impl GrantOperation {
     /// Whether keys with the given spec and usage support the operation.
-    pub fn is_of(self, spec: KeySpec, usage: KeyUsage) -> bool {
+    pub fn applies_to(self, spec: KeySpec, usage: KeyUsage) -> bool {
         match self {
             Self::CreateGrant | Self::DescribeKey | Self::RetireGrant => true,
             Self::GetPublicKey => spec.is_asymmetric(),
@@ -61,9 +61,9 @@ impl GrantOperations {
     /// # Errors
     /// [`Invalid`] for an unknown name or an empty list.
     pub fn parse(names: &[String]) -> Result<Self, Refusal> {
-        const MEMBER: &str = "operations";
-        check_len(MEMBER, names.len(), 1, 10 * GrantOperation::ALL.len(), "")?;
-        let read = names.iter().map(|name| GrantOperation::parse(MEMBER, name));
+        const FIELD: &str = "operations";
+        check_len(FIELD, names.len(), 1, 10 * GrantOperation::ALL.len(), "")?;
+        let read = names.iter().map(|name| GrantOperation::parse(FIELD, name));
         Ok(Self::new(read.collect::<Result<_, _>>()?))
     }
 
@@ -83,9 +83,9 @@ impl GrantOperations {
 
     /// Checks that a key supports all operations. The error names the first unsupported operation.
     pub(crate) fn check_key(&self, spec: KeySpec, usage: KeyUsage) -> Result<(), Invalid> {
-        match self.0.iter().find(|operation| !operation.is_of(spec, usage)) {
+        match self.0.iter().find(|operation| !operation.applies_to(spec, usage)) {
             None => Ok(()),
-            Some(other) => Err(Invalid::GrantOperationOf {
+            Some(other) => Err(Invalid::IncompatibleGrantOperation {
                 operation: other.name(),
                 usage: usage.name(),
                 spec: spec.name(),

@@ -2,7 +2,7 @@
 
 use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
-use crate::key_ref::shown;
+use crate::key_ref::truncated;
 use crate::refusal::Refusal;
 
 const DESCRIPTION_CHARS_MAX: usize = 256;
@@ -20,16 +20,16 @@ impl MaterialDescription {
     /// # Errors
     /// [`Invalid`] if the text is too long or has invalid characters.
     pub fn parse_optional(text: String) -> Result<Option<Self>, Refusal> {
-        const MEMBER: &str = "keyMaterialDescription";
+        const FIELD: &str = "keyMaterialDescription";
         let plain = |b: u8| b.is_ascii_alphanumeric() || b":/_.- \t\n\x0b\x0c\r".contains(&b);
         if text.is_empty() {
             return Ok(None);
         }
-        check_len(MEMBER, text.len(), 0, DESCRIPTION_CHARS_MAX, "")?;
+        check_len(FIELD, text.len(), 0, DESCRIPTION_CHARS_MAX, "")?;
         if !text.bytes().all(plain) {
-            let value = shown(&text);
+            let value = truncated(&text);
             let pattern = DESCRIPTION_PATTERN;
-            return Err(Invalid::Pattern { member: MEMBER, value, pattern }.into());
+            return Err(Invalid::Pattern { field: FIELD, value, pattern }.into());
         }
         Ok(Some(Self(text)))
     }
@@ -49,14 +49,14 @@ impl MaterialIdText {
     /// # Errors
     /// [`Invalid`] if the id is malformed.
     pub fn parse_optional(text: &str) -> Result<Option<Self>, Refusal> {
-        const MEMBER: &str = "keyMaterialId";
+        const FIELD: &str = "keyMaterialId";
         if text.is_empty() {
             return Ok(None);
         }
-        check_len(MEMBER, text.len(), ID_LEN, ID_LEN, "")?;
+        check_len(FIELD, text.len(), ID_LEN, ID_LEN, "")?;
         if !text.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b)) {
-            let (value, pattern) = (shown(text), ID_PATTERN);
-            return Err(Invalid::Pattern { member: MEMBER, value, pattern }.into());
+            let (value, pattern) = (truncated(text), ID_PATTERN);
+            return Err(Invalid::Pattern { field: FIELD, value, pattern }.into());
         }
         Ok(Some(Self(text.to_owned())))
     }

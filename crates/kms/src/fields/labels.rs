@@ -51,9 +51,9 @@ impl Tags {
             return Err(InvalidTags::TooMany.into());
         }
         for ((key, value), number) in tags.iter().zip(1..) {
-            let member = |of: &str| format!("tags.{number}.member.{of}");
-            check_tag_key(member("tagKey"), key)?;
-            check_text(member("tagValue"), value, TAG_VALUE_CHARS_MAX)?;
+            let field = |of: &str| format!("tags.{number}.member.{of}");
+            check_tag_key(field("tagKey"), key)?;
+            check_text(field("tagValue"), value, TAG_VALUE_CHARS_MAX)?;
             if key.get(..4).is_some_and(|prefix| prefix.eq_ignore_ascii_case("aws:")) {
                 return Err(InvalidTags::Reserved.into());
             }
@@ -73,7 +73,7 @@ impl Tags {
 
     /// Merges the new tags into `present`, replacing the values of equal tag keys. Refuses a result
     /// beyond the limits.
-    pub(crate) fn added_to(&self, present: &[(String, String)]) -> Result<Self, Refusal> {
+    pub(crate) fn merge_into(&self, present: &[(String, String)]) -> Result<Self, Refusal> {
         let all: BTreeMap<_, _> = present.iter().chain(&self.0).cloned().collect();
         Self::parse(all)
     }
@@ -121,7 +121,7 @@ pub struct TagKey(String);
 
 impl TagKey {
     /// The inverse of [`TagKey::to_marker`]. Returns `None` for an invalid marker.
-    pub(crate) fn of_marker(marker: &str) -> Option<Self> {
+    pub(crate) fn from_marker(marker: &str) -> Option<Self> {
         // A character has up to four bytes, and a byte has two hex digits.
         let bytes = (marker.len() <= 2 * 4 * TAG_KEY_CHARS_MAX).then(|| hex::decode(marker).ok());
         let key = String::from_utf8(bytes.flatten()?).ok()?;
@@ -138,17 +138,17 @@ impl TagKey {
     }
 }
 
-fn check_tag_key(member: String, key: &str) -> Result<(), Invalid> {
-    check_text(member.clone(), key, TAG_KEY_CHARS_MAX)?;
-    check_len(member, key.len(), 1, usize::MAX, "")
+fn check_tag_key(field: String, key: &str) -> Result<(), Invalid> {
+    check_text(field.clone(), key, TAG_KEY_CHARS_MAX)?;
+    check_len(field, key.len(), 1, usize::MAX, "")
 }
 
 /// Accepts up to `max` characters. As in AWS KMS the error echoes the text, here truncated.
-fn check_text(member: String, text: &str, max: usize) -> Result<(), Invalid> {
+fn check_text(field: String, text: &str, max: usize) -> Result<(), Invalid> {
     const SHOWN_MAX: usize = 512;
     if text.chars().count() <= max {
         return Ok(());
     }
     let value = text.chars().take(SHOWN_MAX).collect();
-    Err(Invalid::TooLongText { member, value, max })
+    Err(Invalid::TooLongText { field, value, max })
 }

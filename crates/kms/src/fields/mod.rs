@@ -14,7 +14,7 @@ mod principal;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use elsewhere::check_policy;
+pub(crate) use elsewhere::check_policy_len;
 pub use elsewhere::{KeyStoreName, RegionName};
 pub use grant::{GrantConstraints, GrantId, GrantName, GrantToken, GrantTokens};
 pub use grant_operation::{GrantOperation, GrantOperations};
@@ -27,8 +27,9 @@ pub use numbers::{
     DataKeyBytes, DataKeySpec, Days, PageLimit, RANDOM_BYTES_MAX, RandomBytes, RotationPeriod,
 };
 pub use payload::{
-    CIPHERTEXT_BYTES_MAX, CONTEXT_BYTES_MAX, CONTEXT_NAME_BYTES_MAX, CONTEXT_PAIRS_MAX,
-    CiphertextBlob, EncryptionContext, PLAINTEXT_BYTES_MAX, Plaintext, SignedMessage, Tagged,
+    BinaryParam, CIPHERTEXT_BYTES_MAX, CONTEXT_BYTES_MAX, CONTEXT_NAME_BYTES_MAX,
+    CONTEXT_PAIRS_MAX, CiphertextBlob, EncryptionContext, PLAINTEXT_BYTES_MAX, Plaintext,
+    SignedMessage,
 };
 pub use policy::{PolicyDocument, PolicyName};
 pub use principal::{PrincipalName, PrincipalRef, RequestId, Role, Roles};

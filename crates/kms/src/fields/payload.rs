@@ -67,15 +67,15 @@ impl fmt::Debug for SignedMessage {
 
 /// A binary parameter of 1 to 6144 bytes, for example a signature, MAC or import token.
 #[derive(Debug)]
-pub struct Tagged(Vec<u8>);
+pub struct BinaryParam(Vec<u8>);
 
-impl Tagged {
+impl BinaryParam {
     /// Checks the length.
     ///
     /// # Errors
     /// [`Invalid`] if the length is out of bounds.
-    pub fn parse(member: &'static str, bytes: Vec<u8>) -> Result<Self, Refusal> {
-        check_len(member, bytes.len(), 1, CIPHERTEXT_BYTES_MAX, "")?;
+    pub fn parse(field: &'static str, bytes: Vec<u8>) -> Result<Self, Refusal> {
+        check_len(field, bytes.len(), 1, CIPHERTEXT_BYTES_MAX, "")?;
         Ok(Self(bytes))
     }
 
@@ -120,17 +120,17 @@ impl EncryptionContext {
     /// # Errors
     /// [`Invalid`] for a repeated or empty name, or too many bytes.
     pub fn parse(pairs: impl IntoIterator<Item = (String, String)>) -> Result<Self, Refusal> {
-        const MEMBER: &str = "encryptionContext";
+        const FIELD: &str = "encryptionContext";
         let mut pairs: Vec<_> = pairs.into_iter().collect();
-        check_len(MEMBER, pairs.len(), 0, CONTEXT_PAIRS_MAX, "")?;
+        check_len(FIELD, pairs.len(), 0, CONTEXT_PAIRS_MAX, "")?;
         let bytes = pairs.iter().map(|(name, value)| name.len() + value.len()).sum();
-        check_len(MEMBER, bytes, 0, CONTEXT_BYTES_MAX, "")?;
+        check_len(FIELD, bytes, 0, CONTEXT_BYTES_MAX, "")?;
         for (name, _) in &pairs {
             check_len("encryptionContext.name", name.len(), 1, CONTEXT_NAME_BYTES_MAX, "")?;
         }
         pairs.sort();
         if pairs.windows(2).any(|pair| pair[0].0 == pair[1].0) {
-            return Err(Invalid::Repeated { member: MEMBER }.into());
+            return Err(Invalid::Repeated { field: FIELD }.into());
         }
         Ok(Self(pairs))
     }

@@ -21,7 +21,7 @@ impl PolicyDocument {
     /// [`Invalid`] for an empty text, [`Refusal::Policy`] for an invalid policy.
     pub fn parse(text: String) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member: "policy" }.into());
+            return Err(Invalid::Missing { field: "policy" }.into());
         }
         let policy = Policy::parse(&text)?;
         Ok(Self { text, policy })

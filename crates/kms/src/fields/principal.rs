@@ -5,7 +5,7 @@ use conclave_proto::record;
 
 use crate::fields::bounds::check_len;
 use crate::invalid::Invalid;
-use crate::key_ref::{DomainInfo, shown};
+use crate::key_ref::{DomainInfo, truncated};
 use crate::refusal::Refusal;
 
 const REQUEST_ID_BYTES_MAX: usize = 128;
@@ -21,7 +21,7 @@ impl PrincipalName {
     /// [`Invalid::PrincipalName`] for an invalid name.
     pub fn parse(text: &str) -> Result<Self, Refusal> {
         if !is_principal_name(text) {
-            return Err(Invalid::PrincipalName { given: shown(text) }.into());
+            return Err(Invalid::PrincipalName { given: truncated(text) }.into());
         }
         Ok(Self(text.to_owned()))
     }
@@ -44,39 +44,36 @@ impl PrincipalRef {
     ///
     /// # Errors
     /// [`Refusal::InvalidPrincipal`] if the text is malformed.
-    pub fn parse(member: &'static str, text: &str) -> Result<Self, Refusal> {
+    pub fn parse(field: &'static str, text: &str) -> Result<Self, Refusal> {
         if text.is_empty() {
-            return Err(Invalid::Missing { member }.into());
+            return Err(Invalid::Missing { field }.into());
         }
         if is_principal_name(text) {
             return Ok(Self { account: None, name: text.to_owned() });
         }
         let arn = UserArn::parse(text);
-        let arn = arn.ok_or_else(|| Refusal::InvalidPrincipal { given: shown(text) })?;
+        let arn = arn.ok_or_else(|| Refusal::InvalidPrincipal { given: truncated(text) })?;
         let account = Some(arn.account().as_str().to_owned());
         Ok(Self { account, name: arn.name().to_owned() })
     }
 
     /// Like [`Self::parse`], but returns `None` for an empty text.
-    pub(crate) fn parse_optional(
-        member: &'static str,
-        text: &str,
-    ) -> Result<Option<Self>, Refusal> {
-        if text.is_empty() { Ok(None) } else { Self::parse(member, text).map(Some) }
+    pub(crate) fn parse_optional(field: &'static str, text: &str) -> Result<Option<Self>, Refusal> {
+        if text.is_empty() { Ok(None) } else { Self::parse(field, text).map(Some) }
     }
 
     /// The canonical form for records and responses. Refuses a principal of a different account.
     pub(crate) fn arn(&self, domain: &DomainInfo) -> Result<String, Refusal> {
         match &self.account {
             Some(account) if *account != domain.account => {
-                Err(Refusal::InvalidPrincipal { given: self.told() })
+                Err(Refusal::InvalidPrincipal { given: self.as_given() })
             }
             _ => Ok(domain.principal_arn(&self.name)),
         }
     }
 
     /// The form used in the request.
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn as_given(&self) -> String {
         match &self.account {
             Some(account) => format!("arn:aws:iam::{account}:user/{}", self.name),
             None => self.name.clone(),
@@ -168,7 +165,7 @@ impl Roles {
         check_len("roles", names.len(), 1, Role::ALL.len(), "")?;
         let known = |name: &String| {
             let role = Role::ALL.into_iter().find(|role| role.name() == name);
-            role.ok_or_else(|| Invalid::Role { given: shown(name) })
+            role.ok_or_else(|| Invalid::Role { given: truncated(name) })
         };
         Ok(Self::new(names.iter().map(known).collect::<Result<_, _>>()?))
     }

@@ -3,21 +3,21 @@ use conclave_proto::v1;
 use conclave_store::Kind;
 
 use crate::action::Action;
-use crate::answer::{Kept, KeptKey};
-use crate::audit_entry::Told;
+use crate::answer::{KeySummary, WriteOutcome};
+use crate::audit_entry::AuditFields;
 use crate::fields::{
     GrantConstraints, GrantId, GrantName, GrantOperations, GrantToken, GrantTokens, PrincipalRef,
 };
 use crate::invalid::Invalid;
 use crate::key_ref::{DomainInfo, KeyId, KeyRef};
 use crate::keys::check_usable;
-use crate::operation::{Change, Operation};
+use crate::operation::{Operation, WriteOperation};
 use crate::reads::{GRANTS_MAX, grant_record_id, key_record_id};
 use crate::records::GrantRecord;
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::KeySpec;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct CreateGrant {
@@ -33,20 +33,24 @@ pub(crate) struct CreateGrant {
 impl TryFrom<v1::CreateGrantRequest> for CreateGrant {
     type Error = Refusal;
 
-    fn try_from(sent: v1::CreateGrantRequest) -> Result<Self, Refusal> {
-        GrantTokens::parse(&sent.grant_tokens)?;
-        if !sent.grantee_service_principal.is_empty() || !sent.retiring_service_principal.is_empty()
+    fn try_from(request: v1::CreateGrantRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        if !request.grantee_service_principal.is_empty()
+            || !request.retiring_service_principal.is_empty()
         {
-            return Err(Refusal::NotOffered { what: "A service principal".to_owned() });
+            return Err(Refusal::Unsupported { feature: "A service principal".to_owned() });
         }
         Ok(Self {
-            key: KeyRef::parse_key(&sent.key_id)?,
-            grantee: PrincipalRef::parse("granteePrincipal", &sent.grantee_principal)?,
-            retiring: PrincipalRef::parse_optional("retiringPrincipal", &sent.retiring_principal)?,
-            operations: GrantOperations::parse(&sent.operations)?,
-            constraints: GrantConstraints::parse(sent.constraints)?,
-            name: GrantName::parse(sent.name)?,
-            dry_run: sent.dry_run,
+            key: KeyRef::parse_id(&request.key_id)?,
+            grantee: PrincipalRef::parse("granteePrincipal", &request.grantee_principal)?,
+            retiring: PrincipalRef::parse_optional(
+                "retiringPrincipal",
+                &request.retiring_principal,
+            )?,
+            operations: GrantOperations::parse(&request.operations)?,
+            constraints: GrantConstraints::parse(request.constraints)?,
+            name: GrantName::parse(request.name)?,
+            dry_run: request.dry_run,
         })
     }
 }
@@ -56,58 +60,61 @@ impl Operation for CreateGrant {
         Action::CreateGrant
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("GranteePrincipal", &self.grantee.told());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("GranteePrincipal", &self.grantee.as_given());
         if let Some(retiring) = &self.retiring {
-            told.put("RetiringPrincipal", &retiring.told());
+            audit.put("RetiringPrincipal", &retiring.as_given());
         }
-        told.put("Operations", &self.operations.names().join(","));
-        told.put_given("Name", self.name.as_ref().map_or("", GrantName::as_str));
-        told.put_all("EncryptionContextEquals.", self.constraints.equals.pairs());
-        told.put_all("EncryptionContextSubset.", self.constraints.subset.pairs());
-        told.dry_run(self.dry_run);
+        audit.put("Operations", &self.operations.names().join(","));
+        audit.put_non_empty("Name", self.name.as_ref().map_or("", GrantName::as_str));
+        audit.put_all("EncryptionContextEquals.", self.constraints.equals.pairs());
+        audit.put_all("EncryptionContextSubset.", self.constraints.subset.pairs());
+        audit.put_dry_run(self.dry_run);
     }
 }
 
-impl Change for CreateGrant {
+impl WriteOperation for CreateGrant {
     /// The id of a named grant derives from all parameters, so equal requests yield a single grant.
     /// The id of an unnamed grant derives from the idempotency key, so even a very late retry
     /// creates no duplicate.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        let arn = work.domain.key_arn(key.id);
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let arn = txn.domain.key_arn(key.id);
         check_usable(key.state, &arn)?;
         self.operations.check_key(key.spec, key.usage).map_err(Refusal::from)?;
         if key.spec != KeySpec::SymmetricDefault && !self.constraints.is_empty() {
-            return Err(Refusal::from(Invalid::GrantConstraintsOfAsymmetric).into());
+            return Err(Refusal::from(Invalid::ConstraintsNeedSymmetricKey).into());
         }
-        let mut grant = self.grant(work, key.id)?;
-        grant.id = self.id(work, &grant);
-        match work.reads.grant(grant.id)? {
-            Some(existing) if existing.asked() == grant.asked() => {
-                work.unless_dry_run(self.dry_run)?;
+        let mut grant = self.grant(txn, key.id)?;
+        grant.id = self.id(txn, &grant);
+        match txn.reads.grant(grant.id)? {
+            Some(existing) if existing.encode_parameters() == grant.encode_parameters() => {
+                txn.check_dry_run(self.dry_run)?;
             }
             Some(_) => {
-                let request_id = work.caller.request_id.as_str().to_owned();
+                let request_id = txn.caller.request_id.as_str().to_owned();
                 return Err(Refusal::from(Invalid::RequestIdReused { request_id }).into());
             }
             None => {
-                if !work.reads.has_room_for_grant(key.id) {
+                if !txn.reads.has_room_for_grant(key.id) {
                     return Err(Refusal::GrantLimit { arn, max: GRANTS_MAX }.into());
                 }
-                work.unless_dry_run(self.dry_run)?;
+                txn.check_dry_run(self.dry_run)?;
                 let record = grant_record_id(grant.id);
-                work.put_under(key_record_id(key.id), record, &grant.encode());
+                txn.put_child(key_record_id(key.id), record, &grant.encode());
             }
         }
         let versions = key.versions();
-        let kept = Kept::key(work.now_ms, KeptKey { id: key.id, state: key.state, versions });
-        Ok(Kept { item: grant.id.bytes().to_vec(), ..kept })
+        let outcome = WriteOutcome::for_key(
+            txn.now_ms,
+            KeySummary { id: key.id, state: key.state, versions },
+        );
+        Ok(WriteOutcome { item_id: grant.id.bytes().to_vec(), ..outcome })
     }
 
-    fn response(&self, kept: &Kept, _: &DomainInfo) -> Response {
-        let (Some(key), Ok(grant)) = (kept.key, kept.item.as_slice().try_into()) else {
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        let (Some(key), Ok(grant)) = (outcome.key, outcome.item_id.as_slice().try_into()) else {
             return Response::Done;
         };
         let grant = GrantId::new(grant);
@@ -118,28 +125,28 @@ impl Change for CreateGrant {
 
 impl CreateGrant {
     /// Builds the record with a placeholder id.
-    fn grant(&self, work: &Work<'_>, key: KeyId) -> Result<GrantRecord, Refusal> {
-        let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(work.domain));
+    fn grant(&self, txn: &TxnBuilder<'_>, key: KeyId) -> Result<GrantRecord, Refusal> {
+        let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(txn.domain));
         Ok(GrantRecord {
             id: GrantId::new([0; 16]),
             key,
             name: self.name.as_ref().map(|name| name.as_str().to_owned()),
-            grantee: self.grantee.arn(work.domain)?,
+            grantee: self.grantee.arn(txn.domain)?,
             retiring: retiring.transpose()?,
             operations: self.operations.clone(),
             context_equals: self.constraints.equals.pairs().to_vec(),
             context_subset: self.constraints.subset.pairs().to_vec(),
-            issuer: work.domain.principal_arn(&work.caller.principal),
-            created_ms: work.now_ms,
+            issuer: txn.domain.principal_arn(&txn.caller.principal),
+            created_ms: txn.now_ms,
         })
     }
 
-    fn id(&self, work: &Work<'_>, grant: &GrantRecord) -> GrantId {
+    fn id(&self, txn: &TxnBuilder<'_>, grant: &GrantRecord) -> GrantId {
         if self.name.is_none() {
-            return GrantId::new(work.keyring.derived_grant_id(&work.token()));
+            return GrantId::new(txn.keyring.derived_grant_id(&txn.idempotency_key()));
         }
-        let asked = hex::encode(sha256(&[&grant.asked()]));
-        let record = work.keyring.name_id(Kind::Grant, &work.domain.account, &asked);
+        let digest = hex::encode(sha256(&[&grant.encode_parameters()]));
+        let record = txn.keyring.name_id(Kind::Grant, &txn.domain.account, &digest);
         GrantId::new(*record.id())
     }
 }

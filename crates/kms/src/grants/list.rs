@@ -3,16 +3,16 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::{GrantId, PageLimit, PrincipalRef};
-use crate::grants::page::{LOOKED_AT_MAX, page};
+use crate::grants::page::{SCANNED_GRANTS_MAX, build_grant_page};
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::reads::grant_record_id;
 use crate::records::GrantRecord;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ListGrants {
@@ -26,20 +26,20 @@ pub(crate) struct ListGrants {
 impl TryFrom<v1::ListGrantsRequest> for ListGrants {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListGrantsRequest) -> Result<Self, Refusal> {
-        if !sent.grantee_service_principal.is_empty() {
-            return Err(Refusal::NotOffered { what: "A service principal".to_owned() });
+    fn try_from(request: v1::ListGrantsRequest) -> Result<Self, Refusal> {
+        if !request.grantee_service_principal.is_empty() {
+            return Err(Refusal::Unsupported { feature: "A service principal".to_owned() });
         }
-        let id = match sent.grant_id.as_str() {
+        let id = match request.grant_id.as_str() {
             "" => None,
             id => Some(GrantId::parse(id)?),
         };
         Ok(Self {
-            key: KeyRef::parse_key(&sent.key_id)?,
-            limit: PageLimit::parse(sent.limit, 50, 100)?,
-            after: GrantId::parse_marker(&sent.marker)?,
+            key: KeyRef::parse_id(&request.key_id)?,
+            limit: PageLimit::parse(request.limit, 50, 100)?,
+            after: GrantId::parse_marker(&request.marker)?,
             id,
-            grantee: PrincipalRef::parse_optional("granteePrincipal", &sent.grantee_principal)?,
+            grantee: PrincipalRef::parse_optional("granteePrincipal", &request.grantee_principal)?,
         })
     }
 }
@@ -49,33 +49,33 @@ impl Operation for ListGrants {
         Action::ListGrants
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("Limit", &self.limit.get().to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("Limit", &self.limit.get().to_string());
         if let Some(after) = self.after {
-            told.put("Marker", &after.to_string());
+            audit.put("Marker", &after.to_string());
         }
         if let Some(id) = self.id {
-            told.put("GrantId", &id.to_string());
+            audit.put("GrantId", &id.to_string());
         }
         if let Some(grantee) = &self.grantee {
-            told.put("GranteePrincipal", &grantee.told());
+            audit.put("GranteePrincipal", &grantee.as_given());
         }
     }
 }
 
-impl Use for ListGrants {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
-        let grantee = self.grantee.as_ref().map(|grantee| grantee.arn(work.domain)).transpose()?;
+impl ReadOperation for ListGrants {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let grantee = self.grantee.as_ref().map(|grantee| grantee.arn(txn.domain)).transpose()?;
         let records = match self.id {
             Some(id) => vec![grant_record_id(id)],
-            None => work.reads.grants_after(Some(key.id), self.after, LOOKED_AT_MAX + 1),
+            None => txn.reads.unguarded_grants(Some(key.id), self.after, SCANNED_GRANTS_MAX + 1),
         };
         let is_wanted = |grant: &GrantRecord| {
-            let is_theirs = grantee.as_ref().is_none_or(|grantee| *grantee == grant.grantee);
-            grant.key == key.id && is_theirs
+            let grantee_matches = grantee.as_ref().is_none_or(|grantee| *grantee == grant.grantee);
+            grant.key == key.id && grantee_matches
         };
-        Ok(page(work, &records, self.limit.get(), is_wanted)?.into())
+        Ok(build_grant_page(txn, &records, self.limit.get(), is_wanted)?.into())
     }
 }

@@ -6,42 +6,42 @@ use conclave_store::RecordId;
 use crate::fields::GrantId;
 use crate::key_ref::DomainInfo;
 use crate::records::GrantRecord;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// The maximum number of grants examined for a page. Every grant must be decrypted while other
 /// requests wait, so a selective filter yields a short page with a marker.
-pub(super) const LOOKED_AT_MAX: usize = 200;
+pub(super) const SCANNED_GRANTS_MAX: usize = 200;
 
 /// Builds a page of up to `limit` matching grants. `records` holds at most [`SCANNED_GRANTS_MAX`] +
 /// 1 ids.
-pub(super) fn page(
-    work: &Work<'_>,
+pub(super) fn build_grant_page(
+    txn: &TxnBuilder<'_>,
     records: &[RecordId],
     limit: usize,
     is_wanted: impl Fn(&GrantRecord) -> bool,
-) -> Result<v1::ListGrantsResponse, Stop> {
+) -> Result<v1::ListGrantsResponse, Abort> {
     let mut grants: Vec<Arc<GrantRecord>> = Vec::new();
-    let mut looked_at = 0;
-    for record in records.iter().take(LOOKED_AT_MAX) {
+    let mut scanned = 0;
+    for record in records.iter().take(SCANNED_GRANTS_MAX) {
         if grants.len() == limit {
             break;
         }
-        grants.extend(work.reads.listed_grant(*record)?.filter(|grant| is_wanted(grant)));
-        looked_at += 1;
+        grants.extend(txn.reads.unguarded_grant(*record)?.filter(|grant| is_wanted(grant)));
+        scanned += 1;
     }
-    let truncated = looked_at < records.len();
-    let last = records[..looked_at].last().filter(|_| truncated);
+    let truncated = scanned < records.len();
+    let last = records[..scanned].last().filter(|_| truncated);
     Ok(v1::ListGrantsResponse {
-        grants: grants.iter().map(|grant| shown(grant, work.domain)).collect(),
+        grants: grants.iter().map(|grant| list_entry(grant, txn.domain)).collect(),
         next_marker: last.map(|record| GrantId::new(*record.id()).to_string()),
         truncated,
-        read_index: work.reads.read_index(),
+        read_index: txn.reads.read_index(),
     })
 }
 
-fn shown(grant: &GrantRecord, domain: &DomainInfo) -> v1::GrantListEntry {
-    let is_bound = !grant.context_equals.is_empty() || !grant.context_subset.is_empty();
-    let constraints = is_bound.then(|| v1::GrantConstraints {
+fn list_entry(grant: &GrantRecord, domain: &DomainInfo) -> v1::GrantListEntry {
+    let has_constraints = !grant.context_equals.is_empty() || !grant.context_subset.is_empty();
+    let constraints = has_constraints.then(|| v1::GrantConstraints {
         encryption_context_equals: grant.context_equals.iter().cloned().collect(),
         encryption_context_subset: grant.context_subset.iter().cloned().collect(),
         source_arn: None,

@@ -4,14 +4,14 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::{GrantId, PageLimit, PrincipalRef};
-use crate::grants::page::{LOOKED_AT_MAX, page};
-use crate::operation::{Operation, Use};
+use crate::grants::page::{SCANNED_GRANTS_MAX, build_grant_page};
+use crate::operation::{Operation, ReadOperation};
 use crate::records::GrantRecord;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ListRetirableGrants {
@@ -23,14 +23,14 @@ pub(crate) struct ListRetirableGrants {
 impl TryFrom<v1::ListRetirableGrantsRequest> for ListRetirableGrants {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListRetirableGrantsRequest) -> Result<Self, Refusal> {
-        if !sent.retiring_service_principal.is_empty() {
-            return Err(Refusal::NotOffered { what: "A service principal".to_owned() });
+    fn try_from(request: v1::ListRetirableGrantsRequest) -> Result<Self, Refusal> {
+        if !request.retiring_service_principal.is_empty() {
+            return Err(Refusal::Unsupported { feature: "A service principal".to_owned() });
         }
         Ok(Self {
-            limit: PageLimit::parse(sent.limit, 50, 100)?,
-            after: GrantId::parse_marker(&sent.marker)?,
-            retiring: PrincipalRef::parse("retiringPrincipal", &sent.retiring_principal)?,
+            limit: PageLimit::parse(request.limit, 50, 100)?,
+            after: GrantId::parse_marker(&request.marker)?,
+            retiring: PrincipalRef::parse("retiringPrincipal", &request.retiring_principal)?,
         })
     }
 }
@@ -40,22 +40,22 @@ impl Operation for ListRetirableGrants {
         Action::ListRetirableGrants
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put("Limit", &self.limit.get().to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Limit", &self.limit.get().to_string());
         if let Some(after) = self.after {
-            told.put("Marker", &after.to_string());
+            audit.put("Marker", &after.to_string());
         }
-        told.put("RetiringPrincipal", &self.retiring.told());
+        audit.put("RetiringPrincipal", &self.retiring.as_given());
     }
 }
 
-impl Use for ListRetirableGrants {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let retiring = self.retiring.arn(work.domain)?;
-        let records = work.reads.grants_after(None, self.after, LOOKED_AT_MAX + 1);
+impl ReadOperation for ListRetirableGrants {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let retiring = self.retiring.arn(txn.domain)?;
+        let records = txn.reads.unguarded_grants(None, self.after, SCANNED_GRANTS_MAX + 1);
         let is_wanted = |grant: &GrantRecord| grant.retiring.as_ref() == Some(&retiring);
         let v1::ListGrantsResponse { grants, next_marker, truncated, read_index } =
-            page(work, &records, self.limit.get(), is_wanted)?;
+            build_grant_page(txn, &records, self.limit.get(), is_wanted)?;
         Ok(v1::ListRetirableGrantsResponse { grants, next_marker, truncated, read_index }.into())
     }
 }

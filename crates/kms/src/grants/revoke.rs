@@ -3,16 +3,16 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::fields::GrantId;
 use crate::grants::retire::find_grant;
 use crate::key_ref::{DomainInfo, KeyRef};
-use crate::operation::{Change, Operation};
+use crate::operation::{Operation, WriteOperation};
 use crate::reads::grant_record_id;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct RevokeGrant {
@@ -24,11 +24,11 @@ pub(crate) struct RevokeGrant {
 impl TryFrom<v1::RevokeGrantRequest> for RevokeGrant {
     type Error = Refusal;
 
-    fn try_from(sent: v1::RevokeGrantRequest) -> Result<Self, Refusal> {
+    fn try_from(request: v1::RevokeGrantRequest) -> Result<Self, Refusal> {
         Ok(Self {
-            key: KeyRef::parse_key(&sent.key_id)?,
-            grant: GrantId::parse(&sent.grant_id)?,
-            dry_run: sent.dry_run,
+            key: KeyRef::parse_id(&request.key_id)?,
+            grant: GrantId::parse(&request.grant_id)?,
+            dry_run: request.dry_run,
         })
     }
 }
@@ -38,22 +38,22 @@ impl Operation for RevokeGrant {
         Action::RevokeGrant
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("GrantId", &self.grant.to_string());
-        told.dry_run(self.dry_run);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("GrantId", &self.grant.to_string());
+        audit.put_dry_run(self.dry_run);
     }
 }
 
-impl Change for RevokeGrant {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let grant = find_grant(work, &self.key, self.grant)?;
-        work.unless_dry_run(self.dry_run)?;
-        work.delete(grant_record_id(grant.id));
-        Ok(Kept::nothing(work.now_ms))
+impl WriteOperation for RevokeGrant {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let grant = find_grant(txn, &self.key, self.grant)?;
+        txn.check_dry_run(self.dry_run)?;
+        txn.delete(grant_record_id(grant.id));
+        Ok(WriteOutcome::empty(txn.now_ms))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         v1::RevokeGrantResponse {}.into()
     }
 }

@@ -2,17 +2,17 @@ use conclave_proto::{record, v1};
 use zeroize::Zeroize;
 
 use crate::action::Action;
-use crate::answer::{Kept, KeptKey};
-use crate::audit_entry::Told;
+use crate::answer::{KeySummary, WriteOutcome};
+use crate::audit_entry::AuditFields;
 use crate::fields::MaterialIdText;
 use crate::importing::check_external;
-use crate::importing::import::shown_id;
+use crate::importing::import::visible_material_id;
 use crate::key_ref::{DomainInfo, KeyRef};
-use crate::operation::{Change, Operation};
+use crate::operation::{Operation, WriteOperation};
 use crate::records::{KeyState, StoredKey};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct DeleteImportedKeyMaterial {
@@ -24,9 +24,9 @@ pub(crate) struct DeleteImportedKeyMaterial {
 impl TryFrom<v1::DeleteImportedKeyMaterialRequest> for DeleteImportedKeyMaterial {
     type Error = Refusal;
 
-    fn try_from(sent: v1::DeleteImportedKeyMaterialRequest) -> Result<Self, Refusal> {
-        let material_id = MaterialIdText::parse_optional(&sent.key_material_id)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, material_id })
+    fn try_from(request: v1::DeleteImportedKeyMaterialRequest) -> Result<Self, Refusal> {
+        let material_id = MaterialIdText::parse_optional(&request.key_material_id)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, material_id })
     }
 }
 
@@ -35,45 +35,51 @@ impl Operation for DeleteImportedKeyMaterial {
         Action::DeleteImportedKeyMaterial
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put_given(
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put_non_empty(
             "KeyMaterialId",
             self.material_id.as_ref().map_or("", MaterialIdText::as_str),
         );
     }
 }
 
-impl Change for DeleteImportedKeyMaterial {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        let arn = work.domain.key_arn(key.id);
+impl WriteOperation for DeleteImportedKeyMaterial {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let arn = txn.domain.key_arn(key.id);
         check_external(&key, &arn)?;
         let id = match &self.material_id {
             None => key.backing_keys.last().map(|current| current.id),
-            Some(named) => {
+            Some(requested) => {
                 let mut known = key.backing_keys.iter().chain(&key.pending).map(|known| known.id);
-                let known = known.find(|id| hex::encode(id) == named.as_str());
-                let unknown = || Refusal::UnknownKeyMaterial { arn, id: named.as_str().to_owned() };
+                let known = known.find(|id| hex::encode(id) == requested.as_str());
+                let unknown =
+                    || Refusal::UnknownKeyMaterial { arn, id: requested.as_str().to_owned() };
                 Some(known.ok_or_else(unknown)?)
             }
         };
         let mut stored = key.to_stored();
         // Skip the write if the material is already gone. A write would conflict with every
         // concurrent use of the key.
-        if take_away(&mut stored, |known| id.is_some_and(|id| known.id == id)) {
-            work.put_key(&stored);
+        if delete_material(&mut stored, |known| id.is_some_and(|id| known.id == id)) {
+            txn.put_key(&stored);
         }
         let state = KeyState::from_proto(stored.state, stored.deletion_ms).unwrap_or(key.state);
-        let kept =
-            Kept::key(work.now_ms, KeptKey { id: key.id, state, versions: stored.versions() });
-        Ok(Kept { item: id.map(|id| shown_id(key.spec, id)).unwrap_or_default(), ..kept })
+        let outcome = WriteOutcome::for_key(
+            txn.now_ms,
+            KeySummary { id: key.id, state, versions: stored.versions() },
+        );
+        Ok(WriteOutcome {
+            item_id: id.map(|id| visible_material_id(key.spec, id)).unwrap_or_default(),
+            ..outcome
+        })
     }
 
-    fn response(&self, kept: &Kept, domain: &DomainInfo) -> Response {
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
         v1::DeleteImportedKeyMaterialResponse {
-            key_id: kept.key.map(|key| domain.key_arn(key.id)).unwrap_or_default(),
-            key_material_id: Some(hex::encode(&kept.item)).filter(|id| !id.is_empty()),
+            key_id: outcome.key.map(|key| domain.key_arn(key.id)).unwrap_or_default(),
+            key_material_id: Some(hex::encode(&outcome.item_id)).filter(|id| !id.is_empty()),
         }
         .into()
     }
@@ -81,29 +87,34 @@ impl Change for DeleteImportedKeyMaterial {
 
 /// Wipes all material expired at `now_ms`, and returns whether the key changed. A majority of
 /// clocks must have passed `now_ms`: a single clock is not enough.
-pub(crate) fn without_expired(stored: &mut StoredKey, now_ms: u64) -> bool {
-    take_away(stored, |known| known.valid_to_ms.is_some_and(|valid_to_ms| valid_to_ms <= now_ms))
+pub(crate) fn delete_expired_material(stored: &mut StoredKey, now_ms: u64) -> bool {
+    delete_material(stored, |known| {
+        known.valid_to_ms.is_some_and(|valid_to_ms| valid_to_ms <= now_ms)
+    })
 }
 
 /// Wipes the selected material, and returns whether the key changed. A key with missing material
 /// becomes `PendingImport`, unless the key is pending deletion.
-fn take_away(stored: &mut StoredKey, is_meant: impl Fn(&record::BackingKey) -> bool) -> bool {
+fn delete_material(
+    stored: &mut StoredKey,
+    is_selected: impl Fn(&record::BackingKey) -> bool,
+) -> bool {
     let mut is_changed = false;
     for version in &mut stored.backing_keys {
-        if !version.material.is_empty() && is_meant(version) {
+        if !version.material.is_empty() && is_selected(version) {
             version.material.zeroize();
             version.valid_to_ms = None;
             is_changed = true;
         }
     }
-    if stored.pending.as_ref().is_some_and(&is_meant)
+    if stored.pending.as_ref().is_some_and(&is_selected)
         && let Some(mut pending) = stored.pending.take()
     {
         pending.material.zeroize();
         is_changed = true;
     }
     let state = KeyState::from_proto(stored.state, stored.deletion_ms);
-    if matches!(state, Some(KeyState::Enabled | KeyState::Disabled)) && !stored.is_whole() {
+    if matches!(state, Some(KeyState::Enabled | KeyState::Disabled)) && !stored.has_all_material() {
         stored.set_state(KeyState::PendingImport);
     }
     is_changed
@@ -125,7 +136,7 @@ mod tests {
     /// Material expires at the exact millisecond, and unexpired material stays. Expired pending
     /// material leaves no trace.
     #[test]
-    fn what_has_expired_is_taken_away() {
+    fn expired_material_is_deleted() {
         let key = |state: KeyState| {
             let backing_keys = vec![version(1, Some(10)), version(2, None), version(3, Some(11))];
             let pending = Some(version(4, Some(10)));
@@ -138,21 +149,21 @@ mod tests {
             key.backing_keys.iter().map(|version| !version.material.is_empty()).collect::<Vec<_>>()
         };
         let mut stored = key(KeyState::Enabled);
-        assert!(!without_expired(&mut stored, 9));
-        assert!(stored.pending.is_some() && stored.is_whole());
+        assert!(!delete_expired_material(&mut stored, 9));
+        assert!(stored.pending.is_some() && stored.has_all_material());
 
-        assert!(without_expired(&mut stored, 10));
+        assert!(delete_expired_material(&mut stored, 10));
         assert_eq!(left(&stored), [false, true, true]);
         assert!(stored.pending.is_none());
         assert_eq!(stored.backing_keys[0].id, [1; 32]);
         assert_eq!(stored.state, KeyState::PendingImport.to_proto() as i32);
-        assert!(!without_expired(&mut stored, 10));
-        assert!(without_expired(&mut stored, 11));
+        assert!(!delete_expired_material(&mut stored, 10));
+        assert!(delete_expired_material(&mut stored, 11));
         assert_eq!(left(&stored), [false, true, false]);
 
         let doomed = KeyState::PendingDeletion { deletion_ms: 99 };
         let mut stored = key(doomed);
-        assert!(without_expired(&mut stored, 10));
+        assert!(delete_expired_material(&mut stored, 10));
         assert_eq!((stored.state, stored.deletion_ms), (doomed.to_proto() as i32, 99));
     }
 }

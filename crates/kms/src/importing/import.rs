@@ -5,22 +5,22 @@ use conclave_proto::{record, v1};
 use zeroize::Zeroize;
 
 use crate::action::Action;
-use crate::answer::{Kept, KeptKey};
-use crate::audit_entry::Told;
-use crate::computation::{Computation, Computed};
-use crate::fields::{MaterialDescription, MaterialIdText, Tagged};
+use crate::answer::{KeySummary, WriteOutcome};
+use crate::audit_entry::AuditFields;
+use crate::computation::{Computation, ComputedValue};
+use crate::fields::{BinaryParam, MaterialDescription, MaterialIdText};
 use crate::importing::check_importable;
 use crate::importing::token::ImportToken;
 use crate::invalid::Invalid;
 use crate::key_ref::{DomainInfo, KeyRef};
 use crate::keys::expiration_model;
 use crate::material::{Material, MaterialId};
-use crate::operation::{Change, Operation};
+use crate::operation::{Operation, WriteOperation};
 use crate::records::{KeyRecord, KeyState, StoredKey, VERSIONS_MAX};
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::{KeySpec, named};
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// The maximum time until imported material expires: 365 days.
 const VALID_MS_MAX: u64 = 365 * 86_400_000;
@@ -44,48 +44,48 @@ named! {
 #[derive(Debug)]
 pub(crate) struct ImportKeyMaterial {
     key: KeyRef,
-    token: Tagged,
-    wrapped: Tagged,
+    token: BinaryParam,
+    wrapped: BinaryParam,
     /// `None` if the material never expires.
     valid_to_ms: Option<u64>,
     import_type: Option<ImportType>,
     description: Option<MaterialDescription>,
     material_id: Option<MaterialIdText>,
-    imported: Computed<Result<Material, Refusal>>,
+    imported: ComputedValue<Result<Material, Refusal>>,
 }
 
 impl TryFrom<v1::ImportKeyMaterialRequest> for ImportKeyMaterial {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ImportKeyMaterialRequest) -> Result<Self, Refusal> {
-        let model = match sent.expiration_model.as_str() {
+    fn try_from(request: v1::ImportKeyMaterialRequest) -> Result<Self, Refusal> {
+        let model = match request.expiration_model.as_str() {
             "" => ExpirationModel::Expires,
             model => ExpirationModel::parse("expirationModel", model)?,
         };
-        match (model, sent.valid_to_ms) {
+        match (model, request.valid_to_ms) {
             (ExpirationModel::Expires, None) => return Err(Invalid::NoValidTo.into()),
             (ExpirationModel::DoesNotExpire, Some(_)) => {
-                return Err(Invalid::ValidToOfUnending.into());
+                return Err(Invalid::ValidToWithoutExpiry.into());
             }
             _ => {}
         }
-        let import_type = match sent.import_type.as_str() {
+        let import_type = match request.import_type.as_str() {
             "" => None,
             import_type => Some(ImportType::parse("importType", import_type)?),
         };
-        let material_id = MaterialIdText::parse_optional(&sent.key_material_id)?;
+        let material_id = MaterialIdText::parse_optional(&request.key_material_id)?;
         if import_type == Some(ImportType::New) && material_id.is_some() {
-            return Err(Invalid::IdOfNewMaterial.into());
+            return Err(Invalid::IdWithNewMaterial.into());
         }
         Ok(Self {
-            key: KeyRef::parse_key(&sent.key_id)?,
-            token: Tagged::parse("importToken", sent.import_token)?,
-            wrapped: Tagged::parse("encryptedKeyMaterial", sent.encrypted_key_material)?,
-            valid_to_ms: sent.valid_to_ms,
+            key: KeyRef::parse_id(&request.key_id)?,
+            token: BinaryParam::parse("importToken", request.import_token)?,
+            wrapped: BinaryParam::parse("encryptedKeyMaterial", request.encrypted_key_material)?,
+            valid_to_ms: request.valid_to_ms,
             import_type,
-            description: MaterialDescription::parse_optional(sent.key_material_description)?,
+            description: MaterialDescription::parse_optional(request.key_material_description)?,
             material_id,
-            imported: Computed::default(),
+            imported: ComputedValue::default(),
         })
     }
 }
@@ -95,62 +95,65 @@ impl Operation for ImportKeyMaterial {
         Action::ImportKeyMaterial
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("ExpirationModel", expiration_model(self.valid_to_ms));
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("ExpirationModel", expiration_model(self.valid_to_ms));
         if let Some(valid_to_ms) = self.valid_to_ms {
-            told.put("ValidTo", &valid_to_ms.to_string());
+            audit.put("ValidTo", &valid_to_ms.to_string());
         }
-        told.put_given("ImportType", self.import_type.map_or("", ImportType::name));
+        audit.put_non_empty("ImportType", self.import_type.map_or("", ImportType::name));
         let description = self.description.as_ref().map_or("", MaterialDescription::as_str);
-        told.put_given("KeyMaterialDescription", description);
-        told.put_given(
+        audit.put_non_empty("KeyMaterialDescription", description);
+        audit.put_non_empty(
             "KeyMaterialId",
             self.material_id.as_ref().map_or("", MaterialIdText::as_str),
         );
     }
 }
 
-impl Change for ImportKeyMaterial {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        let arn = work.domain.key_arn(key.id);
+impl WriteOperation for ImportKeyMaterial {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let arn = txn.domain.key_arn(key.id);
         check_importable(&key, &arn)?;
-        self.check_members(key.spec)?;
-        self.check_valid_to(work.now_ms)?;
-        let token = ImportToken::open(self.token.bytes(), key.id, work.keyring, work.now_ms)?;
+        self.check_symmetric_only_fields(key.spec)?;
+        self.check_valid_to(txn.now_ms)?;
+        let token = ImportToken::decrypt(self.token.bytes(), key.id, txn.keyring, txn.now_ms)?;
         let imported = self.unwrap(token, &key)?;
         let material = imported.as_ref().as_ref().map_err(Clone::clone)?;
         let id = material.id(key.id);
-        if self.material_id.as_ref().is_some_and(|named| named.as_str() != hex::encode(id)) {
-            return Err(Refusal::OtherKeyMaterial.into());
+        if self.material_id.as_ref().is_some_and(|requested| requested.as_str() != hex::encode(id))
+        {
+            return Err(Refusal::KeyMaterialMismatch.into());
         }
         let mut stored = key.to_stored();
-        self.place(&key, &mut stored, material, id, work.now_ms, &arn)?;
+        self.store_material(&key, &mut stored, material, id, txn.now_ms, &arn)?;
         // A key pending import becomes enabled once all material is present. A disabled key stays
         // disabled.
         let state = match key.state {
-            KeyState::PendingImport if stored.is_whole() => KeyState::Enabled,
+            KeyState::PendingImport if stored.has_all_material() => KeyState::Enabled,
             state => state,
         };
         stored.set_state(state);
-        work.put_key(&stored);
-        let kept =
-            Kept::key(work.now_ms, KeptKey { id: key.id, state, versions: stored.versions() });
-        Ok(Kept { item: shown_id(key.spec, id), ..kept })
+        txn.put_key(&stored);
+        let outcome = WriteOutcome::for_key(
+            txn.now_ms,
+            KeySummary { id: key.id, state, versions: stored.versions() },
+        );
+        Ok(WriteOutcome { item_id: visible_material_id(key.spec, id), ..outcome })
     }
 
-    fn response(&self, kept: &Kept, domain: &DomainInfo) -> Response {
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
         v1::ImportKeyMaterialResponse {
-            key_id: kept.key.map(|key| domain.key_arn(key.id)).unwrap_or_default(),
-            key_material_id: Some(hex::encode(&kept.item)).filter(|id| !id.is_empty()),
+            key_id: outcome.key.map(|key| domain.key_arn(key.id)).unwrap_or_default(),
+            key_material_id: Some(hex::encode(&outcome.item_id)).filter(|id| !id.is_empty()),
         }
         .into()
     }
 }
 
 /// The material id for a response. Empty except for symmetric encryption keys.
-pub(super) fn shown_id(spec: KeySpec, id: MaterialId) -> Vec<u8> {
+pub(super) fn visible_material_id(spec: KeySpec, id: MaterialId) -> Vec<u8> {
     if spec == KeySpec::SymmetricDefault { id.to_vec() } else { Vec::new() }
 }
 
@@ -172,7 +175,7 @@ impl ImportKeyMaterial {
 
     /// Refuses the parameters for multiple materials. Only symmetric encryption keys can have
     /// several materials.
-    fn check_members(&self, spec: KeySpec) -> Result<(), Refusal> {
+    fn check_symmetric_only_fields(&self, spec: KeySpec) -> Result<(), Refusal> {
         if spec == KeySpec::SymmetricDefault {
             return Ok(());
         }
@@ -182,7 +185,7 @@ impl ImportKeyMaterial {
             ("KeyMaterialId", self.material_id.is_some()),
         ];
         match given.into_iter().find(|(_, is_given)| *is_given) {
-            Some((member, _)) => Err(Refusal::OnlyOfSymmetric { member }),
+            Some((field, _)) => Err(Refusal::SymmetricKeysOnly { field }),
             None => Ok(()),
         }
     }
@@ -191,7 +194,7 @@ impl ImportKeyMaterial {
         match self.valid_to_ms {
             Some(valid_to_ms) if valid_to_ms <= now_ms => Err(Invalid::ValidToPast.into()),
             Some(valid_to_ms) if valid_to_ms - now_ms > VALID_MS_MAX => {
-                Err(Invalid::ValidToFar.into())
+                Err(Invalid::ValidToTooLate.into())
             }
             _ => Ok(()),
         }
@@ -199,7 +202,7 @@ impl ImportKeyMaterial {
 
     /// Stores the material in an existing version, as the first version, or as the pending
     /// material.
-    fn place(
+    fn store_material(
         &self,
         key: &KeyRecord,
         stored: &mut StoredKey,
@@ -223,8 +226,8 @@ impl ImportKeyMaterial {
                 }
                 Ok(())
             }
-            (ImportType::Existing, None) => Err(Refusal::OtherKeyMaterial),
-            (ImportType::New, Some(_)) => Err(Refusal::KnownKeyMaterial),
+            (ImportType::Existing, None) => Err(Refusal::KeyMaterialMismatch),
+            (ImportType::New, Some(_)) => Err(Refusal::DuplicateKeyMaterial),
             (ImportType::New, None) => {
                 if let Some(pending) = &key.pending {
                     let (new, pending) = (hex::encode(id), hex::encode(pending.id));

@@ -4,7 +4,7 @@ mod parameters;
 mod token;
 mod wrapping;
 
-pub(crate) use delete::{DeleteImportedKeyMaterial, without_expired};
+pub(crate) use delete::{DeleteImportedKeyMaterial, delete_expired_material};
 pub(crate) use import::ImportKeyMaterial;
 pub(crate) use parameters::GetParametersForImport;
 

@@ -15,44 +15,44 @@ use conclave_seal::keyring::ImportTokenError;
 use crate::importing::wrapping::Wrapping;
 use crate::key_ref::KeyId;
 use crate::refusal::Refusal;
-use crate::work::Work;
+use crate::work::TxnBuilder;
 
 const MAGIC_AND_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x49, 0x01];
 const HEAD_LEN: usize = 10;
 /// The lifetime of an import token: 24 hours.
-pub(super) const VALID_MS: u64 = 24 * 3_600_000;
+pub(super) const IMPORT_TOKEN_LIFETIME_MS: u64 = 24 * 3_600_000;
 
 #[derive(Debug)]
 pub(super) struct ImportToken {
     pub(super) wrapping: Wrapping,
     /// In cluster time.
-    pub(super) ends_ms: u64,
+    pub(super) expires_ms: u64,
     /// PKCS #8.
     pub(super) private_key: Secret,
 }
 
 impl ImportToken {
     /// Encrypts the token, bound to the key `id`.
-    pub(super) fn seal(&self, id: KeyId, work: &mut Work<'_>) -> Vec<u8> {
-        let sealed = work.seal_import_token(id, &self.encode());
-        [&MAGIC_AND_FORMAT[..], &sealed].concat()
+    pub(super) fn encrypt(&self, id: KeyId, txn: &mut TxnBuilder<'_>) -> Vec<u8> {
+        let encrypted = txn.encrypt_import_token(id, &self.encode());
+        [&MAGIC_AND_FORMAT[..], &encrypted].concat()
     }
 
     /// Decrypts a token of the key `id`, and refuses an expired token.
-    pub(super) fn open(
+    pub(super) fn decrypt(
         bytes: &[u8],
         id: KeyId,
         keyring: &Keyring,
         now_ms: u64,
     ) -> Result<Self, Refusal> {
-        let sealed = bytes.strip_prefix(&MAGIC_AND_FORMAT).ok_or(Refusal::InvalidImportToken)?;
-        let opened =
-            keyring.open_import_token(id.bytes(), sealed).map_err(|error| match error {
+        let encrypted = bytes.strip_prefix(&MAGIC_AND_FORMAT).ok_or(Refusal::InvalidImportToken)?;
+        let plaintext =
+            keyring.open_import_token(id.bytes(), encrypted).map_err(|error| match error {
                 ImportTokenError::NotAuthentic => Refusal::InvalidImportToken,
                 ImportTokenError::Replaced { .. } => Refusal::ExpiredImportToken,
             })?;
-        let token = Self::decode(&opened).ok_or(Refusal::InvalidImportToken)?;
-        if token.ends_ms <= now_ms { Err(Refusal::ExpiredImportToken) } else { Ok(token) }
+        let token = Self::decode(&plaintext).ok_or(Refusal::InvalidImportToken)?;
+        if token.expires_ms <= now_ms { Err(Refusal::ExpiredImportToken) } else { Ok(token) }
     }
 
     /// Unwraps key material with the token's private key. A refusal does not reveal why unwrapping
@@ -67,17 +67,17 @@ impl ImportToken {
         let mut content = Secret::zeroed(HEAD_LEN + self.private_key.len());
         let (head, private_key) = content.expose_mut().split_at_mut(HEAD_LEN);
         head[..2].copy_from_slice(&self.wrapping.encode());
-        head[2..].copy_from_slice(&self.ends_ms.to_be_bytes());
+        head[2..].copy_from_slice(&self.expires_ms.to_be_bytes());
         private_key.copy_from_slice(self.private_key.expose());
         content
     }
 
     fn decode(content: &Secret) -> Option<Self> {
         let (wrapping, rest) = content.expose().split_first_chunk()?;
-        let (ends_ms, private_key) = rest.split_first_chunk()?;
+        let (expires_ms, private_key) = rest.split_first_chunk()?;
         Some(Self {
             wrapping: Wrapping::decode(*wrapping)?,
-            ends_ms: u64::from_be_bytes(*ends_ms),
+            expires_ms: u64::from_be_bytes(*expires_ms),
             private_key: Secret::copy_from(private_key),
         })
     }
@@ -101,14 +101,14 @@ mod tests {
             for (spec, second) in ["RSA_2048", "RSA_3072", "RSA_4096"].into_iter().zip(1..) {
                 let token = ImportToken {
                     wrapping: Wrapping::parse(algorithm, spec).unwrap(),
-                    ends_ms: 0x0102_0304_0506_0708,
+                    expires_ms: 0x0102_0304_0506_0708,
                     private_key: Secret::copy_from(b"key"),
                 };
                 let golden = [&[first, second, 1, 2, 3, 4, 5, 6, 7, 8][..], b"key"].concat();
                 assert_eq!(token.encode().expose(), golden);
                 let read = ImportToken::decode(&Secret::from_vec(golden)).unwrap();
                 assert_eq!(read.wrapping.names(), (algorithm, spec));
-                assert_eq!(read.ends_ms, token.ends_ms);
+                assert_eq!(read.expires_ms, token.expires_ms);
                 assert!(read.private_key.ct_eq(b"key"));
             }
         }

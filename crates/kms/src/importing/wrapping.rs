@@ -63,47 +63,47 @@ impl Wrapping {
     /// by name.
     pub(super) fn parse(algorithm: &str, spec: &str) -> Result<Self, Refusal> {
         if algorithm.is_empty() {
-            return Err(Invalid::Missing { member: "wrappingAlgorithm" }.into());
+            return Err(Invalid::Missing { field: "wrappingAlgorithm" }.into());
         }
         if spec.is_empty() {
-            return Err(Invalid::Missing { member: "wrappingKeySpec" }.into());
+            return Err(Invalid::Missing { field: "wrappingKeySpec" }.into());
         }
         let algorithm = WrappingAlgorithm::parse("wrappingAlgorithm", algorithm)?;
         let spec = WrappingKeySpec::parse("wrappingKeySpec", spec)?;
-        let not_offered = |what: &str, name: &str| Refusal::NotOffered {
-            what: format!("Wrapping {what} {name}"),
+        let unsupported = |feature: &str, name: &str| Refusal::Unsupported {
+            feature: format!("Wrapping {feature} {name}"),
         };
         let method = Self::METHODS.into_iter().find(|(known, ..)| *known == algorithm);
-        let (_, method, oaep) = method.ok_or_else(|| not_offered("algorithm", algorithm.name()))?;
+        let (_, method, oaep) = method.ok_or_else(|| unsupported("algorithm", algorithm.name()))?;
         let size = Self::SIZES.into_iter().find(|(known, ..)| *known == spec);
-        let (_, size, _) = size.ok_or_else(|| not_offered("key spec", spec.name()))?;
+        let (_, size, _) = size.ok_or_else(|| unsupported("key spec", spec.name()))?;
         Ok(Self { method, oaep, size })
     }
 
     /// The names of the algorithm and the wrapping key spec in the AWS KMS API.
     pub(super) fn names(self) -> (&'static str, &'static str) {
-        let [algorithm, size] = self.places();
+        let [algorithm, size] = self.table_indexes();
         (Self::METHODS[algorithm].0.name(), Self::SIZES[size].0.name())
     }
 
     pub(super) fn key_spec(self) -> KeySpec {
-        Self::SIZES[self.places()[1]].2
+        Self::SIZES[self.table_indexes()[1]].2
     }
 
     /// The form in import tokens: the positions in `METHODS` and `SIZES`, counted from 1. Only
     /// append to these tables.
     pub(super) fn encode(self) -> [u8; 2] {
-        self.places().map(|place| u8::try_from(place + 1).expect("the tables are short"))
+        self.table_indexes().map(|index| u8::try_from(index + 1).expect("the tables are short"))
     }
 
     pub(super) fn decode([algorithm, size]: [u8; 2]) -> Option<Self> {
-        let place = |number: u8| usize::from(number).checked_sub(1);
-        let (_, method, oaep) = *Self::METHODS.get(place(algorithm)?)?;
-        let (_, size, _) = *Self::SIZES.get(place(size)?)?;
+        let index = |number: u8| usize::from(number).checked_sub(1);
+        let (_, method, oaep) = *Self::METHODS.get(index(algorithm)?)?;
+        let (_, size, _) = *Self::SIZES.get(index(size)?)?;
         Some(Self { method, oaep, size })
     }
 
-    fn places(self) -> [usize; 2] {
+    fn table_indexes(self) -> [usize; 2] {
         let method = |(_, method, oaep): &(_, _, _)| *method == self.method && *oaep == self.oaep;
         let size = |(_, size, _): &(_, _, _)| *size == self.size;
         let algorithm = Self::METHODS.iter().position(method);

@@ -1,19 +1,19 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::answer::{Kept, KeptKey};
-use crate::audit_entry::Told;
+use crate::answer::{KeySummary, WriteOutcome};
+use crate::audit_entry::AuditFields;
 use crate::fields::Days;
 use crate::key_ref::{DomainInfo, KeyRef};
-use crate::keys::state::{Transition, after};
+use crate::keys::state::{Transition, next_state};
 use crate::material::Material;
-use crate::operation::{Change, Operation};
+use crate::operation::{Operation, WriteOperation};
 use crate::plan::DecideError;
-use crate::records::{KeyRecord, KeyState, Rotation, StoredKey, VERSIONS_MAX, made_here};
+use crate::records::{KeyRecord, KeyState, Rotation, StoredKey, VERSIONS_MAX, new_version};
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::KeySpec;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// The maximum number of on-demand rotations per key, as in AWS KMS.
 pub const ON_DEMAND_ROTATIONS_MAX: u32 = 25;
@@ -25,23 +25,23 @@ pub(crate) struct ChangeKey {
 }
 
 macro_rules! messages {
-    ($($message:ident => |$sent:ident| $transition:expr;)*) => {$(
+    ($($message:ident => |$request:ident| $transition:expr;)*) => {$(
         impl TryFrom<v1::$message> for ChangeKey {
             type Error = Refusal;
 
-            fn try_from($sent: v1::$message) -> Result<Self, Refusal> {
-                Ok(Self { key: KeyRef::parse_key(&$sent.key_id)?, transition: $transition })
+            fn try_from($request: v1::$message) -> Result<Self, Refusal> {
+                Ok(Self { key: KeyRef::parse_id(&$request.key_id)?, transition: $transition })
             }
         }
     )*};
 }
 messages! {
-    EnableKeyRequest => |sent| Transition::Enable;
-    DisableKeyRequest => |sent| Transition::Disable;
-    ScheduleKeyDeletionRequest => |sent|
-        Transition::ScheduleDeletion(Days::parse(sent.pending_window_in_days)?);
-    CancelKeyDeletionRequest => |sent| Transition::CancelDeletion;
-    RotateKeyOnDemandRequest => |sent| Transition::Rotate;
+    EnableKeyRequest => |request| Transition::Enable;
+    DisableKeyRequest => |request| Transition::Disable;
+    ScheduleKeyDeletionRequest => |request|
+        Transition::ScheduleDeletion(Days::parse(request.pending_window_in_days)?);
+    CancelKeyDeletionRequest => |request| Transition::CancelDeletion;
+    RotateKeyOnDemandRequest => |request| Transition::Rotate;
 }
 
 impl Operation for ChangeKey {
@@ -55,44 +55,44 @@ impl Operation for ChangeKey {
         }
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
         if let Transition::ScheduleDeletion(days) = self.transition {
-            told.put("PendingWindowInDays", &days.get().to_string());
+            audit.put("PendingWindowInDays", &days.get().to_string());
         }
     }
 }
 
-impl Change for ChangeKey {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        let arn = work.domain.key_arn(key.id);
+impl WriteOperation for ChangeKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let arn = txn.domain.key_arn(key.id);
         if self.transition == Transition::Rotate && key.spec != KeySpec::SymmetricDefault {
-            return Err(Refusal::NoRotation.into());
+            return Err(Refusal::NotRotatable.into());
         }
-        let state = match after(self.transition, key.state, work.now_ms, &arn)? {
+        let state = match next_state(self.transition, key.state, txn.now_ms, &arn)? {
             // After a cancelled deletion, a key with missing material is pending import again.
-            KeyState::Disabled if !key.is_whole() => KeyState::PendingImport,
+            KeyState::Disabled if !key.has_all_material() => KeyState::PendingImport,
             state => state,
         };
         let mut stored = key.to_stored();
         stored.set_state(state);
         match self.transition {
-            Transition::Rotate => rotate_on_demand(work, &key, &mut stored)?,
+            Transition::Rotate => rotate_on_demand(txn, &key, &mut stored)?,
             Transition::ScheduleDeletion(days) => stored.deletion_days = days.get(),
             Transition::Enable | Transition::Disable | Transition::CancelDeletion => {}
         }
         // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
         // of the key would conflict.
         if state != key.state || self.transition == Transition::Rotate {
-            work.put_key(&stored);
+            txn.put_key(&stored);
         }
         let versions = stored.versions();
-        Ok(Kept::key(work.now_ms, KeptKey { id: key.id, state, versions }))
+        Ok(WriteOutcome::for_key(txn.now_ms, KeySummary { id: key.id, state, versions }))
     }
 
-    fn response(&self, kept: &Kept, domain: &DomainInfo) -> Response {
-        let Some(KeptKey { id, state, versions }) = kept.key else { return Response::Done };
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
+        let Some(KeySummary { id, state, versions }) = outcome.key else { return Response::Done };
         let key_id = domain.key_arn(id);
         let deletion_ms = state.deletion_ms();
         let key = Some(v1::KeyChange {
@@ -121,21 +121,21 @@ impl Change for ChangeKey {
 
 /// Adds a version with generated material, or with the pending imported material.
 fn rotate_on_demand(
-    work: &mut Work<'_>,
+    txn: &mut TxnBuilder<'_>,
     key: &KeyRecord,
     stored: &mut StoredKey,
-) -> Result<(), Stop> {
-    let arn = work.domain.key_arn(key.id);
+) -> Result<(), Abort> {
+    let arn = txn.domain.key_arn(key.id);
     if key.on_demand_rotations >= ON_DEMAND_ROTATIONS_MAX || key.versions() >= VERSIONS_MAX {
         return Err(Refusal::RotationLimit { arn }.into());
     }
     let next = if key.external {
-        stored.pending.take().ok_or(Refusal::NothingToRotateTo { arn })?
+        stored.pending.take().ok_or(Refusal::NoPendingMaterial { arn })?
     } else {
-        let material = Material::generate(key.spec, key.usage, work.entropy);
-        made_here(&material.map_err(DecideError::from)?, key.id, work.now_ms)
+        let material = Material::generate(key.spec, key.usage, txn.entropy);
+        new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms)
     };
     stored.on_demand_rotations += 1;
-    stored.rotate_to(next, Rotation::OnDemand, work.now_ms);
+    stored.rotate_to(next, Rotation::OnDemand, txn.now_ms);
     Ok(())
 }

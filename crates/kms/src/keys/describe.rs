@@ -3,13 +3,13 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::GrantTokens;
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct DescribeKey {
@@ -19,9 +19,9 @@ pub(crate) struct DescribeKey {
 impl TryFrom<v1::DescribeKeyRequest> for DescribeKey {
     type Error = Refusal;
 
-    fn try_from(sent: v1::DescribeKeyRequest) -> Result<Self, Refusal> {
-        GrantTokens::parse(&sent.grant_tokens)?;
-        Ok(Self { key: KeyRef::parse(&sent.key_id)? })
+    fn try_from(request: v1::DescribeKeyRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        Ok(Self { key: KeyRef::parse(&request.key_id)? })
     }
 }
 
@@ -30,16 +30,16 @@ impl Operation for DescribeKey {
         Action::DescribeKey
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
     }
 }
 
-impl Use for DescribeKey {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
-        let aliases = work.reads.aliases_of(key.id)?;
-        let metadata = v1::KeyMetadata { aliases, ..key.metadata(work.domain) };
+impl ReadOperation for DescribeKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let aliases = txn.reads.aliases_of(key.id)?;
+        let metadata = v1::KeyMetadata { aliases, ..key.metadata(txn.domain) };
         Ok(v1::DescribeKeyResponse { key_metadata: Some(metadata) }.into())
     }
 }

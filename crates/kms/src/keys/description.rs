@@ -1,15 +1,15 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::fields::Description;
 use crate::key_ref::{DomainInfo, KeyRef};
-use crate::keys::state::check_labelled;
-use crate::operation::{Change, Operation};
+use crate::keys::state::check_metadata_editable;
+use crate::operation::{Operation, WriteOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct UpdateKeyDescription {
@@ -20,9 +20,9 @@ pub(crate) struct UpdateKeyDescription {
 impl TryFrom<v1::UpdateKeyDescriptionRequest> for UpdateKeyDescription {
     type Error = Refusal;
 
-    fn try_from(sent: v1::UpdateKeyDescriptionRequest) -> Result<Self, Refusal> {
-        let description = Description::parse(sent.description)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, description })
+    fn try_from(request: v1::UpdateKeyDescriptionRequest) -> Result<Self, Refusal> {
+        let description = Description::parse(request.description)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, description })
     }
 }
 
@@ -32,27 +32,27 @@ impl Operation for UpdateKeyDescription {
     }
 
     /// An empty description is audited too, because the request then removes the old description.
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("Description", self.description.as_str());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("Description", self.description.as_str());
     }
 }
 
-impl Change for UpdateKeyDescription {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        check_labelled(key.state, &work.domain.key_arn(key.id))?;
+impl WriteOperation for UpdateKeyDescription {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
         // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
         // of the key would conflict.
         if key.description != self.description.as_str() {
             let mut stored = key.to_stored();
             stored.description = self.description.as_str().to_owned();
-            work.put_key(&stored);
+            txn.put_key(&stored);
         }
-        Ok(Kept::nothing(work.now_ms))
+        Ok(WriteOutcome::empty(txn.now_ms))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         v1::UpdateKeyDescriptionResponse {}.into()
     }
 }

@@ -4,39 +4,39 @@ use conclave_store::{Family, Kind, RecordId};
 use prost::Message;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::ctx::Ctx;
 use crate::fields::after_days;
-use crate::importing::without_expired;
+use crate::importing::delete_expired_material;
 use crate::key_ref::KeyId;
 use crate::material::Material;
-use crate::operation::{Asked, Operation, Request, Use};
+use crate::operation::{Operation, ReadOperation, Request, RequestKind};
 use crate::plan::DecideError;
 use crate::reads::{ALIASES_MAX, key_record_id, tombstone_record_id};
-use crate::records::{KeyRecord, KeyState, Rotation, made_here};
+use crate::records::{KeyRecord, KeyState, Rotation, new_version};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// The maximum number of grants deleted per transaction, to stay below the store's limit on writes.
-const GRANTS_AT_ONCE: usize = 50;
+const GRANTS_PER_TXN_MAX: usize = 50;
 
 #[derive(Debug)]
-struct FallDue {
+struct ScheduledAction {
     key: KeyId,
     due: RecordId,
-    what: What,
+    kind: ScheduledActionKind,
     /// A time that the clocks of a majority of voters have passed.
     passed_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum What {
+enum ScheduledActionKind {
     Rotate,
     Expire,
     Destroy,
     /// Deletes the grants of a destroyed key.
-    Sweep,
+    DeleteGrants,
 }
 
 impl Request {
@@ -47,25 +47,29 @@ impl Request {
     ///
     /// # Errors
     /// [`DecideError`] if the records cannot be read.
+    //> due scheduled
     pub fn due(
         ctx: &mut Ctx<'_>,
         due: RecordId,
         passed_ms: u64,
     ) -> Result<Option<Self>, DecideError> {
-        let mut work = Work::new(ctx);
+        let mut txn = TxnBuilder::new(ctx);
         if due.due_at().is_none_or(|at| at.0 > passed_ms) {
             return Ok(None);
         }
-        let Some(key) = work.reads.due(due)? else { return Ok(None) };
-        let what = work.reads.key(key)?.map_or(Some(What::Sweep), |key| what(&key, passed_ms));
-        let Some(what) = what else { return Ok(None) };
-        let operation = FallDue { key, due, what, passed_ms };
-        Ok(Some(Self(Asked::Due(Box::new(operation)))))
+        let Some(key) = txn.reads.scheduled_key(due)? else { return Ok(None) };
+        let kind = txn
+            .reads
+            .key(key)?
+            .map_or(Some(ScheduledActionKind::DeleteGrants), |key| due_action(&key, passed_ms));
+        let Some(kind) = kind else { return Ok(None) };
+        let operation = ScheduledAction { key, due, kind, passed_ms };
+        Ok(Some(Self(RequestKind::Scheduled(Box::new(operation)))))
     }
 }
 
 /// The action due by the key's own dates. Destruction takes priority.
-fn what(key: &KeyRecord, passed_ms: u64) -> Option<What> {
+fn due_action(key: &KeyRecord, passed_ms: u64) -> Option<ScheduledActionKind> {
     let passed = |at_ms: u64| at_ms <= passed_ms;
     // Only imported material expires. An expiry date written to a generated key would be invisible
     // to users, and is ignored.
@@ -73,98 +77,104 @@ fn what(key: &KeyRecord, passed_ms: u64) -> Option<What> {
     let mut expiries =
         versions.filter(|version| version.material.is_some()).filter_map(|it| it.valid_to_ms);
     match key.state {
-        KeyState::PendingDeletion { deletion_ms } if passed(deletion_ms) => Some(What::Destroy),
-        _ if expiries.any(passed) => Some(What::Expire),
+        KeyState::PendingDeletion { deletion_ms } if passed(deletion_ms) => {
+            Some(ScheduledActionKind::Destroy)
+        }
+        _ if expiries.any(passed) => Some(ScheduledActionKind::Expire),
         KeyState::Enabled if key.rotation.is_some_and(|it| passed(it.next_ms)) => {
-            Some(What::Rotate)
+            Some(ScheduledActionKind::Rotate)
         }
         _ => None,
     }
 }
 
-impl Operation for FallDue {
+impl Operation for ScheduledAction {
     fn action(&self) -> Action {
-        match self.what {
-            What::Rotate => Action::RotateKey,
-            What::Expire => Action::DeleteExpiredKeyMaterial,
-            What::Destroy => Action::DestroyKey,
-            What::Sweep => Action::DeleteGrantsOfDestroyedKey,
+        match self.kind {
+            ScheduledActionKind::Rotate => Action::RotateKey,
+            ScheduledActionKind::Expire => Action::DeleteExpiredKeyMaterial,
+            ScheduledActionKind::Destroy => Action::DestroyKey,
+            ScheduledActionKind::DeleteGrants => Action::DeleteGrantsOfDestroyedKey,
         }
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key_id(self.key);
-        told.put("ClocksPast", &self.passed_ms.to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key_id(self.key);
+        audit.put("ClocksPast", &self.passed_ms.to_string());
     }
 }
 
-impl Use for FallDue {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let not_due = || Stop::from(Refusal::NotDue { arn: work.domain.key_arn(self.key) });
+impl ReadOperation for ScheduledAction {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let not_due = || Abort::from(Refusal::NotDue { arn: txn.domain.key_arn(self.key) });
         // An earlier transaction may have deleted or moved the record.
-        if work.reads.due(self.due)? != Some(self.key) {
+        if txn.reads.scheduled_key(self.due)? != Some(self.key) {
             return Err(not_due());
         }
-        let key = work.reads.key(self.key)?;
-        match (self.what, key.as_deref()) {
-            (What::Sweep, None) => sweep(work, self.key, self.due)?,
-            (what, Some(key)) if Some(what) == self::what(key, self.passed_ms) => match what {
-                What::Rotate => rotate(work, key)?,
-                What::Expire => {
-                    let mut stored = key.to_stored();
-                    without_expired(&mut stored, self.passed_ms);
-                    work.put_key(&stored);
+        let key = txn.reads.key(self.key)?;
+        match (self.kind, key.as_deref()) {
+            (ScheduledActionKind::DeleteGrants, None) => delete_grants(txn, self.key, self.due)?,
+            (kind, Some(key)) if Some(kind) == self::due_action(key, self.passed_ms) => {
+                match kind {
+                    ScheduledActionKind::Rotate => rotate(txn, key)?,
+                    ScheduledActionKind::Expire => {
+                        let mut stored = key.to_stored();
+                        delete_expired_material(&mut stored, self.passed_ms);
+                        txn.put_key(&stored);
+                    }
+                    ScheduledActionKind::Destroy | ScheduledActionKind::DeleteGrants => {
+                        destroy(txn, key, self.due)?
+                    }
                 }
-                What::Destroy | What::Sweep => destroy(work, key, self.due)?,
-            },
+            }
             _ => return Err(not_due()),
         }
         Ok(Response::Done)
     }
 }
 
-fn rotate(work: &mut Work<'_>, key: &KeyRecord) -> Result<(), Stop> {
+fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
     let mut stored = key.to_stored();
-    let material = Material::generate(key.spec, key.usage, work.entropy);
-    let next = made_here(&material.map_err(DecideError::from)?, key.id, work.now_ms);
-    stored.rotate_to(next, Rotation::Automatic, work.now_ms);
+    let material = Material::generate(key.spec, key.usage, txn.entropy);
+    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms);
+    stored.rotate_to(next, Rotation::Automatic, txn.now_ms);
     if let Some(rotation) = &mut stored.rotation {
-        rotation.next_ms = after_days(work.now_ms, rotation.period_days);
+        rotation.next_ms = after_days(txn.now_ms, rotation.period_days);
     }
-    work.put_key(&stored);
+    txn.put_key(&stored);
     Ok(())
 }
 
 /// Deletes the key, the aliases and the policy, and writes a tombstone. Later transactions delete
 /// the grants.
-fn destroy(work: &mut Work<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Stop> {
+fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Abort> {
     let record = key_record_id(key.id);
-    work.delete(record);
+    txn.delete(record);
     for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {
-        for child in work.reads.children(Family::new(record, kind), limit) {
-            work.delete(child);
+        for child in txn.reads.children(Family::new(record, kind), limit) {
+            txn.delete(child);
         }
     }
     let tombstone = record::Tombstone {
         key_id: key.id.bytes().to_vec(),
-        destroyed_ms: work.now_ms,
-        domain_key: work.keyring.domain_key_epoch(),
+        destroyed_ms: txn.now_ms,
+        domain_key: txn.keyring.domain_key_epoch(),
     };
     let tombstone = Secret::from_vec(tombstone.encode_to_vec());
-    work.put(tombstone_record_id(key.id), &tombstone);
-    if work.reads.children(Family::new(record, Kind::Grant), 1).is_empty() {
-        work.delete(due);
+    txn.put(tombstone_record_id(key.id), &tombstone);
+    if txn.reads.children(Family::new(record, Kind::Grant), 1).is_empty() {
+        txn.delete(due);
     }
     Ok(())
 }
 
 /// Deletes a batch of grants. A destroyed key gets no new grants, so the batches come to an end.
-fn sweep(work: &mut Work<'_>, key: KeyId, due: RecordId) -> Result<(), Stop> {
+fn delete_grants(txn: &mut TxnBuilder<'_>, key: KeyId, due: RecordId) -> Result<(), Abort> {
     let grants = Family::new(key_record_id(key), Kind::Grant);
-    let page = work.reads.children(grants, GRANTS_AT_ONCE);
-    if page.len() < GRANTS_AT_ONCE {
-        work.delete(due);
+    let page = txn.reads.children(grants, GRANTS_PER_TXN_MAX);
+    if page.len() < GRANTS_PER_TXN_MAX {
+        txn.delete(due);
     }
-    page.into_iter().for_each(|grant| work.delete(grant));
+    page.into_iter().for_each(|grant| txn.delete(grant));
     Ok(())
 }

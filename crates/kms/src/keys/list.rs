@@ -4,14 +4,14 @@ use conclave_proto::v1;
 use conclave_store::Kind;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::PageLimit;
 use crate::key_ref::KeyId;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::reads::key_record_id;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ListKeys {
@@ -22,12 +22,12 @@ pub(crate) struct ListKeys {
 impl TryFrom<v1::ListKeysRequest> for ListKeys {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListKeysRequest) -> Result<Self, Refusal> {
-        let after = match sent.marker.as_str() {
+    fn try_from(request: v1::ListKeysRequest) -> Result<Self, Refusal> {
+        let after = match request.marker.as_str() {
             "" => None,
             marker => Some(KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?),
         };
-        Ok(Self { limit: PageLimit::parse(sent.limit, 100, 1000)?, after })
+        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after })
     }
 }
 
@@ -36,28 +36,29 @@ impl Operation for ListKeys {
         Action::ListKeys
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put("Limit", &self.limit.get().to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Limit", &self.limit.get().to_string());
         if let Some(after) = self.after {
-            told.put("Marker", &after.to_string());
+            audit.put("Marker", &after.to_string());
         }
     }
 }
 
-impl Use for ListKeys {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
+impl ReadOperation for ListKeys {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let after = self.after.map(key_record_id);
-        let (page, truncated) = work.reads.page(Kind::Key, after.as_ref(), self.limit.get());
+        let (page, truncated) =
+            txn.reads.unguarded_page(Kind::Key, after.as_ref(), self.limit.get());
         let ids: Vec<_> = page.iter().map(|record| KeyId::new(*record.id())).collect();
         let entry = |id: &KeyId| v1::KeyListEntry {
             key_id: id.to_string(),
-            key_arn: work.domain.key_arn(*id),
+            key_arn: txn.domain.key_arn(*id),
         };
         Ok(v1::ListKeysResponse {
             keys: ids.iter().map(entry).collect(),
             next_marker: ids.last().filter(|_| truncated).map(KeyId::to_string),
             truncated,
-            read_index: work.reads.read_index(),
+            read_index: txn.reads.read_index(),
         }
         .into())
     }

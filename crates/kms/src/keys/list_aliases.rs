@@ -2,14 +2,14 @@ use conclave_proto::v1;
 use conclave_store::{Kind, RecordId};
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::PageLimit;
 use crate::key_ref::{DomainInfo, KeyId, KeyRef};
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::records::AliasRecord;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ListAliases {
@@ -22,20 +22,20 @@ pub(crate) struct ListAliases {
 impl TryFrom<v1::ListAliasesRequest> for ListAliases {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListAliasesRequest) -> Result<Self, Refusal> {
+    fn try_from(request: v1::ListAliasesRequest) -> Result<Self, Refusal> {
         // The marker is a record id, formatted like a key id.
-        let after = match sent.marker.as_str() {
+        let after = match request.marker.as_str() {
             "" => None,
             marker => {
                 let id = KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?;
                 Some(RecordId::new(Kind::Alias, *id.bytes()))
             }
         };
-        let key = match sent.key_id.as_str() {
+        let key = match request.key_id.as_str() {
             "" => None,
-            key => Some(KeyRef::parse_key(key)?),
+            key => Some(KeyRef::parse_id(key)?),
         };
-        Ok(Self { key, limit: PageLimit::parse(sent.limit, 50, 100)?, after })
+        Ok(Self { key, limit: PageLimit::parse(request.limit, 50, 100)?, after })
     }
 }
 
@@ -44,35 +44,35 @@ impl Operation for ListAliases {
         Action::ListAliases
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
+    fn describe(&self, audit: &mut AuditFields<'_>) {
         if let Some(key) = &self.key {
-            told.key(key);
+            audit.add_key(key);
         }
-        told.put("Limit", &self.limit.get().to_string());
+        audit.put("Limit", &self.limit.get().to_string());
     }
 }
 
-impl Use for ListAliases {
+impl ReadOperation for ListAliases {
     /// The order is by record id and not alphabetical, because the store does not index names.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let (limit, after) = (self.limit.get(), self.after.as_ref());
         let (page, truncated) = match &self.key {
-            None => work.reads.page(Kind::Alias, after, limit),
+            None => txn.reads.unguarded_page(Kind::Alias, after, limit),
             Some(key) => {
-                let key = work.find_key(key)?;
-                work.reads.page_of_aliases(key.id, after, limit)
+                let key = txn.find_key(key)?;
+                txn.reads.unguarded_page_of_aliases(key.id, after, limit)
             }
         };
         let mut aliases = Vec::with_capacity(page.len());
         for record in &page {
-            aliases.push(entry(&*work.reads.listed_alias(*record)?, work.domain));
+            aliases.push(entry(&*txn.reads.unguarded_alias(*record)?, txn.domain));
         }
         let last = page.last().filter(|_| truncated);
         Ok(v1::ListAliasesResponse {
             aliases,
             next_marker: last.map(|record| KeyId::new(*record.id()).to_string()),
             truncated,
-            read_index: work.reads.read_index(),
+            read_index: txn.reads.read_index(),
         }
         .into())
     }
@@ -81,7 +81,7 @@ impl Use for ListAliases {
 fn entry(alias: &AliasRecord, domain: &DomainInfo) -> v1::AliasListEntry {
     v1::AliasListEntry {
         alias_name: alias.name.clone(),
-        alias_arn: domain.named_arn(&alias.name),
+        alias_arn: domain.stored_alias_arn(&alias.name),
         target_key_id: alias.key.to_string(),
         creation_date_ms: alias.created_ms,
         // Creation counts as the first update.

@@ -7,7 +7,7 @@ use crate::spec::{EncapsulationAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsa
 
 /// The properties of a key that are fixed at creation.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Shape {
+pub(crate) struct KeyProperties {
     pub(crate) spec: KeySpec,
     pub(crate) usage: KeyUsage,
     pub(crate) external: bool,
@@ -15,9 +15,9 @@ pub(crate) struct Shape {
 }
 
 impl KeyRecord {
-    pub(crate) fn shape(&self) -> Shape {
+    pub(crate) fn properties(&self) -> KeyProperties {
         let Self { spec, usage, external, multi_region, .. } = *self;
-        Shape { spec, usage, external, multi_region }
+        KeyProperties { spec, usage, external, multi_region }
     }
 
     pub(crate) fn metadata(&self, domain: &DomainInfo) -> v1::KeyMetadata {
@@ -29,14 +29,14 @@ impl KeyRecord {
             creation_date_ms: self.created_ms,
             valid_to_ms: expires.filter(|_| imported),
             expiration_model: imported.then(|| expiration_model(expires).to_owned()),
-            tags: tags(&self.tags),
+            tags: api_tags(&self.tags),
             versions: self.versions(),
-            ..self.shape().metadata(domain, self.id, self.state, newest.map(|key| &key.id))
+            ..self.properties().metadata(domain, self.id, self.state, newest.map(|key| &key.id))
         }
     }
 }
 
-impl Shape {
+impl KeyProperties {
     /// Builds the metadata implied by the properties and arguments. The remaining fields are empty.
     pub(crate) fn metadata(
         self,
@@ -47,7 +47,7 @@ impl Shape {
     ) -> v1::KeyMetadata {
         let Self { spec, usage, external, multi_region } = self;
         let arn = domain.key_arn(id);
-        let algorithms = Algorithms::of(spec, usage);
+        let algorithms = Algorithms::new(spec, usage);
         v1::KeyMetadata {
             aws_account_id: domain.account.clone(),
             key_id: id.to_string(),
@@ -57,7 +57,9 @@ impl Shape {
             deletion_date_ms: Some(state.deletion_ms()).filter(|deletion_ms| *deletion_ms != 0),
             origin: if external { "EXTERNAL" } else { "AWS_KMS" }.to_owned(),
             key_manager: "CUSTOMER".to_owned(),
-            customer_master_key_spec: spec.has_old_name().then(|| spec.name().to_owned()),
+            customer_master_key_spec: spec
+                .is_customer_master_key_spec()
+                .then(|| spec.name().to_owned()),
             key_spec: spec.name().to_owned(),
             encryption_algorithms: algorithms.encryption,
             signing_algorithms: algorithms.signing,
@@ -93,7 +95,7 @@ pub(crate) struct Algorithms {
 }
 
 impl Algorithms {
-    pub(crate) fn of(spec: KeySpec, usage: KeyUsage) -> Self {
+    pub(crate) fn new(spec: KeySpec, usage: KeyUsage) -> Self {
         let mut all = Self::default();
         match usage {
             KeyUsage::EncryptDecrypt => {
@@ -126,7 +128,7 @@ pub(crate) fn expiration_model(valid_to_ms: Option<u64>) -> &'static str {
     }
 }
 
-pub(crate) fn tags(tags: &[(String, String)]) -> Vec<v1::Tag> {
+pub(crate) fn api_tags(tags: &[(String, String)]) -> Vec<v1::Tag> {
     let tag = |(key, value): &(String, String)| v1::Tag {
         tag_key: key.clone(),
         tag_value: value.clone(),

@@ -3,15 +3,15 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::GrantTokens;
 use crate::key_ref::KeyRef;
 use crate::keys::check_usable;
 use crate::keys::metadata::Algorithms;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct GetPublicKey {
@@ -21,9 +21,9 @@ pub(crate) struct GetPublicKey {
 impl TryFrom<v1::GetPublicKeyRequest> for GetPublicKey {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GetPublicKeyRequest) -> Result<Self, Refusal> {
-        GrantTokens::parse(&sent.grant_tokens)?;
-        Ok(Self { key: KeyRef::parse(&sent.key_id)? })
+    fn try_from(request: v1::GetPublicKeyRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        Ok(Self { key: KeyRef::parse(&request.key_id)? })
     }
 }
 
@@ -32,26 +32,29 @@ impl Operation for GetPublicKey {
         Action::GetPublicKey
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
     }
 }
 
-impl Use for GetPublicKey {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
-        let arn = work.domain.key_arn(key.id);
+impl ReadOperation for GetPublicKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let arn = txn.domain.key_arn(key.id);
         if !key.spec.is_asymmetric() {
-            let what = format!("A public key of {}", key.spec.name());
-            return Err(Refusal::NotOffered { what }.into());
+            let feature = format!("A public key of {}", key.spec.name());
+            return Err(Refusal::Unsupported { feature }.into());
         }
         check_usable(key.state, &arn)?;
-        let (_, current) = work.current(&key)?;
-        let algorithms = Algorithms::of(key.spec, key.usage);
+        let (_, current) = txn.current_version(&key)?;
+        let algorithms = Algorithms::new(key.spec, key.usage);
         Ok(v1::GetPublicKeyResponse {
             key_id: arn,
-            public_key: work.pair(&key, current)?.spki(),
-            customer_master_key_spec: key.spec.has_old_name().then(|| key.spec.name().to_owned()),
+            public_key: txn.key_pair(&key, current)?.spki(),
+            customer_master_key_spec: key
+                .spec
+                .is_customer_master_key_spec()
+                .then(|| key.spec.name().to_owned()),
             key_spec: key.spec.name().to_owned(),
             key_usage: key.usage.name().to_owned(),
             encryption_algorithms: algorithms.encryption,

@@ -1,13 +1,13 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
-use crate::fields::{Description, RegionName, Tags, check_policy};
+use crate::audit_entry::AuditFields;
+use crate::fields::{Description, RegionName, Tags, check_policy_len};
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ReplicateKey {
@@ -20,14 +20,14 @@ pub(crate) struct ReplicateKey {
 impl TryFrom<v1::ReplicateKeyRequest> for ReplicateKey {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ReplicateKeyRequest) -> Result<Self, Refusal> {
+    fn try_from(request: v1::ReplicateKeyRequest) -> Result<Self, Refusal> {
         // Without a replica, the contents of the policy do not matter.
-        check_policy(&sent.policy)?;
+        check_policy_len(&request.policy)?;
         Ok(Self {
-            key: KeyRef::parse_key(&sent.key_id)?,
-            region: RegionName::parse("replicaRegion", sent.replica_region)?,
-            description: Description::parse(sent.description)?,
-            tags: Tags::parse_proto(sent.tags)?,
+            key: KeyRef::parse_id(&request.key_id)?,
+            region: RegionName::parse("replicaRegion", request.replica_region)?,
+            description: Description::parse(request.description)?,
+            tags: Tags::parse_proto(request.tags)?,
         })
     }
 }
@@ -37,17 +37,17 @@ impl Operation for ReplicateKey {
         Action::ReplicateKey
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("ReplicaRegion", self.region.as_str());
-        told.put_given("Description", self.description.as_str());
-        told.put_all("Tag.", self.tags.pairs());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("ReplicaRegion", self.region.as_str());
+        audit.put_non_empty("Description", self.description.as_str());
+        audit.put_all("Tag.", self.tags.pairs());
     }
 }
 
-impl Use for ReplicateKey {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        Err(not_here(work, &self.key, "A replica in another domain"))
+impl ReadOperation for ReplicateKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        Err(refuse_multi_region(txn, &self.key, "A replica in another domain"))
     }
 }
 
@@ -60,9 +60,9 @@ pub(crate) struct UpdatePrimaryRegion {
 impl TryFrom<v1::UpdatePrimaryRegionRequest> for UpdatePrimaryRegion {
     type Error = Refusal;
 
-    fn try_from(sent: v1::UpdatePrimaryRegionRequest) -> Result<Self, Refusal> {
-        let key = KeyRef::parse_key(&sent.key_id)?;
-        Ok(Self { key, region: RegionName::parse("primaryRegion", sent.primary_region)? })
+    fn try_from(request: v1::UpdatePrimaryRegionRequest) -> Result<Self, Refusal> {
+        let key = KeyRef::parse_id(&request.key_id)?;
+        Ok(Self { key, region: RegionName::parse("primaryRegion", request.primary_region)? })
     }
 }
 
@@ -71,24 +71,24 @@ impl Operation for UpdatePrimaryRegion {
         Action::UpdatePrimaryRegion
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("PrimaryRegion", self.region.as_str());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("PrimaryRegion", self.region.as_str());
     }
 }
 
-impl Use for UpdatePrimaryRegion {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        Err(not_here(work, &self.key, "A primary key in another domain"))
+impl ReadOperation for UpdatePrimaryRegion {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        Err(refuse_multi_region(txn, &self.key, "A primary key in another domain"))
     }
 }
 
-fn not_here(work: &mut Work<'_>, key: &KeyRef, what: &str) -> Stop {
-    match work.find_key(key) {
-        Err(stop) => stop,
+fn refuse_multi_region(txn: &mut TxnBuilder<'_>, key: &KeyRef, feature: &str) -> Abort {
+    match txn.find_key(key) {
+        Err(abort) => abort,
         Ok(key) if !key.multi_region => {
-            Refusal::NotPrimary { arn: work.domain.key_arn(key.id) }.into()
+            Refusal::NotPrimary { arn: txn.domain.key_arn(key.id) }.into()
         }
-        Ok(_) => Refusal::NotOffered { what: what.to_owned() }.into(),
+        Ok(_) => Refusal::Unsupported { feature: feature.to_owned() }.into(),
     }
 }

@@ -1,18 +1,18 @@
 use conclave_proto::{record, v1};
 
 use crate::action::Action;
-use crate::answer::{Kept, KeptKey};
-use crate::audit_entry::Told;
+use crate::answer::{KeySummary, WriteOutcome};
+use crate::audit_entry::AuditFields;
 use crate::fields::{PageLimit, RotationPeriod};
 use crate::key_ref::{DomainInfo, KeyRef};
 use crate::keys::metadata::expiration_model;
 use crate::keys::state::check_usable;
-use crate::operation::{Change, Operation, Use};
+use crate::operation::{Operation, ReadOperation, WriteOperation};
 use crate::records::{BackingKey, KeyRecord, KeyState, VERSIONS_MAX};
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::{KeySpec, named};
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ChangeRotation {
@@ -23,17 +23,17 @@ pub(crate) struct ChangeRotation {
 impl TryFrom<v1::EnableKeyRotationRequest> for ChangeRotation {
     type Error = Refusal;
 
-    fn try_from(sent: v1::EnableKeyRotationRequest) -> Result<Self, Refusal> {
-        let period = RotationPeriod::parse(sent.rotation_period_in_days)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, period: Some(period) })
+    fn try_from(request: v1::EnableKeyRotationRequest) -> Result<Self, Refusal> {
+        let period = RotationPeriod::parse(request.rotation_period_in_days)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, period: Some(period) })
     }
 }
 
 impl TryFrom<v1::DisableKeyRotationRequest> for ChangeRotation {
     type Error = Refusal;
 
-    fn try_from(sent: v1::DisableKeyRotationRequest) -> Result<Self, Refusal> {
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, period: None })
+    fn try_from(request: v1::DisableKeyRotationRequest) -> Result<Self, Refusal> {
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, period: None })
     }
 }
 
@@ -45,39 +45,39 @@ impl Operation for ChangeRotation {
         }
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
         if let Some(period) = self.period {
-            told.put("RotationPeriodInDays", &period.days().to_string());
+            audit.put("RotationPeriodInDays", &period.days().to_string());
         }
     }
 }
 
-impl Change for ChangeRotation {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        check_rotates(&key)?;
-        let arn = work.domain.key_arn(key.id);
+impl WriteOperation for ChangeRotation {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        check_rotatable(&key)?;
+        let arn = txn.domain.key_arn(key.id);
         // Keys with imported material rotate only on demand, to newly imported material.
         if key.external {
             return Err(Refusal::Origin { arn, origin: "EXTERNAL" }.into());
         }
         check_usable(key.state, &arn)?;
-        let asked = self.period.map(RotationPeriod::days);
+        let period_days = self.period.map(RotationPeriod::days);
         // An unchanged period keeps the date of the next rotation.
-        if key.rotation.map(|rotation| rotation.period_days) != asked {
+        if key.rotation.map(|rotation| rotation.period_days) != period_days {
             let mut stored = key.to_stored();
             stored.rotation = self.period.map(|period| record::AutomaticRotation {
                 period_days: period.days(),
-                next_ms: period.after(work.now_ms),
+                next_ms: period.after(txn.now_ms),
             });
-            work.put_key(&stored);
+            txn.put_key(&stored);
         }
         let (id, state, versions) = (key.id, key.state, key.versions());
-        Ok(Kept::key(work.now_ms, KeptKey { id, state, versions }))
+        Ok(WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions }))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         match self.period {
             Some(_) => v1::EnableKeyRotationResponse {}.into(),
             None => v1::DisableKeyRotationResponse {}.into(),
@@ -93,8 +93,8 @@ pub(crate) struct GetKeyRotationStatus {
 impl TryFrom<v1::GetKeyRotationStatusRequest> for GetKeyRotationStatus {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GetKeyRotationStatusRequest) -> Result<Self, Refusal> {
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)? })
+    fn try_from(request: v1::GetKeyRotationStatusRequest) -> Result<Self, Refusal> {
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)? })
     }
 }
 
@@ -103,26 +103,28 @@ impl Operation for GetKeyRotationStatus {
         Action::GetKeyRotationStatus
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
     }
 }
 
-impl Use for GetKeyRotationStatus {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
-        check_rotates(&key)?;
+impl ReadOperation for GetKeyRotationStatus {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        check_rotatable(&key)?;
         // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
         // after a cancellation.
-        let waits = matches!(key.state, KeyState::PendingDeletion { .. });
-        let rotation = key.rotation.filter(|_| !waits);
-        let more = key.versions() < VERSIONS_MAX;
+        let is_pending_deletion = matches!(key.state, KeyState::PendingDeletion { .. });
+        let rotation = key.rotation.filter(|_| !is_pending_deletion);
+        let can_add_version = key.versions() < VERSIONS_MAX;
         Ok(v1::GetKeyRotationStatusResponse {
             key_rotation_enabled: rotation.is_some(),
-            key_id: work.domain.key_arn(key.id),
+            key_id: txn.domain.key_arn(key.id),
             rotation_period_in_days: rotation
                 .map(|it| it.period_days.try_into().unwrap_or(i32::MAX)),
-            next_rotation_date_ms: rotation.filter(|_| more).map(|rotation| rotation.next_ms),
+            next_rotation_date_ms: rotation
+                .filter(|_| can_add_version)
+                .map(|rotation| rotation.next_ms),
             // An on-demand rotation completes at once, and is never in progress.
             on_demand_rotation_start_date_ms: None,
         }
@@ -150,17 +152,17 @@ pub(crate) struct ListKeyRotations {
 impl TryFrom<v1::ListKeyRotationsRequest> for ListKeyRotations {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListKeyRotationsRequest) -> Result<Self, Refusal> {
-        let include = match sent.include_key_material.as_str() {
+    fn try_from(request: v1::ListKeyRotationsRequest) -> Result<Self, Refusal> {
+        let include = match request.include_key_material.as_str() {
             "" => IncludeKeyMaterial::RotationsOnly,
             include => IncludeKeyMaterial::parse("includeKeyMaterial", include)?,
         };
-        let after = match sent.marker.as_str() {
+        let after = match request.marker.as_str() {
             "" => 0,
             marker => marker.parse().map_err(|_| Refusal::InvalidMarker)?,
         };
-        let limit = PageLimit::parse(sent.limit, 100, 1000)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, include, limit, after })
+        let limit = PageLimit::parse(request.limit, 100, 1000)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, include, limit, after })
     }
 }
 
@@ -169,25 +171,25 @@ impl Operation for ListKeyRotations {
         Action::ListKeyRotations
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("IncludeKeyMaterial", self.include.name());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("IncludeKeyMaterial", self.include.name());
     }
 }
 
-impl Use for ListKeyRotations {
+impl ReadOperation for ListKeyRotations {
     /// Lists the oldest version first, and pending material last.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
-        check_rotates(&key)?;
-        let arn = work.domain.key_arn(key.id);
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        check_rotatable(&key)?;
+        let arn = txn.domain.key_arn(key.id);
         let all = self.include == IncludeKeyMaterial::AllKeyMaterial;
         let current = key.versions();
         let versions = (1..).zip(&key.backing_keys);
         let pending = key.pending.iter().map(|pending| (current + 1, pending));
-        let shown = versions.chain(pending.filter(|_| all));
-        let mut shown = shown.filter(|(_, version)| all || version.rotation.is_some());
-        let mut page: Vec<_> = shown.by_ref().filter(|(number, _)| *number > self.after).collect();
+        let listed = versions.chain(pending.filter(|_| all));
+        let mut listed = listed.filter(|(_, version)| all || version.rotation.is_some());
+        let mut page: Vec<_> = listed.by_ref().filter(|(number, _)| *number > self.after).collect();
         let truncated = page.len() > self.limit.get();
         page.truncate(self.limit.get());
         let next = page.last().filter(|_| truncated).map(|(number, _)| number.to_string());
@@ -209,15 +211,15 @@ impl Use for ListKeyRotations {
 }
 
 fn entry(key: &KeyRecord, arn: &str, version: &BackingKey, state: &str) -> v1::RotationsListEntry {
-    let there = version.material.is_some();
-    let imported = key.external && there;
+    let has_material = version.material.is_some();
+    let imported = key.external && has_material;
     v1::RotationsListEntry {
         key_id: arn.to_owned(),
         key_material_id: Some(hex::encode(version.id)),
         key_material_description: Some(version.description.clone()).filter(|it| !it.is_empty()),
         import_state: key
             .external
-            .then(|| if there { "IMPORTED" } else { "PENDING_IMPORT" }.to_owned()),
+            .then(|| if has_material { "IMPORTED" } else { "PENDING_IMPORT" }.to_owned()),
         key_material_state: Some(state.to_owned()),
         expiration_model: imported.then(|| expiration_model(version.valid_to_ms).to_owned()),
         valid_to_ms: version.valid_to_ms.filter(|_| imported),
@@ -227,6 +229,6 @@ fn entry(key: &KeyRecord, arn: &str, version: &BackingKey, state: &str) -> v1::R
 }
 
 /// Only symmetric encryption keys can be rotated.
-fn check_rotates(key: &KeyRecord) -> Result<(), Refusal> {
-    if key.spec == KeySpec::SymmetricDefault { Ok(()) } else { Err(Refusal::NoRotation) }
+fn check_rotatable(key: &KeyRecord) -> Result<(), Refusal> {
+    if key.spec == KeySpec::SymmetricDefault { Ok(()) } else { Err(Refusal::NotRotatable) }
 }

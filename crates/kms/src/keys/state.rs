@@ -26,7 +26,7 @@ pub(crate) fn check_usable(state: KeyState, arn: &str) -> Result<(), Refusal> {
 }
 
 /// Checks that the state allows changes to aliases, tags and the description.
-pub(crate) fn check_labelled(state: KeyState, arn: &str) -> Result<(), Refusal> {
+pub(crate) fn check_metadata_editable(state: KeyState, arn: &str) -> Result<(), Refusal> {
     match state {
         KeyState::Enabled | KeyState::Disabled | KeyState::PendingImport => Ok(()),
         KeyState::PendingDeletion { .. } => Err(Refusal::PendingDeletion { arn: arn.to_owned() }),
@@ -34,7 +34,7 @@ pub(crate) fn check_labelled(state: KeyState, arn: &str) -> Result<(), Refusal> 
 }
 
 /// The state of a key after `transition`.
-pub(crate) fn after(
+pub(crate) fn next_state(
     transition: Transition,
     state: KeyState,
     now_ms: u64,
@@ -79,14 +79,17 @@ mod tests {
         ];
         let mut table = String::new();
         for state in states {
-            let told =
-                |checked: Result<(), Refusal>| checked.err().map_or("ok".into(), |no| no.reason());
-            table += &format!("{} Use: {}\n", state.name(), told(check_usable(state, "K")));
-            table += &format!("{} Label: {}\n", state.name(), told(check_labelled(state, "K")));
+            let cell = |checked: Result<(), Refusal>| {
+                checked.err().map_or("ok".into(), |refusal| refusal.reason())
+            };
+            table += &format!("{} Use: {}\n", state.name(), cell(check_usable(state, "K")));
+            table +=
+                &format!("{} Label: {}\n", state.name(), cell(check_metadata_editable(state, "K")));
             for transition in transitions {
-                let changed = after(transition, state, 0, "K");
-                let told = changed.map_or_else(|no| no.reason(), |to| to.name().to_owned());
-                table += &format!("{} {transition:?}: {told}\n", state.name());
+                let changed = next_state(transition, state, 0, "K");
+                let cell =
+                    changed.map_or_else(|refusal| refusal.reason(), |to| to.name().to_owned());
+                table += &format!("{} {transition:?}: {cell}\n", state.name());
             }
         }
         assert_eq!(

@@ -1,17 +1,17 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::fields::{PageLimit, TAGS_MAX, TagKey, TagKeys, Tags};
 use crate::key_ref::{DomainInfo, KeyRef};
-use crate::keys::metadata::tags;
-use crate::keys::state::check_labelled;
-use crate::operation::{Change, Operation, Use};
+use crate::keys::metadata::api_tags;
+use crate::keys::state::check_metadata_editable;
+use crate::operation::{Operation, ReadOperation, WriteOperation};
 use crate::records::{KeyRecord, stored_tags};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct TagResource {
@@ -22,9 +22,9 @@ pub(crate) struct TagResource {
 impl TryFrom<v1::TagResourceRequest> for TagResource {
     type Error = Refusal;
 
-    fn try_from(sent: v1::TagResourceRequest) -> Result<Self, Refusal> {
-        let tags = Tags::parse_proto(sent.tags)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, tags })
+    fn try_from(request: v1::TagResourceRequest) -> Result<Self, Refusal> {
+        let tags = Tags::parse_proto(request.tags)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, tags })
     }
 }
 
@@ -33,18 +33,18 @@ impl Operation for TagResource {
         Action::TagResource
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put_all("Tag.", self.tags.pairs());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put_all("Tag.", self.tags.pairs());
     }
 }
 
-impl Change for TagResource {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        change_tags(work, &self.key, |key| self.tags.added_to(&key.tags))
+impl WriteOperation for TagResource {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        change_tags(txn, &self.key, |key| self.tags.merge_into(&key.tags))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         v1::TagResourceResponse {}.into()
     }
 }
@@ -58,9 +58,9 @@ pub(crate) struct UntagResource {
 impl TryFrom<v1::UntagResourceRequest> for UntagResource {
     type Error = Refusal;
 
-    fn try_from(sent: v1::UntagResourceRequest) -> Result<Self, Refusal> {
-        let tag_keys = TagKeys::parse(sent.tag_keys)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, tag_keys })
+    fn try_from(request: v1::UntagResourceRequest) -> Result<Self, Refusal> {
+        let tag_keys = TagKeys::parse(request.tag_keys)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, tag_keys })
     }
 }
 
@@ -70,41 +70,41 @@ impl Operation for UntagResource {
     }
 
     /// Uses the parameter names of TagResource, with empty values.
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
         for key in self.tag_keys.as_slice() {
-            told.put(&format!("Tag.{key}"), "");
+            audit.put(&format!("Tag.{key}"), "");
         }
     }
 }
 
-impl Change for UntagResource {
+impl WriteOperation for UntagResource {
     /// Removing an absent tag succeeds.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        change_tags(work, &self.key, |key| Ok(Tags::without(&key.tags, &self.tag_keys)))
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        change_tags(txn, &self.key, |key| Ok(Tags::without(&key.tags, &self.tag_keys)))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         v1::UntagResourceResponse {}.into()
     }
 }
 
 fn change_tags(
-    work: &mut Work<'_>,
+    txn: &mut TxnBuilder<'_>,
     key: &KeyRef,
     change: impl FnOnce(&KeyRecord) -> Result<Tags, Refusal>,
-) -> Result<Kept, Stop> {
-    let key = work.find_key(key)?;
-    check_labelled(key.state, &work.domain.key_arn(key.id))?;
+) -> Result<WriteOutcome, Abort> {
+    let key = txn.find_key(key)?;
+    check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
     let tags = change(&key)?;
     // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use of
     // the key would conflict.
     if tags.pairs() != key.tags {
         let mut stored = key.to_stored();
         stored.tags = stored_tags(tags.pairs());
-        work.put_key(&stored);
+        txn.put_key(&stored);
     }
-    Ok(Kept::nothing(work.now_ms))
+    Ok(WriteOutcome::empty(txn.now_ms))
 }
 
 #[derive(Debug)]
@@ -117,13 +117,13 @@ pub(crate) struct ListResourceTags {
 impl TryFrom<v1::ListResourceTagsRequest> for ListResourceTags {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListResourceTagsRequest) -> Result<Self, Refusal> {
-        let after = match sent.marker.as_str() {
+    fn try_from(request: v1::ListResourceTagsRequest) -> Result<Self, Refusal> {
+        let after = match request.marker.as_str() {
             "" => None,
-            marker => Some(TagKey::of_marker(marker).ok_or(Refusal::InvalidMarker)?),
+            marker => Some(TagKey::from_marker(marker).ok_or(Refusal::InvalidMarker)?),
         };
-        let limit = PageLimit::parse(sent.limit, TAGS_MAX, TAGS_MAX)?;
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)?, limit, after })
+        let limit = PageLimit::parse(request.limit, TAGS_MAX, TAGS_MAX)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, limit, after })
     }
 }
 
@@ -132,16 +132,16 @@ impl Operation for ListResourceTags {
         Action::ListResourceTags
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("Limit", &self.limit.get().to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("Limit", &self.limit.get().to_string());
     }
 }
 
-impl Use for ListResourceTags {
+impl ReadOperation for ListResourceTags {
     /// The tags are part of the key's guarded record, so the listing needs no ReadIndex.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
         let start = match &self.after {
             None => 0,
             Some(after) => key.tags.partition_point(|(key, _)| key.as_str() <= after.as_str()),
@@ -151,7 +151,7 @@ impl Use for ListResourceTags {
         let truncated = page.len() < rest.len();
         let last = page.last().filter(|_| truncated);
         Ok(v1::ListResourceTagsResponse {
-            tags: tags(page),
+            tags: api_tags(page),
             next_marker: last.map(|(key, _)| TagKey::to_marker(key)),
             truncated,
         }

@@ -3,12 +3,12 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::key_ref::{KeyName, KeyRef};
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct GetKeyTombstone {
@@ -18,8 +18,8 @@ pub(crate) struct GetKeyTombstone {
 impl TryFrom<v1::GetKeyTombstoneRequest> for GetKeyTombstone {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GetKeyTombstoneRequest) -> Result<Self, Refusal> {
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)? })
+    fn try_from(request: v1::GetKeyTombstoneRequest) -> Result<Self, Refusal> {
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)? })
     }
 }
 
@@ -28,21 +28,21 @@ impl Operation for GetKeyTombstone {
         Action::GetKeyTombstone
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
     }
 }
 
-impl Use for GetKeyTombstone {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let arn = self.key.arn(work.domain);
+impl ReadOperation for GetKeyTombstone {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let arn = self.key.arn(txn.domain);
         let found = match self.key.name {
-            KeyName::Id(id) => work.reads.tombstone(id)?,
+            KeyName::Id(id) => txn.reads.tombstone(id)?,
             KeyName::Alias(_) => None,
         };
         let tombstone = found.ok_or_else(|| Refusal::NotDestroyed { arn: arn.clone() })?;
-        let epochs = work.reads.domain_keys()?;
-        let is_kept = epochs.is_some_and(|epochs| {
+        let epochs = txn.reads.domain_keys()?;
+        let is_in_use = epochs.is_some_and(|epochs| {
             epochs.current <= tombstone.domain_key
                 || epochs.older.iter().any(|epoch| *epoch <= tombstone.domain_key)
         });
@@ -50,7 +50,7 @@ impl Use for GetKeyTombstone {
             key_id: arn,
             destroyed_date_ms: tombstone.destroyed_ms,
             domain_key: tombstone.domain_key,
-            domain_key_retired: !is_kept,
+            domain_key_retired: !is_in_use,
         }
         .into())
     }

@@ -1,13 +1,13 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::PolicyName;
 use crate::key_ref::{DomainInfo, KeyRef};
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct GetKeyPolicy {
@@ -17,9 +17,9 @@ pub(crate) struct GetKeyPolicy {
 impl TryFrom<v1::GetKeyPolicyRequest> for GetKeyPolicy {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GetKeyPolicyRequest) -> Result<Self, Refusal> {
-        let key = KeyRef::parse_key(&sent.key_id)?;
-        PolicyName::parse(&sent.policy_name)?;
+    fn try_from(request: v1::GetKeyPolicyRequest) -> Result<Self, Refusal> {
+        let key = KeyRef::parse_id(&request.key_id)?;
+        PolicyName::parse(&request.policy_name)?;
         Ok(Self { key })
     }
 }
@@ -29,17 +29,17 @@ impl Operation for GetKeyPolicy {
         Action::GetKeyPolicy
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
     }
 }
 
-impl Use for GetKeyPolicy {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = work.find_key(&self.key)?;
-        let policy = match work.reads.key_policy(key.id)? {
-            Some(kept) => kept.text.clone(),
-            None => default_policy(work.domain),
+impl ReadOperation for GetKeyPolicy {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let policy = match txn.reads.key_policy(key.id)? {
+            Some(stored) => stored.text.clone(),
+            None => default_policy(txn.domain),
         };
         Ok(v1::GetKeyPolicyResponse { policy, policy_name: PolicyName::TEXT.to_owned() }.into())
     }
@@ -72,7 +72,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_default_policy_is_one_and_locks_nobody_out() {
+    fn the_default_policy_is_valid_and_locks_nobody_out() {
         let domain = DomainInfo { name: "eu".into(), account: "000000000001".into() };
         let policy = Policy::parse(&default_policy(&domain)).unwrap();
         policy.check_account(&domain.account).unwrap();

@@ -1,13 +1,13 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::{PageLimit, PolicyName};
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ListKeyPolicies {
@@ -17,13 +17,13 @@ pub(crate) struct ListKeyPolicies {
 impl TryFrom<v1::ListKeyPoliciesRequest> for ListKeyPolicies {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ListKeyPoliciesRequest) -> Result<Self, Refusal> {
-        PageLimit::parse(sent.limit, 100, 1000)?;
-        if !sent.marker.is_empty() {
+    fn try_from(request: v1::ListKeyPoliciesRequest) -> Result<Self, Refusal> {
+        PageLimit::parse(request.limit, 100, 1000)?;
+        if !request.marker.is_empty() {
             // The only name fits on the first page, so no marker is ever valid.
             return Err(Refusal::InvalidMarker);
         }
-        Ok(Self { key: KeyRef::parse_key(&sent.key_id)? })
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)? })
     }
 }
 
@@ -32,14 +32,14 @@ impl Operation for ListKeyPolicies {
         Action::ListKeyPolicies
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
     }
 }
 
-impl Use for ListKeyPolicies {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        work.find_key(&self.key)?;
+impl ReadOperation for ListKeyPolicies {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        txn.find_key(&self.key)?;
         let policy_names = vec![PolicyName::TEXT.to_owned()];
         let (next_marker, truncated) = (None, false);
         Ok(v1::ListKeyPoliciesResponse { policy_names, next_marker, truncated }.into())

@@ -7,4 +7,4 @@ mod put;
 
 pub(crate) use get::GetKeyPolicy;
 pub(crate) use list::ListKeyPolicies;
-pub(crate) use put::{PutKeyPolicy, put_policy, tell_policy};
+pub(crate) use put::{PutKeyPolicy, describe_policy, put_policy};

@@ -2,16 +2,16 @@ use conclave_policy::Question;
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::answer::Kept;
-use crate::audit_entry::Told;
+use crate::answer::WriteOutcome;
+use crate::audit_entry::AuditFields;
 use crate::fields::{PolicyDocument, PolicyName};
 use crate::key_ref::{DomainInfo, KeyId, KeyRef};
-use crate::operation::{Change, Operation};
+use crate::operation::{Operation, WriteOperation};
 use crate::reads::{key_policy_record_id, key_record_id};
 use crate::records::KeyPolicyRecord;
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct PutKeyPolicy {
@@ -23,13 +23,13 @@ pub(crate) struct PutKeyPolicy {
 impl TryFrom<v1::PutKeyPolicyRequest> for PutKeyPolicy {
     type Error = Refusal;
 
-    fn try_from(sent: v1::PutKeyPolicyRequest) -> Result<Self, Refusal> {
-        let key = KeyRef::parse_key(&sent.key_id)?;
-        PolicyName::parse(&sent.policy_name)?;
+    fn try_from(request: v1::PutKeyPolicyRequest) -> Result<Self, Refusal> {
+        let key = KeyRef::parse_id(&request.key_id)?;
+        PolicyName::parse(&request.policy_name)?;
         Ok(Self {
             key,
-            policy: PolicyDocument::parse(sent.policy)?,
-            bypass_lockout_check: sent.bypass_policy_lockout_safety_check,
+            policy: PolicyDocument::parse(request.policy)?,
+            bypass_lockout_check: request.bypass_policy_lockout_safety_check,
         })
     }
 }
@@ -39,22 +39,22 @@ impl Operation for PutKeyPolicy {
         Action::PutKeyPolicy
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        tell_policy(told, &self.policy, self.bypass_lockout_check);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        describe_policy(audit, &self.policy, self.bypass_lockout_check);
     }
 }
 
-impl Change for PutKeyPolicy {
+impl WriteOperation for PutKeyPolicy {
     /// Works in every key state. The policy of a key pending deletion still says who may cancel the
     /// deletion.
-    fn perform(&self, work: &mut Work<'_>) -> Result<Kept, Stop> {
-        let key = work.find_key(&self.key)?;
-        put_policy(work, key.id, &self.policy, self.bypass_lockout_check)?;
-        Ok(Kept::nothing(work.now_ms))
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        put_policy(txn, key.id, &self.policy, self.bypass_lockout_check)?;
+        Ok(WriteOutcome::empty(txn.now_ms))
     }
 
-    fn response(&self, _: &Kept, _: &DomainInfo) -> Response {
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
         v1::PutKeyPolicyResponse {}.into()
     }
 }
@@ -62,33 +62,37 @@ impl Change for PutKeyPolicy {
 /// Validates and writes a key policy. The policy must not name foreign accounts, and must let the
 /// caller change the policy again, unless the caller bypasses the lockout check.
 pub(crate) fn put_policy(
-    work: &mut Work<'_>,
+    txn: &mut TxnBuilder<'_>,
     key: KeyId,
     document: &PolicyDocument,
     bypass_lockout_check: bool,
-) -> Result<(), Stop> {
+) -> Result<(), Abort> {
     let policy = document.policy();
-    policy.check_account(&work.domain.account).map_err(Refusal::from)?;
-    let asked = Question {
-        account: &work.domain.account,
-        principal: &work.caller.principal,
+    policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
+    let question = Question {
+        account: &txn.domain.account,
+        principal: &txn.caller.principal,
         action: "kms:PutKeyPolicy",
-        resource: &work.domain.key_arn(key),
+        resource: &txn.domain.key_arn(key),
     };
-    if !bypass_lockout_check && !policy.allows_surely(&asked) {
+    if !bypass_lockout_check && !policy.allows_surely(&question) {
         return Err(Refusal::PolicyLockout.into());
     }
     // The read adds a guard, so concurrent changes conflict.
-    work.reads.key_policy(key)?;
+    txn.reads.key_policy(key)?;
     let record = key_policy_record_id(key);
-    work.put_under(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
+    txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
     Ok(())
 }
 
 /// Audits a policy by digest. The whole text would not fit into an audit entry.
-pub(crate) fn tell_policy(told: &mut Told<'_>, document: &PolicyDocument, bypassed: bool) {
-    told.put("PolicySha256", &document.digest());
+pub(crate) fn describe_policy(
+    audit: &mut AuditFields<'_>,
+    document: &PolicyDocument,
+    bypassed: bool,
+) {
+    audit.put("PolicySha256", &document.digest());
     if bypassed {
-        told.put("BypassPolicyLockoutSafetyCheck", "true");
+        audit.put("BypassPolicyLockoutSafetyCheck", "true");
     }
 }

@@ -6,7 +6,7 @@ use prost::Message;
 
 use crate::fields::{GrantId, GrantOperation, GrantOperations};
 use crate::key_ref::KeyId;
-use crate::records::{RecordError, key_id};
+use crate::records::{RecordError, decode_key_id, stored_tags};
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct GrantRecord {
@@ -28,8 +28,8 @@ pub(crate) struct GrantRecord {
 }
 
 impl GrantRecord {
-    pub(crate) fn decode(opened: &Secret) -> Result<Self, RecordError> {
-        let stored = record::Grant::decode(opened.expose())?;
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let stored = record::Grant::decode(plaintext.expose())?;
         let id = stored.id.as_slice().try_into().map_err(|_| RecordError::Id)?;
         let operation = |name: &String| {
             let known = GrantOperation::ALL.iter().copied().find(|known| known.name() == name);
@@ -39,7 +39,7 @@ impl GrantRecord {
         let given = |text: String| Some(text).filter(|text| !text.is_empty());
         Ok(Self {
             id: GrantId::new(id),
-            key: key_id(&stored.key_id)?,
+            key: decode_key_id(&stored.key_id)?,
             name: given(stored.name),
             grantee: stored.grantee,
             retiring: given(stored.retiring),
@@ -57,7 +57,7 @@ impl GrantRecord {
 
     /// Encodes the grant without id, issuer and time. Equal requests give equal bytes for every
     /// caller.
-    pub(crate) fn asked(&self) -> Vec<u8> {
+    pub(crate) fn encode_parameters(&self) -> Vec<u8> {
         let (id, issuer, created_ms) = Default::default();
         record::Grant { id, issuer, created_ms, ..self.to_stored() }.encode_to_vec()
     }
@@ -70,8 +70,8 @@ impl GrantRecord {
             grantee: self.grantee.clone(),
             retiring: self.retiring.clone().unwrap_or_default(),
             operations: self.operations.names(),
-            context_equals: tags(&self.context_equals),
-            context_subset: tags(&self.context_subset),
+            context_equals: stored_tags(&self.context_equals),
+            context_subset: stored_tags(&self.context_subset),
             issuer: self.issuer.clone(),
             created_ms: self.created_ms,
             source_arn: String::new(),
@@ -81,12 +81,6 @@ impl GrantRecord {
 
 fn pairs(tags: Vec<record::Tag>) -> Vec<(String, String)> {
     tags.into_iter().map(|tag| (tag.key, tag.value)).collect()
-}
-
-fn tags(pairs: &[(String, String)]) -> Vec<record::Tag> {
-    let tag =
-        |(key, value): &(String, String)| record::Tag { key: key.clone(), value: value.clone() };
-    pairs.iter().map(tag).collect()
 }
 
 #[cfg(test)]
@@ -120,7 +114,7 @@ mod tests {
             hex::encode(encoded.expose()),
             format!("0a1011111111111111111111111111111111{key_to_subset}4a01695005")
         );
-        assert_eq!(hex::encode(grant.asked()), key_to_subset);
+        assert_eq!(hex::encode(grant.encode_parameters()), key_to_subset);
         assert_eq!(GrantRecord::decode(&encoded).unwrap(), grant);
     }
 }

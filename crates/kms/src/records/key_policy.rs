@@ -17,8 +17,8 @@ pub(crate) struct KeyPolicyRecord {
 }
 
 impl KeyPolicyRecord {
-    pub(crate) fn decode(opened: &Secret) -> Result<Self, RecordError> {
-        let text = record::KeyPolicy::decode(opened.expose())?.policy;
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let text = record::KeyPolicy::decode(plaintext.expose())?.policy;
         Ok(Self { policy: Policy::parse(&text)?, text })
     }
 

@@ -2,55 +2,59 @@ use conclave_crypto::Secret;
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::{DataKeyBytes, EncryptionContext, GrantTokens};
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::usage::encrypt::{Encrypted, Under, encrypt};
-use crate::usage::random::draw;
-use crate::work::{Stop, Work};
+use crate::usage::encrypt::{EncryptOutput, EncryptParams, encrypt};
+use crate::usage::random::generate_secret;
+use crate::work::{Abort, TxnBuilder};
 
 /// The parameters shared with GenerateDataKeyWithoutPlaintext.
 #[derive(Debug)]
-struct DataKey {
+struct DataKeyParams {
     bytes: DataKeyBytes,
-    under: Under,
+    encryption: EncryptParams,
     dry_run: bool,
 }
 
-impl DataKey {
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.under.key);
-        told.put("NumberOfBytes", &self.bytes.get().to_string());
-        told.dry_run(self.dry_run);
-        told.context(&self.under.context);
+impl DataKeyParams {
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.encryption.key);
+        audit.put("NumberOfBytes", &self.bytes.get().to_string());
+        audit.put_dry_run(self.dry_run);
+        audit.set_context(&self.encryption.context);
     }
 
-    fn make(&self, work: &mut Work<'_>, action: Action) -> Result<(Secret, Encrypted), Stop> {
-        let plaintext = draw(work, self.bytes.get());
-        let made = encrypt(work, action, &self.under, &plaintext)?;
-        work.unless_dry_run(self.dry_run)?;
-        Ok((plaintext, made))
+    fn generate(
+        &self,
+        txn: &mut TxnBuilder<'_>,
+        action: Action,
+    ) -> Result<(Secret, EncryptOutput), Abort> {
+        let plaintext = generate_secret(txn, self.bytes.get());
+        let encrypted = encrypt(txn, action, &self.encryption, &plaintext)?;
+        txn.check_dry_run(self.dry_run)?;
+        Ok((plaintext, encrypted))
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct GenerateDataKey(DataKey);
+pub(crate) struct GenerateDataKey(DataKeyParams);
 
 impl TryFrom<v1::GenerateDataKeyRequest> for GenerateDataKey {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GenerateDataKeyRequest) -> Result<Self, Refusal> {
-        if sent.recipient.is_some() {
-            return Err(Refusal::NotOffered { what: "Recipient".to_owned() });
+    fn try_from(request: v1::GenerateDataKeyRequest) -> Result<Self, Refusal> {
+        if request.recipient.is_some() {
+            return Err(Refusal::Unsupported { feature: "Recipient".to_owned() });
         }
-        GrantTokens::parse(&sent.grant_tokens)?;
-        let bytes = DataKeyBytes::parse(sent.number_of_bytes, &sent.key_spec)?;
-        let context = EncryptionContext::parse(sent.encryption_context)?;
-        let under = Under::symmetric(KeyRef::parse(&sent.key_id)?, context);
-        Ok(Self(DataKey { bytes, under, dry_run: sent.dry_run }))
+        GrantTokens::parse(&request.grant_tokens)?;
+        let bytes = DataKeyBytes::parse(request.number_of_bytes, &request.key_spec)?;
+        let context = EncryptionContext::parse(request.encryption_context)?;
+        let encryption = EncryptParams::symmetric(KeyRef::parse(&request.key_id)?, context);
+        Ok(Self(DataKeyParams { bytes, encryption, dry_run: request.dry_run }))
     }
 }
 
@@ -59,36 +63,36 @@ impl Operation for GenerateDataKey {
         Action::GenerateDataKey
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.0.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.0.describe(audit);
     }
 }
 
-impl Use for GenerateDataKey {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let (plaintext, made) = self.0.make(work, self.action())?;
+impl ReadOperation for GenerateDataKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let (plaintext, encrypted) = self.0.generate(txn, self.action())?;
         Ok(v1::GenerateDataKeyResponse {
-            ciphertext_blob: made.ciphertext,
+            ciphertext_blob: encrypted.ciphertext,
             plaintext: plaintext.expose().to_vec(),
-            key_id: made.key,
-            key_material_id: made.material,
+            key_id: encrypted.key_arn,
+            key_material_id: encrypted.material_id,
         }
         .into())
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct GenerateDataKeyWithoutPlaintext(DataKey);
+pub(crate) struct GenerateDataKeyWithoutPlaintext(DataKeyParams);
 
 impl TryFrom<v1::GenerateDataKeyWithoutPlaintextRequest> for GenerateDataKeyWithoutPlaintext {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GenerateDataKeyWithoutPlaintextRequest) -> Result<Self, Refusal> {
-        GrantTokens::parse(&sent.grant_tokens)?;
-        let bytes = DataKeyBytes::parse(sent.number_of_bytes, &sent.key_spec)?;
-        let context = EncryptionContext::parse(sent.encryption_context)?;
-        let under = Under::symmetric(KeyRef::parse(&sent.key_id)?, context);
-        Ok(Self(DataKey { bytes, under, dry_run: sent.dry_run }))
+    fn try_from(request: v1::GenerateDataKeyWithoutPlaintextRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        let bytes = DataKeyBytes::parse(request.number_of_bytes, &request.key_spec)?;
+        let context = EncryptionContext::parse(request.encryption_context)?;
+        let encryption = EncryptParams::symmetric(KeyRef::parse(&request.key_id)?, context);
+        Ok(Self(DataKeyParams { bytes, encryption, dry_run: request.dry_run }))
     }
 }
 
@@ -97,18 +101,18 @@ impl Operation for GenerateDataKeyWithoutPlaintext {
         Action::GenerateDataKeyWithoutPlaintext
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.0.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.0.describe(audit);
     }
 }
 
-impl Use for GenerateDataKeyWithoutPlaintext {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let (_, made) = self.0.make(work, self.action())?;
+impl ReadOperation for GenerateDataKeyWithoutPlaintext {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let (_, encrypted) = self.0.generate(txn, self.action())?;
         Ok(v1::GenerateDataKeyWithoutPlaintextResponse {
-            ciphertext_blob: made.ciphertext,
-            key_id: made.key,
-            key_material_id: made.material,
+            ciphertext_blob: encrypted.ciphertext,
+            key_id: encrypted.key_arn,
+            key_material_id: encrypted.material_id,
         }
         .into())
     }

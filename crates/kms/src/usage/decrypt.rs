@@ -5,70 +5,69 @@ use conclave_crypto::rsa::Oaep;
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::ciphertext::Envelope;
-use crate::computation::Computed;
+use crate::computation::ComputedValue;
 use crate::fields::{CiphertextBlob, EncryptionContext, GrantTokens};
 use crate::invalid::Invalid;
 use crate::key_ref::KeyRef;
-use crate::material::Pair;
-use crate::operation::{Operation, Use};
+use crate::material::KeyPair;
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::{EncryptionAlgorithm, KeyUsage};
-use crate::usage::encrypt::{Under, algorithm, oaep};
-use crate::work::{Stop, Work};
+use crate::usage::encrypt::{EncryptParams, oaep_padding, parse_encryption_algorithm};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct Decrypt {
-    sealed: Sealed,
+    params: DecryptParams,
     dry_run: bool,
 }
 
 /// A ciphertext with the parameters for decryption.
 #[derive(Debug)]
-pub(crate) struct Sealed {
+pub(crate) struct DecryptParams {
     ciphertext: CiphertextBlob,
     algorithm: EncryptionAlgorithm,
     pub(crate) context: EncryptionContext,
     /// Optional for symmetric keys, where the ciphertext's header names the key.
     pub(crate) key: Option<KeyRef>,
-    opened: Computed<Option<Secret>>,
+    decrypted: ComputedValue<Option<Secret>>,
 }
 
-pub(crate) struct Decrypted {
+pub(crate) struct DecryptOutput {
     pub(crate) plaintext: Secret,
-    /// The key's ARN.
-    pub(crate) key: String,
+    pub(crate) key_arn: String,
     pub(crate) algorithm: &'static str,
     /// Only set for symmetric keys.
-    pub(crate) material: Option<String>,
+    pub(crate) material_id: Option<String>,
 }
 
-impl Sealed {
+impl DecryptParams {
     pub(crate) fn parse(
         ciphertext: Vec<u8>,
         algorithm_name: &str,
         context: impl IntoIterator<Item = (String, String)>,
         key: &str,
     ) -> Result<Self, Refusal> {
-        let algorithm = algorithm("encryptionAlgorithm", algorithm_name)?;
+        let algorithm = parse_encryption_algorithm("encryptionAlgorithm", algorithm_name)?;
         let context = EncryptionContext::parse(context)?;
-        Under::check_context(algorithm, &context)?;
+        EncryptParams::check_context(algorithm, &context)?;
         let key = KeyRef::parse_optional(key)?;
         if key.is_none() && algorithm != EncryptionAlgorithm::SymmetricDefault {
-            return Err(Invalid::Missing { member: "keyId" }.into());
+            return Err(Invalid::Missing { field: "keyId" }.into());
         }
         let ciphertext = CiphertextBlob::parse(ciphertext)?;
-        Ok(Self { ciphertext, algorithm, context, key, opened: Computed::default() })
+        Ok(Self { ciphertext, algorithm, context, key, decrypted: ComputedValue::default() })
     }
 
-    pub(crate) fn tell(&self, told: &mut Told<'_>) {
+    pub(crate) fn describe(&self, audit: &mut AuditFields<'_>) {
         match (&self.key, self.algorithm) {
             (_, EncryptionAlgorithm::SymmetricDefault) => {
-                told.ciphertext(self.ciphertext.bytes());
+                audit.add_ciphertext_key(self.ciphertext.bytes());
             }
-            (Some(key), _) => told.named_key(key),
+            (Some(key), _) => audit.add_key_arn(key),
             (None, _) => {}
         }
     }
@@ -81,18 +80,18 @@ impl Sealed {
 impl TryFrom<v1::DecryptRequest> for Decrypt {
     type Error = Refusal;
 
-    fn try_from(sent: v1::DecryptRequest) -> Result<Self, Refusal> {
-        GrantTokens::parse(&sent.grant_tokens)?;
-        if sent.recipient.is_some() {
-            return Err(Refusal::NotOffered { what: "Recipient".to_owned() });
+    fn try_from(request: v1::DecryptRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        if request.recipient.is_some() {
+            return Err(Refusal::Unsupported { feature: "Recipient".to_owned() });
         }
-        let sealed = Sealed::parse(
-            sent.ciphertext_blob,
-            &sent.encryption_algorithm,
-            sent.encryption_context,
-            &sent.key_id,
+        let params = DecryptParams::parse(
+            request.ciphertext_blob,
+            &request.encryption_algorithm,
+            request.encryption_context,
+            &request.key_id,
         )?;
-        Ok(Self { sealed, dry_run: sent.dry_run })
+        Ok(Self { params, dry_run: request.dry_run })
     }
 }
 
@@ -101,26 +100,26 @@ impl Operation for Decrypt {
         Action::Decrypt
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.sealed.tell(told);
-        if let Some(key) = &self.sealed.key {
-            told.other_key("KeyId", key);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.params.describe(audit);
+        if let Some(key) = &self.params.key {
+            audit.put_key_arn("KeyId", key);
         }
-        told.put("EncryptionAlgorithm", self.sealed.algorithm());
-        told.dry_run(self.dry_run);
-        told.context(&self.sealed.context);
+        audit.put("EncryptionAlgorithm", self.params.algorithm());
+        audit.put_dry_run(self.dry_run);
+        audit.set_context(&self.params.context);
     }
 }
 
-impl Use for Decrypt {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let opened = decrypt(work, Action::Decrypt, &self.sealed)?;
-        work.unless_dry_run(self.dry_run)?;
+impl ReadOperation for Decrypt {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let decrypted = decrypt(txn, Action::Decrypt, &self.params)?;
+        txn.check_dry_run(self.dry_run)?;
         Ok(v1::DecryptResponse {
-            key_id: opened.key,
-            plaintext: opened.plaintext.expose().to_vec(),
-            encryption_algorithm: opened.algorithm.to_owned(),
-            key_material_id: opened.material,
+            key_id: decrypted.key_arn,
+            plaintext: decrypted.plaintext.expose().to_vec(),
+            encryption_algorithm: decrypted.algorithm.to_owned(),
+            key_material_id: decrypted.material_id,
         }
         .into())
     }
@@ -128,55 +127,60 @@ impl Use for Decrypt {
 
 /// Decrypts a ciphertext. A key named in the request must match the key in the ciphertext's header.
 pub(crate) fn decrypt(
-    work: &mut Work<'_>,
+    txn: &mut TxnBuilder<'_>,
     action: Action,
-    sealed: &Sealed,
-) -> Result<Decrypted, Stop> {
-    let algorithm = sealed.algorithm.name();
-    if let (Some(oaep), Some(named)) = (oaep(sealed.algorithm), &sealed.key) {
-        return decrypt_oaep(work, action, named, oaep, sealed);
+    params: &DecryptParams,
+) -> Result<DecryptOutput, Abort> {
+    let algorithm = params.algorithm.name();
+    if let (Some(oaep), Some(key_ref)) = (oaep_padding(params.algorithm), &params.key) {
+        return decrypt_oaep(txn, action, key_ref, oaep, params);
     }
-    let envelope = Envelope::parse(sealed.ciphertext.bytes());
+    let envelope = Envelope::parse(params.ciphertext.bytes());
     let envelope = envelope.ok_or(Refusal::InvalidCiphertext)?;
     let id = envelope.header.key;
-    if let Some(named) = &sealed.key
-        && work.find_key(named)?.id != id
+    if let Some(key_ref) = &params.key
+        && txn.find_key(key_ref)?.id != id
     {
         return Err(Refusal::IncorrectKey.into());
     }
-    let key = work.reads.key(id)?.ok_or(Refusal::InvalidCiphertext)?;
-    work.concerns_key(id);
-    work.check_use(&key, KeyUsage::EncryptDecrypt, action)?;
+    let key = txn.reads.key(id)?.ok_or(Refusal::InvalidCiphertext)?;
+    txn.add_key_resource(id);
+    txn.use_key(&key, KeyUsage::EncryptDecrypt, action)?;
     let version = key.version(envelope.header.version).ok_or(Refusal::InvalidCiphertext)?;
     let Some(material) = version.material.as_ref() else {
-        return Err(Refusal::PendingImport { arn: work.domain.key_arn(id) }.into());
+        return Err(Refusal::PendingImport { arn: txn.domain.key_arn(id) }.into());
     };
     let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
-    let plaintext = envelope.open(material, &sealed.context).ok_or(Refusal::InvalidCiphertext)?;
-    let material = Some(hex::encode(version.id));
-    Ok(Decrypted { plaintext, key: work.domain.key_arn(id), algorithm, material })
+    let plaintext = envelope.open(material, &params.context).ok_or(Refusal::InvalidCiphertext)?;
+    let material_id = Some(hex::encode(version.id));
+    Ok(DecryptOutput { plaintext, key_arn: txn.domain.key_arn(id), algorithm, material_id })
 }
 
 fn decrypt_oaep(
-    work: &mut Work<'_>,
+    txn: &mut TxnBuilder<'_>,
     action: Action,
-    named: &KeyRef,
+    key_ref: &KeyRef,
     oaep: Oaep,
-    sealed: &Sealed,
-) -> Result<Decrypted, Stop> {
-    let key = work.usable_key(named, KeyUsage::EncryptDecrypt, action)?;
-    let (algorithm, spec) = (sealed.algorithm.name(), key.spec.name());
-    let (version, current) = work.current(&key)?;
-    let Some(Pair::RsaDecrypt(_)) = key.pair(version) else {
-        return Err(Refusal::AlgorithmOfSpec { algorithm, spec }.into());
+    params: &DecryptParams,
+) -> Result<DecryptOutput, Abort> {
+    let key = txn.find_usable_key(key_ref, KeyUsage::EncryptDecrypt, action)?;
+    let (algorithm, spec) = (params.algorithm.name(), key.spec.name());
+    let (version, current) = txn.current_version(&key)?;
+    let Some(KeyPair::RsaDecrypt(_)) = key.pair(version) else {
+        return Err(Refusal::IncompatibleAlgorithm { algorithm, spec }.into());
     };
-    let (of, ciphertext) = (Arc::clone(&key), sealed.ciphertext.clone());
-    let open = move || match of.pair(version) {
-        Some(Pair::RsaDecrypt(pair)) => pair.decrypt(oaep, ciphertext.bytes()).ok(),
+    let (shared_key, ciphertext) = (Arc::clone(&key), params.ciphertext.clone());
+    let compute = move || match shared_key.pair(version) {
+        Some(KeyPair::RsaDecrypt(pair)) => pair.decrypt(oaep, ciphertext.bytes()).ok(),
         _ => None,
     };
-    let opened = sealed.opened.get(current.id, open)?;
-    let plaintext = opened.as_ref().as_ref().ok_or(Refusal::InvalidCiphertext)?;
+    let decrypted = params.decrypted.get(current.id, compute)?;
+    let plaintext = decrypted.as_ref().as_ref().ok_or(Refusal::InvalidCiphertext)?;
     let plaintext = Secret::copy_from(plaintext.expose());
-    Ok(Decrypted { plaintext, key: work.domain.key_arn(key.id), algorithm, material: None })
+    Ok(DecryptOutput {
+        plaintext,
+        key_arn: txn.domain.key_arn(key.id),
+        algorithm,
+        material_id: None,
+    })
 }

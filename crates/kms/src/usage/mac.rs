@@ -2,26 +2,26 @@ use conclave_crypto::hmac::MacKey;
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
-use crate::fields::{GrantTokens, SignedMessage, Tagged};
+use crate::audit_entry::AuditFields;
+use crate::fields::{BinaryParam, GrantTokens, SignedMessage};
 use crate::invalid::Invalid;
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::{KeyUsage, MacAlgorithm};
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 /// The parameters of GenerateMac and VerifyMac.
 #[derive(Debug)]
-struct Maced {
+struct MacParams {
     key: KeyRef,
     message: SignedMessage,
     algorithm: MacAlgorithm,
     dry_run: bool,
 }
 
-impl Maced {
+impl MacParams {
     fn parse(
         key: &str,
         message: Vec<u8>,
@@ -31,49 +31,52 @@ impl Maced {
     ) -> Result<Self, Refusal> {
         GrantTokens::parse(grant_tokens)?;
         if algorithm.is_empty() {
-            return Err(Invalid::Missing { member: "macAlgorithm" }.into());
+            return Err(Invalid::Missing { field: "macAlgorithm" }.into());
         }
         let algorithm = MacAlgorithm::parse("macAlgorithm", algorithm)?;
         let message = SignedMessage::parse(message)?;
         Ok(Self { key: KeyRef::parse(key)?, message, algorithm, dry_run })
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("MacAlgorithm", self.algorithm.name());
-        told.dry_run(self.dry_run);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("MacAlgorithm", self.algorithm.name());
+        audit.put_dry_run(self.dry_run);
     }
 
     /// Passes the MAC key to `use_key`. Returns the result and the key's ARN.
     fn with_key<T>(
         &self,
-        work: &mut Work<'_>,
+        txn: &mut TxnBuilder<'_>,
         action: Action,
-        with: impl FnOnce(&MacKey) -> Result<T, Refusal>,
-    ) -> Result<(T, String), Stop> {
-        let key = work.usable_key(&self.key, KeyUsage::GenerateVerifyMac, action)?;
-        let of_another =
-            || Refusal::AlgorithmOfSpec { algorithm: self.algorithm.name(), spec: key.spec.name() };
+        use_key: impl FnOnce(&MacKey) -> Result<T, Refusal>,
+    ) -> Result<(T, String), Abort> {
+        let key = txn.find_usable_key(&self.key, KeyUsage::GenerateVerifyMac, action)?;
+        let incompatible = || Refusal::IncompatibleAlgorithm {
+            algorithm: self.algorithm.name(),
+            spec: key.spec.name(),
+        };
         if !key.spec.mac_algorithms().contains(&self.algorithm) {
-            return Err(of_another().into());
+            return Err(incompatible().into());
         }
-        let (_, current) = work.current(&key)?;
+        let (_, current) = txn.current_version(&key)?;
         let mac_key = current.material.as_ref().and_then(|material| material.mac());
-        let done = with(mac_key.ok_or_else(of_another)?)?;
-        work.unless_dry_run(self.dry_run)?;
-        Ok((done, work.domain.key_arn(key.id)))
+        let output = use_key(mac_key.ok_or_else(incompatible)?)?;
+        txn.check_dry_run(self.dry_run)?;
+        Ok((output, txn.domain.key_arn(key.id)))
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct GenerateMac(Maced);
+pub(crate) struct GenerateMac(MacParams);
 
 impl TryFrom<v1::GenerateMacRequest> for GenerateMac {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GenerateMacRequest) -> Result<Self, Refusal> {
-        let v1::GenerateMacRequest { message, key_id, mac_algorithm, grant_tokens, dry_run } = sent;
-        Maced::parse(&key_id, message, &mac_algorithm, &grant_tokens, dry_run).map(Self)
+    fn try_from(request: v1::GenerateMacRequest) -> Result<Self, Refusal> {
+        let v1::GenerateMacRequest { message, key_id, mac_algorithm, grant_tokens, dry_run } =
+            request;
+        MacParams::parse(&key_id, message, &mac_algorithm, &grant_tokens, dry_run).map(Self)
     }
 }
 
@@ -82,15 +85,15 @@ impl Operation for GenerateMac {
         Action::GenerateMac
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.0.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.0.describe(audit);
     }
 }
 
-impl Use for GenerateMac {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
+impl ReadOperation for GenerateMac {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let message = self.0.message.bytes();
-        let (mac, key_id) = self.0.with_key(work, self.action(), |key| Ok(key.mac(message)))?;
+        let (mac, key_id) = self.0.with_key(txn, self.action(), |key| Ok(key.mac(message)))?;
         let mac_algorithm = self.0.algorithm.name().to_owned();
         Ok(v1::GenerateMacResponse { mac, mac_algorithm, key_id }.into())
     }
@@ -98,18 +101,18 @@ impl Use for GenerateMac {
 
 #[derive(Debug)]
 pub(crate) struct VerifyMac {
-    maced: Maced,
-    mac: Tagged,
+    params: MacParams,
+    mac: BinaryParam,
 }
 
 impl TryFrom<v1::VerifyMacRequest> for VerifyMac {
     type Error = Refusal;
 
-    fn try_from(sent: v1::VerifyMacRequest) -> Result<Self, Refusal> {
+    fn try_from(request: v1::VerifyMacRequest) -> Result<Self, Refusal> {
         let v1::VerifyMacRequest { message, key_id, mac_algorithm, mac, grant_tokens, dry_run } =
-            sent;
-        let maced = Maced::parse(&key_id, message, &mac_algorithm, &grant_tokens, dry_run)?;
-        Ok(Self { maced, mac: Tagged::parse("mac", mac)? })
+            request;
+        let params = MacParams::parse(&key_id, message, &mac_algorithm, &grant_tokens, dry_run)?;
+        Ok(Self { params, mac: BinaryParam::parse("mac", mac)? })
     }
 }
 
@@ -118,18 +121,18 @@ impl Operation for VerifyMac {
         Action::VerifyMac
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.maced.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.params.describe(audit);
     }
 }
 
-impl Use for VerifyMac {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let (message, mac) = (self.maced.message.bytes(), self.mac.bytes());
-        let ((), key_id) = self.maced.with_key(work, self.action(), |key| {
+impl ReadOperation for VerifyMac {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let (message, mac) = (self.params.message.bytes(), self.mac.bytes());
+        let ((), key_id) = self.params.with_key(txn, self.action(), |key| {
             key.verify(message, mac).map_err(|_| Refusal::InvalidMac)
         })?;
-        let mac_algorithm = self.maced.algorithm.name().to_owned();
+        let mac_algorithm = self.params.algorithm.name().to_owned();
         Ok(v1::VerifyMacResponse { key_id, mac_valid: true, mac_algorithm }.into())
     }
 }

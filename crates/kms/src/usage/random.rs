@@ -4,12 +4,12 @@ use conclave_crypto::Secret;
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::RandomBytes;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct GenerateRandom {
@@ -19,15 +19,15 @@ pub(crate) struct GenerateRandom {
 impl TryFrom<v1::GenerateRandomRequest> for GenerateRandom {
     type Error = Refusal;
 
-    fn try_from(sent: v1::GenerateRandomRequest) -> Result<Self, Refusal> {
-        let not_offered = |what: &str| Refusal::NotOffered { what: what.to_owned() };
-        if sent.recipient.is_some() {
-            return Err(not_offered("Recipient"));
+    fn try_from(request: v1::GenerateRandomRequest) -> Result<Self, Refusal> {
+        let unsupported = |feature: &str| Refusal::Unsupported { feature: feature.to_owned() };
+        if request.recipient.is_some() {
+            return Err(unsupported("Recipient"));
         }
-        if !sent.custom_key_store_id.is_empty() {
-            return Err(not_offered("A custom key store"));
+        if !request.custom_key_store_id.is_empty() {
+            return Err(unsupported("A custom key store"));
         }
-        Ok(Self { bytes: RandomBytes::parse(sent.number_of_bytes)? })
+        Ok(Self { bytes: RandomBytes::parse(request.number_of_bytes)? })
     }
 }
 
@@ -36,20 +36,20 @@ impl Operation for GenerateRandom {
         Action::GenerateRandom
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.put("NumberOfBytes", &self.bytes.get().to_string());
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("NumberOfBytes", &self.bytes.get().to_string());
     }
 }
 
-impl Use for GenerateRandom {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let random = draw(work, self.bytes.get());
+impl ReadOperation for GenerateRandom {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let random = generate_secret(txn, self.bytes.get());
         Ok(v1::GenerateRandomResponse { plaintext: random.expose().to_vec() }.into())
     }
 }
 
-pub(crate) fn draw(work: &mut Work<'_>, bytes: u32) -> Secret {
+pub(crate) fn generate_secret(txn: &mut TxnBuilder<'_>, bytes: u32) -> Secret {
     let mut random = Secret::zeroed(bytes as usize);
-    work.entropy.fill(random.expose_mut());
+    txn.entropy.fill(random.expose_mut());
     random
 }

@@ -1,41 +1,41 @@
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
+use crate::audit_entry::AuditFields;
 use crate::fields::{EncryptionContext, GrantTokens};
 use crate::key_ref::KeyRef;
-use crate::operation::{Operation, Use};
+use crate::operation::{Operation, ReadOperation};
 use crate::refusal::Refusal;
 use crate::response::Response;
-use crate::usage::decrypt::{Sealed, decrypt};
-use crate::usage::encrypt::{Under, algorithm, encrypt};
-use crate::work::{Stop, Work};
+use crate::usage::decrypt::{DecryptParams, decrypt};
+use crate::usage::encrypt::{EncryptParams, encrypt, parse_encryption_algorithm};
+use crate::work::{Abort, TxnBuilder};
 
 #[derive(Debug)]
 pub(crate) struct ReEncrypt {
-    source: Sealed,
-    destination: Under,
+    source: DecryptParams,
+    destination: EncryptParams,
     dry_run: bool,
 }
 
 impl TryFrom<v1::ReEncryptRequest> for ReEncrypt {
     type Error = Refusal;
 
-    fn try_from(sent: v1::ReEncryptRequest) -> Result<Self, Refusal> {
-        GrantTokens::parse(&sent.grant_tokens)?;
-        let source = Sealed::parse(
-            sent.ciphertext_blob,
-            &sent.source_encryption_algorithm,
-            sent.source_encryption_context,
-            &sent.source_key_id,
+    fn try_from(request: v1::ReEncryptRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        let source = DecryptParams::parse(
+            request.ciphertext_blob,
+            &request.source_encryption_algorithm,
+            request.source_encryption_context,
+            &request.source_key_id,
         )?;
-        let name = &sent.destination_encryption_algorithm;
-        let algorithm = algorithm("destinationEncryptionAlgorithm", name)?;
-        let context = EncryptionContext::parse(sent.destination_encryption_context)?;
-        Under::check_context(algorithm, &context)?;
-        let key = KeyRef::parse(&sent.destination_key_id)?;
-        let destination = Under { key, algorithm, context };
-        Ok(Self { source, destination, dry_run: sent.dry_run })
+        let name = &request.destination_encryption_algorithm;
+        let algorithm = parse_encryption_algorithm("destinationEncryptionAlgorithm", name)?;
+        let context = EncryptionContext::parse(request.destination_encryption_context)?;
+        EncryptParams::check_context(algorithm, &context)?;
+        let key = KeyRef::parse(&request.destination_key_id)?;
+        let destination = EncryptParams { key, algorithm, context };
+        Ok(Self { source, destination, dry_run: request.dry_run })
     }
 }
 
@@ -46,34 +46,34 @@ impl Operation for ReEncrypt {
 
     /// An audit entry has a single encryption context, used for the source. The destination's
     /// context goes into the parameters.
-    fn tell(&self, told: &mut Told<'_>) {
-        self.source.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.source.describe(audit);
         if let Some(key) = &self.source.key {
-            told.other_key("SourceKeyId", key);
+            audit.put_key_arn("SourceKeyId", key);
         }
-        told.put("SourceEncryptionAlgorithm", self.source.algorithm());
-        told.other_key("DestinationKeyId", &self.destination.key);
-        told.put("DestinationEncryptionAlgorithm", self.destination.algorithm.name());
+        audit.put("SourceEncryptionAlgorithm", self.source.algorithm());
+        audit.put_key_arn("DestinationKeyId", &self.destination.key);
+        audit.put("DestinationEncryptionAlgorithm", self.destination.algorithm.name());
         let context = self.destination.context.pairs();
-        told.put_all("DestinationEncryptionContext.", context);
-        told.dry_run(self.dry_run);
-        told.context(&self.source.context);
+        audit.put_all("DestinationEncryptionContext.", context);
+        audit.put_dry_run(self.dry_run);
+        audit.set_context(&self.source.context);
     }
 }
 
-impl Use for ReEncrypt {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let opened = decrypt(work, Action::ReEncrypt, &self.source)?;
-        let made = encrypt(work, Action::ReEncrypt, &self.destination, &opened.plaintext)?;
-        work.unless_dry_run(self.dry_run)?;
+impl ReadOperation for ReEncrypt {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let decrypted = decrypt(txn, Action::ReEncrypt, &self.source)?;
+        let encrypted = encrypt(txn, Action::ReEncrypt, &self.destination, &decrypted.plaintext)?;
+        txn.check_dry_run(self.dry_run)?;
         Ok(v1::ReEncryptResponse {
-            ciphertext_blob: made.ciphertext,
-            source_key_id: opened.key,
-            key_id: made.key,
-            source_encryption_algorithm: opened.algorithm.to_owned(),
-            destination_encryption_algorithm: made.algorithm.to_owned(),
-            source_key_material_id: opened.material,
-            destination_key_material_id: made.material,
+            ciphertext_blob: encrypted.ciphertext,
+            source_key_id: decrypted.key_arn,
+            key_id: encrypted.key_arn,
+            source_encryption_algorithm: decrypted.algorithm.to_owned(),
+            destination_encryption_algorithm: encrypted.algorithm.to_owned(),
+            source_key_material_id: decrypted.material_id,
+            destination_key_material_id: encrypted.material_id,
         }
         .into())
     }

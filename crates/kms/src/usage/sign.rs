@@ -5,19 +5,19 @@ use conclave_crypto::{Hash, SignError, ToSign, VerifyError};
 use conclave_proto::v1;
 
 use crate::action::Action;
-use crate::audit_entry::Told;
-use crate::computation::Computed;
-use crate::fields::{GrantTokens, SignedMessage, Tagged};
+use crate::audit_entry::AuditFields;
+use crate::computation::ComputedValue;
+use crate::fields::{BinaryParam, GrantTokens, SignedMessage};
 use crate::invalid::Invalid;
 use crate::key_ref::KeyRef;
-use crate::material::{Pair, Public};
-use crate::operation::{Operation, Use};
+use crate::material::{KeyPair, VerifyingKeyRef};
+use crate::operation::{Operation, ReadOperation};
 use crate::plan::DecideError;
 use crate::records::KeyRecord;
 use crate::refusal::Refusal;
 use crate::response::Response;
 use crate::spec::{KeySpec, KeyUsage, SigningAlgorithm, named};
-use crate::work::{Stop, Work};
+use crate::work::{Abort, TxnBuilder};
 
 named! {
     /// Whether the message is raw or already hashed.
@@ -30,7 +30,7 @@ named! {
 
 /// The parameters of Sign and Verify.
 #[derive(Debug)]
-struct Signing {
+struct SignatureParams {
     key: KeyRef,
     message: SignedMessage,
     message_type: MessageType,
@@ -38,7 +38,7 @@ struct Signing {
     dry_run: bool,
 }
 
-impl Signing {
+impl SignatureParams {
     fn parse(
         key: &str,
         message: Vec<u8>,
@@ -53,7 +53,7 @@ impl Signing {
             text => MessageType::parse("messageType", text)?,
         };
         if algorithm.is_empty() {
-            return Err(Invalid::Missing { member: "signingAlgorithm" }.into());
+            return Err(Invalid::Missing { field: "signingAlgorithm" }.into());
         }
         let algorithm = SigningAlgorithm::parse("signingAlgorithm", algorithm)?;
         let fits = match message_type {
@@ -66,22 +66,22 @@ impl Signing {
         };
         if !fits {
             let (message_type, algorithm) = (message_type.name(), algorithm.name());
-            return Err(Invalid::MessageTypeOf { message_type, algorithm }.into());
+            return Err(Invalid::IncompatibleMessageType { message_type, algorithm }.into());
         }
         let message = SignedMessage::parse(message)?;
         Ok(Self { key: KeyRef::parse(key)?, message, message_type, algorithm, dry_run })
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        told.key(&self.key);
-        told.put("SigningAlgorithm", self.algorithm.name());
-        told.put("MessageType", self.message_type.name());
-        told.dry_run(self.dry_run);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("SigningAlgorithm", self.algorithm.name());
+        audit.put("MessageType", self.message_type.name());
+        audit.put_dry_run(self.dry_run);
     }
 
     /// Finds the key and checks state, usage and algorithm.
-    fn key(&self, work: &mut Work<'_>, action: Action) -> Result<Arc<KeyRecord>, Stop> {
-        let key = work.usable_key(&self.key, KeyUsage::SignVerify, action)?;
+    fn key(&self, txn: &mut TxnBuilder<'_>, action: Action) -> Result<Arc<KeyRecord>, Abort> {
+        let key = txn.find_usable_key(&self.key, KeyUsage::SignVerify, action)?;
         self.check_algorithm(key.spec)?;
         Ok(key)
     }
@@ -91,49 +91,49 @@ impl Signing {
             return Ok(());
         }
         let (algorithm, spec) = (self.algorithm.name(), spec.name());
-        Err(Refusal::AlgorithmOfSpec { algorithm, spec })
+        Err(Refusal::IncompatibleAlgorithm { algorithm, spec })
     }
 
-    fn over(&self) -> ToSign<'_> {
+    fn input(&self) -> ToSign<'_> {
         match self.message_type {
             MessageType::Raw => ToSign::Message(self.message.bytes()),
             MessageType::Digest | MessageType::ExternalMu => ToSign::Digest(self.message.bytes()),
         }
     }
 
-    fn digest_length(&self) -> Refusal {
+    fn wrong_digest_length(&self) -> Refusal {
         Invalid::DigestLength { algorithm: self.algorithm.name() }.into()
     }
 
-    fn sign(&self, pair: &Pair) -> Result<Vec<u8>, SignError> {
-        let over = self.over();
+    fn sign(&self, pair: &KeyPair) -> Result<Vec<u8>, SignError> {
+        let input = self.input();
         match pair {
-            Pair::RsaSign(key) => key.sign(rsa_scheme(self.algorithm), over),
-            Pair::Ecdsa(key) => key.sign(over),
-            Pair::Ed25519(key) => match self.message_type {
+            KeyPair::RsaSign(key) => key.sign(rsa_scheme(self.algorithm), input),
+            KeyPair::Ecdsa(key) => key.sign(input),
+            KeyPair::Ed25519(key) => match self.message_type {
                 MessageType::Raw => Ok(key.sign(self.message.bytes()).to_vec()),
-                _ => key.sign_prehashed(over).map(Into::into),
+                _ => key.sign_prehashed(input).map(Into::into),
             },
-            Pair::MlDsa(key) => key.sign(over),
-            Pair::RsaDecrypt(_) | Pair::Ecdh(_) | Pair::MlKem(_) => Err(SignError::Failed),
+            KeyPair::MlDsa(key) => key.sign(input),
+            KeyPair::RsaDecrypt(_) | KeyPair::Ecdh(_) | KeyPair::MlKem(_) => Err(SignError::Failed),
         }
     }
 
-    fn verify(&self, public: Public<'_>, signature: &[u8]) -> Result<(), Refusal> {
-        let over = self.over();
+    fn verify(&self, public: VerifyingKeyRef<'_>, signature: &[u8]) -> Result<(), Refusal> {
+        let input = self.input();
         let verified = match public {
-            Public::Rsa(key) => key.verify(rsa_scheme(self.algorithm), over, signature),
-            Public::Ecdsa(key) => key.verify(over, signature),
-            Public::Ed25519(key) => match self.message_type {
+            VerifyingKeyRef::Rsa(key) => key.verify(rsa_scheme(self.algorithm), input, signature),
+            VerifyingKeyRef::Ecdsa(key) => key.verify(input, signature),
+            VerifyingKeyRef::Ed25519(key) => match self.message_type {
                 MessageType::Raw => key
                     .verify(self.message.bytes(), signature)
                     .map_err(|_| VerifyError::BadSignature),
-                _ => key.verify_prehashed(over, signature),
+                _ => key.verify_prehashed(input, signature),
             },
-            Public::MlDsa(key) => key.verify(over, signature),
+            VerifyingKeyRef::MlDsa(key) => key.verify(input, signature),
         };
         verified.map_err(|error| match error {
-            VerifyError::Digest(_) => self.digest_length(),
+            VerifyError::Digest(_) => self.wrong_digest_length(),
             VerifyError::BadSignature => Refusal::InvalidSignature,
         })
     }
@@ -157,25 +157,25 @@ fn rsa_scheme(algorithm: SigningAlgorithm) -> Scheme {
 
 #[derive(Debug)]
 pub(crate) struct Sign {
-    signing: Arc<Signing>,
-    signed: Computed<Result<Vec<u8>, SignError>>,
+    params: Arc<SignatureParams>,
+    signed: ComputedValue<Result<Vec<u8>, SignError>>,
 }
 
 impl TryFrom<v1::SignRequest> for Sign {
     type Error = Refusal;
 
-    fn try_from(sent: v1::SignRequest) -> Result<Self, Refusal> {
-        let v1::SignRequest { key_id, message, message_type, grant_tokens, .. } = sent;
-        let algorithm = &sent.signing_algorithm;
-        let signing = Signing::parse(
+    fn try_from(request: v1::SignRequest) -> Result<Self, Refusal> {
+        let v1::SignRequest { key_id, message, message_type, grant_tokens, .. } = request;
+        let algorithm = &request.signing_algorithm;
+        let params = SignatureParams::parse(
             &key_id,
             message,
             &message_type,
             algorithm,
             &grant_tokens,
-            sent.dry_run,
+            request.dry_run,
         )?;
-        Ok(Self { signing: Arc::new(signing), signed: Computed::default() })
+        Ok(Self { params: Arc::new(params), signed: ComputedValue::default() })
     }
 }
 
@@ -184,35 +184,35 @@ impl Operation for Sign {
         Action::Sign
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.signing.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.params.describe(audit);
     }
 }
 
-impl Use for Sign {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = self.signing.key(work, self.action())?;
-        let (version, current) = work.current(&key)?;
-        let signed = match work.pair(&key, current)? {
-            Pair::RsaSign(_) => {
-                let (key, signing) = (Arc::clone(&key), Arc::clone(&self.signing));
+impl ReadOperation for Sign {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = self.params.key(txn, self.action())?;
+        let (version, current) = txn.current_version(&key)?;
+        let signed = match txn.key_pair(&key, current)? {
+            KeyPair::RsaSign(_) => {
+                let (key, params) = (Arc::clone(&key), Arc::clone(&self.params));
                 let sign = move || match key.pair(version) {
-                    Some(pair) => signing.sign(pair),
+                    Some(pair) => params.sign(pair),
                     None => Err(SignError::Failed),
                 };
                 (*self.signed.get(current.id, sign)?).clone()
             }
-            pair => self.signing.sign(pair),
+            pair => self.params.sign(pair),
         };
         let signature = signed.map_err(|error| match error {
-            SignError::Digest(_) => Stop::from(self.signing.digest_length()),
+            SignError::Digest(_) => Abort::from(self.params.wrong_digest_length()),
             error @ SignError::Failed => DecideError::from(error).into(),
         })?;
-        work.unless_dry_run(self.signing.dry_run)?;
+        txn.check_dry_run(self.params.dry_run)?;
         Ok(v1::SignResponse {
-            key_id: work.domain.key_arn(key.id),
+            key_id: txn.domain.key_arn(key.id),
             signature,
-            signing_algorithm: self.signing.algorithm.name().to_owned(),
+            signing_algorithm: self.params.algorithm.name().to_owned(),
         }
         .into())
     }
@@ -220,25 +220,26 @@ impl Use for Sign {
 
 #[derive(Debug)]
 pub(crate) struct Verify {
-    signing: Signing,
-    signature: Tagged,
+    params: SignatureParams,
+    signature: BinaryParam,
 }
 
 impl TryFrom<v1::VerifyRequest> for Verify {
     type Error = Refusal;
 
-    fn try_from(sent: v1::VerifyRequest) -> Result<Self, Refusal> {
-        let v1::VerifyRequest { key_id, message, message_type, signature, grant_tokens, .. } = sent;
-        let algorithm = &sent.signing_algorithm;
-        let signing = Signing::parse(
+    fn try_from(request: v1::VerifyRequest) -> Result<Self, Refusal> {
+        let v1::VerifyRequest { key_id, message, message_type, signature, grant_tokens, .. } =
+            request;
+        let algorithm = &request.signing_algorithm;
+        let params = SignatureParams::parse(
             &key_id,
             message,
             &message_type,
             algorithm,
             &grant_tokens,
-            sent.dry_run,
+            request.dry_run,
         )?;
-        Ok(Self { signing, signature: Tagged::parse("signature", signature)? })
+        Ok(Self { params, signature: BinaryParam::parse("signature", signature)? })
     }
 }
 
@@ -247,32 +248,32 @@ impl Operation for Verify {
         Action::Verify
     }
 
-    fn tell(&self, told: &mut Told<'_>) {
-        self.signing.tell(told);
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.params.describe(audit);
     }
 }
 
-impl Use for Verify {
-    fn perform(&self, work: &mut Work<'_>) -> Result<Response, Stop> {
-        let key = self.signing.key(work, self.action())?;
-        let (_, current) = work.current(&key)?;
-        let public = work.pair(&key, current)?.public().ok_or(Refusal::InvalidSignature)?;
+impl ReadOperation for Verify {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = self.params.key(txn, self.action())?;
+        let (_, current) = txn.current_version(&key)?;
+        let public = txn.key_pair(&key, current)?.public().ok_or(Refusal::InvalidSignature)?;
         self.verify(public)?;
-        work.unless_dry_run(self.signing.dry_run)?;
-        Ok(self.response(work.domain.key_arn(key.id)).into())
+        txn.check_dry_run(self.params.dry_run)?;
+        Ok(self.response(txn.domain.key_arn(key.id)).into())
     }
 }
 
 impl Verify {
-    fn verify(&self, public: Public<'_>) -> Result<(), Refusal> {
-        self.signing.verify(public, self.signature.bytes())
+    fn verify(&self, public: VerifyingKeyRef<'_>) -> Result<(), Refusal> {
+        self.params.verify(public, self.signature.bytes())
     }
 
     fn response(&self, key_id: String) -> v1::VerifyResponse {
         v1::VerifyResponse {
             key_id,
             signature_valid: true,
-            signing_algorithm: self.signing.algorithm.name().to_owned(),
+            signing_algorithm: self.params.algorithm.name().to_owned(),
         }
     }
 }
@@ -285,17 +286,17 @@ impl Verify {
 /// The refusals of Verify, or [`Invalid::PublicKey`] if `spki` is not a public key of `spec`.
 #[doc(hidden)]
 pub fn verify_published(
-    sent: v1::VerifyRequest,
+    request: v1::VerifyRequest,
     spec: KeySpec,
     spki: &[u8],
 ) -> Result<v1::VerifyResponse, Refusal> {
-    let key_id = sent.key_id.clone();
-    let asked = Verify::try_from(sent)?;
-    asked.signing.check_algorithm(spec)?;
-    let verified = Public::with_spki(spec, spki, |public| asked.verify(public));
+    let key_id = request.key_id.clone();
+    let operation = Verify::try_from(request)?;
+    operation.params.check_algorithm(spec)?;
+    let verified = VerifyingKeyRef::with_spki(spec, spki, |public| operation.verify(public));
     verified.map_err(|_| Invalid::PublicKey)??;
-    if asked.signing.dry_run {
+    if operation.params.dry_run {
         return Err(Refusal::DryRun);
     }
-    Ok(asked.response(key_id))
+    Ok(operation.response(key_id))
 }

@@ -119,8 +119,8 @@ fn role_by_action() {
                 assert_eq!(entry.outcome, audit::Outcome::Denied as i32);
                 assert!(entry.reason.starts_with("AccessDeniedException: Principal '"));
                 assert!(plan.body.writes.is_empty());
-                let told = plan.reply.unwrap_err().message();
-                assert!(told.contains(&format!("kms:{action} on resource: ")), "{told}");
+                let result = plan.reply.unwrap_err().message();
+                assert!(result.contains(&format!("kms:{action} on resource: ")), "{result}");
             }
         }
     }
@@ -249,7 +249,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
         roles: vec![role.to_owned()],
     };
     let delete = |name: &str| v1::DeletePrincipalRequest { name: name.to_owned() };
-    let told = [
+    let result = [
         service.call("olga", create("olga", "key-user")),
         service.call("olga", delete("olga")),
         service.call("olga", create("oskar", "operator")),
@@ -260,7 +260,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
         service.call("oskar", delete("oskar")),
     ];
     assert_eq!(
-        told.iter().map(common::Told::line).collect::<Vec<_>>(),
+        result.iter().map(common::CallResult::line).collect::<Vec<_>>(),
         [
             "AlreadyExistsException | CreatePrincipal Refused role:operator",
             "AccessDeniedException | DeletePrincipal Denied role:operator",
@@ -295,8 +295,8 @@ fn principals_are_listed_page_by_page() {
     let mut service = Service::new();
     let (mut listed, mut marker) = (BTreeSet::new(), String::new());
     loop {
-        let told = service.call("aud", v1::ListPrincipalsRequest { limit: Some(3), marker });
-        let page = v1::ListPrincipalsResponse::try_from(told.reply.unwrap()).unwrap();
+        let result = service.call("aud", v1::ListPrincipalsRequest { limit: Some(3), marker });
+        let page = v1::ListPrincipalsResponse::try_from(result.reply.unwrap()).unwrap();
         listed.extend(page.principals.into_iter().map(|it| (it.name, it.roles.join(","))));
         let Some(next) = page.next_marker else { break };
         marker = next;
@@ -308,7 +308,7 @@ fn principals_are_listed_page_by_page() {
 /// An administrative step commits as a single transaction, guarded by the step's reads and the
 /// caller's record.
 #[test]
-fn a_ceremony_is_one_txn() {
+fn an_admin_step_is_one_txn() {
     let mut service = Service::new();
     let record = RecordId::singleton(Kind::Admissions);
     let request = Request::from(Admin {
@@ -324,15 +324,15 @@ fn a_ceremony_is_one_txn() {
     let caller = caller("olga", "b");
     let plan = service.decide(&caller, &request);
     assert_eq!(plan.body.guards.len(), 2);
-    let told = service.commit(&caller, &request, plan);
-    assert_eq!(told.line(), "ok | AddNodes Success role:operator");
-    assert_eq!(told.entry.resources, ["node/node-2"]);
+    let result = service.commit(&caller, &request, plan);
+    assert_eq!(result.line(), "ok | AddNodes Success role:operator");
+    assert_eq!(result.entry.resources, ["node/node-2"]);
     assert_eq!(service.store.blob(&record).unwrap().unwrap()[..], [1, 2, 3]);
 }
 
 /// A step with stale reads ends in an audited refusal, without writes.
 #[test]
-fn a_ceremony_that_was_overtaken_is_told_so() {
+fn an_admin_step_with_stale_reads_is_refused() {
     let mut service = Service::new();
     let [read, other] = [Kind::Admissions, Kind::ShareCounter].map(RecordId::singleton);
     let guards = [(read, service.store.guard(&read)), (other, service.store.guard(&other))];
@@ -348,14 +348,14 @@ fn a_ceremony_that_was_overtaken_is_told_so() {
     let plan = service.decide(&caller, &request);
     assert!(matches!(plan.reply, Err(Refusal::Overtaken)), "{:?}", plan.reply);
     assert_eq!(plan.body.guards[&read], service.store.guard(&read));
-    let told = service.commit(&caller, &request, plan);
-    assert!(told.line().contains("AddNodes Refused"), "{}", told.line());
+    let result = service.commit(&caller, &request, plan);
+    assert!(result.line().contains("AddNodes Refused"), "{}", result.line());
     assert_ne!(service.store.blob(&other).unwrap().as_deref(), Some(&[1, 2, 3][..]));
 }
 
 /// A damaged record is an internal error without a commit, and never a refusal.
 #[test]
-fn a_record_that_does_not_open_is_no_outcome() {
+fn an_undecryptable_record_is_an_internal_error() {
     let mut service = Service::new();
     let (key, other) = (service.key(""), service.key(""));
     let id =
@@ -367,6 +367,6 @@ fn a_record_that_does_not_open_is_no_outcome() {
         let request = common::encrypt(&key, b"x").try_into().unwrap();
         let store = service.store.clone();
         let decided = decide_whole(&mut service.ctx(&store, &caller), &request);
-        assert!(matches!(decided, Err(DecideError::Open { .. })));
+        assert!(matches!(decided, Err(DecideError::Decrypt { .. })));
     }
 }

@@ -1,13 +1,13 @@
 //! Scheduled actions run once, and only after a majority of clocks have passed the due time.
 
-use crate::common::{self, NOW_MS, Service, Told, encrypt};
+use crate::common::{self, CallResult, NOW_MS, Service, encrypt};
 use conclave_kms::{Refusal, Request};
 use conclave_proto::v1;
 
 const DAY_MS: u64 = 86_400_000;
 
-fn lines(told: &[Told]) -> Vec<String> {
-    told.iter().map(Told::line).collect()
+fn lines(result: &[CallResult]) -> Vec<String> {
+    result.iter().map(CallResult::line).collect()
 }
 
 fn enable_rotation(key: &str, days: i32) -> v1::EnableKeyRotationRequest {
@@ -30,8 +30,8 @@ fn rotations(service: &mut Service, key: &str, all: bool) -> Vec<v1::RotationsLi
             limit: Some(2),
             marker,
         };
-        let told = service.call("ada", request).reply.unwrap();
-        let page = v1::ListKeyRotationsResponse::try_from(told).unwrap();
+        let result = service.call("ada", request).reply.unwrap();
+        let page = v1::ListKeyRotationsResponse::try_from(result).unwrap();
         assert_eq!(page.truncated, page.next_marker.is_some());
         found.extend(page.rotations);
         match page.next_marker {
@@ -47,21 +47,21 @@ fn schedule_deletion(service: &mut Service, key: &str) {
     service.call("ada", request).reply.unwrap();
 }
 
-fn refusal(told: Told) -> Refusal {
-    told.reply.unwrap_err()
+fn refusal(result: CallResult) -> Refusal {
+    result.reply.unwrap_err()
 }
 
 #[test]
-fn a_key_is_rotated_when_its_period_is_over_and_opens_what_it_sealed() {
+fn a_key_rotates_after_its_period_and_decrypts_old_ciphertexts() {
     let mut service = Service::new();
     let key = service.key("alias/a");
     assert!(service.due().is_empty());
     assert!(!status(&mut service, &key).key_rotation_enabled);
     service.call("ada", enable_rotation(&key, 90)).reply.unwrap();
     let next = NOW_MS + 90 * DAY_MS;
-    let told = status(&mut service, &key);
-    assert_eq!(told.next_rotation_date_ms, Some(next));
-    assert_eq!(told.rotation_period_in_days, Some(90));
+    let result = status(&mut service, &key);
+    assert_eq!(result.next_rotation_date_ms, Some(next));
+    assert_eq!(result.rotation_period_in_days, Some(90));
 
     // An unchanged period keeps the date of the next rotation.
     service.now_ms += DAY_MS;
@@ -69,16 +69,16 @@ fn a_key_is_rotated_when_its_period_is_over_and_opens_what_it_sealed() {
     assert_eq!(status(&mut service, &key).next_rotation_date_ms, Some(next));
     let old = service.encrypt(&key, b"before");
 
-    assert!(service.fall_due(next - 1).is_empty());
+    assert!(service.run_due_actions(next - 1).is_empty());
     service.now_ms = next + 5;
-    assert_eq!(lines(&service.fall_due(next)), ["ok | RotateKey Success schedule"]);
-    assert!(service.fall_due(next).is_empty(), "once");
+    assert_eq!(lines(&service.run_due_actions(next)), ["ok | RotateKey Success schedule"]);
+    assert!(service.run_due_actions(next).is_empty(), "once");
     let after = next + 5 + 90 * DAY_MS;
     assert_eq!(status(&mut service, &key).next_rotation_date_ms, Some(after));
     assert_eq!(service.due().len(), 1);
 
-    let opened = service.call("uma", common::decrypt(&old));
-    assert_eq!(opened.line(), "plaintext \"before\" | Decrypt Success role:key-user");
+    let decrypted = service.call("uma", common::decrypt(&old));
+    assert_eq!(decrypted.line(), "plaintext \"before\" | Decrypt Success role:key-user");
     let request = v1::RotateKeyOnDemandRequest { key_id: key.clone() };
     service.call("ada", request).reply.unwrap();
     let kinds = |found: &[v1::RotationsListEntry]| -> Vec<String> {
@@ -107,16 +107,16 @@ fn a_key_that_cannot_be_used_is_not_rotated_until_it_can() {
     service.call("ada", enable_rotation(&key, 90)).reply.unwrap();
     service.call("ada", v1::DisableKeyRequest { key_id: key.clone() }).reply.unwrap();
     let late = NOW_MS + 400 * DAY_MS;
-    assert!(service.fall_due(late).is_empty());
+    assert!(service.run_due_actions(late).is_empty());
     let again = service.call("ada", enable_rotation(&key, 90));
     assert_eq!(refusal(again).name(), "DisabledException");
     service.now_ms = late;
     service.call("ada", v1::EnableKeyRequest { key_id: key.clone() }).reply.unwrap();
-    assert_eq!(lines(&service.fall_due(late)), ["ok | RotateKey Success schedule"]);
+    assert_eq!(lines(&service.run_due_actions(late)), ["ok | RotateKey Success schedule"]);
 }
 
 #[test]
-fn only_symmetric_keys_made_here_rotate_by_themselves() {
+fn only_generated_symmetric_keys_rotate_automatically() {
     let mut service = Service::new();
     for (spec, usage, origin) in [
         ("ECC_NIST_P256", "SIGN_VERIFY", ""),
@@ -130,12 +130,12 @@ fn only_symmetric_keys_made_here_rotate_by_themselves() {
             ..Default::default()
         };
         let key = common::created(service.call("ada", request)).key_id;
-        let told = service.call("ada", enable_rotation(&key, 90));
-        assert_eq!(refusal(told).name(), "UnsupportedOperationException", "{spec}");
+        let result = service.call("ada", enable_rotation(&key, 90));
+        assert_eq!(refusal(result).name(), "UnsupportedOperationException", "{spec}");
     }
     for days in [89, 2561, -1] {
-        let told = Request::try_from(enable_rotation("alias/a", days)).unwrap_err();
-        assert_eq!(told.name(), "ValidationException");
+        let result = Request::try_from(enable_rotation("alias/a", days)).unwrap_err();
+        assert_eq!(result.name(), "ValidationException");
     }
 }
 
@@ -148,25 +148,25 @@ fn a_key_is_destroyed_with_its_names_and_leaves_a_tombstone() {
     let date = NOW_MS + 7 * DAY_MS;
     assert_eq!(service.due().len(), 1);
     let tombstone = v1::GetKeyTombstoneRequest { key_id: key.clone() };
-    let told = service.call("aud", tombstone.clone());
-    assert_eq!(refusal(told).name(), "NotFoundException");
+    let result = service.call("aud", tombstone.clone());
+    assert_eq!(refusal(result).name(), "NotFoundException");
 
     // The node's time is two years ahead, but only the clocks of a majority count.
     service.now_ms = date + 730 * DAY_MS;
-    assert!(service.fall_due(date - 1).is_empty());
-    assert_eq!(lines(&service.fall_due(date)), ["ok | DestroyKey Success schedule"]);
+    assert!(service.run_due_actions(date - 1).is_empty());
+    assert_eq!(lines(&service.run_due_actions(date)), ["ok | DestroyKey Success schedule"]);
     assert!(service.due().is_empty());
     for gone in [&key, "alias/a"] {
         assert_eq!(refusal(service.call("uma", encrypt(gone, b"x"))).name(), "NotFoundException");
     }
-    let told = service.call("uma", common::decrypt(&ciphertext));
-    assert!(told.reply.is_err());
+    let result = service.call("uma", common::decrypt(&ciphertext));
+    assert!(result.reply.is_err());
     service.encrypt(&other, b"still there");
 
-    let told = service.call("aud", tombstone).reply.unwrap();
-    let told = v1::GetKeyTombstoneResponse::try_from(told).unwrap();
-    assert_eq!((told.domain_key, told.domain_key_retired), (1, false));
-    assert_eq!(told.destroyed_date_ms, service.now_ms);
+    let result = service.call("aud", tombstone).reply.unwrap();
+    let result = v1::GetKeyTombstoneResponse::try_from(result).unwrap();
+    assert_eq!((result.domain_key, result.domain_key_retired), (1, false));
+    assert_eq!(result.destroyed_date_ms, service.now_ms);
     // The alias is free again.
     service.key("alias/a");
 }
@@ -190,7 +190,7 @@ fn a_cancelled_deletion_and_a_moved_one_leave_nothing_due() {
 
 /// Two nodes both act as leader. The second node finds no due action.
 #[test]
-fn what_two_nodes_do_at_once_happens_once() {
+fn an_action_run_by_two_nodes_takes_effect_once() {
     let mut service = Service::new();
     let key = service.key("alias/a");
     service.call("ada", enable_rotation(&key, 90)).reply.unwrap();

@@ -17,7 +17,7 @@ fn key(byte: u8) -> Key {
     Key::from_slice(&[byte; 32]).unwrap()
 }
 
-fn sealed(context: &EncryptionContext, plaintext: &[u8]) -> Vec<u8> {
+fn encrypted(context: &EncryptionContext, plaintext: &[u8]) -> Vec<u8> {
     let plaintext = Secret::copy_from(plaintext);
     seal(HEADER, &key(1), context, &plaintext, &mut SeededEntropy::from_number(1))
 }
@@ -28,7 +28,7 @@ fn golden_ciphertext() {
     let context = context(&[("purpose", "test"), ("a", "")]);
     let golden = "c04e560111111111111111111111111111111111020304056b340be3d3342b0dde7a1fe0b56d5c2b\
                   ab9a1dacb878631948d8ebdd0d6e3a6774d075ceaf6389f80356f7a5e4ed6ef012";
-    assert_eq!(hex::encode(sealed(&context, b"plaintext")), golden);
+    assert_eq!(hex::encode(encrypted(&context, b"plaintext")), golden);
     let golden = hex::decode(golden).unwrap();
     let envelope = Envelope::parse(&golden).unwrap();
     assert_eq!(envelope.header, HEADER);
@@ -44,7 +44,7 @@ fn golden_ciphertext() {
 /// The boundaries between names and values are authenticated.
 #[test]
 fn contexts_of_the_same_letters_differ() {
-    let ciphertext = sealed(&context(&[("ab", "c")]), b"x");
+    let ciphertext = encrypted(&context(&[("ab", "c")]), b"x");
     let envelope = Envelope::parse(&ciphertext).unwrap();
     for other in [
         context(&[("a", "bc")]),
@@ -64,10 +64,10 @@ fn contexts() -> impl Strategy<Value = EncryptionContext> {
 
 proptest! {
     #[test]
-    fn what_was_sealed_opens(plaintext in vec(any::<u8>(), 0..300), context in contexts()) {
-        let ciphertext = sealed(&context, &plaintext);
-        let opened = Envelope::parse(&ciphertext).unwrap().open(&key(1), &context).unwrap();
-        prop_assert_eq!(opened.expose(), &plaintext[..]);
+    fn every_ciphertext_decrypts(plaintext in vec(any::<u8>(), 0..300), context in contexts()) {
+        let ciphertext = encrypted(&context, &plaintext);
+        let decrypted = Envelope::parse(&ciphertext).unwrap().open(&key(1), &context).unwrap();
+        prop_assert_eq!(decrypted.expose(), &plaintext[..]);
     }
 
     #[test]
@@ -77,26 +77,26 @@ proptest! {
         bit in 0..8,
     ) {
         let context = context(&[("a", "b")]);
-        let mut ciphertext = sealed(&context, &plaintext);
+        let mut ciphertext = encrypted(&context, &plaintext);
         let position = position.index(ciphertext.len());
         ciphertext[position] ^= 1_u8 << bit;
-        let opened = Envelope::parse(&ciphertext).and_then(|it| it.open(&key(1), &context));
-        prop_assert!(opened.is_none());
+        let decrypted = Envelope::parse(&ciphertext).and_then(|it| it.open(&key(1), &context));
+        prop_assert!(decrypted.is_none());
     }
 
     #[test]
     fn any_other_length_is_refused(cut in any::<prop::sample::Index>(), longer in any::<bool>()) {
         let context = context(&[]);
-        let mut ciphertext = sealed(&context, b"plaintext");
+        let mut ciphertext = encrypted(&context, b"plaintext");
         if longer { ciphertext.push(0) } else { ciphertext.truncate(cut.index(ciphertext.len())) }
-        let opened = Envelope::parse(&ciphertext).and_then(|it| it.open(&key(1), &context));
-        prop_assert!(opened.is_none());
+        let decrypted = Envelope::parse(&ciphertext).and_then(|it| it.open(&key(1), &context));
+        prop_assert!(decrypted.is_none());
     }
 
     #[test]
     fn any_other_context_is_refused(one in contexts(), other in contexts()) {
         prop_assume!(one != other);
-        let ciphertext = sealed(&one, b"plaintext");
+        let ciphertext = encrypted(&one, b"plaintext");
         prop_assert!(Envelope::parse(&ciphertext).unwrap().open(&key(1), &other).is_none());
     }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::{self, ACCOUNT, Service, Told, created, encrypt, pairs};
+use crate::common::{self, ACCOUNT, CallResult, Service, created, encrypt, pairs};
 use conclave_kms::fields::GrantOperation;
 use conclave_kms::{GRANTS_MAX, KeyId, KeySpec, KeyUsage, Refusal, Request};
 use conclave_proto::v1;
@@ -51,8 +51,8 @@ fn revoke(key: &str, grant: &str) -> v1::RevokeGrantRequest {
     }
 }
 
-fn granted(told: Told) -> v1::CreateGrantResponse {
-    told.reply.unwrap().try_into().unwrap()
+fn granted(result: CallResult) -> v1::CreateGrantResponse {
+    result.reply.unwrap().try_into().unwrap()
 }
 
 trait Grants {
@@ -62,7 +62,7 @@ trait Grants {
     fn page(&mut self, request: impl TryInto<Request, Error = Refusal>) -> v1::ListGrantsResponse;
 
     /// Returns "ok" or the refusal, including refusals from parsing.
-    fn told(&mut self, who: &str, request: impl TryInto<Request, Error = Refusal>) -> String;
+    fn reply_text(&mut self, who: &str, request: impl TryInto<Request, Error = Refusal>) -> String;
 }
 
 impl Grants for Service {
@@ -74,7 +74,7 @@ impl Grants for Service {
         self.call("aud", request).reply.unwrap().try_into().unwrap()
     }
 
-    fn told(&mut self, who: &str, request: impl TryInto<Request, Error = Refusal>) -> String {
+    fn reply_text(&mut self, who: &str, request: impl TryInto<Request, Error = Refusal>) -> String {
         let reply = request.try_into().and_then(|request| {
             let caller = self.caller(who);
             self.call_as(&caller, &request).reply
@@ -99,19 +99,19 @@ fn a_grant_is_shown_as_it_was_made() {
         encryption_context_subset: pairs(&[("b", "2"), ("c", "3")]),
         source_arn: None,
     });
-    let told = service.call("ada", request.clone());
-    assert_eq!(told.line(), "ok | CreateGrant Success role:key-administrator");
+    let result = service.call("ada", request.clone());
+    assert_eq!(result.line(), "ok | CreateGrant Success role:key-administrator");
     let parameters: BTreeSet<_> =
-        told.entry.parameters.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect();
+        result.entry.parameters.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect();
     for parameter in [("GranteePrincipal", "uma"), ("Operations", "Decrypt,Encrypt")] {
         assert!(parameters.contains(&parameter), "{parameters:?}");
     }
-    let made = granted(told);
+    let output = granted(result);
     let page = service.page(list(&key));
     assert!(!page.truncated && page.next_marker.is_none());
     let shown = v1::GrantListEntry {
         key_id: format!("arn:aws:kms:eu:{ACCOUNT}:key/{key}"),
-        grant_id: made.grant_id.clone(),
+        grant_id: output.grant_id.clone(),
         name: Some(request.name),
         creation_date_ms: common::NOW_MS,
         grantee_principal: arn("uma"),
@@ -123,10 +123,11 @@ fn a_grant_is_shown_as_it_was_made() {
     assert_eq!(page.grants, [shown]);
     // The grant is a child of the key, with a separate id.
     let record = |kind, id: &[u8]| RecordId::new(kind, id.try_into().unwrap());
-    let family = Family::new(record(Kind::Key, KeyId::parse(&key).unwrap().bytes()), Kind::Grant);
-    let id = hex::decode(&made.grant_id).unwrap();
-    assert_eq!(service.store.family(&family, None, 9), [record(Kind::Grant, &id)]);
-    assert_ne!(made.grant_id, key.replace('-', ""));
+    let child_set =
+        Family::new(record(Kind::Key, KeyId::parse(&key).unwrap().bytes()), Kind::Grant);
+    let id = hex::decode(&output.grant_id).unwrap();
+    assert_eq!(service.store.family(&child_set, None, 9), [record(Kind::Grant, &id)]);
+    assert_ne!(output.grant_id, key.replace('-', ""));
 }
 
 /// Equal named requests and retries return the existing grant. Every unnamed request creates a new
@@ -162,8 +163,8 @@ fn names_and_retries_make_no_second_grant() {
     assert_eq!(service.call_as(&caller, &request).reply.unwrap_err().name(), refused.name());
     let caller = service.caller("ada");
     let request = create(&key, "uma", &["Encrypt"]).try_into().unwrap();
-    let made = granted(service.call_as(&caller, &request));
-    assert_eq!(granted(service.call_as(&caller, &request)), made);
+    let output = granted(service.call_as(&caller, &request));
+    assert_eq!(granted(service.call_as(&caller, &request)), output);
     assert_eq!(service.page(list(&key)).grants.len(), 6);
     // Revoking the grant frees the name.
     assert!(service.call("ada", revoke(&key, &first.grant_id)).reply.is_ok());
@@ -177,11 +178,11 @@ fn a_very_late_retry_makes_no_second_grant() {
     let key = service.key("");
     let caller = service.caller("ada");
     let request: Request = create(&key, "uma", &["Encrypt"]).try_into().unwrap();
-    let made = granted(service.call_as(&caller, &request));
+    let output = granted(service.call_as(&caller, &request));
     let plan = service.decide(&caller, &request);
     assert!(plan.body.writes.is_empty());
     let again: v1::CreateGrantResponse = plan.reply.unwrap().try_into().unwrap();
-    assert_eq!(again, made);
+    assert_eq!(again, output);
     let other = create(&key, "uma", &["Decrypt"]).try_into().unwrap();
     let refused = service.decide(&caller, &other).reply.unwrap_err();
     assert!(refused.message().contains("was already used for another request"), "{refused}");
@@ -217,7 +218,7 @@ fn operation_by_kind_of_key() {
     ];
     for (spec, usage, all) in kinds {
         let expected: BTreeSet<_> = all.concat().into_iter().chain(always).collect();
-        let offered = GrantOperation::ALL.iter().filter(|it| it.is_of(spec, usage));
+        let offered = GrantOperation::ALL.iter().filter(|it| it.applies_to(spec, usage));
         assert_eq!(offered.map(|it| it.name()).collect::<BTreeSet<_>>(), expected, "{spec:?}");
     }
     assert_eq!(GrantOperation::ALL.len(), 19);
@@ -225,7 +226,7 @@ fn operation_by_kind_of_key() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn invalid_grants_are_refused_with_the_reason() {
     let mut service = Service::new();
     let key = service.key("");
     let mac = created(service.call(
@@ -244,7 +245,7 @@ fn what_is_wrong_is_said() {
     };
     let nine: Vec<String> = (0..9).map(|n| n.to_string()).collect();
     let nine: Vec<_> = nine.iter().map(|name| (name.as_str(), "")).collect();
-    let from_elsewhere = v1::GrantConstraints {
+    let with_source_arn = v1::GrantConstraints {
         source_arn: Some("arn:aws:s3:::b".to_owned()),
         ..Default::default()
     };
@@ -305,7 +306,7 @@ fn what_is_wrong_is_said() {
             "ValidationException: ",
         ),
         (
-            v1::CreateGrantRequest { constraints: Some(from_elsewhere), ..good() },
+            v1::CreateGrantRequest { constraints: Some(with_source_arn), ..good() },
             "UnsupportedOperationException: SourceArn is not supported",
         ),
         (
@@ -322,8 +323,8 @@ fn what_is_wrong_is_said() {
         (create("alias/a", "uma", &["Encrypt"]), "NotFoundException: Invalid keyId 'alias/a'"),
         (v1::CreateGrantRequest { dry_run: true, ..good() }, "DryRunOperationException: "),
     ] {
-        let told = service.told("ada", request);
-        assert!(told.starts_with(expected), "{told}\n{expected}");
+        let result = service.reply_text("ada", request);
+        assert!(result.starts_with(expected), "{result}\n{expected}");
     }
     assert_eq!(service.page(list(&key)).grants.len(), 2, "refusals and dry runs create no grant");
 }
@@ -349,19 +350,19 @@ fn who_may_retire_a_grant() {
         ("aud", "aud", &["Encrypt"], false),
     ];
     for (caller, retiring, operations, may) in cases {
-        let made = service.grant(with(retiring, operations));
-        let told = service.call(caller, by_token(&made.grant_token));
+        let output = service.grant(with(retiring, operations));
+        let result = service.call(caller, by_token(&output.grant_token));
         match may {
-            true => assert!(told.reply.is_ok(), "{caller} {retiring}"),
+            true => assert!(result.reply.is_ok(), "{caller} {retiring}"),
             false => {
-                let refused = told.reply.unwrap_err();
+                let refused = result.reply.unwrap_err();
                 assert_eq!(refused.name(), "AccessDeniedException", "{caller} {retiring}");
                 assert!(refused.message().contains("kms:RetireGrant on resource: arn:aws:kms:eu:"));
-                assert_eq!(told.entry.outcome, conclave_proto::audit::Outcome::Denied as i32);
-                assert_eq!(told.entry.decided_by, ["default:deny"]);
+                assert_eq!(result.entry.outcome, conclave_proto::audit::Outcome::Denied as i32);
+                assert_eq!(result.entry.decided_by, ["default:deny"]);
             }
         }
-        let by_id = v1::ListGrantsRequest { grant_id: made.grant_id.clone(), ..list(&key) };
+        let by_id = v1::ListGrantsRequest { grant_id: output.grant_id.clone(), ..list(&key) };
         assert_eq!(service.page(by_id).grants.is_empty(), may, "{caller} {retiring}");
     }
 }
@@ -370,9 +371,10 @@ fn who_may_retire_a_grant() {
 fn retiring_and_revoking_name_one_grant() {
     let mut service = Service::new();
     let (key, other) = (service.key(""), service.key(""));
-    let made = service.grant(create(&key, "uma", &["Encrypt"]));
-    let id = made.grant_id.as_str();
-    let both = v1::RetireGrantRequest { grant_token: made.grant_token.clone(), ..retire(&key, id) };
+    let output = service.grant(create(&key, "uma", &["Encrypt"]));
+    let id = output.grant_id.as_str();
+    let both =
+        v1::RetireGrantRequest { grant_token: output.grant_token.clone(), ..retire(&key, id) };
     let gone = "NotFoundException: Grant '";
     let tried = v1::RetireGrantRequest { dry_run: true, ..retire(&key, id) };
     for (request, expected) in [
@@ -382,14 +384,14 @@ fn retiring_and_revoking_name_one_grant() {
         (retire("", id), "ValidationException: 1 validation error"),
         (by_token("AQ=="), "InvalidGrantTokenException: "),
         (by_token("no token"), "InvalidGrantTokenException: "),
-        (by_token(&made.grant_token[4..]), "InvalidGrantTokenException: "),
+        (by_token(&output.grant_token[4..]), "InvalidGrantTokenException: "),
         (retire(&key, "0123"), "InvalidGrantIdException: Invalid grant id '0123'"),
         (retire(&key, NO_GRANT), gone),
         (retire(&other, id), gone),
         (tried, "DryRunOperationException: "),
     ] {
-        let told = service.told("ada", request);
-        assert!(told.starts_with(expected), "{told}\n{expected}");
+        let result = service.reply_text("ada", request);
+        assert!(result.starts_with(expected), "{result}\n{expected}");
     }
     for (request, expected) in [
         (revoke(&key, "0123"), "InvalidGrantIdException: Invalid grant id '0123'"),
@@ -400,16 +402,16 @@ fn retiring_and_revoking_name_one_grant() {
             "DryRunOperationException: ",
         ),
     ] {
-        let told = service.told("ada", request);
-        assert!(told.starts_with(expected), "{told}\n{expected}");
+        let result = service.reply_text("ada", request);
+        assert!(result.starts_with(expected), "{result}\n{expected}");
     }
-    assert_eq!(service.told("ada", retire(&key, id)), "ok");
-    for request in [retire(&key, id), by_token(&made.grant_token)] {
-        assert!(service.told("ada", request).starts_with(gone));
+    assert_eq!(service.reply_text("ada", retire(&key, id)), "ok");
+    for request in [retire(&key, id), by_token(&output.grant_token)] {
+        assert!(service.reply_text("ada", request).starts_with(gone));
     }
-    let made = service.grant(create(&key, "uma", &["Encrypt"]));
-    assert!(service.call("uma", revoke(&key, &made.grant_id)).reply.is_err());
-    assert!(service.call("ada", revoke(&key, &made.grant_id)).reply.is_ok());
+    let output = service.grant(create(&key, "uma", &["Encrypt"]));
+    assert!(service.call("uma", revoke(&key, &output.grant_id)).reply.is_err());
+    assert!(service.call("ada", revoke(&key, &output.grant_id)).reply.is_ok());
     assert!(service.page(list(&key)).grants.is_empty());
 }
 
@@ -421,18 +423,18 @@ fn the_state_of_the_key_matters_only_to_new_grants() {
         .map(|_| service.grant(create(&key, "uma", &["Encrypt", "RetireGrant"])).grant_id)
         .collect();
     assert!(service.call("ada", v1::DisableKeyRequest { key_id: key.clone() }).reply.is_ok());
-    let told = service.told("ada", create(&key, "uma", &["Encrypt"]));
-    assert!(told.starts_with("DisabledException: "), "{told}");
-    assert_eq!(service.told("uma", retire(&key, &grants[0])), "ok");
-    assert_eq!(service.told("ada", revoke(&key, &grants[1])), "ok");
+    let result = service.reply_text("ada", create(&key, "uma", &["Encrypt"]));
+    assert!(result.starts_with("DisabledException: "), "{result}");
+    assert_eq!(service.reply_text("uma", retire(&key, &grants[0])), "ok");
+    assert_eq!(service.reply_text("ada", revoke(&key, &grants[1])), "ok");
     let deletion =
         v1::ScheduleKeyDeletionRequest { key_id: key.clone(), pending_window_in_days: Some(7) };
     assert!(service.call("ada", deletion).reply.is_ok());
-    let told = service.told("ada", create(&key, "uma", &["Encrypt"]));
-    assert!(told.starts_with("KMSInvalidStateException: "), "{told}");
+    let result = service.reply_text("ada", create(&key, "uma", &["Encrypt"]));
+    assert!(result.starts_with("KMSInvalidStateException: "), "{result}");
     assert_eq!(service.page(list(&key)).grants.len(), 2);
-    assert_eq!(service.told("uma", retire(&key, &grants[2])), "ok");
-    assert_eq!(service.told("ada", revoke(&key, &grants[3])), "ok");
+    assert_eq!(service.reply_text("uma", retire(&key, &grants[2])), "ok");
+    assert_eq!(service.reply_text("ada", revoke(&key, &grants[3])), "ok");
 }
 
 #[test]
@@ -447,7 +449,7 @@ fn grants_are_listed_page_by_page() {
         }
         all.insert(service.grant(request).grant_id);
     }
-    let elsewhere = service.grant(v1::CreateGrantRequest {
+    let of_other_key = service.grant(v1::CreateGrantRequest {
         retiring_principal: "ada".to_owned(),
         ..create(&other, "uma", &["Encrypt"])
     });
@@ -470,7 +472,7 @@ fn grants_are_listed_page_by_page() {
     let page = service.page(of_uma);
     assert_eq!((page.grants.len(), page.truncated), (60, false));
     let one = |grant: &str| v1::ListGrantsRequest { grant_id: grant.to_owned(), ..list(&key) };
-    assert_eq!(service.page(one(&elsewhere.grant_id)).grants, [], "of another key");
+    assert_eq!(service.page(one(&of_other_key.grant_id)).grants, [], "of another key");
     assert_eq!(service.page(one(NO_GRANT)).grants, []);
     let retirable = |principal: &str| v1::ListRetirableGrantsRequest {
         retiring_principal: principal.to_owned(),
@@ -481,7 +483,7 @@ fn grants_are_listed_page_by_page() {
     };
     let page = retirable_by("ada");
     assert_eq!((page.grants.len(), page.truncated), (41, false));
-    assert!(page.grants.iter().any(|grant| grant.grant_id == elsewhere.grant_id));
+    assert!(page.grants.iter().any(|grant| grant.grant_id == of_other_key.grant_id));
     assert_eq!(retirable_by(&arn("uma")).grants, []);
     for (request, expected) in [
         (v1::ListGrantsRequest { limit: Some(101), ..list(&key) }, "ValidationException"),
@@ -492,16 +494,16 @@ fn grants_are_listed_page_by_page() {
             "UnsupportedOperationException",
         ),
     ] {
-        assert!(service.told("aud", request).starts_with(expected), "{expected}");
+        assert!(service.reply_text("aud", request).starts_with(expected), "{expected}");
     }
-    assert!(service.told("aud", retirable("")).starts_with("ValidationException"));
+    assert!(service.reply_text("aud", retirable("")).starts_with("ValidationException"));
     let foreign = arn("ada").replace("00001", "00002");
-    assert!(service.told("aud", retirable(&foreign)).starts_with("InvalidArnException"));
+    assert!(service.reply_text("aud", retirable(&foreign)).starts_with("InvalidArnException"));
 }
 
 /// A page ends early at the scan limit, and the next page continues from there.
 #[test]
-fn a_page_looks_at_so_many_and_no_more() {
+fn a_page_scans_a_limited_number_of_grants() {
     let mut service = Service::new();
     let key = service.key("");
     for _ in 0..220 {
@@ -520,11 +522,11 @@ fn a_page_looks_at_so_many_and_no_more() {
 /// The store counts at apply time. Of two grants for the last place, the second conflicts and is
 /// then refused.
 #[test]
-fn a_key_has_so_many_grants_and_no_more() {
+fn the_grant_quota_holds() {
     let mut service = Service::new();
     let key = service.key("");
     let parent = RecordId::new(Kind::Key, *KeyId::parse(&key).unwrap().bytes());
-    let family = Family::new(parent, Kind::Grant);
+    let child_set = Family::new(parent, Kind::Grant);
     let filled = 1..u64::from(GRANTS_MAX);
     let put = |n| Write::put(RecordId::numbered(Kind::Grant, n), b"x".to_vec()).under(parent);
     for chunk in filled.map(put).collect::<Vec<_>>().chunks(50) {
@@ -540,7 +542,7 @@ fn a_key_has_so_many_grants_and_no_more() {
     assert!(matches!(service.store.commit(one.body, service.now_ms), Outcome::Committed(_)));
     let outcome = service.store.commit(other.body, service.now_ms);
     assert!(
-        matches!(outcome, Outcome::Conflict { on, .. } if on == Some(Guarded::Fewer(family))),
+        matches!(outcome, Outcome::Conflict { on, .. } if on == Some(Guarded::Fewer(child_set))),
         "{outcome:?}"
     );
     let refused = decide(&mut service);
@@ -557,13 +559,13 @@ fn a_key_has_so_many_grants_and_no_more() {
 fn a_grant_ends_once() {
     let mut service = Service::new();
     let key = service.key("");
-    let made = service.grant(create(&key, "uma", &["Encrypt"]));
+    let output = service.grant(create(&key, "uma", &["Encrypt"]));
     let mut plan = |request: Request| {
         let caller = service.caller("ada");
         service.decide(&caller, &request)
     };
-    let one = plan(revoke(&key, &made.grant_id).try_into().unwrap());
-    let other = plan(retire(&key, &made.grant_id).try_into().unwrap());
+    let one = plan(revoke(&key, &output.grant_id).try_into().unwrap());
+    let other = plan(retire(&key, &output.grant_id).try_into().unwrap());
     assert!(one.reply.is_ok() && other.reply.is_ok());
     assert!(matches!(service.store.commit(one.body, service.now_ms), Outcome::Committed(_)));
     assert!(matches!(service.store.commit(other.body, service.now_ms), Outcome::Conflict { .. }));
@@ -575,11 +577,11 @@ fn a_grant_lets_nobody_in_yet() {
     let mut service = Service::new();
     service.set_principal("op", "operator");
     let key = service.key("");
-    let made = service.grant(create(&key, "op", &["Encrypt"]));
+    let output = service.grant(create(&key, "op", &["Encrypt"]));
     let with =
         |token: &str| v1::EncryptRequest { grant_tokens: names(&[token]), ..encrypt(&key, b"x") };
-    let told = service.told("op", with(&made.grant_token));
-    assert!(told.starts_with("AccessDeniedException: "), "{told}");
-    assert_eq!(service.told("uma", with(&made.grant_token)), "ok");
-    assert!(service.told("uma", with("t")).starts_with("InvalidGrantTokenException: "));
+    let result = service.reply_text("op", with(&output.grant_token));
+    assert!(result.starts_with("AccessDeniedException: "), "{result}");
+    assert_eq!(service.reply_text("uma", with(&output.grant_token)), "ok");
+    assert!(service.reply_text("uma", with("t")).starts_with("InvalidGrantTokenException: "));
 }

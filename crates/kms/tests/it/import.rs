@@ -2,7 +2,8 @@
 
 use crate::common::{self, Service, created};
 use crate::importing::{
-    self, AES, Wrapped, ask, describe, import, kinds, make, material, told, uses,
+    self, AES, ImportParams, create_key, describe, import, kinds, material, refusal_text,
+    round_trip, send,
 };
 use conclave_kms::{Decision, KeySpec, KeyUsage, Refusal, Request, decide};
 use conclave_proto::v1;
@@ -11,7 +12,7 @@ use conclave_store::{Guarded, Kind, Outcome, RecordId};
 const DAY_MS: u64 = 86_400_000;
 
 fn rotate(service: &mut Service, key: &str) -> Result<v1::RotateKeyOnDemandResponse, String> {
-    ask(service, "ada", v1::RotateKeyOnDemandRequest { key_id: key.to_owned() })
+    send(service, "ada", v1::RotateKeyOnDemandRequest { key_id: key.to_owned() })
 }
 
 fn delete(service: &mut Service, key: &str, id: &str) -> Result<Option<String>, String> {
@@ -19,7 +20,7 @@ fn delete(service: &mut Service, key: &str, id: &str) -> Result<Option<String>, 
         key_id: key.to_owned(),
         key_material_id: id.to_owned(),
     };
-    let deleted: v1::DeleteImportedKeyMaterialResponse = ask(service, "ada", request)?;
+    let deleted: v1::DeleteImportedKeyMaterialResponse = send(service, "ada", request)?;
     assert!(deleted.key_id.ends_with(key));
     Ok(deleted.key_material_id)
 }
@@ -38,26 +39,33 @@ fn every_kind_is_imported_used_deleted_and_imported_again() {
     let mut service = Service::new();
     for (number, (spec, usage)) in kinds().into_iter().enumerate() {
         let what = format!("{} {}", spec.name(), usage.name());
-        let key = make(&mut service, spec, usage);
+        let key = create_key(&mut service, spec, usage);
         let (bytes, spki) = material(spec, usage);
         let (other, _) = material(spec, usage);
-        let fitting = importing::fitting(spec);
-        let wrapped = Wrapped::new(&mut service, &key, fitting[number % fitting.len()]);
+        let wrapping_algorithms = importing::wrapping_algorithms(spec);
+        let wrapped = ImportParams::new(
+            &mut service,
+            &key,
+            wrapping_algorithms[number % wrapping_algorithms.len()],
+        );
         assert_eq!(
-            uses(&mut service, spec, usage, &key, None),
+            round_trip(&mut service, spec, usage, &key, None),
             Err("KMSInvalidStateException".into())
         );
 
         let imported = import(&mut service, &wrapped.request(&bytes)).unwrap();
         assert_eq!(imported.key_material_id.is_some(), spec == KeySpec::SymmetricDefault, "{what}");
-        let shown = describe(&mut service, &key);
-        assert_eq!((shown.key_state.as_str(), shown.enabled, shown.versions), ("Enabled", true, 1));
-        assert_eq!(shown.expiration_model.unwrap(), "KEY_MATERIAL_DOES_NOT_EXPIRE");
-        assert_eq!(shown.current_key_material_id, imported.key_material_id);
-        let made = uses(&mut service, spec, usage, &key, None).unwrap();
+        let metadata = describe(&mut service, &key);
+        assert_eq!(
+            (metadata.key_state.as_str(), metadata.enabled, metadata.versions),
+            ("Enabled", true, 1)
+        );
+        assert_eq!(metadata.expiration_model.unwrap(), "KEY_MATERIAL_DOES_NOT_EXPIRE");
+        assert_eq!(metadata.current_key_material_id, imported.key_material_id);
+        let output = round_trip(&mut service, spec, usage, &key, None).unwrap();
         if let Some(spki) = spki {
             let request = v1::GetPublicKeyRequest { key_id: key.clone(), ..Default::default() };
-            let public: v1::GetPublicKeyResponse = ask(&mut service, "uma", request).unwrap();
+            let public: v1::GetPublicKeyResponse = send(&mut service, "uma", request).unwrap();
             assert_eq!(public.public_key, spki, "{what}");
         }
 
@@ -65,39 +73,42 @@ fn every_kind_is_imported_used_deleted_and_imported_again() {
         let other = wrapped.request(&other);
         assert_eq!(name(import(&mut service, &other)), "IncorrectKeyMaterialException", "{what}");
         assert_eq!(delete(&mut service, &key, "").unwrap(), imported.key_material_id);
-        let shown = describe(&mut service, &key);
-        assert_eq!((shown.key_state.as_str(), shown.expiration_model), ("PendingImport", None));
-        assert_eq!(shown.current_key_material_id, imported.key_material_id);
+        let metadata = describe(&mut service, &key);
         assert_eq!(
-            uses(&mut service, spec, usage, &key, None),
+            (metadata.key_state.as_str(), metadata.expiration_model),
+            ("PendingImport", None)
+        );
+        assert_eq!(metadata.current_key_material_id, imported.key_material_id);
+        assert_eq!(
+            round_trip(&mut service, spec, usage, &key, None),
             Err("KMSInvalidStateException".into())
         );
         assert_eq!(name(import(&mut service, &other)), "IncorrectKeyMaterialException", "{what}");
         assert_eq!(delete(&mut service, &key, "").unwrap(), imported.key_material_id, "gone twice");
         assert_eq!(import(&mut service, &wrapped.request(&bytes)).unwrap(), imported);
-        uses(&mut service, spec, usage, &key, Some(made)).unwrap();
+        round_trip(&mut service, spec, usage, &key, Some(output)).unwrap();
     }
 }
 
 #[test]
-fn what_is_no_material_of_the_key_is_refused() {
+fn invalid_material_is_refused() {
     let mut service = Service::new();
-    let symmetric = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let wrapped = Wrapped::new(&mut service, &symmetric, "RSAES_OAEP_SHA_256");
+    let symmetric = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    let wrapped = ImportParams::new(&mut service, &symmetric, "RSAES_OAEP_SHA_256");
     for len in [0, 1, 16, 31, 33, 64] {
         let refused = import(&mut service, &wrapped.request(&vec![7; len])).unwrap_err();
-        let said = format!(
+        let expected_text = format!(
             "InvalidCiphertextException: the key material has {len} bytes, but key spec SYMMETRIC_DEFAULT needs 32"
         );
-        assert_eq!(refused, said);
+        assert_eq!(refused, expected_text);
     }
     // The refusal does not reveal why unwrapping failed.
     let whole = wrapped.request(&[7; 32]);
     let mut bad =
         vec![vec![1], vec![0; 256], vec![0xff; 6144], whole.encrypted_key_material.clone()];
     bad[3][100] ^= 1;
-    bad.push(Wrapped { algorithm: "RSAES_OAEP_SHA_1", ..wrapped.clone() }.wrap(&[7; 32]));
-    bad.push(Wrapped { algorithm: AES, ..wrapped.clone() }.wrap(&[7; 32]));
+    bad.push(ImportParams { algorithm: "RSAES_OAEP_SHA_1", ..wrapped.clone() }.wrap(&[7; 32]));
+    bad.push(ImportParams { algorithm: AES, ..wrapped.clone() }.wrap(&[7; 32]));
     for encrypted_key_material in bad {
         let request = v1::ImportKeyMaterialRequest { encrypted_key_material, ..whole.clone() };
         let refused = import(&mut service, &request).unwrap_err();
@@ -116,8 +127,8 @@ fn what_is_no_material_of_the_key_is_refused() {
         (KeySpec::EccNistP256, KeyUsage::SignVerify, 32),
         (KeySpec::MlDsa44, KeyUsage::SignVerify, 32),
     ] {
-        let key = make(&mut service, spec, usage);
-        let wrapped = Wrapped::new(&mut service, &key, AES);
+        let key = create_key(&mut service, spec, usage);
+        let wrapped = ImportParams::new(&mut service, &key, AES);
         let (of_p384, _) = material(KeySpec::EccNistP384, KeyUsage::SignVerify);
         for bytes in [vec![7; len], of_p384] {
             let refused = import(&mut service, &wrapped.request(&bytes)).unwrap_err();
@@ -133,8 +144,9 @@ fn what_is_no_material_of_the_key_is_refused() {
 fn a_token_is_for_one_key_and_for_a_day() {
     let mut service = Service::new();
     let kind = (KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let (key, other) = (make(&mut service, kind.0, kind.1), make(&mut service, kind.0, kind.1));
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let (key, other) =
+        (create_key(&mut service, kind.0, kind.1), create_key(&mut service, kind.0, kind.1));
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     assert!(wrapped.parameters.import_token.len() <= 6144);
     assert_eq!(wrapped.parameters.parameters_valid_to_ms, common::NOW_MS + DAY_MS);
     let whole = wrapped.request(&[7; 32]);
@@ -167,10 +179,10 @@ fn a_token_is_for_one_key_and_for_a_day() {
 #[test]
 fn a_token_lasts_as_long_as_its_domain_key() {
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     let caller = service.caller("ada");
-    let request = importing::asking(&key, AES).try_into().unwrap();
+    let request = importing::parameters_request(&key, AES).try_into().unwrap();
     let plan = service.decide(&caller, &request);
     assert!(plan.reply.is_ok());
     rotate_domain_key(&mut service);
@@ -180,7 +192,7 @@ fn a_token_lasts_as_long_as_its_domain_key() {
 
     let refused = import(&mut service, &wrapped.request(&[7; 32]));
     assert_eq!(name(refused), "ExpiredImportTokenException");
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     import(&mut service, &wrapped.request(&[7; 32])).unwrap();
 }
 
@@ -198,8 +210,8 @@ fn rotate_domain_key(service: &mut Service) {
 #[test]
 fn material_has_a_date_to_expire_at_or_none() {
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     let with = |model: &str, valid_to_ms: Option<u64>| v1::ImportKeyMaterialRequest {
         expiration_model: model.to_owned(),
         valid_to_ms,
@@ -222,29 +234,29 @@ fn material_has_a_date_to_expire_at_or_none() {
         let refused = import(&mut service, &with(model, valid_to_ms));
         assert_eq!(name(refused), "ValidationException", "{model} {valid_to_ms:?}");
     }
-    let shown = |service: &mut Service| {
-        let shown = describe(service, &key);
-        (shown.expiration_model.unwrap(), shown.valid_to_ms)
+    let metadata = |service: &mut Service| {
+        let metadata = describe(service, &key);
+        (metadata.expiration_model.unwrap(), metadata.valid_to_ms)
     };
     let far = now_ms + 365 * DAY_MS;
     import(&mut service, &with("", Some(far))).unwrap();
-    assert_eq!(shown(&mut service), (expires.to_owned(), Some(far)));
+    assert_eq!(metadata(&mut service), (expires.to_owned(), Some(far)));
     // Importing the material again changes or removes the expiry date.
     import(&mut service, &with(expires, Some(now_ms + 1))).unwrap();
-    assert_eq!(shown(&mut service), (expires.to_owned(), Some(now_ms + 1)));
+    assert_eq!(metadata(&mut service), (expires.to_owned(), Some(now_ms + 1)));
     // The key stays usable until a majority of clocks have passed the date.
     service.now_ms += 2;
     service.encrypt(&key, b"x");
     import(&mut service, &with(unending, None)).unwrap();
-    assert_eq!(shown(&mut service), (unending.to_owned(), None));
+    assert_eq!(metadata(&mut service), (unending.to_owned(), None));
 }
 
 /// A second material is pending until a rotation. Afterwards the key needs both materials.
 #[test]
 fn a_key_of_several_materials_needs_all_of_them() {
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let wrapped = Wrapped::new(&mut service, &key, "RSAES_OAEP_SHA_1");
+    let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    let wrapped = ImportParams::new(&mut service, &key, "RSAES_OAEP_SHA_1");
     let (a, b, c) = ([1; 32], [2; 32], [3; 32]);
     let of_type = |bytes: &[u8], import_type: &str| v1::ImportKeyMaterialRequest {
         import_type: import_type.to_owned(),
@@ -265,8 +277,8 @@ fn a_key_of_several_materials_needs_all_of_them() {
 
     // While B is pending, both known and further materials are refused as new.
     let id_b = import(&mut service, &of_type(&b, new)).unwrap().key_material_id.unwrap();
-    let shown = describe(&mut service, &key);
-    assert_eq!((shown.current_key_material_id.as_ref(), shown.versions), (Some(&id_a), 1));
+    let metadata = describe(&mut service, &key);
+    assert_eq!((metadata.current_key_material_id.as_ref(), metadata.versions), (Some(&id_a), 1));
     for known in [&a, &b] {
         assert_eq!(name(import(&mut service, &of_type(known, new))), incorrect);
     }
@@ -293,8 +305,8 @@ fn a_key_of_several_materials_needs_all_of_them() {
     let by_b = service.encrypt(&key, b"by b");
     let opens = |service: &mut Service, ciphertext: &[u8]| {
         let request = common::decrypt(ciphertext);
-        ask::<v1::DecryptResponse>(service, "uma", request).map(|opened| {
-            (String::from_utf8(opened.plaintext).unwrap(), opened.key_material_id.unwrap())
+        send::<v1::DecryptResponse>(service, "uma", request).map(|decrypted| {
+            (String::from_utf8(decrypted.plaintext).unwrap(), decrypted.key_material_id.unwrap())
         })
     };
     assert_eq!(opens(&mut service, &by_a).unwrap(), ("by a".to_owned(), id_a.clone()));
@@ -303,13 +315,13 @@ fn a_key_of_several_materials_needs_all_of_them() {
     // material restores a version.
     for (id, bytes, other) in [(&id_a, &a, &b), (&id_b, &b, &a)] {
         delete(&mut service, &key, id).unwrap();
-        let shown = describe(&mut service, &key);
-        assert_eq!(shown.key_state, "PendingImport");
-        assert_eq!(shown.current_key_material_id, Some(id_b.clone()));
+        let metadata = describe(&mut service, &key);
+        assert_eq!(metadata.key_state, "PendingImport");
+        assert_eq!(metadata.current_key_material_id, Some(id_b.clone()));
         for ciphertext in [&by_a, &by_b] {
             let refused = opens(&mut service, ciphertext).unwrap_err();
-            let said = format!("arn:aws:kms:eu:000000000001:key/{key} is pending import.");
-            assert_eq!(refused, format!("KMSInvalidStateException: {said}"));
+            let expected_text = format!("arn:aws:kms:eu:000000000001:key/{key} is pending import.");
+            assert_eq!(refused, format!("KMSInvalidStateException: {expected_text}"));
         }
         assert_eq!(name(rotate(&mut service, &key)), "KMSInvalidStateException");
         assert_eq!(name(import(&mut service, &wrapped.request(&c))), incorrect);
@@ -341,10 +353,10 @@ fn a_key_of_several_materials_needs_all_of_them() {
 
 /// Later changes to the key do not affect the reply to a retry.
 #[test]
-fn a_retry_is_told_what_its_first_attempt_was() {
+fn a_retry_gets_the_first_reply() {
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     let whole = wrapped.request(&[7; 32]);
     let deletion =
         v1::DeleteImportedKeyMaterialRequest { key_id: key.clone(), ..Default::default() };
@@ -356,29 +368,25 @@ fn a_retry_is_told_what_its_first_attempt_was() {
     let callers: Vec<_> = requests.iter().map(|_| service.caller("ada")).collect();
     let mut first = Vec::new();
     for (request, caller) in requests.iter().zip(&callers) {
-        let told = service.call_as(caller, request).reply;
-        first.push(format!("{:?}", told.map_err(|refusal| told_of(&refusal))));
+        let result = service.call_as(caller, request).reply;
+        first.push(format!("{:?}", result.map_err(|refusal| refusal_text(&refusal))));
     }
     assert!(first[2].contains("IncorrectKeyMaterialException"), "{}", first[2]);
     service.now_ms += 2 * DAY_MS;
     for ((request, caller), first) in requests.iter().zip(&callers).zip(&first) {
         let again = service.call_as(caller, request).reply;
-        assert_eq!(&format!("{:?}", again.map_err(|refusal| told_of(&refusal))), first);
+        assert_eq!(&format!("{:?}", again.map_err(|refusal| refusal_text(&refusal))), first);
     }
     assert_eq!(state(&mut service, &key), "PendingImport");
-}
-
-fn told_of(refusal: &Refusal) -> String {
-    told(refusal)
 }
 
 /// An import enables a key pending import, but not a disabled key. A key pending deletion refuses
 /// imports, allows deleting material, and is then pending import after a cancellation.
 #[test]
-fn what_a_keys_state_makes_of_it() {
+fn import_and_deletion_follow_the_key_state() {
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     let whole = wrapped.request(&[7; 32]);
     import(&mut service, &whole).unwrap();
     service.call("ada", v1::DisableKeyRequest { key_id: key.clone() }).reply.unwrap();
@@ -388,7 +396,7 @@ fn what_a_keys_state_makes_of_it() {
     assert_eq!(state(&mut service, &key), "PendingImport");
     let request = v1::EnableKeyRequest { key_id: key.clone() };
     assert_eq!(
-        name(ask::<v1::EnableKeyResponse>(&mut service, "ada", request)),
+        name(send::<v1::EnableKeyResponse>(&mut service, "ada", request)),
         "KMSInvalidStateException"
     );
     import(&mut service, &whole).unwrap();
@@ -397,17 +405,18 @@ fn what_a_keys_state_makes_of_it() {
     let deletion =
         v1::ScheduleKeyDeletionRequest { key_id: key.clone(), pending_window_in_days: Some(7) };
     service.call("ada", deletion).reply.unwrap();
-    let said = format!(
+    let expected_text = format!(
         "KMSInvalidStateException: arn:aws:kms:eu:000000000001:key/{key} is pending deletion."
     );
-    assert_eq!(import(&mut service, &whole).unwrap_err(), said);
-    let asking = importing::asking(&key, AES);
-    let refused = ask::<v1::GetParametersForImportResponse>(&mut service, "ada", asking);
-    assert_eq!(refused.unwrap_err(), said);
+    assert_eq!(import(&mut service, &whole).unwrap_err(), expected_text);
+    let parameters_request = importing::parameters_request(&key, AES);
+    let refused =
+        send::<v1::GetParametersForImportResponse>(&mut service, "ada", parameters_request);
+    assert_eq!(refused.unwrap_err(), expected_text);
     delete(&mut service, &key, "").unwrap();
     assert_eq!(state(&mut service, &key), "PendingDeletion");
     let kept = v1::CancelKeyDeletionRequest { key_id: key.clone() };
-    let kept: v1::CancelKeyDeletionResponse = ask(&mut service, "ada", kept).unwrap();
+    let kept: v1::CancelKeyDeletionResponse = send(&mut service, "ada", kept).unwrap();
     assert_eq!(kept.key.unwrap().key_state, "PendingImport");
     assert_eq!(state(&mut service, &key), "PendingImport");
     import(&mut service, &whole).unwrap();
@@ -415,26 +424,26 @@ fn what_a_keys_state_makes_of_it() {
 }
 
 #[test]
-fn what_does_not_go_together_is_refused_as_aws_does() {
+fn incompatible_parameters_are_refused_as_in_aws() {
     let mut service = Service::new();
-    let made_here = created(service.call("ada", v1::CreateKeyRequest::default())).key_id;
+    let generated_key = created(service.call("ada", v1::CreateKeyRequest::default())).key_id;
     let origin = format!(
-        "UnsupportedOperationException: arn:aws:kms:eu:000000000001:key/{made_here} origin is AWS_KMS \
+        "UnsupportedOperationException: arn:aws:kms:eu:000000000001:key/{generated_key} origin is AWS_KMS \
          which is not valid for this operation."
     );
     let asked = |service: &mut Service, key: &str, algorithm: &str, spec: &str| {
         let request = v1::GetParametersForImportRequest {
             wrapping_key_spec: spec.to_owned(),
-            ..importing::asking(key, algorithm)
+            ..importing::parameters_request(key, algorithm)
         };
-        ask::<v1::GetParametersForImportResponse>(service, "ada", request).map(|_| ())
+        send::<v1::GetParametersForImportResponse>(service, "ada", request).map(|_| ())
     };
-    assert_eq!(asked(&mut service, &made_here, AES, "RSA_2048"), Err(origin.clone()));
-    assert_eq!(delete(&mut service, &made_here, "").unwrap_err(), origin);
-    let hmac = make(&mut service, KeySpec::Hmac256, KeyUsage::GenerateVerifyMac);
-    let wrapped = Wrapped::new(&mut service, &hmac, AES);
+    assert_eq!(asked(&mut service, &generated_key, AES, "RSA_2048"), Err(origin.clone()));
+    assert_eq!(delete(&mut service, &generated_key, "").unwrap_err(), origin);
+    let hmac = create_key(&mut service, KeySpec::Hmac256, KeyUsage::GenerateVerifyMac);
+    let wrapped = ImportParams::new(&mut service, &hmac, AES);
     let whole = wrapped.request(&[7; 32]);
-    let elsewhere = v1::ImportKeyMaterialRequest { key_id: made_here, ..whole.clone() };
+    let elsewhere = v1::ImportKeyMaterialRequest { key_id: generated_key, ..whole.clone() };
     assert_eq!(import(&mut service, &elsewhere).unwrap_err(), origin);
 
     let unsupported = "UnsupportedOperationException";
@@ -445,9 +454,9 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
     for (algorithm, spec) in [("", "RSA_2048"), (AES, ""), ("AES", "RSA_2048"), (AES, "RSA_1024")] {
         assert_eq!(name(asked(&mut service, &hmac, algorithm, spec)), "ValidationException");
     }
-    let rsa = make(&mut service, KeySpec::Rsa2048, KeyUsage::SignVerify);
+    let rsa = create_key(&mut service, KeySpec::Rsa2048, KeyUsage::SignVerify);
     assert_eq!(name(asked(&mut service, &rsa, "RSAES_OAEP_SHA_1", "RSA_4096")), unsupported);
-    let p521 = make(&mut service, KeySpec::EccNistP521, KeyUsage::SignVerify);
+    let p521 = create_key(&mut service, KeySpec::EccNistP521, KeyUsage::SignVerify);
     assert_eq!(name(asked(&mut service, &p521, "RSAES_OAEP_SHA_256", "RSA_2048")), unsupported);
 
     // Parameters for symmetric encryption keys only.
@@ -482,10 +491,10 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
 
 /// Unwrapping needs slow RSA private-key operations, and runs only once.
 #[test]
-fn what_was_wrapped_is_opened_outside_the_decision() {
+fn material_is_unwrapped_outside_the_decision() {
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::Hmac256, KeyUsage::GenerateVerifyMac);
-    let wrapped = Wrapped::new(&mut service, &key, AES);
+    let key = create_key(&mut service, KeySpec::Hmac256, KeyUsage::GenerateVerifyMac);
+    let wrapped = ImportParams::new(&mut service, &key, AES);
     let good = wrapped.request(&[7; 32]);
     let bad = wrapped.request(&[7; 31]);
     for (sent, is_material) in [(bad, false), (good, true)] {

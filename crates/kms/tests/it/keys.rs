@@ -1,14 +1,14 @@
 //! The life cycle and use of keys, as scripts. Every request yields a line with the reply and the
 //! audit entry.
 
-use crate::common::{self, Service, Told, created, decrypt, encrypt, pairs};
+use crate::common::{self, CallResult, Service, created, decrypt, encrypt, pairs};
 use conclave_crypto::Entropy;
 use conclave_kms::Request;
 use conclave_proto::{audit, v1};
 use conclave_store::{Guarded, Outcome};
 
-fn script(told: &[Told]) -> Vec<String> {
-    told.iter().map(Told::line).collect()
+fn script(result: &[CallResult]) -> Vec<String> {
+    result.iter().map(CallResult::line).collect()
 }
 
 #[test]
@@ -16,33 +16,33 @@ fn the_life_of_a_key() {
     let mut service = Service::new();
     let alias = "alias/a".to_owned();
     let with_alias = v1::CreateKeyRequest { alias: alias.clone(), ..Default::default() };
-    let mut told = vec![service.call("ada", with_alias.clone())];
+    let mut result = vec![service.call("ada", with_alias.clone())];
     let key = service.id_of(&alias);
     let old = service.encrypt(&alias, b"before");
-    told.push(service.call("ada", with_alias));
-    told.push(service.call("ada", v1::RotateKeyOnDemandRequest { key_id: key.clone() }));
-    told.push(service.call("uma", decrypt(&old)));
-    told.push(service.call("ada", v1::DisableKeyRequest { key_id: key.clone() }));
-    told.push(service.call("uma", encrypt(&key, b"x")));
-    told.push(service.call("uma", decrypt(&old)));
-    told.push(service.call("ada", v1::EnableKeyRequest { key_id: key.clone() }));
-    told.push(service.call(
+    result.push(service.call("ada", with_alias));
+    result.push(service.call("ada", v1::RotateKeyOnDemandRequest { key_id: key.clone() }));
+    result.push(service.call("uma", decrypt(&old)));
+    result.push(service.call("ada", v1::DisableKeyRequest { key_id: key.clone() }));
+    result.push(service.call("uma", encrypt(&key, b"x")));
+    result.push(service.call("uma", decrypt(&old)));
+    result.push(service.call("ada", v1::EnableKeyRequest { key_id: key.clone() }));
+    result.push(service.call(
         "ada",
         v1::ScheduleKeyDeletionRequest { key_id: key.clone(), pending_window_in_days: None },
     ));
-    told.push(service.call(
+    result.push(service.call(
         "ada",
         v1::ScheduleKeyDeletionRequest { key_id: key.clone(), pending_window_in_days: Some(7) },
     ));
-    told.push(service.call("uma", decrypt(&old)));
-    told.push(service.call("ada", v1::CancelKeyDeletionRequest { key_id: key.clone() }));
-    told.push(
+    result.push(service.call("uma", decrypt(&old)));
+    result.push(service.call("ada", v1::CancelKeyDeletionRequest { key_id: key.clone() }));
+    result.push(
         service.call("aud", v1::DescribeKeyRequest { key_id: key.clone(), ..Default::default() }),
     );
-    told.push(service.call("ada", v1::EnableKeyRequest { key_id: key.clone() }));
-    told.push(service.call("uma", decrypt(&old)));
+    result.push(service.call("ada", v1::EnableKeyRequest { key_id: key.clone() }));
+    result.push(service.call("uma", decrypt(&old)));
     assert_eq!(
-        script(&told),
+        script(&result),
         [
             "key Enabled v1 alias/a | CreateKey Success role:key-administrator",
             "AlreadyExistsException | CreateKey Refused role:key-administrator",
@@ -112,8 +112,8 @@ fn state_by_operation() {
             // The plan is not committed, so the key keeps the state.
             let caller = service.caller(principal);
             let plan = service.decide(&caller, request);
-            let told = plan.reply.map_or_else(|refusal| refusal.name(), |_| "ok");
-            assert_eq!(told, expected, "{operation} on a key that is {state}");
+            let result = plan.reply.map_or_else(|refusal| refusal.name(), |_| "ok");
+            assert_eq!(result, expected, "{operation} on a key that is {state}");
         }
     }
 }
@@ -124,17 +124,17 @@ fn a_rotated_key_decrypts_what_every_version_encrypted_until_the_limit() {
     let key = service.key("");
     let mut ciphertexts = vec![service.encrypt(&key, b"1")];
     for version in 2..=1 + conclave_kms::ON_DEMAND_ROTATIONS_MAX {
-        let told = service.call("ada", v1::RotateKeyOnDemandRequest { key_id: key.clone() });
-        let changed = v1::RotateKeyOnDemandResponse::try_from(told.reply.unwrap()).unwrap();
+        let result = service.call("ada", v1::RotateKeyOnDemandRequest { key_id: key.clone() });
+        let changed = v1::RotateKeyOnDemandResponse::try_from(result.reply.unwrap()).unwrap();
         assert_eq!(changed.key.unwrap().versions, version);
         ciphertexts.push(service.encrypt(&key, version.to_string().as_bytes()));
     }
     let refused = service.call("ada", v1::RotateKeyOnDemandRequest { key_id: key.clone() });
     assert_eq!(refused.reply.unwrap_err().name(), "LimitExceededException");
     for (version, ciphertext) in (1..).zip(&ciphertexts) {
-        let told = service.call("uma", decrypt(ciphertext));
-        let opened = v1::DecryptResponse::try_from(told.reply.unwrap()).unwrap();
-        assert_eq!(opened.plaintext, version.to_string().into_bytes());
+        let result = service.call("uma", decrypt(ciphertext));
+        let decrypted = v1::DecryptResponse::try_from(result.reply.unwrap()).unwrap();
+        assert_eq!(decrypted.plaintext, version.to_string().into_bytes());
     }
 }
 
@@ -147,26 +147,32 @@ fn refusals_say_what_aws_says() {
     let unknown = "01234567-89ab-4def-8123-456789abcdef";
     let describe =
         |key: &str| v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    let mut told = Vec::new();
-    let mut tell = |told_: Told| told.push(told_.reply.unwrap_err());
-    tell(service.call("ada", describe(unknown)));
-    tell(service.call("ada", describe("alias/none")));
-    tell(service.call("ada", describe(&format!("arn:aws:kms:us:000000000001:key/{key}"))));
-    tell(service.call("ada", describe(&format!("arn:aws:kms:eu:000000000002:key/{key}"))));
-    tell(service.call("uma", v1::DecryptRequest { key_id: other.clone(), ..decrypt(&ciphertext) }));
-    tell(service.call(
+    let mut result = Vec::new();
+    let mut record_refusal = |call: CallResult| result.push(call.reply.unwrap_err());
+    record_refusal(service.call("ada", describe(unknown)));
+    record_refusal(service.call("ada", describe("alias/none")));
+    record_refusal(
+        service.call("ada", describe(&format!("arn:aws:kms:us:000000000001:key/{key}"))),
+    );
+    record_refusal(
+        service.call("ada", describe(&format!("arn:aws:kms:eu:000000000002:key/{key}"))),
+    );
+    record_refusal(
+        service.call("uma", v1::DecryptRequest { key_id: other.clone(), ..decrypt(&ciphertext) }),
+    );
+    record_refusal(service.call(
         "uma",
         v1::DecryptRequest { encryption_context: pairs(&[("a", "b")]), ..decrypt(&ciphertext) },
     ));
-    tell(service.call("uma", decrypt(b"no ciphertext of ours at all")));
-    tell(service.call("ada", v1::CancelKeyDeletionRequest { key_id: key.clone() }));
-    tell(service.call("ada", encrypt(&key, b"x")));
-    let told: Vec<_> = told
+    record_refusal(service.call("uma", decrypt(b"no ciphertext of ours at all")));
+    record_refusal(service.call("ada", v1::CancelKeyDeletionRequest { key_id: key.clone() }));
+    record_refusal(service.call("ada", encrypt(&key, b"x")));
+    let result: Vec<_> = result
         .iter()
         .map(|refusal| format!("{}: {}", refusal.name(), refusal.message()).replace(&key, "KEY"))
         .collect();
     assert_eq!(
-        told,
+        result,
         [
             "NotFoundException: Key 'arn:aws:kms:eu:000000000001:key/01234567-89ab-4def-8123-456789abcdef' does not exist",
             "NotFoundException: Alias arn:aws:kms:eu:000000000001:alias/none is not found.",
@@ -186,20 +192,20 @@ fn a_context_given_in_any_order_opens_and_any_other_does_not() {
     let mut service = Service::new();
     let key = service.key("");
     let context = pairs(&[("b", "2"), ("a", "1")]);
-    let told = service
+    let result = service
         .call("uma", v1::EncryptRequest { encryption_context: context, ..encrypt(&key, b"x") });
-    let ciphertext = v1::EncryptResponse::try_from(told.reply.unwrap()).unwrap().ciphertext_blob;
+    let ciphertext = v1::EncryptResponse::try_from(result.reply.unwrap()).unwrap().ciphertext_blob;
     for (context, opens) in [
         (pairs(&[("a", "1"), ("b", "2")]), true),
         (pairs(&[("a", "1")]), false),
         (pairs(&[("a", "2"), ("b", "1")]), false),
         (pairs(&[]), false),
     ] {
-        let told = service.call(
+        let result = service.call(
             "uma",
             v1::DecryptRequest { encryption_context: context, ..decrypt(&ciphertext) },
         );
-        assert_eq!(told.reply.is_ok(), opens);
+        assert_eq!(result.reply.is_ok(), opens);
     }
 }
 
@@ -215,10 +221,10 @@ fn re_encrypting_moves_a_plaintext_to_another_key_and_context() {
         destination_encryption_context: pairs(&[("a", "b")]),
         ..Default::default()
     };
-    let told = service.call("uma", request);
+    let result = service.call("uma", request);
     let arn = |key: &str| format!("arn:aws:kms:eu:000000000001:key/{key}");
-    assert_eq!(told.entry.resources, [arn(&from), arn(&to)]);
-    let moved = v1::ReEncryptResponse::try_from(told.reply.unwrap()).unwrap();
+    assert_eq!(result.entry.resources, [arn(&from), arn(&to)]);
+    let moved = v1::ReEncryptResponse::try_from(result.reply.unwrap()).unwrap();
     assert_eq!((moved.source_key_id, moved.key_id), (arn(&from), arn(&to)));
     let open = v1::DecryptRequest {
         encryption_context: pairs(&[("a", "b")]),
@@ -240,50 +246,51 @@ fn a_data_key_is_what_its_ciphertext_holds() {
             number_of_bytes: Some(bytes),
             ..Default::default()
         };
-        let told = service.call("uma", request);
-        let made = v1::GenerateDataKeyResponse::try_from(told.reply.unwrap()).unwrap();
-        assert_eq!(made.plaintext.len(), bytes as usize);
-        let told = service.call("uma", decrypt(&made.ciphertext_blob));
-        let opened = v1::DecryptResponse::try_from(told.reply.unwrap()).unwrap();
-        assert_eq!(opened.plaintext, made.plaintext);
+        let result = service.call("uma", request);
+        let output = v1::GenerateDataKeyResponse::try_from(result.reply.unwrap()).unwrap();
+        assert_eq!(output.plaintext.len(), bytes as usize);
+        let result = service.call("uma", decrypt(&output.ciphertext_blob));
+        let decrypted = v1::DecryptResponse::try_from(result.reply.unwrap()).unwrap();
+        assert_eq!(decrypted.plaintext, output.plaintext);
     }
     let request = v1::GenerateDataKeyWithoutPlaintextRequest {
         key_id: key,
         key_spec: "AES_256".to_owned(),
         ..Default::default()
     };
-    let told = service.call("uma", request);
-    let made = v1::GenerateDataKeyWithoutPlaintextResponse::try_from(told.reply.unwrap()).unwrap();
-    let told = service.call("uma", decrypt(&made.ciphertext_blob));
-    assert_eq!(v1::DecryptResponse::try_from(told.reply.unwrap()).unwrap().plaintext.len(), 32);
-    let told = service.call(
+    let result = service.call("uma", request);
+    let output =
+        v1::GenerateDataKeyWithoutPlaintextResponse::try_from(result.reply.unwrap()).unwrap();
+    let result = service.call("uma", decrypt(&output.ciphertext_blob));
+    assert_eq!(v1::DecryptResponse::try_from(result.reply.unwrap()).unwrap().plaintext.len(), 32);
+    let result = service.call(
         "uma",
         v1::GenerateRandomRequest { number_of_bytes: Some(1024), ..Default::default() },
     );
-    let random = v1::GenerateRandomResponse::try_from(told.reply.unwrap()).unwrap().plaintext;
+    let random = v1::GenerateRandomResponse::try_from(result.reply.unwrap()).unwrap().plaintext;
     assert_eq!(random.len(), 1024);
 }
 
 #[test]
 fn keys_are_listed_page_by_page_and_guarded_only_by_who_asks() {
     let mut service = Service::new();
-    let mut made: Vec<_> = (0..5).map(|_| service.key("")).collect();
-    made.sort();
+    let mut output: Vec<_> = (0..5).map(|_| service.key("")).collect();
+    output.sort();
     let (mut listed, mut marker) = (Vec::new(), String::new());
     loop {
         let caller = service.caller("aud");
         let request = v1::ListKeysRequest { limit: Some(2), marker }.try_into().unwrap();
         let plan = service.decide(&caller, &request);
         assert_eq!(plan.body.guards.len(), 1);
-        let told = service.commit(&caller, &request, plan);
-        let page = v1::ListKeysResponse::try_from(told.reply.unwrap()).unwrap();
+        let result = service.commit(&caller, &request, plan);
+        let page = v1::ListKeysResponse::try_from(result.reply.unwrap()).unwrap();
         assert!(page.read_index > 0 && page.keys.len() <= 2);
         listed.extend(page.keys.into_iter().map(|key| key.key_id));
         assert_eq!(page.truncated, page.next_marker.is_some());
         let Some(next) = page.next_marker else { break };
         marker = next;
     }
-    assert_eq!(listed, made);
+    assert_eq!(listed, output);
 }
 
 #[test]
@@ -295,7 +302,7 @@ fn an_audit_entry_says_everything_but_the_secret() {
         encryption_context: pairs(&[("z", "1"), ("a", "2")]),
         ..encrypt("alias/a", secret.as_bytes())
     };
-    let told = service.call("uma", request);
+    let result = service.call("uma", request);
     let pair = |name: &str, value: &str| audit::Pair { name: name.into(), value: value.into() };
     let expected = audit::Entry {
         time_ms: common::NOW_MS,
@@ -317,7 +324,7 @@ fn an_audit_entry_says_everything_but_the_secret() {
         reason: String::new(),
         decided_by: vec!["role:key-user".to_owned()],
     };
-    assert!(told.entry == expected);
+    assert!(result.entry == expected);
 }
 
 #[test]
@@ -327,9 +334,9 @@ fn no_secret_shows_in_debug_output() {
     let request = encrypt(&key, b"the plaintext itself").try_into().unwrap();
     let caller = service.caller("uma");
     let plan = service.decide(&caller, &request);
-    let told = service
+    let result = service
         .call("uma", v1::GenerateRandomRequest { number_of_bytes: Some(16), ..Default::default() });
-    let mut shown = format!("{request:?} {plan:?} {:?} {:?}", told.reply, service.cache);
+    let mut shown = format!("{request:?} {plan:?} {:?} {:?}", result.reply, service.cache);
     shown.retain(|c| c != ' ');
     let bytes = format!("{:?}", b"the plaintext itself").replace(' ', "");
     assert!(
@@ -359,11 +366,11 @@ fn the_largest_key_can_be_created_and_rotated() {
     let context: std::collections::BTreeMap<_, _> = (0..250).map(name).collect();
     let mut plaintext = vec![0; 4096];
     service.entropy.fill(&mut plaintext);
-    let told = service.call(
+    let result = service.call(
         "uma",
         v1::EncryptRequest { encryption_context: context.clone(), ..encrypt(&key, &plaintext) },
     );
-    let ciphertext = v1::EncryptResponse::try_from(told.reply.unwrap()).unwrap().ciphertext_blob;
+    let ciphertext = v1::EncryptResponse::try_from(result.reply.unwrap()).unwrap().ciphertext_blob;
     let request = v1::ReEncryptRequest {
         ciphertext_blob: ciphertext,
         source_encryption_context: context.clone(),
@@ -376,7 +383,7 @@ fn the_largest_key_can_be_created_and_rotated() {
 
 /// Keys pending deletion count, and destroyed keys do not. Only one request gets the last place.
 #[test]
-fn a_domain_has_at_most_so_many_keys() {
+fn the_key_quota_holds() {
     let mut service = Service::new();
     service.keys_max = 3;
     let waiting = service.key("alias/waiting");
@@ -403,7 +410,7 @@ fn a_domain_has_at_most_so_many_keys() {
     );
 
     service.now_ms = deletion_ms;
-    assert_eq!(service.fall_due(deletion_ms).len(), 1);
+    assert_eq!(service.run_due_actions(deletion_ms).len(), 1);
     assert!(service.call("ada", v1::CreateKeyRequest::default()).reply.is_ok());
     assert!(service.call("ada", v1::CreateKeyRequest::default()).reply.is_err());
 }

@@ -13,7 +13,7 @@ fn kinds() -> Vec<(KeySpec, KeyUsage)> {
     specs.flat_map(|spec| spec.usages().iter().map(move |usage| (spec, *usage))).collect()
 }
 
-fn make(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
+fn create_key(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
     let request = v1::CreateKeyRequest {
         key_spec: spec.name().to_owned(),
         key_usage: usage.name().to_owned(),
@@ -23,33 +23,34 @@ fn make(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
     assert_eq!((key.key_spec.as_str(), key.key_usage.as_str()), (spec.name(), usage.name()));
     assert_eq!((key.key_state.as_str(), key.enabled, key.versions), ("Enabled", true, 1));
     assert_eq!(key.current_key_material_id.is_some(), spec == KeySpec::SymmetricDefault);
-    assert_eq!(key.customer_master_key_spec.is_some(), spec.has_old_name());
+    assert_eq!(key.customer_master_key_spec.is_some(), spec.is_customer_master_key_spec());
     key.key_id
 }
 
 /// Sends a request. Returns the response, or the refusal as text.
-fn ask<R>(
+fn send<R>(
     service: &mut Service,
     request: impl TryInto<Request, Error = conclave_kms::Refusal>,
 ) -> Result<R, String>
 where
     R: TryFrom<conclave_kms::Response>,
 {
-    let request = request.try_into().map_err(|refusal: conclave_kms::Refusal| told(&refusal))?;
+    let request =
+        request.try_into().map_err(|refusal: conclave_kms::Refusal| refusal_text(&refusal))?;
     let caller = service.caller("uma");
     match service.call_as(&caller, &request).reply {
         Ok(response) => Ok(R::try_from(response).ok().unwrap()),
-        Err(refusal) => Err(told(&refusal)),
+        Err(refusal) => Err(refusal_text(&refusal)),
     }
 }
 
-fn told(refusal: &conclave_kms::Refusal) -> String {
+fn refusal_text(refusal: &conclave_kms::Refusal) -> String {
     format!("{}: {}", refusal.name(), refusal.message())
 }
 
 fn public_key(service: &mut Service, key: &str) -> Result<v1::GetPublicKeyResponse, String> {
     let request = v1::GetPublicKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    ask(service, request)
+    send(service, request)
 }
 
 fn sign(key: &str, algorithm: &str, message: &[u8], message_type: &str) -> v1::SignRequest {
@@ -86,7 +87,7 @@ fn mac(key: &str, algorithm: &str) -> v1::GenerateMacRequest {
 fn every_kind_does_what_it_is_for() {
     let mut service = Service::new();
     for (spec, usage) in kinds() {
-        let key = make(&mut service, spec, usage);
+        let key = create_key(&mut service, spec, usage);
         assert_eq!(public_key(&mut service, &key).is_ok(), spec.is_asymmetric(), "{}", spec.name());
         let alias = format!("alias/{}/{}", spec.name(), usage.name());
         let (alias_name, target_key_id) = (alias.clone(), key.clone());
@@ -110,17 +111,17 @@ fn encrypts(service: &mut Service, spec: KeySpec, key: &str) {
             encryption_algorithm: algorithm.name().to_owned(),
             ..common::encrypt(key, b"plaintext")
         };
-        let sealed: v1::EncryptResponse = ask(service, request).unwrap();
-        assert_eq!(sealed.encryption_algorithm, algorithm.name());
+        let encrypted: v1::EncryptResponse = send(service, request).unwrap();
+        assert_eq!(encrypted.encryption_algorithm, algorithm.name());
         let mut request = v1::DecryptRequest {
             key_id: key.to_owned(),
             encryption_algorithm: algorithm.name().to_owned(),
-            ..common::decrypt(&sealed.ciphertext_blob)
+            ..common::decrypt(&encrypted.ciphertext_blob)
         };
-        let opened: v1::DecryptResponse = ask(service, request.clone()).unwrap();
-        assert_eq!(opened.plaintext, b"plaintext");
+        let decrypted: v1::DecryptResponse = send(service, request.clone()).unwrap();
+        assert_eq!(decrypted.plaintext, b"plaintext");
         *request.ciphertext_blob.last_mut().unwrap() ^= 1;
-        let refused = ask::<v1::DecryptResponse>(service, request).unwrap_err();
+        let refused = send::<v1::DecryptResponse>(service, request).unwrap_err();
         assert_eq!(refused, "InvalidCiphertextException: ");
     }
 }
@@ -138,17 +139,17 @@ fn signs(service: &mut Service, spec: KeySpec, key: &str) {
         }
         for (message_type, message) in forms {
             let request = sign(key, algorithm.name(), &message, message_type);
-            let signed: v1::SignResponse = ask(service, request.clone()).unwrap();
+            let signed: v1::SignResponse = send(service, request.clone()).unwrap();
             let mut bad = signed.signature.clone();
             let verified: v1::VerifyResponse =
-                ask(service, verify(&request, signed.signature)).unwrap();
+                send(service, verify(&request, signed.signature)).unwrap();
             assert!(verified.signature_valid);
             bad[10] ^= 1;
-            let refused = ask::<v1::VerifyResponse>(service, verify(&request, bad)).unwrap_err();
+            let refused = send::<v1::VerifyResponse>(service, verify(&request, bad)).unwrap_err();
             assert_eq!(refused, "KMSInvalidSignatureException: ", "{} {request:?}", spec.name());
             if message_type != "RAW" {
                 let short = sign(key, algorithm.name(), &message[1..], message_type);
-                let refused = ask::<v1::SignResponse>(service, short).unwrap_err();
+                let refused = send::<v1::SignResponse>(service, short).unwrap_err();
                 let name = algorithm.name();
                 let expected = format!("Digest is invalid length for algorithm {name}.");
                 assert_eq!(refused, format!("ValidationException: {expected}"));
@@ -159,18 +160,18 @@ fn signs(service: &mut Service, spec: KeySpec, key: &str) {
 
 fn macs(service: &mut Service, spec: KeySpec, key: &str) {
     let algorithm = spec.mac_algorithms()[0].name();
-    let made: v1::GenerateMacResponse = ask(service, mac(key, algorithm)).unwrap();
+    let output: v1::GenerateMacResponse = send(service, mac(key, algorithm)).unwrap();
     let mut request = v1::VerifyMacRequest {
         key_id: key.to_owned(),
         message: b"message".to_vec(),
         mac_algorithm: algorithm.to_owned(),
-        mac: made.mac,
+        mac: output.mac,
         ..Default::default()
     };
-    let verified: v1::VerifyMacResponse = ask(service, request.clone()).unwrap();
+    let verified: v1::VerifyMacResponse = send(service, request.clone()).unwrap();
     assert!(verified.mac_valid);
     request.mac[0] ^= 1;
-    let refused = ask::<v1::VerifyMacResponse>(service, request).unwrap_err();
+    let refused = send::<v1::VerifyMacResponse>(service, request).unwrap_err();
     assert_eq!(refused, "KMSInvalidMacException: ");
 }
 
@@ -187,12 +188,12 @@ fn agrees(service: &mut Service, spec: KeySpec, key: &str) {
         public_key: mine.public().spki().to_vec(),
         ..Default::default()
     };
-    let derived: v1::DeriveSharedSecretResponse = ask(service, request.clone()).unwrap();
+    let derived: v1::DeriveSharedSecretResponse = send(service, request.clone()).unwrap();
     let theirs = public_key(service, key).unwrap().public_key;
     let theirs = ecdh::PublicKey::from_spki(curve, &theirs).unwrap();
     assert_eq!(derived.shared_secret, mine.agree(&theirs).unwrap().expose());
     let bad = v1::DeriveSharedSecretRequest { public_key: vec![1, 2, 3], ..request };
-    let refused = ask::<v1::DeriveSharedSecretResponse>(service, bad).unwrap_err();
+    let refused = send::<v1::DeriveSharedSecretResponse>(service, bad).unwrap_err();
     assert_eq!(refused, "ValidationException: ");
 }
 
@@ -202,15 +203,15 @@ fn encapsulates(service: &mut Service, key: &str) {
         encapsulation_algorithm: "ML_KEM".to_owned(),
         ..Default::default()
     };
-    let made: v1::EncapsulateResponse = ask(service, request).unwrap();
+    let output: v1::EncapsulateResponse = send(service, request).unwrap();
     let request = v1::DecapsulateRequest {
         key_id: key.to_owned(),
-        shared_secret_ciphertext_blob: made.shared_secret_ciphertext_blob,
+        shared_secret_ciphertext_blob: output.shared_secret_ciphertext_blob,
         encapsulation_algorithm: "ML_KEM".to_owned(),
         ..Default::default()
     };
-    let opened: v1::DecapsulateResponse = ask(service, request).unwrap();
-    assert_eq!(opened.shared_secret, made.shared_secret);
+    let decrypted: v1::DecapsulateResponse = send(service, request).unwrap();
+    assert_eq!(decrypted.shared_secret, output.shared_secret);
 }
 
 /// Tries the operation of every usage on keys of all other usages.
@@ -218,7 +219,7 @@ fn encapsulates(service: &mut Service, key: &str) {
 fn a_key_is_for_one_thing_only() {
     let mut service = Service::new();
     for (spec, usage) in kinds() {
-        let key = make(&mut service, spec, usage);
+        let key = create_key(&mut service, spec, usage);
         let arn = format!("arn:aws:kms:eu:000000000001:key/{key}");
         let kem = v1::EncapsulateRequest {
             key_id: key.clone(),
@@ -245,22 +246,25 @@ fn a_key_is_for_one_thing_only() {
             }
             let caller = service.caller("uma");
             let refused = service.call_as(&caller, &request).reply.unwrap_err();
-            let said =
+            let expected_text =
                 format!("{arn} key usage is {} which is not valid for {name}.", usage.name());
-            assert_eq!(told(&refused), format!("InvalidKeyUsageException: {said}"));
+            assert_eq!(
+                refusal_text(&refused),
+                format!("InvalidKeyUsageException: {expected_text}")
+            );
         }
     }
 }
 
 #[test]
-fn what_does_not_go_together_is_refused_as_aws_does() {
+fn incompatible_parameters_are_refused_as_in_aws() {
     let create = |spec: &str, usage: &str| {
         let request = v1::CreateKeyRequest {
             key_spec: spec.to_owned(),
             key_usage: usage.to_owned(),
             ..Default::default()
         };
-        Request::try_from(request).map(|_| ()).map_err(|refusal| told(&refusal))
+        Request::try_from(request).map(|_| ()).map_err(|refusal| refusal_text(&refusal))
     };
     assert_eq!(
         create("HMAC_256", "").unwrap_err(),
@@ -275,20 +279,20 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
     assert!(create("X", "").unwrap_err().contains("Value 'X' at 'keySpec'"));
 
     let mut service = Service::new();
-    let key = make(&mut service, KeySpec::Hmac224, KeyUsage::GenerateVerifyMac);
+    let key = create_key(&mut service, KeySpec::Hmac224, KeyUsage::GenerateVerifyMac);
     assert_eq!(
-        ask::<v1::GenerateMacResponse>(&mut service, mac(&key, "HMAC_SHA_256")).unwrap_err(),
+        send::<v1::GenerateMacResponse>(&mut service, mac(&key, "HMAC_SHA_256")).unwrap_err(),
         "InvalidKeyUsageException: Algorithm HMAC_SHA_256 is incompatible with key spec HMAC_224."
     );
-    let key = make(&mut service, KeySpec::Rsa2048, KeyUsage::EncryptDecrypt);
+    let key = create_key(&mut service, KeySpec::Rsa2048, KeyUsage::EncryptDecrypt);
     for (algorithm, max) in [("RSAES_OAEP_SHA_1", 214), ("RSAES_OAEP_SHA_256", 190)] {
         let request = |bytes: usize| v1::EncryptRequest {
             encryption_algorithm: algorithm.to_owned(),
             ..common::encrypt(&key, &vec![1; bytes])
         };
-        assert!(ask::<v1::EncryptResponse>(&mut service, request(max)).is_ok());
+        assert!(send::<v1::EncryptResponse>(&mut service, request(max)).is_ok());
         assert_eq!(
-            ask::<v1::EncryptResponse>(&mut service, request(max + 1)).unwrap_err(),
+            send::<v1::EncryptResponse>(&mut service, request(max + 1)).unwrap_err(),
             format!(
                 "ValidationException: Algorithm {algorithm} and key spec RSA_2048 cannot encrypt \
                  data larger than {max} bytes."
@@ -296,7 +300,7 @@ fn what_does_not_go_together_is_refused_as_aws_does() {
         );
     }
     let rotated = service.call("ada", v1::RotateKeyOnDemandRequest { key_id: key });
-    assert_eq!(told(&rotated.reply.unwrap_err()), "UnsupportedOperationException: ");
+    assert_eq!(refusal_text(&rotated.reply.unwrap_err()), "UnsupportedOperationException: ");
 }
 
 /// A pair works without the service, and Decrypt returns the private key.
@@ -313,13 +317,13 @@ fn data_key_pairs_are_whole() {
             key_pair_spec: spec.name().to_owned(),
             ..Default::default()
         };
-        let pair: v1::GenerateDataKeyPairResponse = ask(&mut service, request).unwrap();
-        let opened: v1::DecryptResponse =
-            ask(&mut service, common::decrypt(&pair.private_key_ciphertext_blob)).unwrap();
-        assert_eq!(opened.plaintext, pair.private_key_plaintext);
+        let pair: v1::GenerateDataKeyPairResponse = send(&mut service, request).unwrap();
+        let decrypted: v1::DecryptResponse =
+            send(&mut service, common::decrypt(&pair.private_key_ciphertext_blob)).unwrap();
+        assert_eq!(decrypted.plaintext, pair.private_key_plaintext);
         if *spec == KeySpec::Rsa2048 {
             let size = rsa::Size::Rsa2048;
-            let private = rsa::DecryptingKey::from_pkcs8(size, &opened.plaintext).unwrap();
+            let private = rsa::DecryptingKey::from_pkcs8(size, &decrypted.plaintext).unwrap();
             assert_eq!(private.public().spki(), pair.public_key);
         }
     }
@@ -332,11 +336,11 @@ fn a_dry_run_changes_nothing_and_says_that_it_would_have_been_done() {
     let key = service.key("");
     let request = |key: &str| v1::EncryptRequest { dry_run: true, ..common::encrypt(key, b"x") };
     assert_eq!(
-        ask::<v1::EncryptResponse>(&mut service, request(&key)).unwrap_err(),
+        send::<v1::EncryptResponse>(&mut service, request(&key)).unwrap_err(),
         "DryRunOperationException: The request would have succeeded, but the DryRun option is set."
     );
     service.call("ada", v1::DisableKeyRequest { key_id: key.clone() });
-    let refused = ask::<v1::EncryptResponse>(&mut service, request(&key)).unwrap_err();
+    let refused = send::<v1::EncryptResponse>(&mut service, request(&key)).unwrap_err();
     assert!(refused.starts_with("DisabledException"), "{refused}");
 }
 
@@ -346,13 +350,13 @@ fn the_last_use_of_a_key_is_known() {
     let mut service = Service::new();
     let key = service.key("");
     let request = v1::GetKeyLastUsageRequest { key_id: key.clone() };
-    let unused: v1::GetKeyLastUsageResponse = ask(&mut service, request.clone()).unwrap();
+    let unused: v1::GetKeyLastUsageResponse = send(&mut service, request.clone()).unwrap();
     assert!(unused.key_last_usage.is_none());
     service.encrypt(&key, b"x");
     service.now_ms += 1000;
     let of_key = v1::EncryptRequest { dry_run: true, ..common::encrypt(&key, b"x") };
-    ask::<v1::EncryptResponse>(&mut service, of_key).unwrap_err();
-    let used: v1::GetKeyLastUsageResponse = ask(&mut service, request).unwrap();
+    send::<v1::EncryptResponse>(&mut service, of_key).unwrap_err();
+    let used: v1::GetKeyLastUsageResponse = send(&mut service, request).unwrap();
     let last = used.key_last_usage.unwrap();
     assert_eq!((last.operation.as_str(), last.timestamp_ms), ("Encrypt", common::NOW_MS));
 }

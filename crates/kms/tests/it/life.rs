@@ -9,7 +9,7 @@ use proptest::prelude::*;
 const DAY_MS: u64 = 86_400_000;
 
 #[derive(Debug, Clone)]
-enum Step {
+enum TestStep {
     Enable,
     Disable,
     Schedule {
@@ -25,28 +25,28 @@ enum Step {
     /// Decrypts an earlier ciphertext of any version.
     Decrypt(prop::sample::Index),
     /// All clocks advance, and due actions run.
-    Pass {
+    AdvanceAllClocks {
         days: u64,
     },
     /// Due actions run. Then a single node's clock advances, and no further action may run.
-    PassAlone {
+    AdvanceOneClock {
         days: u64,
     },
 }
 
-fn step() -> impl Strategy<Value = Step> {
+fn step() -> impl Strategy<Value = TestStep> {
     prop_oneof![
-        2 => Just(Step::Enable),
-        1 => Just(Step::Disable),
-        1 => (7..=30).prop_map(|days| Step::Schedule { days }),
-        2 => Just(Step::Cancel),
-        2 => Just(Step::Rotate),
-        1 => (90..=120).prop_map(|days| Step::EnableRotation { days }),
-        1 => Just(Step::DisableRotation),
-        3 => Just(Step::Encrypt),
-        3 => any::<prop::sample::Index>().prop_map(Step::Decrypt),
-        2 => (1..=60_u64).prop_map(|days| Step::Pass { days }),
-        1 => (1..=800_u64).prop_map(|days| Step::PassAlone { days }),
+        2 => Just(TestStep::Enable),
+        1 => Just(TestStep::Disable),
+        1 => (7..=30).prop_map(|days| TestStep::Schedule { days }),
+        2 => Just(TestStep::Cancel),
+        2 => Just(TestStep::Rotate),
+        1 => (90..=120).prop_map(|days| TestStep::EnableRotation { days }),
+        1 => Just(TestStep::DisableRotation),
+        3 => Just(TestStep::Encrypt),
+        3 => any::<prop::sample::Index>().prop_map(TestStep::Decrypt),
+        2 => (1..=60_u64).prop_map(|days| TestStep::AdvanceAllClocks { days }),
+        1 => (1..=800_u64).prop_map(|days| TestStep::AdvanceOneClock { days }),
     ]
 }
 
@@ -69,11 +69,11 @@ struct Model {
     rotation: Option<(u64, u64)>,
 }
 
-type Told = Result<(), &'static str>;
+type StepResult = Result<(), &'static str>;
 
 impl Model {
     /// Whether the key can be used or rotated.
-    fn usable(&self) -> Told {
+    fn usable(&self) -> StepResult {
         match self.state {
             State::Enabled => Ok(()),
             State::Disabled => Err("DisabledException"),
@@ -83,22 +83,22 @@ impl Model {
     }
 
     /// Whether the key exists and is not pending deletion.
-    fn changeable(&self) -> Told {
+    fn changeable(&self) -> StepResult {
         match self.state {
             State::Disabled => Ok(()),
             _ => self.usable(),
         }
     }
 
-    fn take(&mut self, step: &Step) -> Told {
+    fn apply(&mut self, step: &TestStep) -> StepResult {
         match step {
-            Step::Enable => self.changeable().map(|()| self.state = State::Enabled),
-            Step::Disable => self.changeable().map(|()| self.state = State::Disabled),
-            Step::Schedule { days } => {
+            TestStep::Enable => self.changeable().map(|()| self.state = State::Enabled),
+            TestStep::Disable => self.changeable().map(|()| self.state = State::Disabled),
+            TestStep::Schedule { days } => {
                 let at_ms = self.now_ms + u64::try_from(*days).unwrap() * DAY_MS;
                 self.changeable().map(|()| self.state = State::PendingDeletion { at_ms })
             }
-            Step::Cancel => match self.state {
+            TestStep::Cancel => match self.state {
                 State::PendingDeletion { .. } => {
                     self.state = State::Disabled;
                     Ok(())
@@ -106,7 +106,7 @@ impl Model {
                 State::Destroyed => Err("NotFoundException"),
                 State::Enabled | State::Disabled => Err("KMSInvalidStateException"),
             },
-            Step::Rotate => {
+            TestStep::Rotate => {
                 self.usable()?;
                 if self.on_demand == ON_DEMAND_ROTATIONS_MAX {
                     return Err("LimitExceededException");
@@ -115,7 +115,7 @@ impl Model {
                 self.versions += 1;
                 Ok(())
             }
-            Step::EnableRotation { days } => {
+            TestStep::EnableRotation { days } => {
                 self.usable()?;
                 let days = u64::try_from(*days).unwrap();
                 if self.rotation.is_none_or(|(every, _)| every != days) {
@@ -123,18 +123,18 @@ impl Model {
                 }
                 Ok(())
             }
-            Step::DisableRotation => {
+            TestStep::DisableRotation => {
                 self.usable()?;
                 self.rotation = None;
                 Ok(())
             }
-            Step::Encrypt => self.usable(),
-            Step::Decrypt(_) => match self.usable() {
+            TestStep::Encrypt => self.usable(),
+            TestStep::Decrypt(_) => match self.usable() {
                 // The ciphertext of a destroyed key looks like any invalid ciphertext.
                 Err("NotFoundException") => Err("InvalidCiphertextException"),
-                told => told,
+                result => result,
             },
-            Step::Pass { days } => {
+            TestStep::AdvanceAllClocks { days } => {
                 self.now_ms += days * DAY_MS;
                 match (self.state, self.rotation) {
                     (State::PendingDeletion { at_ms }, _) if at_ms <= self.now_ms => {
@@ -148,19 +148,19 @@ impl Model {
                 }
                 Ok(())
             }
-            Step::PassAlone { .. } => self.take(&Step::Pass { days: 0 }),
+            TestStep::AdvanceOneClock { .. } => self.apply(&TestStep::AdvanceAllClocks { days: 0 }),
         }
     }
 }
 
 /// Applies a step to the service.
-fn take(
+fn apply(
     service: &mut Service,
     key: &str,
-    sealed: &mut Vec<Vec<u8>>,
-    step: &Step,
+    ciphertexts: &mut Vec<Vec<u8>>,
+    step: &TestStep,
 ) -> Result<(), String> {
-    fn ask(
+    fn send(
         service: &mut Service,
         principal: &str,
         request: impl TryInto<Request, Error = Refusal>,
@@ -169,46 +169,46 @@ fn take(
     }
     let key_id = key.to_owned();
     match step {
-        Step::Enable => ask(service, "ada", v1::EnableKeyRequest { key_id }),
-        Step::Disable => ask(service, "ada", v1::DisableKeyRequest { key_id }),
-        Step::Schedule { days } => {
+        TestStep::Enable => send(service, "ada", v1::EnableKeyRequest { key_id }),
+        TestStep::Disable => send(service, "ada", v1::DisableKeyRequest { key_id }),
+        TestStep::Schedule { days } => {
             let pending_window_in_days = Some(*days);
-            ask(service, "ada", v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days })
+            send(service, "ada", v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days })
         }
-        Step::Cancel => ask(service, "ada", v1::CancelKeyDeletionRequest { key_id }),
-        Step::Rotate => ask(service, "ada", v1::RotateKeyOnDemandRequest { key_id }),
-        Step::EnableRotation { days } => {
+        TestStep::Cancel => send(service, "ada", v1::CancelKeyDeletionRequest { key_id }),
+        TestStep::Rotate => send(service, "ada", v1::RotateKeyOnDemandRequest { key_id }),
+        TestStep::EnableRotation { days } => {
             let rotation_period_in_days = Some(*days);
-            ask(service, "ada", v1::EnableKeyRotationRequest { key_id, rotation_period_in_days })
+            send(service, "ada", v1::EnableKeyRotationRequest { key_id, rotation_period_in_days })
         }
-        Step::DisableRotation => ask(service, "ada", v1::DisableKeyRotationRequest { key_id }),
-        Step::Encrypt => {
-            let plaintext = sealed.len().to_string();
-            let told = ask(service, "uma", encrypt(key, plaintext.as_bytes()));
-            if let Ok(Response::Encrypt(made)) = told {
-                sealed.push(made.ciphertext_blob);
+        TestStep::DisableRotation => send(service, "ada", v1::DisableKeyRotationRequest { key_id }),
+        TestStep::Encrypt => {
+            let plaintext = ciphertexts.len().to_string();
+            let result = send(service, "uma", encrypt(key, plaintext.as_bytes()));
+            if let Ok(Response::Encrypt(output)) = result {
+                ciphertexts.push(output.ciphertext_blob);
                 return Ok(());
             }
-            told
+            result
         }
-        Step::Decrypt(which) => {
-            let number = which.index(sealed.len());
-            let told = ask(service, "uma", decrypt(&sealed[number]));
-            if let Ok(Response::Decrypt(opened)) = &told {
-                assert_eq!(opened.plaintext, number.to_string().into_bytes());
+        TestStep::Decrypt(which) => {
+            let number = which.index(ciphertexts.len());
+            let result = send(service, "uma", decrypt(&ciphertexts[number]));
+            if let Ok(Response::Decrypt(decrypted)) = &result {
+                assert_eq!(decrypted.plaintext, number.to_string().into_bytes());
             }
-            told
+            result
         }
-        Step::Pass { days } => {
+        TestStep::AdvanceAllClocks { days } => {
             service.now_ms += days * DAY_MS;
-            service.fall_due(service.now_ms);
+            service.run_due_actions(service.now_ms);
             return Ok(());
         }
-        Step::PassAlone { days } => {
-            take(service, key, sealed, &Step::Pass { days: 0 })?;
+        TestStep::AdvanceOneClock { days } => {
+            apply(service, key, ciphertexts, &TestStep::AdvanceAllClocks { days: 0 })?;
             let others_ms = service.now_ms;
             service.now_ms += days * DAY_MS;
-            let done = service.fall_due(others_ms);
+            let done = service.run_due_actions(others_ms);
             service.now_ms = others_ms;
             assert!(done.is_empty(), "one clock is not enough");
             return Ok(());
@@ -220,23 +220,23 @@ fn take(
 /// Compares the visible state of the key with the model.
 fn check(service: &mut Service, key: &str, model: &Model) {
     let describe = v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    let told = service.call("aud", describe).reply;
+    let result = service.call("aud", describe).reply;
     if model.state == State::Destroyed {
-        assert_eq!(told.unwrap_err().name(), "NotFoundException");
+        assert_eq!(result.unwrap_err().name(), "NotFoundException");
         assert!(service.due().is_empty());
         let tombstone = v1::GetKeyTombstoneRequest { key_id: key.to_owned() };
         service.call("aud", tombstone).reply.unwrap();
         return;
     }
-    let told = v1::DescribeKeyResponse::try_from(told.unwrap()).unwrap().key_metadata.unwrap();
+    let result = v1::DescribeKeyResponse::try_from(result.unwrap()).unwrap().key_metadata.unwrap();
     let (state, deletion_ms) = match model.state {
         State::Enabled => ("Enabled", None),
         State::Disabled => ("Disabled", None),
         State::PendingDeletion { at_ms } => ("PendingDeletion", Some(at_ms)),
         State::Destroyed => unreachable!(),
     };
-    assert_eq!((told.key_state.as_str(), told.deletion_date_ms), (state, deletion_ms));
-    assert_eq!((told.versions, told.enabled), (model.versions, state == "Enabled"));
+    assert_eq!((result.key_state.as_str(), result.deletion_date_ms), (state, deletion_ms));
+    assert_eq!((result.versions, result.enabled), (model.versions, state == "Enabled"));
 
     let status = v1::GetKeyRotationStatusRequest { key_id: key.to_owned() };
     let status = service.call("ada", status).reply.unwrap();
@@ -258,7 +258,7 @@ proptest! {
     fn a_key_does_what_the_model_does(steps in prop::collection::vec(step(), 1..60)) {
         let mut service = Service::new();
         let key = service.key("alias/life");
-        let mut sealed = vec![service.encrypt(&key, b"0")];
+        let mut ciphertexts = vec![service.encrypt(&key, b"0")];
         let mut model = Model {
             now_ms: NOW_MS,
             state: State::Enabled,
@@ -267,9 +267,9 @@ proptest! {
             rotation: None,
         };
         for step in &steps {
-            let expected = model.take(step);
-            let told = take(&mut service, &key, &mut sealed, step);
-            prop_assert_eq!(told, expected.map_err(str::to_owned), "{:?}", step);
+            let expected = model.apply(step);
+            let result = apply(&mut service, &key, &mut ciphertexts, step);
+            prop_assert_eq!(result, expected.map_err(str::to_owned), "{:?}", step);
             check(&mut service, &key, &model);
         }
     }

@@ -1,6 +1,6 @@
 //! Validating, storing and returning key policies. Policies are not enforced yet.
 
-use crate::common::{ACCOUNT, Service, Told, created};
+use crate::common::{ACCOUNT, CallResult, Service, created};
 use conclave_kms::{KeyId, Request};
 use conclave_proto::v1;
 use conclave_store::{Family, Kind, Outcome, RecordId, View};
@@ -9,7 +9,7 @@ const DENY_ALL: &str =
     r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
 
 /// A policy that allows a principal every action.
-fn of(principal: &str) -> String {
+fn allow_all(principal: &str) -> String {
     format!(
         r#"{{"Version": "2012-10-17", "Statement": [{{"Effect": "Allow", "Action": "kms:*", "Resource": "*",
             "Principal": {{"AWS": "arn:aws:iam::{ACCOUNT}:user/{principal}"}}}}]}}"#
@@ -46,8 +46,9 @@ fn reason(service: &mut Service, request: v1::PutKeyPolicyRequest) -> String {
         Err(refusal) => refusal.name().to_owned() + ": " + &refusal.message(),
         Ok(request) => {
             let caller = service.caller("ada");
-            let told = service.call_as(&caller, &request).reply;
-            told.map_or_else(|no| no.name().to_owned() + ": " + &no.message(), |_| "ok".to_owned())
+            let result = service.call_as(&caller, &request).reply;
+            result
+                .map_or_else(|no| no.name().to_owned() + ": " + &no.message(), |_| "ok".to_owned())
         }
     }
 }
@@ -60,10 +61,10 @@ fn a_key_has_the_default_policy_until_it_has_another() {
     assert!(default.contains(r#""Id" : "key-default-1""#));
     assert!(default.contains(&format!(r#""AWS" : "arn:aws:iam::{ACCOUNT}:root""#)));
     // The default policy is valid input, and GetKeyPolicy returns the exact text.
-    for policy in [default, of("ada")] {
-        let told = service.call("ada", put(&key, &policy));
-        assert_eq!(told.line(), "ok | PutKeyPolicy Success role:key-administrator");
-        assert!(told.entry.parameters.iter().any(|it| it.name == "PolicySha256"));
+    for policy in [default, allow_all("ada")] {
+        let result = service.call("ada", put(&key, &policy));
+        assert_eq!(result.line(), "ok | PutKeyPolicy Success role:key-administrator");
+        assert!(result.entry.parameters.iter().any(|it| it.name == "PolicySha256"));
         assert_eq!(get(&mut service, &key), policy);
     }
     let listed = v1::ListKeyPoliciesRequest { key_id: key.clone(), ..Default::default() };
@@ -71,22 +72,22 @@ fn a_key_has_the_default_policy_until_it_has_another() {
         service.call("ada", listed).reply.unwrap().try_into().unwrap();
     assert_eq!((listed.policy_names, listed.truncated), (vec!["default".to_owned()], false));
     // The policy is a single child record of the key.
-    let family = Family::new(record(Kind::Key, &key), Kind::KeyPolicy);
-    assert_eq!(service.store.family(&family, None, 9), [record(Kind::KeyPolicy, &key)]);
+    let child_set = Family::new(record(Kind::Key, &key), Kind::KeyPolicy);
+    assert_eq!(service.store.family(&child_set, None, 9), [record(Kind::KeyPolicy, &key)]);
 }
 
 #[test]
-fn what_is_no_policy_for_this_key_is_refused() {
+fn invalid_policies_are_refused() {
     let mut service = Service::new();
     let key = service.key("");
     let named = |policy_name: &str| v1::PutKeyPolicyRequest {
         policy_name: policy_name.to_owned(),
-        ..put(&key, &of("ada"))
+        ..put(&key, &allow_all("ada"))
     };
     let lockout = "MalformedPolicyDocumentException: The new key policy will not allow you to update \
                    the key policy in the future.";
-    let foreign = of("ada").replace(ACCOUNT, "000000000002");
-    let of_other_key = of("ada").replace(
+    let foreign = allow_all("ada").replace(ACCOUNT, "000000000002");
+    let of_other_key = allow_all("ada").replace(
         r#""Resource": "*""#,
         r#""Resource": "arn:aws:kms:eu:000000000001:key/01234567-89ab-4def-8123-456789abcdef""#,
     );
@@ -102,18 +103,21 @@ fn what_is_no_policy_for_this_key_is_refused() {
         ),
         // Bypassing the lockout check does not bypass the account check.
         (bypassing(put(&key, &foreign)), "MalformedPolicyDocumentException: Policy contains"),
-        (put(&key, &of("uma")), lockout),
+        (put(&key, &allow_all("uma")), lockout),
         (put(&key, DENY_ALL), lockout),
         (put(&key, &of_other_key), lockout),
         (named("other"), "NotFoundException: No such policy exists"),
         (named(&"n".repeat(129)), "ValidationException: 1 validation error detected"),
-        (put("alias/a", &of("ada")), "NotFoundException: Invalid keyId 'alias/a'"),
-        (put("01234567-89ab-4def-8123-456789abcdef", &of("ada")), "NotFoundException: Key 'arn:"),
+        (put("alias/a", &allow_all("ada")), "NotFoundException: Invalid keyId 'alias/a'"),
+        (
+            put("01234567-89ab-4def-8123-456789abcdef", &allow_all("ada")),
+            "NotFoundException: Key 'arn:",
+        ),
         (named("default"), "ok"),
         (bypassing(put(&key, DENY_ALL)), "ok"),
     ] {
-        let told = reason(&mut service, request);
-        assert!(told.starts_with(expected), "{told}\n{expected}");
+        let result = reason(&mut service, request);
+        assert!(result.starts_with(expected), "{result}\n{expected}");
     }
     let other = v1::GetKeyPolicyRequest { key_id: key, policy_name: "other".to_owned() };
     assert_eq!(Request::try_from(other).unwrap_err().name(), "NotFoundException");
@@ -124,7 +128,7 @@ fn what_is_no_policy_for_this_key_is_refused() {
 fn the_longest_policy_is_kept() {
     let mut service = Service::new();
     let key = service.key("");
-    let short = of("ada");
+    let short = allow_all("ada");
     let long = short.replacen('{', &format!("{{{}", " ".repeat((32 << 10) - short.len())), 1);
     assert_eq!(long.len(), 32 << 10);
     assert!(service.call("ada", put(&key, &long)).reply.is_ok());
@@ -137,13 +141,13 @@ fn the_state_of_the_key_does_not_matter() {
     let key = service.key("");
     let mut states = Vec::new();
     states.push(service.call("ada", v1::DisableKeyRequest { key_id: key.clone() }));
-    states.push(service.call("ada", put(&key, &of("ada"))));
+    states.push(service.call("ada", put(&key, &allow_all("ada"))));
     let deletion =
         v1::ScheduleKeyDeletionRequest { key_id: key.clone(), pending_window_in_days: Some(7) };
     states.push(service.call("ada", deletion));
-    states.push(service.call("ada", put(&key, &of("ada"))));
+    states.push(service.call("ada", put(&key, &allow_all("ada"))));
     assert_eq!(
-        states.iter().map(Told::line).collect::<Vec<_>>(),
+        states.iter().map(CallResult::line).collect::<Vec<_>>(),
         [
             "key Disabled v1 | DisableKey Success role:key-administrator",
             "ok | PutKeyPolicy Success role:key-administrator",
@@ -151,7 +155,7 @@ fn the_state_of_the_key_does_not_matter() {
             "ok | PutKeyPolicy Success role:key-administrator",
         ]
     );
-    assert_eq!(get(&mut service, &key), of("ada"));
+    assert_eq!(get(&mut service, &key), allow_all("ada"));
 }
 
 #[test]
@@ -162,20 +166,22 @@ fn a_key_can_be_made_with_its_policy() {
         description: "with a policy".to_owned(),
         ..Default::default()
     };
-    let told = service.call("ada", create(&of("uma")));
-    assert_eq!(told.reply.unwrap_err().name(), "MalformedPolicyDocumentException");
+    let result = service.call("ada", create(&allow_all("uma")));
+    assert_eq!(result.reply.unwrap_err().name(), "MalformedPolicyDocumentException");
     assert_eq!(service.store.list(Kind::Key, None, 9), []);
     assert_eq!(service.store.list(Kind::KeyPolicy, None, 9), []);
     let caller = service.caller("ada");
-    let request = create(&of("ada")).try_into().unwrap();
-    let made = created(service.call_as(&caller, &request));
-    assert_eq!(get(&mut service, &made.key_id), of("ada"));
+    let request = create(&allow_all("ada")).try_into().unwrap();
+    let output = created(service.call_as(&caller, &request));
+    assert_eq!(get(&mut service, &output.key_id), allow_all("ada"));
     // A retry returns the first key.
-    assert_eq!(created(service.call_as(&caller, &request)), made);
-    let unlocked =
-        v1::CreateKeyRequest { bypass_policy_lockout_safety_check: true, ..create(&of("uma")) };
-    let made = created(service.call("ada", unlocked));
-    assert_eq!(get(&mut service, &made.key_id), of("uma"));
+    assert_eq!(created(service.call_as(&caller, &request)), output);
+    let unlocked = v1::CreateKeyRequest {
+        bypass_policy_lockout_safety_check: true,
+        ..create(&allow_all("uma"))
+    };
+    let output = created(service.call("ada", unlocked));
+    assert_eq!(get(&mut service, &output.key_id), allow_all("uma"));
 }
 
 /// Documents that policies are only stored. Remove the test when policies are enforced.
@@ -185,9 +191,9 @@ fn roles_alone_decide() {
     let key = service.key("");
     assert!(service.call("ada", bypassing(put(&key, DENY_ALL))).reply.is_ok());
     service.encrypt(&key, b"x");
-    assert!(service.call("ada", put(&key, &of("ada"))).reply.is_ok());
-    let told = service.call("uma", put(&key, &of("uma")));
-    assert_eq!(told.line(), "AccessDeniedException | PutKeyPolicy Denied default:deny");
+    assert!(service.call("ada", put(&key, &allow_all("ada"))).reply.is_ok());
+    let result = service.call("uma", put(&key, &allow_all("uma")));
+    assert_eq!(result.line(), "AccessDeniedException | PutKeyPolicy Denied default:deny");
 }
 
 #[test]
@@ -198,7 +204,7 @@ fn of_two_policies_at_once_one_is_decided_again() {
         let caller = service.caller("ada");
         service.decide(&caller, &put(&key, policy).try_into().unwrap())
     };
-    let (one, other) = (plan(&of("ada")), plan(&of("ada")));
+    let (one, other) = (plan(&allow_all("ada")), plan(&allow_all("ada")));
     assert!(matches!(service.store.commit(one.body, service.now_ms), Outcome::Committed(_)));
     assert!(matches!(service.store.commit(other.body, service.now_ms), Outcome::Conflict { .. }));
 }

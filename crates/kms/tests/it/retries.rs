@@ -76,7 +76,7 @@ fn another_request_under_the_same_id_is_refused() {
 
 /// Every mutation is retried on the state after the first attempt.
 #[test]
-fn a_retried_change_is_told_how_the_key_stood_then() {
+fn a_retried_mutation_gets_the_first_response() {
     let mut service = Service::new();
     let key = service.key("alias/a");
     let changes: [Request; 5] = [
@@ -133,13 +133,13 @@ fn a_refusal_is_final_for_its_request_id() {
     let late = service.call_as(&ada(), &request).reply.unwrap_err();
     assert_eq!(late.name(), refused.name());
     assert_eq!(late.message(), refused.message());
-    let told = service.call("ada", v1::DescribeKeyRequest { key_id: key, ..Default::default() });
-    assert!(told.line().starts_with("key PendingDeletion"));
+    let result = service.call("ada", v1::DescribeKeyRequest { key_id: key, ..Default::default() });
+    assert!(result.line().starts_with("key PendingDeletion"));
 }
 
 /// A long message is truncated to fit into the idempotency record.
 #[test]
-fn a_long_refusal_is_kept_shortened() {
+fn a_long_refusal_is_stored_truncated() {
     let mut service = Service::new();
     let alias = format!("alias/{}", "a".repeat(250));
     service.key(&alias);
@@ -153,7 +153,7 @@ fn a_long_refusal_is_kept_shortened() {
 
 /// The derived key id prevents a duplicate even after the idempotency key has expired.
 #[test]
-fn a_creation_whose_answer_is_forgotten_creates_nothing() {
+fn a_retry_without_an_idempotency_record_creates_no_key() {
     let mut service = Service::new();
     let request = create("alias/a", "");
     let mut plan = service.decide(&ada(), &request);
@@ -167,7 +167,7 @@ fn a_creation_whose_answer_is_forgotten_creates_nothing() {
 
 /// A denial would wrongly suggest that the first attempt had no effect.
 #[test]
-fn a_retry_after_the_principal_is_gone_is_told_the_truth() {
+fn a_retry_by_a_deleted_principal_gets_the_first_response() {
     let mut service = Service::new();
     let first = created(service.call_as(&ada(), &create("", "")));
     service.call("olga", v1::DeletePrincipalRequest { name: "ada".to_owned() }).reply.unwrap();
@@ -189,9 +189,10 @@ impl Encode for v1::KeyMetadata {
 
 fn rotate(service: &mut Service, request_id: &str) -> u32 {
     let caller = caller("olga", request_id);
-    let told = service.call_as(&caller, &Request::try_from(v1::RotateDomainKeyRequest {}).unwrap());
+    let result =
+        service.call_as(&caller, &Request::try_from(v1::RotateDomainKeyRequest {}).unwrap());
     refresh(service);
-    match told.reply.unwrap() {
+    match result.reply.unwrap() {
         Response::RotateDomainKey(rotated) => rotated.domain_key,
         other => panic!("{other:?}"),
     }
@@ -220,9 +221,9 @@ fn a_rotation_too_many_is_refused_and_audited() {
         assert_eq!(rotate(&mut service, &number.to_string()), number);
     }
     let olga = service.caller("olga");
-    let told = service.call_as(&olga, &Request::try_from(v1::RotateDomainKeyRequest {}).unwrap());
-    assert_eq!(told.entry.outcome(), Outcome::Refused);
-    assert_eq!(told.reply.unwrap_err().name(), "LimitExceededException");
+    let result = service.call_as(&olga, &Request::try_from(v1::RotateDomainKeyRequest {}).unwrap());
+    assert_eq!(result.entry.outcome(), Outcome::Refused);
+    assert_eq!(result.reply.unwrap_err().name(), "LimitExceededException");
 }
 
 /// A mutation decided before a domain key rotation conflicts, even a refused mutation. The
@@ -246,7 +247,7 @@ fn a_mutation_does_not_outlive_a_rotation() {
 /// Idempotency records are not re-encrypted. After the old domain key is retired, a retry gets an
 /// error and never a wrong reply.
 #[test]
-fn an_answer_outlives_a_rotation_and_no_wrong_one_takes_its_place() {
+fn an_idempotency_record_lasts_until_its_domain_key_is_retired() {
     let mut service = Service::new();
     let request = create("alias/a", "");
     let first = created(service.call_as(&ada(), &request)).key_id;
@@ -278,7 +279,7 @@ fn an_answer_outlives_a_rotation_and_no_wrong_one_takes_its_place() {
         panic!("the idempotency key has expired")
     };
     let store = service.store.clone();
-    let told = replay(&service.ctx(&store, &ada()), &request, &answer);
+    let result = replay(&service.ctx(&store, &ada()), &request, &answer);
     let unknown = DecideError::Answer(AnswerError::UnknownEpoch { epoch: 1 });
-    assert_eq!(told.unwrap_err().to_string(), unknown.to_string());
+    assert_eq!(result.unwrap_err().to_string(), unknown.to_string());
 }

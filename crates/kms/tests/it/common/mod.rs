@@ -32,7 +32,7 @@ pub(crate) struct Service {
 }
 
 /// The reply and the audit entry of a call.
-pub(crate) struct Told {
+pub(crate) struct CallResult {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) entry: audit::Entry,
 }
@@ -121,12 +121,12 @@ impl Service {
     }
 
     /// Acts like the server: decides, commits, and replays if the request was already applied.
-    pub(crate) fn call_as(&mut self, caller: &Caller, request: &Request) -> Told {
+    pub(crate) fn call_as(&mut self, caller: &Caller, request: &Request) -> CallResult {
         let plan = self.decide(caller, request);
         self.commit(caller, request, plan)
     }
 
-    pub(crate) fn commit(&mut self, caller: &Caller, request: &Request, plan: Plan) -> Told {
+    pub(crate) fn commit(&mut self, caller: &Caller, request: &Request, plan: Plan) -> CallResult {
         let entry = self.keyring.open_entry(&plan.body.audit).unwrap().entry;
         let reply = match self.store.commit(plan.body, self.now_ms) {
             Outcome::Committed(_) => {
@@ -140,14 +140,14 @@ impl Service {
             }
             other => panic!("neither committed nor known: {other:?}"),
         };
-        Told { reply, entry }
+        CallResult { reply, entry }
     }
 
     pub(crate) fn call(
         &mut self,
         principal: &str,
         request: impl TryInto<Request, Error = Refusal>,
-    ) -> Told {
+    ) -> CallResult {
         let caller = self.caller(principal);
         self.call_as(&caller, &request.try_into().unwrap())
     }
@@ -158,16 +158,16 @@ impl Service {
     }
 
     /// Runs all actions due at `passed_ms`, in the scheduler's order.
-    pub(crate) fn fall_due(&mut self, passed_ms: u64) -> Vec<Told> {
+    pub(crate) fn run_due_actions(&mut self, passed_ms: u64) -> Vec<CallResult> {
         let caller = self.caller("node/node-1");
-        let mut told = Vec::new();
+        let mut result = Vec::new();
         while let Some(first) = self.due().into_iter().next() {
             let store = self.store.clone();
             let mut ctx = self.ctx(&store, &caller);
             let Some(request) = Request::due(&mut ctx, first, passed_ms).unwrap() else { break };
-            told.push(self.call_as(&caller, &request));
+            result.push(self.call_as(&caller, &request));
         }
-        told
+        result
     }
 
     /// Creates a key and returns the id.
@@ -179,38 +179,38 @@ impl Service {
     /// Resolves an alias to a key id.
     pub(crate) fn id_of(&mut self, alias: &str) -> String {
         let request = v1::DescribeKeyRequest { key_id: alias.to_owned(), ..Default::default() };
-        let told = self.call("aud", request).reply.unwrap();
-        v1::DescribeKeyResponse::try_from(told).unwrap().key_metadata.unwrap().key_id
+        let result = self.call("aud", request).reply.unwrap();
+        v1::DescribeKeyResponse::try_from(result).unwrap().key_metadata.unwrap().key_id
     }
 
     pub(crate) fn encrypt(&mut self, key: &str, plaintext: &[u8]) -> Vec<u8> {
-        let told = self.call("uma", encrypt(key, plaintext));
-        v1::EncryptResponse::try_from(told.reply.unwrap()).unwrap().ciphertext_blob
+        let result = self.call("uma", encrypt(key, plaintext));
+        v1::EncryptResponse::try_from(result.reply.unwrap()).unwrap().ciphertext_blob
     }
 }
 
-impl Told {
+impl CallResult {
     /// Summarizes the reply and the audit entry in a line, without key ids.
     pub(crate) fn line(&self) -> String {
-        let told = match &self.reply {
-            Ok(Response::CreateKey(made)) => metadata_line(&made.key_metadata),
+        let result = match &self.reply {
+            Ok(Response::CreateKey(output)) => metadata_line(&output.key_metadata),
             Ok(Response::DescribeKey(found)) => metadata_line(&found.key_metadata),
             Ok(Response::EnableKey(changed)) => change_line(&changed.key),
             Ok(Response::DisableKey(changed)) => change_line(&changed.key),
             Ok(Response::ScheduleKeyDeletion(changed)) => change_line(&changed.key),
             Ok(Response::CancelKeyDeletion(changed)) => change_line(&changed.key),
             Ok(Response::RotateKeyOnDemand(changed)) => change_line(&changed.key),
-            Ok(Response::Decrypt(opened)) => {
-                format!("plaintext {:?}", String::from_utf8_lossy(&opened.plaintext))
+            Ok(Response::Decrypt(decrypted)) => {
+                format!("plaintext {:?}", String::from_utf8_lossy(&decrypted.plaintext))
             }
-            Ok(Response::CreatePrincipal(made)) => {
-                format!("principal {}", made.principal.as_ref().unwrap().name)
+            Ok(Response::CreatePrincipal(output)) => {
+                format!("principal {}", output.principal.as_ref().unwrap().name)
             }
             Ok(_) => "ok".to_owned(),
             Err(refusal) => refusal.name().to_owned(),
         };
         let outcome = audit::Outcome::try_from(self.entry.outcome).unwrap();
-        format!("{told} | {} {outcome:?} {}", self.entry.action, self.entry.decided_by.join(","))
+        format!("{result} | {} {outcome:?} {}", self.entry.action, self.entry.decided_by.join(","))
     }
 }
 
@@ -234,8 +234,8 @@ pub(crate) fn caller(principal: &str, request_id: &str) -> Caller {
     }
 }
 
-pub(crate) fn created(told: Told) -> v1::KeyMetadata {
-    v1::CreateKeyResponse::try_from(told.reply.unwrap()).unwrap().key_metadata.unwrap()
+pub(crate) fn created(result: CallResult) -> v1::KeyMetadata {
+    v1::CreateKeyResponse::try_from(result.reply.unwrap()).unwrap().key_metadata.unwrap()
 }
 
 pub(crate) fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {

@@ -5,9 +5,9 @@ mod model;
 
 use std::cell::RefCell;
 
-use self::model::{ImportType, Model, Step, Switch, step};
+use self::model::{ImportType, Model, ModelState, TestStep, step};
 use crate::common::{NOW_MS, Service, decrypt, encrypt};
-use crate::importing::{AES, Wrapped, ask, asking, import, make};
+use crate::importing::{AES, ImportParams, create_key, import, parameters_request, send};
 use conclave_kms::{Cache, KeySpec, KeyUsage};
 use conclave_proto::v1;
 use conclave_store::MemoryStore;
@@ -19,75 +19,75 @@ const DAY_MS: u64 = 86_400_000;
 const MATERIALS: usize = 4;
 
 /// A service that is reset for every test case.
-struct Life {
+struct Fixture {
     service: Service,
-    born: MemoryStore,
+    initial_store: MemoryStore,
     key: String,
-    wrapped: Wrapped,
+    wrapped: ImportParams,
     ids: Vec<String>,
-    sealed: Vec<Vec<u8>>,
+    ciphertexts: Vec<Vec<u8>>,
 }
 
 fn material(number: usize) -> [u8; 32] {
     [u8::try_from(number).unwrap() + 1; 32]
 }
 
-impl Life {
+impl Fixture {
     fn new() -> Self {
         let mut service = Service::new();
-        let key = make(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
-        let born = service.store.clone();
+        let key = create_key(&mut service, KeySpec::SymmetricDefault, KeyUsage::EncryptDecrypt);
+        let initial_store = service.store.clone();
         // A clock far in the future yields import parameters that outlast every test case. The plan
         // needs no commit.
         let caller = service.caller("ada");
         service.now_ms += 100 * 365 * DAY_MS;
-        let request = asking(&key, AES).try_into().unwrap();
+        let request = parameters_request(&key, AES).try_into().unwrap();
         let answer = service.decide(&caller, &request).reply.unwrap();
         let parameters = v1::GetParametersForImportResponse::try_from(answer).unwrap();
         service.now_ms = NOW_MS;
-        let wrapped = Wrapped { key: key.clone(), algorithm: AES, parameters };
+        let wrapped = ImportParams { key: key.clone(), algorithm: AES, parameters };
         // Material ids depend only on the material and the key, so all test cases share the ids.
         let mut ids = Vec::new();
         for number in 0..MATERIALS {
             let imported = import(&mut service, &wrapped.request(&material(number))).unwrap();
             ids.push(imported.key_material_id.unwrap());
-            service.store = born.clone();
+            service.store = initial_store.clone();
         }
-        Self { service, born, key, wrapped, ids, sealed: Vec::new() }
+        Self { service, initial_store, key, wrapped, ids, ciphertexts: Vec::new() }
     }
 
-    fn begin(&mut self) {
-        self.service.store = self.born.clone();
+    fn reset(&mut self) {
+        self.service.store = self.initial_store.clone();
         self.service.cache = Cache::new();
         self.service.now_ms = NOW_MS;
-        self.sealed.clear();
+        self.ciphertexts.clear();
     }
 
-    fn take(&mut self, step: &Step) -> Result<(), String> {
+    fn apply(&mut self, step: &TestStep) -> Result<(), String> {
         let (service, key_id) = (&mut self.service, self.key.clone());
         let done = match step {
-            Step::Enable => {
-                ask::<v1::EnableKeyResponse>(service, "ada", v1::EnableKeyRequest { key_id })
+            TestStep::Enable => {
+                send::<v1::EnableKeyResponse>(service, "ada", v1::EnableKeyRequest { key_id })
                     .map(drop)
             }
-            Step::Disable => {
-                ask::<v1::DisableKeyResponse>(service, "ada", v1::DisableKeyRequest { key_id })
+            TestStep::Disable => {
+                send::<v1::DisableKeyResponse>(service, "ada", v1::DisableKeyRequest { key_id })
                     .map(drop)
             }
-            Step::Schedule { days } => {
+            TestStep::Schedule { days } => {
                 let pending_window_in_days = Some(*days);
                 let request = v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days };
-                ask::<v1::ScheduleKeyDeletionResponse>(service, "ada", request).map(drop)
+                send::<v1::ScheduleKeyDeletionResponse>(service, "ada", request).map(drop)
             }
-            Step::Cancel => {
+            TestStep::Cancel => {
                 let request = v1::CancelKeyDeletionRequest { key_id };
-                ask::<v1::CancelKeyDeletionResponse>(service, "ada", request).map(drop)
+                send::<v1::CancelKeyDeletionResponse>(service, "ada", request).map(drop)
             }
-            Step::Rotate => {
+            TestStep::Rotate => {
                 let request = v1::RotateKeyOnDemandRequest { key_id };
-                ask::<v1::RotateKeyOnDemandResponse>(service, "ada", request).map(drop)
+                send::<v1::RotateKeyOnDemandResponse>(service, "ada", request).map(drop)
             }
-            Step::Import { material: number, import_type, days } => {
+            TestStep::Import { material: number, import_type, days } => {
                 let expires = match days {
                     Some(_) => "KEY_MATERIAL_EXPIRES",
                     None => "KEY_MATERIAL_DOES_NOT_EXPIRE",
@@ -106,33 +106,34 @@ impl Life {
                     assert_eq!(imported.key_material_id.as_ref(), Some(&self.ids[*number]));
                 })
             }
-            Step::Delete(which) => {
+            TestStep::Delete(which) => {
                 let key_material_id = which.map(|which| self.ids[which].clone());
                 let key_material_id = key_material_id.unwrap_or_default();
                 let request = v1::DeleteImportedKeyMaterialRequest { key_id, key_material_id };
-                ask::<v1::DeleteImportedKeyMaterialResponse>(service, "ada", request).map(drop)
+                send::<v1::DeleteImportedKeyMaterialResponse>(service, "ada", request).map(drop)
             }
-            Step::Encrypt => {
-                let plaintext = self.sealed.len().to_string();
+            TestStep::Encrypt => {
+                let plaintext = self.ciphertexts.len().to_string();
                 let request = encrypt(&self.key, plaintext.as_bytes());
-                ask::<v1::EncryptResponse>(service, "uma", request)
-                    .map(|made| self.sealed.push(made.ciphertext_blob))
+                send::<v1::EncryptResponse>(service, "uma", request)
+                    .map(|output| self.ciphertexts.push(output.ciphertext_blob))
             }
-            Step::Decrypt(_) if self.sealed.is_empty() => Ok(()),
-            Step::Decrypt(which) => {
-                let number = which % self.sealed.len();
-                ask::<v1::DecryptResponse>(service, "uma", decrypt(&self.sealed[number]))
-                    .map(|opened| assert_eq!(opened.plaintext, number.to_string().into_bytes()))
+            TestStep::Decrypt(_) if self.ciphertexts.is_empty() => Ok(()),
+            TestStep::Decrypt(which) => {
+                let number = which % self.ciphertexts.len();
+                send::<v1::DecryptResponse>(service, "uma", decrypt(&self.ciphertexts[number])).map(
+                    |decrypted| assert_eq!(decrypted.plaintext, number.to_string().into_bytes()),
+                )
             }
-            Step::Pass { days } => {
+            TestStep::AdvanceAllClocks { days } => {
                 service.now_ms += days * DAY_MS;
-                service.fall_due(service.now_ms);
+                service.run_due_actions(service.now_ms);
                 Ok(())
             }
-            Step::PassAlone { days } => {
+            TestStep::AdvanceOneClock { days } => {
                 let others_ms = service.now_ms;
                 service.now_ms += days * DAY_MS;
-                let done = service.fall_due(others_ms);
+                let done = service.run_due_actions(others_ms);
                 service.now_ms = others_ms;
                 assert!(done.is_empty(), "one clock is not enough");
                 Ok(())
@@ -147,26 +148,26 @@ impl Life {
         let due: Vec<_> = service.due().iter().map(|due| due.due_at().unwrap().0).collect();
         assert_eq!(due, model.due_ms().into_iter().collect::<Vec<_>>());
         let request = v1::DescribeKeyRequest { key_id: key_id.clone(), ..Default::default() };
-        let shown = ask::<v1::DescribeKeyResponse>(service, "aud", request);
-        if model.switch == Switch::Destroyed {
-            assert!(shown.unwrap_err().starts_with("NotFoundException"));
+        let metadata = send::<v1::DescribeKeyResponse>(service, "aud", request);
+        if model.stored_state == ModelState::Destroyed {
+            assert!(metadata.unwrap_err().starts_with("NotFoundException"));
             return;
         }
-        let shown = shown.unwrap().key_metadata.unwrap();
-        assert_eq!(shown.key_state, model.state());
-        assert_eq!(shown.enabled, model.state() == "Enabled");
+        let metadata = metadata.unwrap().key_metadata.unwrap();
+        assert_eq!(metadata.key_state, model.state());
+        assert_eq!(metadata.enabled, model.state() == "Enabled");
         let versions = u32::try_from(model.versions.len()).unwrap();
-        assert_eq!((shown.versions, shown.origin.as_str()), (versions, "EXTERNAL"));
+        assert_eq!((metadata.versions, metadata.origin.as_str()), (versions, "EXTERNAL"));
         let current = model.versions.last();
         let current_id = current.map(|current| &self.ids[current.material]);
-        assert_eq!(shown.current_key_material_id.as_ref(), current_id);
+        assert_eq!(metadata.current_key_material_id.as_ref(), current_id);
         // The first expiry makes the whole key pending import.
         let first = model.versions.iter().filter_map(|version| version.valid_to_ms).min();
-        let is_there = current.is_some_and(|current| current.is_there);
-        assert_eq!(shown.valid_to_ms, first.filter(|_| is_there));
-        assert_eq!(shown.expiration_model.is_some(), is_there);
+        let is_present = current.is_some_and(|current| current.is_present);
+        assert_eq!(metadata.valid_to_ms, first.filter(|_| is_present));
+        assert_eq!(metadata.expiration_model.is_some(), is_present);
 
-        let listed = ask::<v1::ListKeyRotationsResponse>(
+        let listed = send::<v1::ListKeyRotationsResponse>(
             service,
             "aud",
             v1::ListKeyRotationsRequest {
@@ -180,10 +181,10 @@ impl Life {
             .rotations
             .into_iter()
             .map(|it| {
-                let is_there = it.import_state.unwrap() == "IMPORTED";
+                let is_present = it.import_state.unwrap() == "IMPORTED";
                 let is_rotation = it.rotation_type.is_some();
                 let id = it.key_material_id.unwrap();
-                (id, it.key_material_state.unwrap(), is_there, is_rotation, it.valid_to_ms)
+                (id, it.key_material_state.unwrap(), is_present, is_rotation, it.valid_to_ms)
             })
             .collect();
         let all = model.versions.iter().chain(&model.pending).enumerate();
@@ -195,7 +196,7 @@ impl Life {
             };
             let is_rotation = number > 0 && state != "PENDING_ROTATION";
             let id = self.ids[version.material].clone();
-            (id, state.to_owned(), version.is_there, is_rotation, version.valid_to_ms)
+            (id, state.to_owned(), version.is_present, is_rotation, version.valid_to_ms)
         });
         assert_eq!(listed, all.collect::<Vec<_>>());
     }
@@ -204,61 +205,61 @@ impl Life {
 /// A failure reports a minimal sequence of steps.
 #[test]
 fn a_key_of_imported_material_does_what_the_model_does() {
-    let life = RefCell::new(Life::new());
+    let fixture = RefCell::new(Fixture::new());
     let config =
         ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() };
-    let lives = prop::collection::vec(step(), 1..60);
-    let lived = TestRunner::new(config).run(&lives, |steps| {
-        let mut life = life.borrow_mut();
-        life.begin();
+    let scripts = prop::collection::vec(step(), 1..60);
+    let run = TestRunner::new(config).run(&scripts, |steps| {
+        let mut fixture = fixture.borrow_mut();
+        fixture.reset();
         let mut model = Model::new();
         for step in &steps {
-            let expected = model.take(step);
-            let told = life.take(step);
-            prop_assert_eq!(told, expected.map_err(str::to_owned), "{:?}", step);
-            life.check(&model);
+            let expected = model.apply(step);
+            let result = fixture.apply(step);
+            prop_assert_eq!(result, expected.map_err(str::to_owned), "{:?}", step);
+            fixture.check(&model);
         }
         Ok(())
     });
-    lived.unwrap();
+    run.unwrap();
 }
 
 /// A fixed script with the situations that the random test is meant to reach.
 #[test]
 fn a_life_with_everything_in_it() {
-    let mut life = Life::new();
+    let mut fixture = Fixture::new();
     let mut model = Model::new();
-    let import = |material, import_type, days| Step::Import { material, import_type, days };
+    let import = |material, import_type, days| TestStep::Import { material, import_type, days };
     let new = Some(ImportType::New);
     let script = [
         (import(0, None, None), "Enabled"),
-        (Step::Encrypt, "Enabled"),
+        (TestStep::Encrypt, "Enabled"),
         // The original material is accepted again, and a different material is refused.
         (import(0, None, Some(30)), "Enabled"),
         (import(1, None, None), "Enabled"),
         (import(1, new, Some(20)), "Enabled"),
         (import(2, new, None), "Enabled"),
-        (Step::Rotate, "Enabled"),
-        (Step::Encrypt, "Enabled"),
-        (Step::PassAlone { days: 25 }, "Enabled"),
-        (Step::Pass { days: 19 }, "Enabled"),
-        (Step::Pass { days: 1 }, "PendingImport"),
-        (Step::Decrypt(0), "PendingImport"),
+        (TestStep::Rotate, "Enabled"),
+        (TestStep::Encrypt, "Enabled"),
+        (TestStep::AdvanceOneClock { days: 25 }, "Enabled"),
+        (TestStep::AdvanceAllClocks { days: 19 }, "Enabled"),
+        (TestStep::AdvanceAllClocks { days: 1 }, "PendingImport"),
+        (TestStep::Decrypt(0), "PendingImport"),
         (import(1, None, None), "Enabled"),
-        (Step::Delete(Some(0)), "PendingImport"),
-        (Step::Schedule { days: 7 }, "PendingDeletion"),
+        (TestStep::Delete(Some(0)), "PendingImport"),
+        (TestStep::Schedule { days: 7 }, "PendingDeletion"),
         (import(0, None, None), "PendingDeletion"),
-        (Step::Cancel, "PendingImport"),
+        (TestStep::Cancel, "PendingImport"),
         (import(0, None, None), "Enabled"),
-        (Step::Decrypt(0), "Enabled"),
-        (Step::Delete(None), "PendingImport"),
-        (Step::Schedule { days: 7 }, "PendingDeletion"),
-        (Step::Pass { days: 7 }, "gone"),
+        (TestStep::Decrypt(0), "Enabled"),
+        (TestStep::Delete(None), "PendingImport"),
+        (TestStep::Schedule { days: 7 }, "PendingDeletion"),
+        (TestStep::AdvanceAllClocks { days: 7 }, "gone"),
     ];
     for (step, state) in script {
-        let expected = model.take(&step);
-        assert_eq!(life.take(&step), expected.map_err(str::to_owned), "{step:?}");
+        let expected = model.apply(&step);
+        assert_eq!(fixture.apply(&step), expected.map_err(str::to_owned), "{step:?}");
         assert_eq!(model.state(), state, "{step:?}");
-        life.check(&model);
+        fixture.check(&model);
     }
 }

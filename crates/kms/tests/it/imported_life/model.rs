@@ -6,7 +6,7 @@ use super::{DAY_MS, MATERIALS};
 use crate::common::NOW_MS;
 
 #[derive(Debug, Clone)]
-pub(crate) enum Step {
+pub(crate) enum TestStep {
     Enable,
     Disable,
     Schedule {
@@ -26,11 +26,11 @@ pub(crate) enum Step {
     /// Decrypts an earlier ciphertext of any version.
     Decrypt(usize),
     /// All clocks advance, and due actions run.
-    Pass {
+    AdvanceAllClocks {
         days: u64,
     },
     /// A single node's clock advances, and no action may run.
-    PassAlone {
+    AdvanceOneClock {
         days: u64,
     },
 }
@@ -41,7 +41,7 @@ pub(crate) enum ImportType {
     Existing,
 }
 
-pub(crate) fn step() -> impl Strategy<Value = Step> {
+pub(crate) fn step() -> impl Strategy<Value = TestStep> {
     let import_type = prop_oneof![
         2 => Just(None),
         2 => Just(Some(ImportType::New)),
@@ -49,24 +49,24 @@ pub(crate) fn step() -> impl Strategy<Value = Step> {
     ];
     let days = prop_oneof![2 => Just(None), 1 => (1..=90_u64).prop_map(Some)];
     let import = (0..MATERIALS, import_type, days)
-        .prop_map(|(material, import_type, days)| Step::Import { material, import_type, days });
+        .prop_map(|(material, import_type, days)| TestStep::Import { material, import_type, days });
     prop_oneof![
-        2 => Just(Step::Enable),
-        1 => Just(Step::Disable),
-        1 => (7..=30).prop_map(|days| Step::Schedule { days }),
-        2 => Just(Step::Cancel),
-        3 => Just(Step::Rotate),
+        2 => Just(TestStep::Enable),
+        1 => Just(TestStep::Disable),
+        1 => (7..=30).prop_map(|days| TestStep::Schedule { days }),
+        2 => Just(TestStep::Cancel),
+        3 => Just(TestStep::Rotate),
         9 => import,
-        2 => prop::option::of(0..MATERIALS).prop_map(Step::Delete),
-        3 => Just(Step::Encrypt),
-        4 => any::<usize>().prop_map(Step::Decrypt),
-        2 => (1..=40_u64).prop_map(|days| Step::Pass { days }),
-        1 => (1..=300_u64).prop_map(|days| Step::PassAlone { days }),
+        2 => prop::option::of(0..MATERIALS).prop_map(TestStep::Delete),
+        3 => Just(TestStep::Encrypt),
+        4 => any::<usize>().prop_map(TestStep::Decrypt),
+        2 => (1..=40_u64).prop_map(|days| TestStep::AdvanceAllClocks { days }),
+        1 => (1..=300_u64).prop_map(|days| TestStep::AdvanceOneClock { days }),
     ]
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Switch {
+pub(crate) enum ModelState {
     /// Enabled, provided all material is present.
     On,
     Off,
@@ -80,7 +80,7 @@ pub(crate) enum Switch {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Version {
     pub(crate) material: usize,
-    pub(crate) is_there: bool,
+    pub(crate) is_present: bool,
     pub(crate) valid_to_ms: Option<u64>,
 }
 
@@ -88,41 +88,41 @@ pub(crate) struct Version {
 #[derive(Debug)]
 pub(crate) struct Model {
     pub(crate) now_ms: u64,
-    pub(crate) switch: Switch,
+    pub(crate) stored_state: ModelState,
     pub(crate) versions: Vec<Version>,
     pub(crate) pending: Option<Version>,
     /// The version of every ciphertext, counted from 0.
-    pub(crate) sealed: Vec<usize>,
+    pub(crate) ciphertexts: Vec<usize>,
 }
 
-pub(crate) type Told = Result<(), &'static str>;
+pub(crate) type StepResult = Result<(), &'static str>;
 
-const STATE: Told = Err("KMSInvalidStateException");
-const GONE: Told = Err("NotFoundException");
-const OTHER: Told = Err("IncorrectKeyMaterialException");
+const STATE: StepResult = Err("KMSInvalidStateException");
+const GONE: StepResult = Err("NotFoundException");
+const OTHER: StepResult = Err("IncorrectKeyMaterialException");
 
 impl Model {
     pub(crate) fn new() -> Self {
-        let (versions, sealed) = (Vec::new(), Vec::new());
-        Self { now_ms: NOW_MS, switch: Switch::On, versions, pending: None, sealed }
+        let (versions, ciphertexts) = (Vec::new(), Vec::new());
+        Self { now_ms: NOW_MS, stored_state: ModelState::On, versions, pending: None, ciphertexts }
     }
 
-    fn is_whole(&self) -> bool {
-        !self.versions.is_empty() && self.versions.iter().all(|version| version.is_there)
+    fn has_all_material(&self) -> bool {
+        !self.versions.is_empty() && self.versions.iter().all(|version| version.is_present)
     }
 
     pub(crate) fn state(&self) -> &'static str {
-        match self.switch {
-            Switch::PendingDeletion { .. } => "PendingDeletion",
-            Switch::Destroyed => "gone",
-            _ if !self.is_whole() => "PendingImport",
-            Switch::On => "Enabled",
-            Switch::Off => "Disabled",
+        match self.stored_state {
+            ModelState::PendingDeletion { .. } => "PendingDeletion",
+            ModelState::Destroyed => "gone",
+            _ if !self.has_all_material() => "PendingImport",
+            ModelState::On => "Enabled",
+            ModelState::Off => "Disabled",
         }
     }
 
     /// Whether the key can be used or rotated.
-    fn usable(&self) -> Told {
+    fn usable(&self) -> StepResult {
         match self.state() {
             "Enabled" => Ok(()),
             "Disabled" => Err("DisabledException"),
@@ -132,50 +132,51 @@ impl Model {
     }
 
     /// Whether the key exists and is not pending deletion.
-    fn there(&self) -> Told {
-        match self.switch {
-            Switch::On | Switch::Off => Ok(()),
-            Switch::PendingDeletion { .. } => STATE,
-            Switch::Destroyed => GONE,
+    fn changeable(&self) -> StepResult {
+        match self.stored_state {
+            ModelState::On | ModelState::Off => Ok(()),
+            ModelState::PendingDeletion { .. } => STATE,
+            ModelState::Destroyed => GONE,
         }
     }
 
-    pub(crate) fn take(&mut self, step: &Step) -> Told {
+    pub(crate) fn apply(&mut self, step: &TestStep) -> StepResult {
         match step {
-            Step::Enable | Step::Disable => {
-                self.there()?;
-                if !self.is_whole() {
+            TestStep::Enable | TestStep::Disable => {
+                self.changeable()?;
+                if !self.has_all_material() {
                     return STATE;
                 }
-                let is_on = matches!(step, Step::Enable);
-                self.switch = if is_on { Switch::On } else { Switch::Off };
+                let is_on = matches!(step, TestStep::Enable);
+                self.stored_state = if is_on { ModelState::On } else { ModelState::Off };
             }
-            Step::Schedule { days } => {
-                self.there()?;
+            TestStep::Schedule { days } => {
+                self.changeable()?;
                 let at_ms = self.now_ms + u64::try_from(*days).unwrap() * DAY_MS;
-                self.switch = Switch::PendingDeletion { at_ms };
+                self.stored_state = ModelState::PendingDeletion { at_ms };
             }
-            Step::Cancel => match self.switch {
+            TestStep::Cancel => match self.stored_state {
                 // The key becomes disabled. A key with missing material becomes enabled after the
                 // import.
-                Switch::PendingDeletion { .. } => {
-                    self.switch = if self.is_whole() { Switch::Off } else { Switch::On };
+                ModelState::PendingDeletion { .. } => {
+                    self.stored_state =
+                        if self.has_all_material() { ModelState::Off } else { ModelState::On };
                 }
-                Switch::Destroyed => return GONE,
-                Switch::On | Switch::Off => return STATE,
+                ModelState::Destroyed => return GONE,
+                ModelState::On | ModelState::Off => return STATE,
             },
-            Step::Rotate => {
+            TestStep::Rotate => {
                 self.usable()?;
                 let Some(next) = self.pending.take() else { return STATE };
                 self.versions.push(next);
             }
-            Step::Import { material, import_type, days } => {
-                self.there()?;
+            TestStep::Import { material, import_type, days } => {
+                self.changeable()?;
                 let valid_to_ms = days.map(|days| self.now_ms + days * DAY_MS);
                 self.import(*material, *import_type, valid_to_ms)?;
             }
-            Step::Delete(which) => {
-                if self.switch == Switch::Destroyed {
+            TestStep::Delete(which) => {
+                if self.stored_state == ModelState::Destroyed {
                     return GONE;
                 }
                 let current = self.versions.last().map(|version| version.material);
@@ -183,35 +184,35 @@ impl Model {
                 if self.known(material).is_none() {
                     return GONE;
                 }
-                self.take_away(|version| version.material == material);
+                self.delete_material(|version| version.material == material);
             }
-            Step::Encrypt => {
+            TestStep::Encrypt => {
                 self.usable()?;
-                self.sealed.push(self.versions.len() - 1);
+                self.ciphertexts.push(self.versions.len() - 1);
             }
-            Step::Decrypt(which) => {
-                if self.sealed.is_empty() {
+            TestStep::Decrypt(which) => {
+                if self.ciphertexts.is_empty() {
                     return Ok(());
                 }
                 match self.usable() {
                     // The ciphertext of a destroyed key looks like any invalid ciphertext.
                     GONE => return Err("InvalidCiphertextException"),
-                    told => told?,
+                    result => result?,
                 }
-                let version = self.sealed[which % self.sealed.len()];
-                assert!(self.versions[version].is_there, "a key in use lacks nothing");
+                let version = self.ciphertexts[which % self.ciphertexts.len()];
+                assert!(self.versions[version].is_present, "a key in use lacks nothing");
             }
-            Step::Pass { days } => {
+            TestStep::AdvanceAllClocks { days } => {
                 self.now_ms += days * DAY_MS;
                 let now_ms = self.now_ms;
-                match self.switch {
-                    Switch::PendingDeletion { at_ms } if at_ms <= now_ms => {
-                        self.switch = Switch::Destroyed;
+                match self.stored_state {
+                    ModelState::PendingDeletion { at_ms } if at_ms <= now_ms => {
+                        self.stored_state = ModelState::Destroyed;
                     }
-                    _ => self.take_away(|it| it.valid_to_ms.is_some_and(|end| end <= now_ms)),
+                    _ => self.delete_material(|it| it.valid_to_ms.is_some_and(|end| end <= now_ms)),
                 }
             }
-            Step::PassAlone { .. } => {}
+            TestStep::AdvanceOneClock { .. } => {}
         }
         Ok(())
     }
@@ -226,40 +227,40 @@ impl Model {
         material: usize,
         import_type: Option<ImportType>,
         valid_to_ms: Option<u64>,
-    ) -> Told {
+    ) -> StepResult {
         let is_first = self.versions.is_empty();
         let import_type =
             import_type.unwrap_or(if is_first { ImportType::New } else { ImportType::Existing });
-        let new = Version { material, is_there: true, valid_to_ms };
-        let was_whole = self.is_whole();
-        let one_waits = self.pending.is_some();
+        let new = Version { material, is_present: true, valid_to_ms };
+        let had_all_material = self.has_all_material();
+        let has_pending = self.pending.is_some();
         match (import_type, self.known(material)) {
             (ImportType::Existing, Some(known)) => *known = new,
             (ImportType::Existing, None) | (ImportType::New, Some(_)) => return OTHER,
             (ImportType::New, None) if is_first => self.versions.push(new),
-            (ImportType::New, None) if one_waits => return STATE,
+            (ImportType::New, None) if has_pending => return STATE,
             (ImportType::New, None) => self.pending = Some(new),
         }
         // Importing the last missing material enables the key, regardless of the earlier state.
-        if !was_whole && self.is_whole() {
-            self.switch = Switch::On;
+        if !had_all_material && self.has_all_material() {
+            self.stored_state = ModelState::On;
         }
         Ok(())
     }
 
-    fn take_away(&mut self, is_meant: impl Fn(&Version) -> bool) {
-        for version in self.versions.iter_mut().filter(|version| is_meant(version)) {
-            (version.is_there, version.valid_to_ms) = (false, None);
+    fn delete_material(&mut self, is_selected: impl Fn(&Version) -> bool) {
+        for version in self.versions.iter_mut().filter(|version| is_selected(version)) {
+            (version.is_present, version.valid_to_ms) = (false, None);
         }
-        self.pending.take_if(|pending| is_meant(pending));
+        self.pending.take_if(|pending| is_selected(pending));
     }
 
     /// The time of the next scheduled action.
     pub(crate) fn due_ms(&self) -> Option<u64> {
-        let deletion_ms = match self.switch {
-            Switch::PendingDeletion { at_ms } => Some(at_ms),
-            Switch::Destroyed => return None,
-            Switch::On | Switch::Off => None,
+        let deletion_ms = match self.stored_state {
+            ModelState::PendingDeletion { at_ms } => Some(at_ms),
+            ModelState::Destroyed => return None,
+            ModelState::On | ModelState::Off => None,
         };
         let expiries = self.versions.iter().chain(&self.pending).filter_map(|it| it.valid_to_ms);
         expiries.chain(deletion_ms).min()

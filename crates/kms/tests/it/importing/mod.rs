@@ -20,31 +20,33 @@ pub(crate) fn kinds() -> Vec<(KeySpec, KeyUsage)> {
 }
 
 /// The wrapping algorithms that fit `spec` with an RSA-2048 wrapping key.
-pub(crate) fn fitting(spec: KeySpec) -> &'static [&'static str] {
+pub(crate) fn wrapping_algorithms(spec: KeySpec) -> &'static [&'static str] {
     match spec {
         KeySpec::Rsa2048 | KeySpec::EccNistP521 => &[AES, "RSA_AES_KEY_WRAP_SHA_1"],
         _ => &["RSAES_OAEP_SHA_1", "RSAES_OAEP_SHA_256", "RSA_AES_KEY_WRAP_SHA_1", AES],
     }
 }
 
-pub(crate) fn told(refusal: &Refusal) -> String {
+pub(crate) fn refusal_text(refusal: &Refusal) -> String {
     format!("{}: {}", refusal.name(), refusal.message())
 }
 
 /// Sends a request. Returns the response, or the refusal as text.
-pub(crate) fn ask<R: TryFrom<Response>>(
+pub(crate) fn send<R: TryFrom<Response>>(
     service: &mut Service,
     principal: &str,
     request: impl TryInto<Request, Error = Refusal>,
 ) -> Result<R, String> {
-    let request = request.try_into().map_err(|refusal: Refusal| told(&refusal))?;
+    let request = request.try_into().map_err(|refusal: Refusal| refusal_text(&refusal))?;
     let caller = service.caller(principal);
     let reply = service.call_as(&caller, &request).reply;
-    reply.map(|response| R::try_from(response).ok().unwrap()).map_err(|refusal| told(&refusal))
+    reply
+        .map(|response| R::try_from(response).ok().unwrap())
+        .map_err(|refusal| refusal_text(&refusal))
 }
 
 /// Creates a key pending import.
-pub(crate) fn make(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
+pub(crate) fn create_key(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> String {
     let request = v1::CreateKeyRequest {
         key_spec: spec.name().to_owned(),
         key_usage: usage.name().to_owned(),
@@ -56,10 +58,10 @@ pub(crate) fn make(service: &mut Service, spec: KeySpec, usage: KeyUsage) -> Str
 
 pub(crate) fn describe(service: &mut Service, key: &str) -> v1::KeyMetadata {
     let request = v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    ask::<v1::DescribeKeyResponse>(service, "aud", request).unwrap().key_metadata.unwrap()
+    send::<v1::DescribeKeyResponse>(service, "aud", request).unwrap().key_metadata.unwrap()
 }
 
-pub(crate) fn asking(key: &str, algorithm: &str) -> v1::GetParametersForImportRequest {
+pub(crate) fn parameters_request(key: &str, algorithm: &str) -> v1::GetParametersForImportRequest {
     v1::GetParametersForImportRequest {
         key_id: key.to_owned(),
         wrapping_algorithm: algorithm.to_owned(),
@@ -71,20 +73,20 @@ pub(crate) fn import(
     service: &mut Service,
     request: &v1::ImportKeyMaterialRequest,
 ) -> Result<v1::ImportKeyMaterialResponse, String> {
-    ask(service, "ada", request.clone())
+    send(service, "ada", request.clone())
 }
 
 /// The client's parameters for wrapping material.
 #[derive(Clone)]
-pub(crate) struct Wrapped {
+pub(crate) struct ImportParams {
     pub(crate) key: String,
     pub(crate) algorithm: &'static str,
     pub(crate) parameters: v1::GetParametersForImportResponse,
 }
 
-impl Wrapped {
+impl ImportParams {
     pub(crate) fn new(service: &mut Service, key: &str, algorithm: &'static str) -> Self {
-        let parameters = ask(service, "ada", asking(key, algorithm)).unwrap();
+        let parameters = send(service, "ada", parameters_request(key, algorithm)).unwrap();
         Self { key: key.to_owned(), algorithm, parameters }
     }
 
@@ -166,7 +168,7 @@ pub(crate) fn material(spec: KeySpec, usage: KeyUsage) -> (Vec<u8>, Option<Vec<u
 
 /// Runs an operation and the inverse, for example Sign and Verify. `earlier` replaces the output of
 /// the first operation. Returns the output or the exception's name.
-pub(crate) fn uses(
+pub(crate) fn round_trip(
     service: &mut Service,
     spec: KeySpec,
     usage: KeyUsage,
@@ -194,15 +196,15 @@ fn encrypts(
         encryption_algorithm: encryption_algorithm.clone(),
         ..encrypt(key, b"plaintext")
     };
-    let sealed = match earlier {
+    let encrypted = match earlier {
         Some(earlier) => earlier,
-        None => ask::<v1::EncryptResponse>(service, "uma", request)?.ciphertext_blob,
+        None => send::<v1::EncryptResponse>(service, "uma", request)?.ciphertext_blob,
     };
     let request =
-        v1::DecryptRequest { key_id: key.to_owned(), encryption_algorithm, ..decrypt(&sealed) };
-    let opened: v1::DecryptResponse = ask(service, "uma", request)?;
-    assert_eq!(opened.plaintext, b"plaintext");
-    Ok(sealed)
+        v1::DecryptRequest { key_id: key.to_owned(), encryption_algorithm, ..decrypt(&encrypted) };
+    let decrypted: v1::DecryptResponse = send(service, "uma", request)?;
+    assert_eq!(decrypted.plaintext, b"plaintext");
+    Ok(encrypted)
 }
 
 fn signs(
@@ -221,7 +223,7 @@ fn signs(
     };
     let signature = match earlier {
         Some(earlier) => earlier,
-        None => ask::<v1::SignResponse>(service, "uma", request)?.signature,
+        None => send::<v1::SignResponse>(service, "uma", request)?.signature,
     };
     let request = v1::VerifyRequest {
         key_id: key.to_owned(),
@@ -230,7 +232,7 @@ fn signs(
         signing_algorithm,
         ..Default::default()
     };
-    assert!(ask::<v1::VerifyResponse>(service, "uma", request)?.signature_valid);
+    assert!(send::<v1::VerifyResponse>(service, "uma", request)?.signature_valid);
     Ok(signature)
 }
 
@@ -249,7 +251,7 @@ fn macs(
     };
     let mac = match earlier {
         Some(earlier) => earlier,
-        None => ask::<v1::GenerateMacResponse>(service, "uma", request)?.mac,
+        None => send::<v1::GenerateMacResponse>(service, "uma", request)?.mac,
     };
     let request = v1::VerifyMacRequest {
         key_id: key.to_owned(),
@@ -258,21 +260,21 @@ fn macs(
         mac_algorithm,
         ..Default::default()
     };
-    assert!(ask::<v1::VerifyMacResponse>(service, "uma", request)?.mac_valid);
+    assert!(send::<v1::VerifyMacResponse>(service, "uma", request)?.mac_valid);
     Ok(mac)
 }
 
 /// Uses the key's own public key as the peer, so the secret is reproducible.
 fn agrees(service: &mut Service, key: &str, earlier: Option<Vec<u8>>) -> Result<Vec<u8>, String> {
     let request = v1::GetPublicKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    let public: v1::GetPublicKeyResponse = ask(service, "uma", request)?;
+    let public: v1::GetPublicKeyResponse = send(service, "uma", request)?;
     let request = v1::DeriveSharedSecretRequest {
         key_id: key.to_owned(),
         key_agreement_algorithm: "ECDH".to_owned(),
         public_key: public.public_key,
         ..Default::default()
     };
-    let derived: v1::DeriveSharedSecretResponse = ask(service, "uma", request)?;
+    let derived: v1::DeriveSharedSecretResponse = send(service, "uma", request)?;
     assert_eq!(derived.key_origin, "EXTERNAL");
     assert!(earlier.is_none_or(|earlier| earlier == derived.shared_secret));
     Ok(derived.shared_secret)
@@ -289,20 +291,20 @@ fn encapsulates(
         ..Default::default()
     };
     // The output is the shared secret, followed by the ciphertext.
-    let made = match earlier {
+    let output = match earlier {
         Some(earlier) => earlier,
         None => {
-            let made: v1::EncapsulateResponse = ask(service, "uma", request)?;
-            [made.shared_secret, made.shared_secret_ciphertext_blob].concat()
+            let output: v1::EncapsulateResponse = send(service, "uma", request)?;
+            [output.shared_secret, output.shared_secret_ciphertext_blob].concat()
         }
     };
     let request = v1::DecapsulateRequest {
         key_id: key.to_owned(),
         encapsulation_algorithm: "ML_KEM".to_owned(),
-        shared_secret_ciphertext_blob: made[32..].to_vec(),
+        shared_secret_ciphertext_blob: output[32..].to_vec(),
         ..Default::default()
     };
-    let opened: v1::DecapsulateResponse = ask(service, "uma", request)?;
-    assert_eq!(opened.shared_secret, made[..32]);
-    Ok(made)
+    let decrypted: v1::DecapsulateResponse = send(service, "uma", request)?;
+    assert_eq!(decrypted.shared_secret, output[..32]);
+    Ok(output)
 }

@@ -8,9 +8,9 @@ mod table;
 
 use std::collections::BTreeSet;
 
-use self::table::{OF_NO_KEY, OK, TABLE};
+use self::table::{KEYLESS_OPERATIONS, OK, TABLE};
 use crate::common::{self, PRINCIPALS, Service, create_alias, decrypt, encrypt, update_alias};
-use crate::importing::{self, AES, Wrapped, ask, import, material, told, uses};
+use crate::importing::{self, AES, ImportParams, import, material, refusal_text, round_trip, send};
 use conclave_kms::{KeySpec, KeyUsage, Refusal, Request};
 use conclave_proto::v1;
 
@@ -28,9 +28,9 @@ fn operations() -> BTreeSet<&'static str> {
 #[test]
 fn every_operation_has_its_row() {
     let rows: BTreeSet<_> = TABLE.iter().map(|(row, ..)| row.split(',').next().unwrap()).collect();
-    let of_no_key: BTreeSet<_> = OF_NO_KEY.iter().copied().collect();
-    assert!(rows.is_disjoint(&of_no_key));
-    assert_eq!(&rows | &of_no_key, operations());
+    let keyless: BTreeSet<_> = KEYLESS_OPERATIONS.iter().copied().collect();
+    assert!(rows.is_disjoint(&keyless));
+    assert_eq!(&rows | &keyless, operations());
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,7 +50,7 @@ struct Key {
     id: String,
     alias: String,
     /// A ciphertext, signature, MAC, public key, or shared secret with ciphertext.
-    made: Vec<u8>,
+    output: Vec<u8>,
     grant: v1::CreateGrantResponse,
     /// Imports the key's own material again.
     import: v1::ImportKeyMaterialRequest,
@@ -66,7 +66,7 @@ fn spec(usage: KeyUsage) -> KeySpec {
 }
 
 impl Key {
-    fn make(service: &mut Service, usage: KeyUsage, external: bool) -> Self {
+    fn create(service: &mut Service, usage: KeyUsage, external: bool) -> Self {
         let origin = if external { "EXTERNAL" } else { "AWS_KMS" };
         let alias = format!("alias/{}-{origin}", usage.name());
         let request = v1::CreateKeyRequest {
@@ -79,7 +79,7 @@ impl Key {
         let id = common::created(service.call("ada", request)).key_id;
         let request = if external {
             let (material, _) = material(spec(usage), usage);
-            let request = Wrapped::new(service, &id, AES).request(&material);
+            let request = ImportParams::new(service, &id, AES).request(&material);
             import(service, &request).unwrap();
             request
         } else {
@@ -91,31 +91,31 @@ impl Key {
                 ..Default::default()
             }
         };
-        let made = if usage == KeyUsage::KeyAgreement {
+        let output = if usage == KeyUsage::KeyAgreement {
             let request = v1::GetPublicKeyRequest { key_id: id.clone(), ..Default::default() };
-            ask::<v1::GetPublicKeyResponse>(service, "uma", request).unwrap().public_key
+            send::<v1::GetPublicKeyResponse>(service, "uma", request).unwrap().public_key
         } else {
-            uses(service, spec(usage), usage, &id, None).unwrap()
+            round_trip(service, spec(usage), usage, &id, None).unwrap()
         };
-        let grant = ask(service, "ada", create_grant(&id)).unwrap();
-        Self { usage, external, id, alias, made, grant, import: request }
+        let grant = send(service, "ada", create_grant(&id)).unwrap();
+        Self { usage, external, id, alias, output, grant, import: request }
     }
 
     /// Moves the key from Enabled to `state`.
-    fn bring(&self, service: &mut Service, state: State) {
+    fn move_to(&self, service: &mut Service, state: State) {
         let key_id = self.id.clone();
         let schedule = v1::ScheduleKeyDeletionRequest {
             key_id: key_id.clone(),
             pending_window_in_days: Some(7),
         };
-        let told = match state {
+        let result = match state {
             State::Enabled => return,
             State::Disabled => service.call("ada", v1::DisableKeyRequest { key_id }),
             State::PendingDeletion | State::Destroyed => service.call("ada", schedule),
             State::PendingImport => service
                 .call("ada", v1::DeleteImportedKeyMaterialRequest { key_id, ..Default::default() }),
         };
-        told.reply.unwrap();
+        result.reply.unwrap();
     }
 }
 
@@ -143,14 +143,14 @@ fn usage_of(row: &str) -> KeyUsage {
 #[allow(clippy::needless_update, reason = "some messages have no further fields")]
 fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
     let key_id = key.id.clone();
-    let made = key.made.clone();
+    let output = key.output.clone();
     let message = b"message".to_vec();
     let grant_id = key.grant.grant_id.clone();
     let replica_region = "us".to_owned();
     macro_rules! about {
         ($message:ident) => { about!($message {}) };
-        ($message:ident { $($member:ident $(: $value:expr)?),* }) => {
-            v1::$message { key_id, $($member $(: $value)?,)* ..Default::default() }.try_into()
+        ($message:ident { $($field:ident $(: $value:expr)?),* }) => {
+            v1::$message { key_id, $($field $(: $value)?,)* ..Default::default() }.try_into()
         };
     }
     match row {
@@ -167,22 +167,22 @@ fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
         "GetKeyRotationStatus" => v1::GetKeyRotationStatusRequest { key_id }.try_into(),
         "ListKeyRotations" => about!(ListKeyRotationsRequest),
         "RotateKeyOnDemand" => v1::RotateKeyOnDemandRequest { key_id }.try_into(),
-        "GetParametersForImport" => importing::asking(&key_id, AES).try_into(),
+        "GetParametersForImport" => importing::parameters_request(&key_id, AES).try_into(),
         "ImportKeyMaterial" => {
             v1::ImportKeyMaterialRequest { key_id, ..key.import.clone() }.try_into()
         }
         "DeleteImportedKeyMaterial" => about!(DeleteImportedKeyMaterialRequest),
         "Encrypt" => encrypt(&key_id, b"plaintext").try_into(),
-        "Decrypt" => decrypt(&made).try_into(),
-        "Decrypt, named" => about!(DecryptRequest { ciphertext_blob: made }),
+        "Decrypt" => decrypt(&output).try_into(),
+        "Decrypt, named" => about!(DecryptRequest { ciphertext_blob: output }),
         "ReEncrypt, from" => v1::ReEncryptRequest {
-            ciphertext_blob: made,
+            ciphertext_blob: output,
             destination_key_id: other.id.clone(),
             ..Default::default()
         }
         .try_into(),
         "ReEncrypt, to" => v1::ReEncryptRequest {
-            ciphertext_blob: other.made.clone(),
+            ciphertext_blob: other.output.clone(),
             destination_key_id: key_id,
             ..Default::default()
         }
@@ -204,7 +204,7 @@ fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
         }
         "Verify" => about!(VerifyRequest {
             message,
-            signature: made,
+            signature: output,
             signing_algorithm: "ECDSA_SHA_256".to_owned()
         }),
         "GenerateMac" => {
@@ -212,18 +212,18 @@ fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
         }
         "VerifyMac" => about!(VerifyMacRequest {
             message,
-            mac: made,
+            mac: output,
             mac_algorithm: "HMAC_SHA_256".to_owned()
         }),
         "DeriveSharedSecret" => about!(DeriveSharedSecretRequest {
-            public_key: made,
+            public_key: output,
             key_agreement_algorithm: "ECDH".to_owned()
         }),
         "Encapsulate" => {
             about!(EncapsulateRequest { encapsulation_algorithm: "ML_KEM".to_owned() })
         }
         "Decapsulate" => about!(DecapsulateRequest {
-            shared_secret_ciphertext_blob: made[32..].to_vec(),
+            shared_secret_ciphertext_blob: output[32..].to_vec(),
             encapsulation_algorithm: "ML_KEM".to_owned()
         }),
         "GetKeyPolicy" => about!(GetKeyPolicyRequest),
@@ -267,7 +267,7 @@ fn outcome(service: &mut Service, row: &str, key: &Key, other: &Key) -> String {
     let (who, _) = PRINCIPALS.iter().find(may).unwrap();
     let caller = service.caller(who);
     let Err(refusal) = service.call_as(&caller, &request).reply else { return OK.to_owned() };
-    told(&refusal)
+    refusal_text(&refusal)
         .replace(&format!("arn:aws:kms:eu:{}:key/{}", common::ACCOUNT, key.id), "KEY")
         .replace(&format!("arn:aws:kms:eu:{}:{}", common::ACCOUNT, key.alias), "ALIAS")
 }
@@ -277,40 +277,42 @@ fn every_operation_in_every_state() {
     let mut service = Service::new();
     let mut keys = Vec::new();
     for external in [false, true] {
-        keys.extend(KeyUsage::ALL.iter().map(|usage| Key::make(&mut service, *usage, external)));
+        keys.extend(KeyUsage::ALL.iter().map(|usage| Key::create(&mut service, *usage, external)));
     }
     // A second key stays enabled throughout.
     let other = v1::CreateKeyRequest { alias: "alias/other".to_owned(), ..Default::default() };
     let other = common::created(service.call("ada", other)).key_id;
-    let made = service.encrypt(&other, b"plaintext");
-    let other = Key { id: other, alias: "alias/other".to_owned(), made, ..keys[0].clone() };
+    let output = service.encrypt(&other, b"plaintext");
+    let other = Key { id: other, alias: "alias/other".to_owned(), output, ..keys[0].clone() };
     let never = uuid(7);
     let (enabled, now_ms) = (service.store.clone(), service.now_ms);
 
     let mut outcomes: Vec<Vec<String>> = vec![Vec::new(); TABLE.len()];
     use State::{Destroyed, Disabled, Enabled, PendingDeletion, PendingImport};
-    let of_ours = [Some(Enabled), Some(Disabled), Some(PendingDeletion), Some(Destroyed), None];
-    let of_theirs = [Enabled, Disabled, PendingDeletion, PendingImport, Destroyed].map(Some);
-    for (external, states) in [(false, of_ours), (true, of_theirs)] {
+    let generated_states =
+        [Some(Enabled), Some(Disabled), Some(PendingDeletion), Some(Destroyed), None];
+    let imported_states = [Enabled, Disabled, PendingDeletion, PendingImport, Destroyed].map(Some);
+    for (external, states) in [(false, generated_states), (true, imported_states)] {
         for state in states {
             (service.store, service.now_ms) = (enabled.clone(), now_ms);
             for key in keys.iter().filter(|key| key.external == external) {
-                key.bring(&mut service, state.unwrap_or(Enabled));
+                key.move_to(&mut service, state.unwrap_or(Enabled));
             }
             if state == Some(Destroyed) {
                 service.now_ms += 7 * DAY_MS;
                 let now_ms = service.now_ms;
-                service.fall_due(now_ms);
+                service.run_due_actions(now_ms);
             }
             let there = service.store.clone();
             for ((row, ..), outcomes) in TABLE.iter().zip(&mut outcomes) {
-                let is_meant = |key: &&Key| key.external == external && key.usage == usage_of(row);
-                let mut key = keys.iter().find(is_meant).unwrap().clone();
+                let is_selected =
+                    |key: &&Key| key.external == external && key.usage == usage_of(row);
+                let mut key = keys.iter().find(is_selected).unwrap().clone();
                 if state.is_none() {
                     key.grant.grant_token = of_other_key(&key.grant.grant_token, &never);
                     (key.id, key.alias) = (never.clone(), "alias/never".to_owned());
                     if key.usage == KeyUsage::EncryptDecrypt {
-                        key.made = vec![1; 100];
+                        key.output = vec![1; 100];
                     }
                 }
                 service.store = there.clone();

@@ -9,12 +9,12 @@ const NO_NEXT: &str =
     "KMSInvalidStateException: No available key material pending rotation for the key: KEY.";
 const NONE: &str = "NotFoundException: Key 'KEY' does not exist";
 const NO_NAME: &str = "NotFoundException: Alias ALIAS is not found.";
-const KEPT: &str =
+const NO_TOMB: &str =
     "NotFoundException: Key 'KEY' has no tombstone: the key still exists or never existed";
 const NO_BLOB: &str = "InvalidCiphertextException: ";
-const OURS: &str =
+const AWS: &str =
     "UnsupportedOperationException: KEY origin is AWS_KMS which is not valid for this operation.";
-const THEIRS: &str =
+const EXT: &str =
     "UnsupportedOperationException: KEY origin is EXTERNAL which is not valid for this operation.";
 const ONE: &str = "UnsupportedOperationException: KEY is not a multi-region primary key.";
 
@@ -24,7 +24,7 @@ const ONE: &str = "UnsupportedOperationException: KEY is not a multi-region prim
 pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("DescribeKey", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
     ("GetKeyLastUsage", [OK, OK, OK, NONE, NONE], [OK, OK, OK, OK, NONE]),
-    ("GetKeyTombstone", [KEPT, KEPT, KEPT, OK, KEPT], [KEPT, KEPT, KEPT, KEPT, OK]),
+    ("GetKeyTombstone", [NO_TOMB, NO_TOMB, NO_TOMB, OK, NO_TOMB], [NO_TOMB, NO_TOMB, NO_TOMB, NO_TOMB, OK]),
     ("GetPublicKey", [OK, DIS, DEL, NONE, NONE], [OK, DIS, DEL, IMP, NONE]),
 
     ("EnableKey", [OK, OK, DEL, NONE, NONE], [OK, OK, DEL, IMP, NONE]),
@@ -32,8 +32,8 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
     ("ScheduleKeyDeletion", [OK, OK, DEL, NONE, NONE], [OK, OK, DEL, OK, NONE]),
     ("CancelKeyDeletion", [NOT_DEL, NOT_DEL, OK, NONE, NONE], [NOT_DEL, NOT_DEL, OK, NOT_DEL, NONE]),
 
-    ("EnableKeyRotation", [OK, DIS, DEL, NONE, NONE], [THEIRS, THEIRS, THEIRS, THEIRS, NONE]),
-    ("DisableKeyRotation", [OK, DIS, DEL, NONE, NONE], [THEIRS, THEIRS, THEIRS, THEIRS, NONE]),
+    ("EnableKeyRotation", [OK, DIS, DEL, NONE, NONE], [EXT, EXT, EXT, EXT, NONE]),
+    ("DisableKeyRotation", [OK, DIS, DEL, NONE, NONE], [EXT, EXT, EXT, EXT, NONE]),
     // AWS's table refuses a key pending deletion, but the operation's page says that the status is
     // false. Conclave responds, because clients poll the status. For imported material, AWS's table
     // predates on-demand rotation.
@@ -43,9 +43,9 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
 
     // AWS's page of the operation lists only Enabled and PendingImport, but AWS's table also allows
     // Disabled.
-    ("GetParametersForImport", [OURS, OURS, OURS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
-    ("ImportKeyMaterial", [OURS, OURS, OURS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
-    ("DeleteImportedKeyMaterial", [OURS, OURS, OURS, NONE, NONE], [OK, OK, OK, OK, NONE]),
+    ("GetParametersForImport", [AWS, AWS, AWS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
+    ("ImportKeyMaterial", [AWS, AWS, AWS, NONE, NONE], [OK, OK, DEL, OK, NONE]),
+    ("DeleteImportedKeyMaterial", [AWS, AWS, AWS, NONE, NONE], [OK, OK, OK, OK, NONE]),
 
     // For a key pending deletion, AWS KMS raises DisabledException or KMSInvalidStateException.
     // Conclave always raises KMSInvalidStateException.
@@ -93,7 +93,7 @@ pub(crate) const TABLE: &[(&str, [&str; 5], [&str; 5])] = &[
 ];
 
 /// Operations that name no key.
-pub(crate) const OF_NO_KEY: &[&str] = &[
+pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "CreateKey",
     "ListKeys",
     "GenerateRandom",

@@ -14,8 +14,8 @@ fn aliases(service: &mut Service, key: &str, limit: i32) -> Vec<v1::AliasListEnt
     let (mut listed, mut marker) = (Vec::new(), String::new());
     loop {
         let request = v1::ListAliasesRequest { key_id: key.to_owned(), limit: Some(limit), marker };
-        let told = service.call("aud", request);
-        let page = v1::ListAliasesResponse::try_from(told.reply.unwrap()).unwrap();
+        let result = service.call("aud", request);
+        let page = v1::ListAliasesResponse::try_from(result.reply.unwrap()).unwrap();
         assert!(page.read_index > 0 && page.aliases.len() <= usize::try_from(limit).unwrap());
         assert_eq!(page.truncated, page.next_marker.is_some());
         listed.extend(page.aliases);
@@ -34,12 +34,12 @@ fn the_life_of_an_alias() {
     let mut service = Service::new();
     let (one, two) = (service.key(""), service.key(""));
     let uses = |service: &mut Service| {
-        let told = service.call("uma", encrypt("alias/a", b"x"));
-        told.reply.map_or_else(
+        let result = service.call("uma", encrypt("alias/a", b"x"));
+        result.reply.map_or_else(
             |refusal| refusal.name().to_owned(),
             |response| {
-                let sealed = v1::EncryptResponse::try_from(response).unwrap();
-                sealed.key_id.replace(&one, "one").replace(&two, "two").replace(&arn("key/"), "")
+                let encrypted = v1::EncryptResponse::try_from(response).unwrap();
+                encrypted.key_id.replace(&one, "one").replace(&two, "two").replace(&arn("key/"), "")
             },
         )
     };
@@ -49,9 +49,9 @@ fn the_life_of_an_alias() {
     let old = service.encrypt("alias/a", b"before");
     done(&mut service, update_alias("alias/a", &arn(&format!("key/{two}"))));
     assert_eq!(uses(&mut service), "two");
-    let told =
+    let result =
         service.call("uma", v1::DecryptRequest { key_id: "alias/a".into(), ..decrypt(&old) });
-    assert_eq!(told.reply.unwrap_err().name(), "IncorrectKeyException");
+    assert_eq!(result.reply.unwrap_err().name(), "IncorrectKeyException");
     done(&mut service, delete_alias("alias/a"));
     assert_eq!(uses(&mut service), "NotFoundException");
     done(&mut service, create_alias("alias/a", &one));
@@ -90,22 +90,22 @@ fn a_moved_alias_is_found_under_its_new_key_alone() {
     assert_eq!(names(&listed), BTreeSet::from(["alias/a", "alias/b"]));
     assert_eq!(names(&aliases(&mut service, "", 50)), names(&listed));
     for alias in listed {
-        let (made, moved) = (NOW_MS, u64::from(alias.alias_name == "alias/a") * 5_000);
+        let (output, moved) = (NOW_MS, u64::from(alias.alias_name == "alias/a") * 5_000);
         assert_eq!(alias.alias_arn, arn(&alias.alias_name));
         assert_eq!(alias.target_key_id, two);
-        assert_eq!((alias.creation_date_ms, alias.last_updated_date_ms), (made, made + moved));
+        assert_eq!((alias.creation_date_ms, alias.last_updated_date_ms), (output, output + moved));
     }
-    let told = done(&mut service, update_alias("alias/b", &one));
+    let result = done(&mut service, update_alias("alias/b", &one));
     assert_eq!(
-        told.entry.resources,
+        result.entry.resources,
         [arn("alias/b"), arn(&format!("key/{one}")), arn(&format!("key/{two}"))]
     );
     let pairs: Vec<_> =
-        told.entry.parameters.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect();
+        result.entry.parameters.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect();
     let target = arn(&format!("key/{one}"));
     assert_eq!(pairs, [("AliasName", "alias/b"), ("TargetKeyId", target.as_str())]);
-    let told = done(&mut service, delete_alias("alias/b"));
-    assert_eq!(told.entry.resources, [arn("alias/b"), target]);
+    let result = done(&mut service, delete_alias("alias/b"));
+    assert_eq!(result.entry.resources, [arn("alias/b"), target]);
 }
 
 #[test]
@@ -132,9 +132,9 @@ fn refusals_of_aliases() {
     };
     let prefix = "ValidationException: Alias must start with the prefix \"alias/\". Please see \
                   https://docs.aws.amazon.com/kms/latest/developerguide/kms-alias.html";
-    let null = |member: &str| {
+    let null = |field: &str| {
         format!(
-            "ValidationException: 1 validation error detected: Value null at '{member}' failed to \
+            "ValidationException: 1 validation error detected: Value null at '{field}' failed to \
              satisfy constraint: Member must not be null"
         )
     };
@@ -200,10 +200,10 @@ fn a_key_has_at_most_fifty_aliases() {
     let (plan, late_plan) = (service.decide(&caller, &first), service.decide(&late, &second));
     assert!(service.commit(&caller, &first, plan).reply.is_ok());
     let outcome = service.store.commit(late_plan.body, service.now_ms);
-    let Outcome::Conflict { on: Some(Guarded::Fewer(family)), .. } = outcome else {
+    let Outcome::Conflict { on: Some(Guarded::Fewer(child_set)), .. } = outcome else {
         panic!("{outcome:?}");
     };
-    assert_eq!(service.store.count(&family), ALIASES_MAX);
+    assert_eq!(service.store.count(&child_set), ALIASES_MAX);
     let limit = format!(
         "LimitExceededException: Key {} has 50 aliases and has reached its quota; delete an alias first",
         arn(&format!("key/{key}"))
@@ -249,16 +249,16 @@ fn aliases_made_at_once_do_not_conflict() {
 fn aliases_are_listed_page_by_page_and_guarded_only_by_who_asks() {
     let mut service = Service::new();
     let keys: Vec<_> = (0..3).map(|_| service.key("")).collect();
-    let mut made = BTreeSet::new();
+    let mut output = BTreeSet::new();
     for number in 0..120 {
         let name = format!("alias/many/{number}");
         done(&mut service, create_alias(&name, &keys[number % keys.len()]));
-        made.insert(name);
+        output.insert(name);
     }
     for limit in [1, 7, 100] {
         let listed = aliases(&mut service, "", limit);
-        assert_eq!(listed.len(), made.len(), "each once");
-        assert_eq!(names(&listed), made.iter().map(String::as_str).collect());
+        assert_eq!(listed.len(), output.len(), "each once");
+        assert_eq!(names(&listed), output.iter().map(String::as_str).collect());
     }
     for key in &keys {
         let listed = aliases(&mut service, key, 9);

@@ -7,7 +7,7 @@ use crate::common::{Service, created, tags};
 
 /// A cluster has a single domain and is the only key store.
 #[test]
-fn what_there_is_elsewhere() {
+fn replicas_and_custom_key_stores_are_refused() {
     let mut service = Service::new();
     let single = service.key("");
     let request = v1::CreateKeyRequest { multi_region: true, ..Default::default() };
@@ -35,7 +35,7 @@ fn what_there_is_elsewhere() {
             "UnsupportedOperationException: {what} is not supported, see docs/aws-compatibility.md"
         )
     };
-    for (told, expected) in [
+    for (result, expected) in [
         (refused(&mut service, replicate(NO_KEY, "us")), no_key.clone()),
         (refused(&mut service, replicate(&single, "us")), not_primary.clone()),
         (
@@ -56,7 +56,7 @@ fn what_there_is_elsewhere() {
             not_offered("A custom key store"),
         ),
     ] {
-        assert_eq!(told, expected);
+        assert_eq!(result, expected);
     }
     let long = "r".repeat(33);
     let mut policy = replicate(&multi, "us");
@@ -77,8 +77,8 @@ fn what_there_is_elsewhere() {
         assert!(refused.starts_with("ValidationException: "), "{refused}");
     }
 
-    let told = service.call("aud", v1::DescribeCustomKeyStoresRequest::default());
-    let listed = v1::DescribeCustomKeyStoresResponse::try_from(told.reply.unwrap()).unwrap();
+    let result = service.call("aud", v1::DescribeCustomKeyStoresRequest::default());
+    let listed = v1::DescribeCustomKeyStoresResponse::try_from(result.reply.unwrap()).unwrap();
     assert_eq!(listed, v1::DescribeCustomKeyStoresResponse::default());
     let (id, name) = ("cks-1".to_owned(), "store".to_owned());
     let marker = v1::DescribeCustomKeyStoresRequest { marker: id.clone(), ..Default::default() };

@@ -13,8 +13,8 @@ fn tag_pages(service: &mut Service, key: &str, limit: Option<i32>) -> Vec<Vec<(S
     let (mut pages, mut marker) = (Vec::new(), String::new());
     loop {
         let request = v1::ListResourceTagsRequest { key_id: key.to_owned(), limit, marker };
-        let told = service.call("aud", request);
-        let page = v1::ListResourceTagsResponse::try_from(told.reply.unwrap()).unwrap();
+        let result = service.call("aud", request);
+        let page = v1::ListResourceTagsResponse::try_from(result.reply.unwrap()).unwrap();
         assert_eq!(page.truncated, page.next_marker.is_some());
         pages.push(page.tags.into_iter().map(|tag| (tag.tag_key, tag.tag_value)).collect());
         let Some(next) = page.next_marker else { return pages };
@@ -32,19 +32,19 @@ fn tags_are_added_changed_and_taken_off() {
     let mut service = Service::new();
     let key = service.key("");
     assert!(tag_pages(&mut service, &key, None).concat().is_empty());
-    let told = done(&mut service, tag(&key, &[("b", "1"), ("a", "")]));
+    let result = done(&mut service, tag(&key, &[("b", "1"), ("a", "")]));
     let shown = |entry: &audit::Entry| -> Vec<_> {
         entry.parameters.iter().map(|it| pair(&it.name, &it.value)).collect()
     };
-    assert_eq!(shown(&told.entry), [pair("Tag.a", ""), pair("Tag.b", "1")]);
-    assert_eq!(told.entry.resources, [arn(&format!("key/{key}"))]);
+    assert_eq!(shown(&result.entry), [pair("Tag.a", ""), pair("Tag.b", "1")]);
+    assert_eq!(result.entry.resources, [arn(&format!("key/{key}"))]);
     done(&mut service, tag(&key, &[("c", "3"), ("b", "2")]));
     let all = [pair("a", ""), pair("b", "2"), pair("c", "3")];
     assert_eq!(tag_pages(&mut service, &key, None), [all.to_vec()]);
     assert_eq!(tag_pages(&mut service, &key, Some(3)), [all.to_vec()]);
     assert_eq!(tag_pages(&mut service, &key, Some(2)), [all[..2].to_vec(), all[2..].to_vec()]);
-    let told = done(&mut service, untag(&key, &["c", "a", "c", "none"]));
-    assert_eq!(shown(&told.entry), [pair("Tag.a", ""), pair("Tag.c", ""), pair("Tag.none", "")]);
+    let result = done(&mut service, untag(&key, &["c", "a", "c", "none"]));
+    assert_eq!(shown(&result.entry), [pair("Tag.a", ""), pair("Tag.c", ""), pair("Tag.none", "")]);
     assert_eq!(tag_pages(&mut service, &key, None), [[pair("b", "2")]]);
     assert_eq!(described(&mut service, &key).tags, tags(&[("b", "2")]));
     done(&mut service, tag(&key, &[]));
@@ -86,9 +86,9 @@ fn refusals_of_tags_and_descriptions() {
     let arn_of = |key: &str| arn(&format!("key/{key}"));
     let no_key = format!("NotFoundException: Key '{}' does not exist", arn_of(NO_KEY));
     let long_key = "k".repeat(129);
-    let too_long = |member: &str| {
+    let too_long = |field: &str| {
         format!(
-            "ValidationException: 1 validation error detected: Value '{long_key}' at '{member}' failed \
+            "ValidationException: 1 validation error detected: Value '{long_key}' at '{field}' failed \
              to satisfy constraint: Member must have length less than or equal to 128"
         )
     };
@@ -164,9 +164,9 @@ fn a_description_is_replaced() {
     let mut service = Service::new();
     let key = service.key("");
     for description in ["first", "Ünicode", ""] {
-        let told = done(&mut service, describe_as(&key, description));
+        let result = done(&mut service, describe_as(&key, description));
         assert_eq!(described(&mut service, &key).description, description);
-        let told = &told.entry.parameters[0];
-        assert_eq!((told.name.as_str(), told.value.as_str()), ("Description", description));
+        let result = &result.entry.parameters[0];
+        assert_eq!((result.name.as_str(), result.value.as_str()), ("Description", description));
     }
 }

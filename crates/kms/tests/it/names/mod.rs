@@ -4,7 +4,7 @@ mod aliases;
 mod elsewhere;
 mod labels;
 
-use crate::common::{Service, Told, create_alias, created, encrypt, tags, update_alias};
+use crate::common::{CallResult, Service, create_alias, created, encrypt, tags, update_alias};
 use conclave_kms::{Refusal, Request};
 use conclave_proto::{audit, v1};
 use conclave_store::{Kind, View};
@@ -56,26 +56,26 @@ fn refusal_of(service: &mut Service, request: Result<Request, Refusal>) -> Strin
         |refusal| refusal,
         |request| {
             let caller = service.caller("ada");
-            let told = service.call_as(&caller, &request);
-            let refusal = told.reply.unwrap_err();
-            assert_eq!(told.entry.outcome, audit::Outcome::Refused as i32);
-            assert!(told.entry.reason.starts_with(refusal.name()));
+            let result = service.call_as(&caller, &request);
+            let refusal = result.reply.unwrap_err();
+            assert_eq!(result.entry.outcome, audit::Outcome::Refused as i32);
+            assert!(result.entry.reason.starts_with(refusal.name()));
             refusal
         },
     );
     format!("{}: {}", refusal.name(), refusal.message())
 }
 
-fn done(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> Told {
-    let told = service.call("ada", request);
-    assert!(told.reply.is_ok(), "{:?}", told.reply);
-    told
+fn done(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> CallResult {
+    let result = service.call("ada", request);
+    assert!(result.reply.is_ok(), "{:?}", result.reply);
+    result
 }
 
 fn described(service: &mut Service, key: &str) -> v1::KeyMetadata {
     let request = v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    let told = service.call("aud", request).reply.unwrap();
-    v1::DescribeKeyResponse::try_from(told).unwrap().key_metadata.unwrap()
+    let result = service.call("aud", request).reply.unwrap();
+    v1::DescribeKeyResponse::try_from(result).unwrap().key_metadata.unwrap()
 }
 
 /// A request without changes causes no write, so concurrent uses commit.
@@ -99,7 +99,7 @@ fn labels_that_say_the_same_disturb_nobody() {
 
 /// A retry of every mutation gets the first reply and has no effect.
 #[test]
-fn a_retry_is_told_the_same() {
+fn a_retry_gets_the_first_reply() {
     let mut service = Service::new();
     let (key, other) = (service.key(""), service.key(""));
     let changes: [Request; 8] = [
@@ -112,12 +112,12 @@ fn a_retry_is_told_the_same() {
         delete_alias("alias/a").try_into().unwrap(),
         delete_alias("alias/a").try_into().unwrap(),
     ];
-    let told: Vec<_> = changes
+    let result: Vec<_> = changes
         .iter()
         .map(|request| {
             assert!(request.is_mutation());
             let caller = service.caller("ada");
-            let shown = |told: Told| match told.reply {
+            let shown = |result: CallResult| match result.reply {
                 Ok(response) => format!("{response:?}"),
                 Err(refusal) => format!("{}: {}", refusal.name(), refusal.message()),
             };
@@ -130,7 +130,7 @@ fn a_retry_is_told_the_same() {
         })
         .collect();
     assert_eq!(
-        told,
+        result,
         [
             "CreateAlias(CreateAliasResponse)".to_owned(),
             format!(

@@ -25,24 +25,24 @@ use conclave_kms::{KeySpec, KeyUsage, Refusal, Request, Response};
 use conclave_store::MemoryStore;
 
 use crate::common::Service;
-use crate::importing::{AES, Wrapped, ask, import, make};
+use crate::importing::{AES, ImportParams, create_key, import, send};
 
 /// A key in a separate service. The store is reset before every import, so the key accepts any
 /// material.
-struct Imported {
+struct ImportedKey {
     service: Service,
     key: String,
-    wrapped: Wrapped,
+    wrapped: ImportParams,
     /// The store before any import. `full` is the store after the latest import.
     empty: MemoryStore,
     full: MemoryStore,
 }
 
-impl Imported {
+impl ImportedKey {
     fn new(spec: KeySpec, usage: KeyUsage) -> Self {
         let mut service = Service::new();
-        let key = make(&mut service, spec, usage);
-        let wrapped = Wrapped::new(&mut service, &key, AES);
+        let key = create_key(&mut service, spec, usage);
+        let wrapped = ImportParams::new(&mut service, &key, AES);
         let empty = service.store.clone();
         Self { service, key, wrapped, full: empty.clone(), empty }
     }
@@ -65,12 +65,12 @@ impl Imported {
 
     /// Sends a request and returns the response or the refusal. Resetting the store keeps the cost
     /// constant over thousands of vectors.
-    fn ask<R: TryFrom<Response>>(
+    fn send<R: TryFrom<Response>>(
         &mut self,
         request: impl TryInto<Request, Error = Refusal>,
     ) -> Result<R, String> {
         self.service.store = self.full.clone();
-        ask(&mut self.service, "uma", request)
+        send(&mut self.service, "uma", request)
     }
 }
 
@@ -95,7 +95,7 @@ impl Tally {
 }
 
 /// Whether a refusal is the given exception, with any message.
-fn is(refused: &str, exception: &str) -> bool {
+fn is_exception(refused: &str, exception: &str) -> bool {
     refused.split_once(": ").is_some_and(|(name, _)| name == exception)
 }
 
