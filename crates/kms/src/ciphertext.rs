@@ -12,8 +12,8 @@
 
 use conclave_crypto::{Entropy, Key, Secret, aead};
 
-use crate::fields::{CIPHERTEXT_BYTES_MAX, EncryptionContext, PLAINTEXT_BYTES_MAX};
-use crate::key_ref::KeyId;
+use crate::model::key_ref::KeyId;
+use crate::params::{CIPHERTEXT_BYTES_MAX, EncryptionContext, PLAINTEXT_BYTES_MAX};
 
 const MAGIC_AND_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x56, 0x01];
 const HEADER_LEN: usize = 24;

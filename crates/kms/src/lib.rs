@@ -1,72 +1,57 @@
-//! What the service does with a request: pure decisions over records and keys.
+//! The KMS operations, as pure decisions over records and keys.
 //!
-//! [`decide`] takes a checked [`Request`] and a [`Ctx`] (a view of the applied state, the keyring, time,
-//! entropy, the caller) and gives a [`Plan`]: the txn to commit, and the reply to release once it has
-//! committed. Refusals and denials are plans too, since they are audited. A retry whose first attempt
-//! had committed gets its answer from [`replay`].
+//! [`decide()`] takes a validated [`Request`] and a [`RequestContext`], and returns a [`Plan`]: a
+//! transaction, and the reply to send after the commit. Refusals are audited, and therefore have
+//! plans too. [`replay()`] gives a retry the reply of the committed first attempt.
 //!
-//! Key pairs, asymmetric signatures and encapsulations draw randomness of aws-lc's own beside the entropy
-//! that is lent.
+//! The crate never touches disk, network or clock, and never proposes or waits: the server does.
+//! The keyring encrypts and decrypts records without exposing the domain keys. Randomness comes
+//! from the context, except that aws-lc also uses its own generator for key pairs, asymmetric
+//! signatures and encapsulations.
 //!
-//! It reaches no disk, network or clock, proposes nothing and waits for nothing: that is the server's.
-//! It opens and seals records through the keyring and never sees the keys that do so.
+//! A module imports only the modules above it in this table:
 //!
-//! Start reading at [`decide`](decide()), which every request goes through; then `operation.rs`, what
-//! every operation has in common, and one file for each.
+//! | module | contents |
+//! |---|---|
+//! | `model` | names, specs, key material, records, key states, refusals |
+//! | [`params`] | validated parameters of requests |
+//! | [`ciphertext`] | the ciphertext format |
+//! | `engine` | authorization, guarded reads, the transaction builder, retries |
+//! | `operations` | a file per operation, and the registry from message to operation |
+//!
+//! To follow a request, read `operations/registry.rs`, `engine/decide.rs`,
+//! `operations/encryption/encrypt.rs` and `engine/txn_builder.rs`.
 
-mod action;
-mod administration;
-mod answer;
-mod audit_entry;
-mod authorize;
-mod cache;
 pub mod ciphertext;
-mod computation;
-mod ctx;
-mod custom_key_stores;
-mod decide;
-mod exception;
-pub mod fields;
-mod grants;
-mod importing;
-mod invalid;
-mod key_ref;
-mod keys;
-mod material;
-mod operation;
-mod plan;
-mod policies;
-mod principals;
-mod reads;
-mod records;
-mod refusal;
-mod replay;
-mod response;
-mod spec;
-mod usage;
-mod work;
+mod engine;
+mod model;
+mod operations;
+pub mod params;
 
-pub use action::Action;
-pub use administration::{Admin, AdminAction, ReadAudit};
-pub use cache::{CACHE_ENTRIES_MAX, Cache};
-pub use computation::Computation;
-pub use ctx::{Caller, Ctx};
-pub use decide::{Decision, decide, decide_whole, may_ask};
-pub use exception::{Exception, GrpcCode, RefusalClass};
-pub use invalid::{Invalid, InvalidTags};
-pub use key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
-pub use keys::ON_DEMAND_ROTATIONS_MAX;
-pub use material::MaterialError;
-pub use operation::Request;
-pub use plan::{DecideError, Plan};
-pub use reads::{ALIASES_MAX, GRANTS_MAX};
-pub use records::{KeyState, RecordError, VERSIONS_MAX, encode_principal};
-pub use refusal::Refusal;
-pub use replay::replay;
-pub use response::{Response, WrongResponse};
-pub use spec::{
-    EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, KeySpec, KeyUsage,
-    MacAlgorithm, Origin, SigningAlgorithm,
+pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
+pub use engine::computation::Computation;
+pub use engine::context::{Caller, Ctx};
+pub use engine::decide::{Decision, decide, decide_whole, may_ask};
+pub use engine::plan::{DecideError, Plan};
+pub use engine::reads::{ALIASES_MAX, GRANTS_MAX};
+pub use engine::replay::replay;
+pub use engine::request::Request;
+pub use engine::response::{Response, WrongResponse};
+pub use model::action::Action;
+pub use model::algorithm::{
+    EncapsulationAlgorithm, EncryptionAlgorithm, KeyAgreementAlgorithm, MacAlgorithm,
+    SigningAlgorithm,
 };
+pub use model::aws_enum::AwsEnum;
+pub use model::key_ref::{AliasName, DomainInfo, KeyId, KeyRef};
+pub use model::key_state::KeyState;
+pub use model::records::{RecordError, VERSIONS_MAX, encode_principal};
+pub use model::refusal::Refusal;
+pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
+pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
+pub use model::spec::{KeySpec, KeyUsage, Origin};
+pub use operations::admin::{Admin, AdminAction, ReadAudit};
+pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;
 #[doc(hidden)]
-pub use usage::verify_published;
+pub use operations::signing::verify_published;
+pub use params as fields;

@@ -3,7 +3,7 @@
 use conclave_crypto::{Key, Secret, SeededEntropy, aead};
 use conclave_kms::KeyId;
 use conclave_kms::ciphertext::{Envelope, Header, seal};
-use conclave_kms::fields::EncryptionContext;
+use conclave_kms::params::EncryptionContext;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 

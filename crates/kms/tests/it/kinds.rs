@@ -2,7 +2,7 @@
 
 use crate::common::{self, Service, created};
 use conclave_crypto::{ecdh, rsa};
-use conclave_kms::{KeySpec, KeyUsage, Request};
+use conclave_kms::{AwsEnum, KeySpec, KeyUsage, Request};
 use conclave_proto::v1;
 
 /// All combinations of spec and usage. RSA has only the smallest size, since test builds are slow

@@ -4,12 +4,11 @@
 
 mod access;
 mod common;
-mod due;
 mod formats;
 mod grants;
 mod import;
+mod import_helpers;
 mod imported_life;
-mod importing;
 mod keys;
 mod kinds;
 mod life;
@@ -17,4 +16,5 @@ mod matrix;
 mod names;
 mod policies;
 mod retries;
+mod scheduled;
 mod wycheproof;

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use conclave_crypto::{HpkePrivateKey, SeededEntropy};
-use conclave_kms::fields::{PrincipalName, RequestId, Roles};
+use conclave_kms::params::{PrincipalName, RequestId, Roles};
 use conclave_kms::{
     Cache, Caller, Ctx, DomainInfo, Plan, Refusal, Request, Response, decide_whole,
     encode_principal, replay,

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 
 use self::model::{ImportType, Model, ModelState, TestStep, step};
 use crate::common::{NOW_MS, Service, decrypt, encrypt};
-use crate::importing::{AES, ImportParams, create_key, import, parameters_request, send};
+use crate::import_helpers::{AES, ImportParams, create_key, import, parameters_request, send};
 use conclave_kms::{Cache, KeySpec, KeyUsage};
 use conclave_proto::v1;
 use conclave_store::MemoryStore;

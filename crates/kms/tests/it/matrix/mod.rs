@@ -10,8 +10,10 @@ use std::collections::BTreeSet;
 
 use self::table::{KEYLESS_OPERATIONS, OK, TABLE};
 use crate::common::{self, PRINCIPALS, Service, create_alias, decrypt, encrypt, update_alias};
-use crate::importing::{self, AES, ImportParams, import, material, refusal_text, round_trip, send};
-use conclave_kms::{KeySpec, KeyUsage, Refusal, Request};
+use crate::import_helpers::{
+    self, AES, ImportParams, import, material, refusal_text, round_trip, send,
+};
+use conclave_kms::{AwsEnum, KeySpec, KeyUsage, Refusal, Request};
 use conclave_proto::v1;
 
 const DAY_MS: u64 = 86_400_000;
@@ -167,7 +169,7 @@ fn request(row: &str, key: &Key, other: &Key) -> Result<Request, Refusal> {
         "GetKeyRotationStatus" => v1::GetKeyRotationStatusRequest { key_id }.try_into(),
         "ListKeyRotations" => about!(ListKeyRotationsRequest),
         "RotateKeyOnDemand" => v1::RotateKeyOnDemandRequest { key_id }.try_into(),
-        "GetParametersForImport" => importing::parameters_request(&key_id, AES).try_into(),
+        "GetParametersForImport" => import_helpers::parameters_request(&key_id, AES).try_into(),
         "ImportKeyMaterial" => {
             v1::ImportKeyMaterialRequest { key_id, ..key.import.clone() }.try_into()
         }

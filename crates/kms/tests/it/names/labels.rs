@@ -1,6 +1,6 @@
 //! Tags and descriptions.
 
-use conclave_kms::fields::TAGS_MAX;
+use conclave_kms::params::TAGS_MAX;
 use conclave_kms::{Refusal, Request};
 use conclave_proto::{audit, v1};
 

@@ -1,8 +1,8 @@
 //! Aliases, tags, descriptions and unsupported features.
 
 mod aliases;
-mod elsewhere;
 mod labels;
+mod unsupported;
 
 use crate::common::{CallResult, Service, create_alias, created, encrypt, tags, update_alias};
 use conclave_kms::{Refusal, Request};

@@ -25,7 +25,7 @@ use conclave_kms::{KeySpec, KeyUsage, Refusal, Request, Response};
 use conclave_store::MemoryStore;
 
 use crate::common::Service;
-use crate::importing::{AES, ImportParams, create_key, import, send};
+use crate::import_helpers::{AES, ImportParams, create_key, import, send};
 
 /// A key in a separate service. The store is reset before every import, so the key accepts any
 /// material.

@@ -1,0 +1,136 @@
+//! A cache of decoded records, checked against the digest of the encrypted blob.
+//!
+//! Entries never need invalidation: a hit must match the digest in the current view, and the
+//! decision guards that digest. Sealing a node clears the cache.
+
+use std::collections::HashMap;
+use std::mem;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use conclave_store::{BlobDigest, RecordId};
+
+use crate::model::records::{
+    AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord,
+};
+
+/// The capacity of the cache. Ten thousand keys with a few versions take a few megabytes.
+pub const CACHE_ENTRIES_MAX: usize = 10_000;
+
+/// The decoded records of a domain, shared by all decisions of a node.
+#[derive(Debug, Default)]
+pub struct Cache(Mutex<Generations>);
+
+/// An approximation of LRU at the cost of a lookup. A full young generation replaces the old
+/// generation, and a hit moves an entry back into the young generation.
+#[derive(Debug, Default)]
+struct Generations {
+    young: HashMap<RecordId, Entry>,
+    old: HashMap<RecordId, Entry>,
+}
+
+type Entry = (BlobDigest, CachedRecord);
+
+#[derive(Debug, Clone)]
+pub(crate) enum CachedRecord {
+    Key(Arc<KeyRecord>),
+    Alias(Arc<AliasRecord>),
+    Principal(Arc<PrincipalRecord>),
+    KeyPolicy(Arc<KeyPolicyRecord>),
+    Grant(Arc<GrantRecord>),
+}
+
+impl Cache {
+    /// Creates an empty cache.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Removes all entries. Backing keys are wiped as soon as no running decision holds them.
+    pub fn clear(&self) {
+        *self.generations() = Generations::default();
+    }
+
+    pub(crate) fn get(&self, id: &RecordId, digest: &BlobDigest) -> Option<CachedRecord> {
+        let mut generations = self.generations();
+        if let Some(found) = lookup(&generations.young, id, digest) {
+            return Some(found);
+        }
+        let found = lookup(&generations.old, id, digest)?;
+        generations.insert(*id, (*digest, found.clone()));
+        Some(found)
+    }
+
+    pub(crate) fn put(&self, id: RecordId, digest: BlobDigest, decoded: CachedRecord) {
+        self.generations().insert(id, (digest, decoded));
+    }
+
+    /// Ignores lock poisoning, because a panic cannot leave a partial entry.
+    fn generations(&self) -> MutexGuard<'_, Generations> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Generations {
+    fn insert(&mut self, id: RecordId, entry: Entry) {
+        self.old.remove(&id);
+        self.young.insert(id, entry);
+        if self.young.len() >= CACHE_ENTRIES_MAX / 2 {
+            self.old = mem::take(&mut self.young);
+        }
+    }
+}
+
+fn lookup(
+    generation: &HashMap<RecordId, Entry>,
+    id: &RecordId,
+    digest: &BlobDigest,
+) -> Option<CachedRecord> {
+    generation.get(id).filter(|(cached, _)| cached == digest).map(|(_, decoded)| decoded.clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_store::Kind;
+
+    use super::*;
+    use crate::model::key_ref::KeyId;
+
+    fn alias(n: u64) -> (RecordId, CachedRecord) {
+        let key = KeyId::new([0; 16]);
+        (
+            RecordId::numbered(Kind::Alias, n),
+            CachedRecord::Alias(Arc::new(AliasRecord {
+                key,
+                name: String::new(),
+                created_ms: 0,
+                updated_ms: 0,
+            })),
+        )
+    }
+
+    #[test]
+    fn only_the_blob_that_was_decoded_is_a_hit() {
+        let cache = Cache::new();
+        let (id, decoded) = alias(1);
+        let (digest, other) = (BlobDigest::of(b"a"), BlobDigest::of(b"b"));
+        cache.put(id, digest, decoded);
+        assert!(cache.get(&id, &digest).is_some());
+        assert!(cache.get(&id, &other).is_none());
+        cache.clear();
+        assert!(cache.get(&id, &digest).is_none());
+    }
+
+    #[test]
+    fn the_cache_is_bounded_and_keeps_used_entries() {
+        let cache = Cache::new();
+        let digest = BlobDigest::of(b"a");
+        let (used, _) = alias(0);
+        for n in 0..3 * CACHE_ENTRIES_MAX as u64 {
+            let (id, decoded) = alias(n);
+            cache.put(id, digest, decoded);
+            assert!(cache.get(&used, &digest).is_some(), "after {n}");
+            let generations = cache.generations();
+            assert!(generations.young.len() + generations.old.len() <= CACHE_ENTRIES_MAX);
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The inputs of a decision: state, keys, time, entropy and the caller.
+
+use conclave_crypto::Entropy;
+use conclave_proto::audit;
+use conclave_seal::Keyring;
+use conclave_store::View;
+
+use super::cache::Cache;
+use crate::model::key_ref::DomainInfo;
+use crate::params::RequestId;
+
+/// All inputs of a decision except the request.
+//> Ctx RequestContext
+pub struct Ctx<'a> {
+    /// The applied state. The view may be stale, since the plan guards every read.
+    pub view: &'a dyn View,
+    /// Encrypts and decrypts records and audit entries.
+    pub keyring: &'a Keyring,
+    /// Decoded records of the domain.
+    pub cache: &'a Cache,
+    /// For nonces, key material and salts.
+    pub entropy: &'a mut dyn Entropy,
+    /// The node's estimate of cluster time.
+    pub now_ms: u64,
+    /// The node's name, for the audit entry.
+    pub node: &'a str,
+    /// The node's region, for the audit entry.
+    pub region: &'a str,
+    /// The region and account parts of ARNs.
+    pub domain: &'a DomainInfo,
+    /// The domain's key quota. Keys pending deletion count too.
+    pub keys_max: u32,
+    /// The sender of the request.
+    pub caller: &'a Caller,
+}
+
+/// The sender of a request, as authenticated by the listener.
+#[derive(Debug, Clone)]
+pub struct Caller {
+    /// The name in the client certificate.
+    pub principal: String,
+    /// The serial number of the client certificate, in lower-case hex.
+    pub certificate_serial: String,
+    /// The remote `host:port` of the connection.
+    pub source_address: String,
+    /// Chosen by the client and unchanged in retries. The node generates a missing id.
+    pub request_id: RequestId,
+    /// For a retry, the request id of the earlier attempt.
+    pub retry_of: Option<RequestId>,
+}
+
+impl Caller {
+    /// The caller for a node's own actions.
+    pub fn node(name: &str) -> Self {
+        Self {
+            principal: format!("node/{name}"),
+            certificate_serial: String::new(),
+            source_address: String::new(),
+            request_id: RequestId::random(),
+            retry_of: None,
+        }
+    }
+
+    /// Starts an audit entry for `action`, without resources and outcome. `now_ms` is Unix time.
+    //> entry new_audit_entry
+    pub fn entry(&self, action: &str, (node, region): (&str, &str), now_ms: u64) -> audit::Entry {
+        audit::Entry {
+            time_ms: now_ms,
+            request_id: self.request_id.as_str().to_owned(),
+            retry_of: self.retry_of.as_ref().map_or("", |id| id.as_str()).to_owned(),
+            principal: self.principal.clone(),
+            certificate_serial: self.certificate_serial.clone(),
+            source_address: self.source_address.clone(),
+            node: node.to_owned(),
+            region: region.to_owned(),
+            action: action.to_owned(),
+            ..audit::Entry::default()
+        }
+    }
+}

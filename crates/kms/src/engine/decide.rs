@@ -1,0 +1,105 @@
+//! Turns a request into a plan. Every request is authorized, performed and audited, in this order.
+
+use super::authorize::{Authorization, authorize};
+use super::computation::Computation;
+use super::context::Ctx;
+use super::plan::{DecideError, Plan};
+use super::request::{Request, RequestKind};
+use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
+use crate::model::refusal::Refusal;
+
+/// The result of [`decide`].
+#[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "callers destructure the value at once")]
+pub enum Decision {
+    /// The transaction to commit, and the reply to send afterwards.
+    Plan(Plan),
+    /// Run the computation, then decide the request again.
+    Compute(Computation),
+}
+
+/// Decides a request and runs slow computations on the current thread. For tests and benchmarks.
+///
+/// # Errors
+/// See [`decide`].
+//> decide_whole decide_blocking
+pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, DecideError> {
+    loop {
+        match decide(ctx, request)? {
+            Decision::Plan(plan) => return Ok(plan),
+            Decision::Compute(computation) => computation.run(),
+        }
+    }
+}
+
+/// Decides a request.
+///
+/// # Errors
+/// [`DecideError`] if the node cannot decide. The server must then skip the commit and report an
+/// internal error.
+pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideError> {
+    let mut txn = TxnBuilder::new(ctx);
+    let mut authorization = match request.0 {
+        RequestKind::Scheduled(_) => Authorization::Scheduled,
+        RequestKind::Approved(_) => Authorization::Approved,
+        _ => {
+            let principal = txn.reads.principal(&txn.caller.principal)?;
+            authorize(principal.as_deref(), request.action())
+        }
+    };
+    let result = match &authorization {
+        Authorization::Allowed { .. } | Authorization::Scheduled | Authorization::Approved => {
+            perform(&mut txn, request)
+        }
+        Authorization::Denied { .. } => Err(denied(&txn, request).into()),
+    };
+    let reply = match result {
+        Ok(output) => Ok(output),
+        Err(Abort::Refused(refusal)) => {
+            // An operation can deny a caller with the right role, as RetireGrant does.
+            let is_denied = matches!(refusal, Refusal::Denied { .. });
+            if is_denied && matches!(authorization, Authorization::Allowed { .. }) {
+                authorization = Authorization::Denied { principal_exists: true };
+            }
+            Err(refusal)
+        }
+        Err(Abort::Failed(error)) => return Err(error),
+        Err(Abort::NeedsComputation(computation)) => return Ok(Decision::Compute(computation)),
+    };
+    let fields = request.audit_fields(txn.domain);
+    txn.finish(fields, request.fingerprint(), &authorization, reply).map(Decision::Plan)
+}
+
+/// Checks the caller's roles against the local view. The result is only advisory: [`decide`] checks
+/// again, with guards.
+///
+/// # Errors
+/// [`DecideError`] if the principal's record cannot be read.
+//> may_ask is_authorized
+pub fn may_ask(ctx: &mut Ctx<'_>, request: &Request) -> Result<bool, DecideError> {
+    let mut txn = TxnBuilder::new(ctx);
+    let principal = txn.reads.principal(&txn.caller.principal)?;
+    Ok(matches!(authorize(principal.as_deref(), request.action()), Authorization::Allowed { .. }))
+}
+
+fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutput, Abort> {
+    match &request.0 {
+        RequestKind::Read(operation)
+        | RequestKind::List(operation)
+        | RequestKind::Scheduled(operation)
+        | RequestKind::Approved(operation) => Ok((operation.perform(txn)?, None)),
+        RequestKind::Write(operation, _) => {
+            let outcome = operation.perform(txn)?;
+            Ok((operation.response(&outcome, txn.domain), Some(outcome)))
+        }
+    }
+}
+
+fn denied(txn: &TxnBuilder<'_>, request: &Request) -> Refusal {
+    let resource = request.audit_fields(txn.domain).resources.into_iter().next();
+    Refusal::Denied {
+        principal: txn.caller.principal.clone(),
+        action: request.action(),
+        resource: resource.unwrap_or_else(|| "*".to_owned()),
+    }
+}

@@ -1,0 +1,218 @@
+//! The stored outcome of a mutation. With the encrypted record, any node can give a retry the
+//! response of the first attempt.
+
+use conclave_crypto::Entropy;
+use conclave_proto::record;
+use conclave_seal::Keyring;
+use prost::Message;
+
+use super::plan::DecideError;
+use crate::model::key_ref::KeyId;
+use crate::model::key_state::KeyState;
+use crate::model::refusal::Refusal;
+use crate::model::refusal::exception::Exception;
+
+/// The maximum stored length of a refusal's message. The keyring limits the size of the whole
+/// record.
+const MESSAGE_BYTES_MAX: usize = 128;
+
+/// The result of a successful mutation. The first response and the response to a retry are both
+/// built from the request and these fields.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct WriteOutcome {
+    pub(crate) now_ms: u64,
+    /// The created or changed key, at the time of the mutation.
+    pub(crate) key: Option<KeySummary>,
+    /// The id of a key material or a grant. Empty for other mutations.
+    pub(crate) item_id: Vec<u8>,
+    /// The epoch of a new domain key.
+    pub(crate) epoch: u32,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct KeySummary {
+    pub(crate) id: KeyId,
+    pub(crate) state: KeyState,
+    pub(crate) versions: u32,
+}
+
+impl WriteOutcome {
+    pub(crate) fn empty(now_ms: u64) -> Self {
+        Self { now_ms, key: None, item_id: Vec::new(), epoch: 0 }
+    }
+
+    pub(crate) fn for_key(now_ms: u64, key: KeySummary) -> Self {
+        Self { key: Some(key), ..Self::empty(now_ms) }
+    }
+}
+
+/// The stored form of a [`WriteOutcome`] or a refusal. Add fields, but never change a field: golden
+/// bytes pin the format.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct IdempotencyRecord {
+    /// The fingerprint of the request, to detect a different request with a reused request id.
+    #[prost(bytes = "vec", tag = "1")]
+    pub(crate) fingerprint: Vec<u8>,
+    #[prost(uint64, tag = "2")]
+    now_ms: u64,
+    /// Empty if no key was created or changed.
+    #[prost(bytes = "vec", tag = "3")]
+    key_id: Vec<u8>,
+    #[prost(enumeration = "record::KeyState", tag = "4")]
+    state: i32,
+    #[prost(uint64, tag = "5")]
+    deletion_ms: u64,
+    /// The number of versions of the key. Without a key, the epoch of the domain key.
+    #[prost(uint32, tag = "6")]
+    versions: u32,
+    /// Zero unless the request was refused.
+    #[prost(enumeration = "Exception", tag = "7")]
+    exception: i32,
+    #[prost(string, tag = "8")]
+    message: String,
+    /// The id of a key material or a grant.
+    #[prost(bytes = "vec", tag = "9")]
+    item_id: Vec<u8>,
+}
+
+impl IdempotencyRecord {
+    pub(crate) fn new(
+        fingerprint: [u8; 16],
+        now_ms: u64,
+        reply: Result<&WriteOutcome, &Refusal>,
+    ) -> Self {
+        let mut stored = Self { fingerprint: fingerprint.to_vec(), now_ms, ..Self::default() };
+        match reply {
+            Ok(outcome) => {
+                stored.versions = outcome.epoch;
+                stored.item_id.clone_from(&outcome.item_id);
+                if let Some(key) = &outcome.key {
+                    stored.key_id = key.id.bytes().to_vec();
+                    stored.state = key.state.to_proto() as i32;
+                    stored.deletion_ms = key.state.deletion_ms();
+                    stored.versions = key.versions;
+                }
+            }
+            Err(refusal) => {
+                stored.exception = refusal.exception() as i32;
+                stored.message = truncate_message(refusal.message());
+            }
+        }
+        stored
+    }
+
+    pub(crate) fn outcome(&self) -> Result<WriteOutcome, DecideError> {
+        let mut outcome =
+            WriteOutcome { item_id: self.item_id.clone(), ..WriteOutcome::empty(self.now_ms) };
+        if self.key_id.is_empty() {
+            outcome.epoch = self.versions;
+            return Ok(outcome);
+        }
+        let id = self
+            .key_id
+            .as_slice()
+            .try_into()
+            .map_err(|_| DecideError::MalformedIdempotencyRecord)?;
+        let state = KeyState::from_proto(self.state, self.deletion_ms)
+            .ok_or(DecideError::MalformedIdempotencyRecord)?;
+        outcome.key = Some(KeySummary { id: KeyId::new(id), state, versions: self.versions });
+        Ok(outcome)
+    }
+
+    pub(crate) fn refusal(&self) -> Option<Refusal> {
+        let message = self.message.clone();
+        match self.exception() {
+            Exception::Unspecified if self.exception == 0 => None,
+            exception => Some(Refusal::Replayed { exception, message }),
+        }
+    }
+
+    pub(crate) fn encrypt(
+        &self,
+        keyring: &Keyring,
+        idempotency_key: &[u8; 32],
+        entropy: &mut dyn Entropy,
+    ) -> Result<Vec<u8>, DecideError> {
+        Ok(keyring.seal_answer(idempotency_key, &self.encode_to_vec(), entropy)?)
+    }
+
+    pub(crate) fn decrypt(
+        keyring: &Keyring,
+        idempotency_key: &[u8; 32],
+        encrypted: &[u8],
+    ) -> Result<Self, DecideError> {
+        let plaintext = keyring.open_answer(idempotency_key, encrypted)?;
+        Self::decode(plaintext.expose()).map_err(|_| DecideError::MalformedIdempotencyRecord)
+    }
+}
+
+fn truncate_message(mut message: String) -> String {
+    const MARK: &str = "…";
+    if message.len() > MESSAGE_BYTES_MAX {
+        let mut end = MESSAGE_BYTES_MAX - MARK.len();
+        while !message.is_char_boundary(end) {
+            end -= 1;
+        }
+        message.truncate(end);
+        message += MARK;
+    }
+    message
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_seal::keyring::ANSWER_LEN_MAX;
+
+    use super::*;
+
+    fn changed(deletion_ms: u64, versions: u32) -> WriteOutcome {
+        let state = KeyState::PendingDeletion { deletion_ms };
+        WriteOutcome::for_key(5, KeySummary { id: KeyId::new([0x11; 16]), state, versions })
+    }
+
+    /// Other nodes and later releases must be able to read these bytes.
+    #[test]
+    fn golden_answers() {
+        let outcome = changed(1000, 2);
+        let stored = IdempotencyRecord::new([0x33; 16], 5, Ok(&outcome));
+        assert_eq!(
+            hex::encode(stored.encode_to_vec()),
+            "0a103333333333333333333333333333333310051a10111111111111111111111111111111112003\
+             28e8073002"
+        );
+        assert!(stored.refusal().is_none());
+        assert_eq!(stored.outcome().unwrap(), outcome);
+
+        let stored =
+            IdempotencyRecord::new([0x22; 16], 5, Err(&Refusal::Disabled { arn: "K".to_owned() }));
+        assert_eq!(
+            hex::encode(stored.encode_to_vec()),
+            "0a102222222222222222222222222222222210053808420e4b2069732064697361626c65642e"
+        );
+        assert_eq!(stored.refusal().unwrap().reason(), "DisabledException: K is disabled.");
+
+        let outcome = WriteOutcome { item_id: vec![0x44; 4], ..WriteOutcome::empty(5) };
+        let stored = IdempotencyRecord::new([0x22; 16], 5, Ok(&outcome));
+        assert_eq!(
+            hex::encode(stored.encode_to_vec()),
+            "0a102222222222222222222222222222222210054a0444444444"
+        );
+        assert_eq!(stored.outcome().unwrap(), outcome);
+    }
+
+    #[test]
+    fn the_longest_record_fits() {
+        let arn = "ä".repeat(1000);
+        let stored =
+            IdempotencyRecord::new([0xff; 16], u64::MAX, Err(&Refusal::RotationLimit { arn }));
+        assert!(stored.message.len() <= MESSAGE_BYTES_MAX && stored.message.ends_with('…'));
+        assert!(stored.encoded_len() <= ANSWER_LEN_MAX);
+        let outcome = WriteOutcome {
+            now_ms: u64::MAX,
+            item_id: vec![0xff; 32],
+            ..changed(u64::MAX, u32::MAX)
+        };
+        let stored = IdempotencyRecord::new([0xff; 16], u64::MAX, Ok(&outcome));
+        assert!(stored.encoded_len() <= ANSWER_LEN_MAX);
+    }
+}

@@ -1,0 +1,17 @@
+//! The steps shared by all requests: authorization, guarded reads, writes, audit and retries.
+//!
+//! The engine knows operations only through the traits in `request.rs`. Start at `decide.rs`.
+
+pub(crate) mod audit_fields;
+pub(crate) mod authorize;
+pub(crate) mod cache;
+pub(crate) mod computation;
+pub(crate) mod context;
+pub(crate) mod decide;
+pub(crate) mod idempotency;
+pub(crate) mod plan;
+pub(crate) mod reads;
+pub(crate) mod replay;
+pub(crate) mod request;
+pub(crate) mod response;
+pub(crate) mod txn_builder;

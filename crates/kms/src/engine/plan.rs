@@ -1,0 +1,75 @@
+//! The results of a decision: a plan or an internal error.
+
+use conclave_audit::EntryError;
+use conclave_crypto::ml_kem::EncapsulateError;
+use conclave_crypto::rsa::EncryptError;
+use conclave_crypto::{GenerateError, SignError};
+use conclave_seal::keyring::AnswerError;
+use conclave_seal::keyring::rotation::DomainKeyError;
+use conclave_store::{BodyError, ReadError, RecordId, TxnBody};
+
+use super::response::Response;
+use crate::model::records::RecordError;
+use crate::model::refusal::Refusal;
+
+/// The transaction to commit, and the reply to send afterwards.
+#[derive(Debug)]
+pub struct Plan {
+    /// Guards, writes and the audit entry. After a conflict, decide again on a fresher view.
+    pub body: TxnBody,
+    /// Send the reply only after the body has committed. If the store already knows the idempotency
+    /// key, send the result of [`replay`](crate::replay) instead.
+    pub reply: Result<Response, Refusal>,
+}
+
+/// An internal error during a decision. The server logs the details and reports only an internal
+/// error to the caller.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum DecideError {
+    /// Reading from the disk failed.
+    #[error(transparent)]
+    Read(#[from] ReadError),
+    /// The view was not a consistent snapshot.
+    #[error("record {record} vanished while it was read; try again")]
+    Vanished { record: RecordId },
+    /// The decision and the keyring saw different versions of a record.
+    #[error("record {record} changed between two reads of the same request; try again")]
+    InconsistentRead { record: RecordId },
+    /// The domain keys cannot decrypt a record. `source` names the record.
+    #[error("cannot decrypt a record: {source}")]
+    Decrypt {
+        #[from]
+        source: conclave_seal::keyring::RecordError,
+    },
+    /// A record was decrypted, but has invalid contents.
+    #[error("record {record} is unusable: {source}")]
+    Record { record: RecordId, source: RecordError },
+    /// An idempotency record cannot be decrypted, or is too long to store.
+    #[error(transparent)]
+    //> Answer IdempotencyRecord
+    Answer(#[from] AnswerError),
+    /// An idempotency record was decrypted, but has invalid contents.
+    #[error(
+        "cannot decode the idempotency record of an earlier attempt; check that all nodes run the \
+         same version"
+    )]
+    MalformedIdempotencyRecord,
+    /// The domain keys cannot be read or rotated at the moment.
+    #[error(transparent)]
+    DomainKeys(#[from] DomainKeyError),
+    /// A new key pair failed the consistency test.
+    #[error(transparent)]
+    Generate(#[from] GenerateError),
+    #[error(transparent)]
+    Sign(#[from] SignError),
+    #[error(transparent)]
+    Encrypt(#[from] EncryptError),
+    #[error(transparent)]
+    Encapsulate(#[from] EncapsulateError),
+    /// The audit entry is invalid, because of an administrative step's parameters or a wrong limit.
+    #[error(transparent)]
+    Entry(#[from] EntryError),
+    #[error("the decision does not fit into a transaction: {0}")]
+    Body(#[from] BodyError),
+}

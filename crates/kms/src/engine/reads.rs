@@ -1,0 +1,415 @@
+//! Reads of the replicated state for a decision. Every read adds a guard to the transaction, also
+//! when the record does not exist, so no decision can forget a guard.
+//!
+//! Methods named `unguarded_*` are the exception. Listings call them after a ReadIndex.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use conclave_crypto::Entropy;
+use conclave_proto::record;
+use conclave_seal::Keyring;
+use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainKeyError};
+use conclave_store::{Family, GuardDigest, Kind, LastUse, RecordId, TimeMs, View};
+use prost::Message;
+
+use super::cache::{Cache, CachedRecord};
+use super::plan::DecideError;
+use crate::model::grant::GrantId;
+use crate::model::key_ref::{AliasName, KeyId};
+use crate::model::records::{
+    AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
+};
+
+pub(crate) type RecordGuards = BTreeMap<RecordId, Option<GuardDigest>>;
+pub(crate) type ChildSetGuards = BTreeMap<Family, Option<GuardDigest>>;
+pub(crate) type CountLimits = BTreeMap<Family, u32>;
+
+/// The maximum number of aliases per key, as in AWS KMS.
+pub const ALIASES_MAX: u32 = 50;
+/// The maximum number of grants per key, as in AWS KMS.
+pub const GRANTS_MAX: u32 = 50_000;
+
+/// The parent of all keys. The store counts the children of a record for quotas.
+pub(crate) const DOMAIN: RecordId = RecordId::singleton(Kind::Domain);
+
+pub(crate) struct Reads<'a> {
+    view: &'a dyn View,
+    keyring: &'a Keyring,
+    cache: &'a Cache,
+    account: &'a str,
+    guards: RecordGuards,
+    child_set_guards: ChildSetGuards,
+    count_limits: CountLimits,
+}
+
+impl<'a> Reads<'a> {
+    pub(crate) fn new(
+        view: &'a dyn View,
+        keyring: &'a Keyring,
+        cache: &'a Cache,
+        account: &'a str,
+    ) -> Self {
+        let (guards, child_set_guards, count_limits) = Default::default();
+        Self { view, keyring, cache, account, guards, child_set_guards, count_limits }
+    }
+
+    pub(crate) fn key(&mut self, id: KeyId) -> Result<Option<Arc<KeyRecord>>, DecideError> {
+        let record = key_record_id(id);
+        match self.read_cached(record)? {
+            None => Ok(None),
+            Some(CachedRecord::Key(key)) if key.id == id => Ok(Some(key)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    pub(crate) fn alias(
+        &mut self,
+        name: &AliasName,
+    ) -> Result<Option<Arc<AliasRecord>>, DecideError> {
+        let record = self.alias_record_id(name);
+        match self.read_cached(record)? {
+            None => Ok(None),
+            Some(CachedRecord::Alias(alias)) => Ok(Some(alias)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    pub(crate) fn principal(
+        &mut self,
+        name: &str,
+    ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
+        let record = self.principal_record_id(name);
+        match self.read_cached(record)? {
+            None => Ok(None),
+            Some(CachedRecord::Principal(principal)) if principal.name == name => {
+                Ok(Some(principal))
+            }
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    /// Returns `None` if the key has the default policy.
+    pub(crate) fn key_policy(
+        &mut self,
+        key: KeyId,
+    ) -> Result<Option<Arc<KeyPolicyRecord>>, DecideError> {
+        let record = key_policy_record_id(key);
+        match self.read_cached(record)? {
+            None => Ok(None),
+            Some(CachedRecord::KeyPolicy(policy)) => Ok(Some(policy)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    pub(crate) fn grant(&mut self, id: GrantId) -> Result<Option<Arc<GrantRecord>>, DecideError> {
+        let record = grant_record_id(id);
+        match self.read_cached(record)? {
+            None => Ok(None),
+            Some(CachedRecord::Grant(grant)) if grant.id == id => Ok(Some(grant)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    pub(crate) fn alias_record_id(&self, name: &AliasName) -> RecordId {
+        self.keyring.name_id(Kind::Alias, self.account, name.as_str())
+    }
+
+    pub(crate) fn principal_record_id(&self, name: &str) -> RecordId {
+        self.keyring.name_id(Kind::Principal, self.account, name)
+    }
+
+    /// The aliases of a key, sorted. Guarding the child set is enough, since moving an alias to a
+    /// different key changes the set.
+    pub(crate) fn aliases_of(&mut self, key: KeyId) -> Result<Vec<String>, DecideError> {
+        let set = alias_set(key);
+        let mut names = Vec::new();
+        for record in self.children(set, ALIASES_MAX as usize) {
+            names.push(self.unguarded_alias(record)?.name.clone());
+        }
+        names.sort();
+        Ok(names)
+    }
+
+    /// Guards a record without decoding. Returns the guard, or `None` if the record does not exist.
+    pub(crate) fn guard(&mut self, record: RecordId) -> Option<GuardDigest> {
+        let guard = self.view.guard(&record);
+        self.guards.insert(record, guard);
+        guard
+    }
+
+    /// The first `limit` members of a child set. The guard covers the membership of the whole set,
+    /// but not the contents of the members.
+    pub(crate) fn children(&mut self, set: Family, limit: usize) -> Vec<RecordId> {
+        self.guard_members(set);
+        self.view.family(&set, None, limit)
+    }
+
+    /// The key of a scheduled rotation, expiry or destruction.
+    pub(crate) fn scheduled_key(&mut self, record: RecordId) -> Result<Option<KeyId>, DecideError> {
+        let stored: Option<record::Due> = self.read_uncached(record)?;
+        stored.map(|due| parse_key_id(record, &due.key_id)).transpose()
+    }
+
+    /// The time of a key's destruction, and the domain key in use then.
+    pub(crate) fn tombstone(
+        &mut self,
+        key: KeyId,
+    ) -> Result<Option<record::Tombstone>, DecideError> {
+        let record = tombstone_record_id(key);
+        let stored: Option<record::Tombstone> = self.read_uncached(record)?;
+        match &stored {
+            Some(tombstone) if parse_key_id(record, &tombstone.key_id)? != key => {
+                Err(misplaced(record))
+            }
+            _ => Ok(stored),
+        }
+    }
+
+    pub(crate) fn has_room_for_key(&mut self, max: u32) -> bool {
+        self.has_room(Family::new(DOMAIN, Kind::Key), max)
+    }
+
+    pub(crate) fn has_room_for_alias(&mut self, key: KeyId) -> bool {
+        self.has_room(alias_set(key), ALIASES_MAX)
+    }
+
+    pub(crate) fn has_room_for_grant(&mut self, key: KeyId) -> bool {
+        self.has_room(grant_set(key), GRANTS_MAX)
+    }
+
+    /// Whether a child set has fewer than `max` members.
+    ///
+    /// Below the quota only the count is guarded, so concurrent creates conflict only for the last
+    /// place. At the quota the membership is guarded, so a refusal is decided again after a
+    /// deletion.
+    fn has_room(&mut self, set: Family, max: u32) -> bool {
+        let has_room = self.view.count(&set) < max;
+        if has_room {
+            self.count_limits.insert(set, max);
+        } else {
+            self.guard_members(set);
+        }
+        has_room
+    }
+
+    fn guard_members(&mut self, set: Family) {
+        self.child_set_guards.insert(set, self.view.scan_guard(&set));
+    }
+
+    /// The last use of a key in the local view. A guard would conflict with every concurrent use.
+    pub(crate) fn unguarded_last_use(&self, key: KeyId) -> Option<LastUse> {
+        self.view.last_use(&key_record_id(key))
+    }
+
+    /// A page of all records of a kind, and whether more follow.
+    pub(crate) fn unguarded_page(
+        &self,
+        kind: Kind,
+        after: Option<&RecordId>,
+        limit: usize,
+    ) -> (Vec<RecordId>, bool) {
+        split_page(self.view.list(kind, after, limit + 1), limit)
+    }
+
+    /// A page of a key's aliases, and whether more follow.
+    pub(crate) fn unguarded_page_of_aliases(
+        &self,
+        key: KeyId,
+        after: Option<&RecordId>,
+        limit: usize,
+    ) -> (Vec<RecordId>, bool) {
+        split_page(self.view.family(&alias_set(key), after, limit + 1), limit)
+    }
+
+    pub(crate) fn unguarded_alias(
+        &self,
+        record: RecordId,
+    ) -> Result<Arc<AliasRecord>, DecideError> {
+        match self.unguarded(record)? {
+            Some((_, CachedRecord::Alias(alias))) => Ok(alias),
+            Some(_) => Err(misplaced(record)),
+            None => Err(DecideError::Vanished { record }),
+        }
+    }
+
+    pub(crate) fn unguarded_principal(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<Arc<PrincipalRecord>>, DecideError> {
+        match self.unguarded(record)? {
+            None => Ok(None),
+            Some((_, CachedRecord::Principal(principal))) => Ok(Some(principal)),
+            Some(_) => Err(misplaced(record)),
+        }
+    }
+
+    /// The epochs of all domain keys, except retired keys.
+    pub(crate) fn domain_keys(&mut self) -> Result<Option<DomainKeyEpochs>, DecideError> {
+        self.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
+        Ok(DomainKeyEpochs::read(self.view)?)
+    }
+
+    /// Up to `limit` grants of `key`, or of all keys, in order of grant id.
+    pub(crate) fn unguarded_grants(
+        &self,
+        key: Option<KeyId>,
+        after: Option<GrantId>,
+        limit: usize,
+    ) -> Vec<RecordId> {
+        let after = after.map(grant_record_id);
+        match key {
+            Some(key) => self.view.family(&grant_set(key), after.as_ref(), limit),
+            None => self.view.list(Kind::Grant, after.as_ref(), limit),
+        }
+    }
+
+    /// Never adds the grant to the cache, since a long listing would evict all other records.
+    pub(crate) fn unguarded_grant(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<Arc<GrantRecord>>, DecideError> {
+        let Some(digest) = self.view.digest(&record) else { return Ok(None) };
+        let decoded = match self.cache.get(&record, &digest) {
+            Some(decoded) => decoded,
+            None => self.decrypt_and_decode(record)?,
+        };
+        match decoded {
+            CachedRecord::Grant(grant) => Ok(Some(grant)),
+            _ => Err(misplaced(record)),
+        }
+    }
+
+    /// The log index of the newest entry in the view.
+    pub(crate) fn read_index(&self) -> u64 {
+        self.view.applied().0
+    }
+
+    /// Creates a new domain key. Pass the guards of the returned change to [`Reads::add_guards`].
+    pub(crate) fn rotate_domain_key(
+        &self,
+        now_ms: u64,
+        entropy: &mut dyn Entropy,
+    ) -> Result<DomainKeyChange, DomainKeyError> {
+        self.keyring.rotate_domain_key(self.view, now_ms, entropy)
+    }
+
+    /// Adds guards for records read by the keyring.
+    pub(crate) fn add_guards(&mut self, guards: &RecordGuards) -> Result<(), DecideError> {
+        for (record, guard) in guards {
+            let earlier = self.guards.insert(*record, *guard);
+            if earlier.is_some_and(|earlier| earlier != *guard) {
+                return Err(DecideError::InconsistentRead { record: *record });
+            }
+        }
+        Ok(())
+    }
+
+    pub(crate) fn into_guards(self) -> (RecordGuards, ChildSetGuards, CountLimits) {
+        (self.guards, self.child_set_guards, self.count_limits)
+    }
+
+    /// Reads a record without the cache, for rarely needed kinds.
+    fn read_uncached<M: Message + Default>(
+        &mut self,
+        record: RecordId,
+    ) -> Result<Option<M>, DecideError> {
+        self.guard(record);
+        let Some(blob) = self.view.blob(&record)? else { return Ok(None) };
+        let plaintext = self.keyring.open_record(&record, &blob)?;
+        let unusable = |source| DecideError::Record { record, source };
+        M::decode(plaintext.expose()).map(Some).map_err(|error| unusable(error.into()))
+    }
+
+    fn read_cached(&mut self, record: RecordId) -> Result<Option<CachedRecord>, DecideError> {
+        let found = self.unguarded(record)?;
+        let (guard, decoded) = match found {
+            None => (None, None),
+            Some((guard, decoded)) => (Some(guard), Some(decoded)),
+        };
+        self.guards.insert(record, guard);
+        Ok(decoded)
+    }
+
+    fn unguarded(
+        &self,
+        record: RecordId,
+    ) -> Result<Option<(GuardDigest, CachedRecord)>, DecideError> {
+        let Some(digest) = self.view.digest(&record) else { return Ok(None) };
+        if let Some(decoded) = self.cache.get(&record, &digest) {
+            return Ok(Some((digest.guard(), decoded)));
+        }
+        let decoded = self.decrypt_and_decode(record)?;
+        self.cache.put(record, digest, decoded.clone());
+        Ok(Some((digest.guard(), decoded)))
+    }
+
+    fn decrypt_and_decode(&self, record: RecordId) -> Result<CachedRecord, DecideError> {
+        let Some(blob) = self.view.blob(&record)? else {
+            return Err(DecideError::Vanished { record });
+        };
+        let plaintext = self.keyring.open_record(&record, &blob)?;
+        let decoded = match record.kind() {
+            Kind::Key => KeyRecord::decode(&plaintext).map(|key| CachedRecord::Key(Arc::new(key))),
+            Kind::Alias => {
+                AliasRecord::decode(&plaintext).map(|alias| CachedRecord::Alias(Arc::new(alias)))
+            }
+            Kind::KeyPolicy => {
+                KeyPolicyRecord::decode(&plaintext).map(|it| CachedRecord::KeyPolicy(Arc::new(it)))
+            }
+            Kind::Grant => {
+                GrantRecord::decode(&plaintext).map(|it| CachedRecord::Grant(Arc::new(it)))
+            }
+            _ => PrincipalRecord::decode(&plaintext)
+                .map(|name| CachedRecord::Principal(Arc::new(name))),
+        };
+        decoded.map_err(|source| DecideError::Record { record, source })
+    }
+}
+
+pub(crate) fn key_record_id(id: KeyId) -> RecordId {
+    RecordId::new(Kind::Key, *id.bytes())
+}
+
+pub(crate) fn tombstone_record_id(id: KeyId) -> RecordId {
+    RecordId::new(Kind::Tombstone, *id.bytes())
+}
+
+fn parse_key_id(record: RecordId, bytes: &[u8]) -> Result<KeyId, DecideError> {
+    bytes.try_into().map(KeyId::new).map_err(|_| misplaced(record))
+}
+
+/// The id of a key's scheduled action: the time and the first half of the key id. Half an id is
+/// assumed to be unique.
+pub(crate) fn scheduled_action_record_id(at_ms: u64, id: KeyId) -> RecordId {
+    let [a, b, c, d, e, f, g, h, ..] = *id.bytes();
+    RecordId::due(TimeMs(at_ms), [a, b, c, d, e, f, g, h])
+}
+
+pub(crate) fn key_policy_record_id(key: KeyId) -> RecordId {
+    RecordId::new(Kind::KeyPolicy, *key.bytes())
+}
+
+pub(crate) fn grant_record_id(id: GrantId) -> RecordId {
+    RecordId::new(Kind::Grant, *id.bytes())
+}
+
+fn grant_set(key: KeyId) -> Family {
+    Family::new(key_record_id(key), Kind::Grant)
+}
+
+fn alias_set(key: KeyId) -> Family {
+    Family::new(key_record_id(key), Kind::Alias)
+}
+
+/// Cuts a page to `limit` records. The caller reads `limit + 1` records, to learn whether more
+/// follow.
+fn split_page(mut page: Vec<RecordId>, limit: usize) -> (Vec<RecordId>, bool) {
+    let truncated = page.len() > limit;
+    page.truncate(limit);
+    (page, truncated)
+}
+
+fn misplaced(record: RecordId) -> DecideError {
+    DecideError::Record { record, source: RecordError::Misplaced }
+}

@@ -1,0 +1,34 @@
+//! The reply to a retry after the first attempt has committed. The retry is neither decided nor
+//! audited again, since the first audit entry covers the request.
+
+use super::context::Ctx;
+use super::idempotency::IdempotencyRecord;
+use super::plan::DecideError;
+use super::request::{Request, RequestKind};
+use super::response::Response;
+use crate::model::refusal::Refusal;
+use crate::model::refusal::invalid::Invalid;
+
+/// Rebuilds the first attempt's reply from the encrypted idempotency record. Refuses a different
+/// request with a reused request id.
+///
+/// # Errors
+/// [`DecideError`] if the record cannot be decrypted or decoded.
+pub fn replay(
+    ctx: &Ctx<'_>,
+    request: &Request,
+    encrypted: &[u8],
+) -> Result<Result<Response, Refusal>, DecideError> {
+    let request_id = ctx.caller.request_id.as_str();
+    let idempotency_key = ctx.keyring.token(&ctx.caller.principal, request_id);
+    let stored = IdempotencyRecord::decrypt(ctx.keyring, &idempotency_key, encrypted)?;
+    match &request.0 {
+        RequestKind::Write(operation, fingerprint) if stored.fingerprint == fingerprint => {
+            match stored.refusal() {
+                Some(refusal) => Ok(Err(refusal)),
+                None => Ok(Ok(operation.response(&stored.outcome()?, ctx.domain))),
+            }
+        }
+        _ => Ok(Err(Invalid::RequestIdReused { request_id: request_id.to_owned() }.into())),
+    }
+}

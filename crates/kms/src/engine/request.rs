@@ -1,0 +1,199 @@
+//! The traits of operations, and [`Request`], which holds any operation.
+
+use std::fmt;
+
+use conclave_crypto::{Entropy, sha256};
+use prost::Message;
+
+use super::audit_fields::AuditFields;
+use super::idempotency::WriteOutcome;
+use super::response::Response;
+use super::txn_builder::{Abort, TxnBuilder};
+use crate::model::action::Action;
+use crate::model::key_ref::DomainInfo;
+use crate::model::material::LazyMaterial;
+use crate::model::refusal::Refusal;
+
+/// A parsed request, as seen by authorization and audit.
+pub(crate) trait Operation: fmt::Debug + Send + Sync {
+    fn action(&self) -> Action;
+
+    /// Adds the request's resources and parameters to the audit entry. Never add a secret.
+    fn describe(&self, audit: &mut AuditFields<'_>);
+
+    /// The key material for [`Request::prepare`] to generate.
+    fn material_to_generate(&self) -> Option<&LazyMaterial> {
+        None
+    }
+}
+
+/// An operation without an idempotency record: a retry runs the operation again.
+///
+/// API operations of this kind write no records. Scheduled actions and administrative steps may
+/// write, and rely on guards to take effect only once.
+pub(crate) trait ReadOperation: Operation {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort>;
+}
+
+/// A mutation that takes effect once per request id. For a retry, `response` rebuilds the first
+/// response from the stored [`WriteOutcome`].
+pub(crate) trait WriteOperation: Operation {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort>;
+
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response;
+}
+
+/// A parsed and validated request. Convert a protocol message with `try_from`.
+#[derive(Debug)]
+pub struct Request(pub(crate) RequestKind);
+
+#[derive(Debug)]
+pub(crate) enum RequestKind {
+    Read(Box<dyn ReadOperation>),
+    /// A listing. The listed records are not guarded, so the server needs a ReadIndex first.
+    List(Box<dyn ReadOperation>),
+    /// An action of the scheduler, without a principal.
+    Scheduled(Box<dyn ReadOperation>),
+    /// A step signed by k operators. The caller's roles do not matter.
+    Approved(Box<dyn ReadOperation>),
+    /// A mutation, with the request's fingerprint.
+    Write(Box<dyn WriteOperation>, [u8; 16]),
+}
+
+impl Request {
+    pub(crate) fn read(operation: impl ReadOperation + 'static) -> Self {
+        Self(RequestKind::Read(Box::new(operation)))
+    }
+
+    pub(crate) fn list(operation: impl ReadOperation + 'static) -> Self {
+        Self(RequestKind::List(Box::new(operation)))
+    }
+
+    /// Parses a mutation. Takes the unparsed message, because the fingerprint covers the encoding.
+    pub(crate) fn write<M: Message, O: WriteOperation + 'static>(
+        message: M,
+        parse: fn(M) -> Result<O, Refusal>,
+    ) -> Result<Self, Refusal> {
+        let canonical = message.encode_to_vec();
+        let operation = parse(message)?;
+        let fingerprint = compute_fingerprint(operation.action(), &canonical);
+        Ok(Self(RequestKind::Write(Box::new(operation), fingerprint)))
+    }
+
+    /// The fingerprint of a mutation, or `None` for other requests.
+    pub(crate) fn fingerprint(&self) -> Option<[u8; 16]> {
+        match self.0 {
+            RequestKind::Write(_, fingerprint) => Some(fingerprint),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn audit_fields<'a>(&self, domain: &'a DomainInfo) -> AuditFields<'a> {
+        let mut fields = AuditFields::new(self.action(), domain);
+        self.operation().describe(&mut fields);
+        fields
+    }
+
+    fn operation(&self) -> &dyn Operation {
+        match &self.0 {
+            RequestKind::Read(operation)
+            | RequestKind::List(operation)
+            | RequestKind::Scheduled(operation)
+            | RequestKind::Approved(operation) => &**operation,
+            RequestKind::Write(operation, _) => &**operation,
+        }
+    }
+
+    /// The action to authorize and audit.
+    pub fn action(&self) -> Action {
+        self.operation().action()
+    }
+
+    /// Whether [`prepare`](Self::prepare) has slow work left.
+    pub fn is_slow(&self) -> bool {
+        self.operation().material_to_generate().is_some_and(LazyMaterial::is_slow)
+    }
+
+    /// Generates key material before the decision, to avoid blocking other requests. Without this
+    /// call, the decision generates the material.
+    pub fn prepare(&self, entropy: &mut dyn Entropy) {
+        if let Some(material) = self.operation().material_to_generate() {
+            // An error is stored, and the decision reports it.
+            let _ = material.get(entropy);
+        }
+    }
+
+    /// Whether a retry must not repeat the request. A mutation has an idempotency key and an
+    /// idempotency record.
+    pub fn is_mutation(&self) -> bool {
+        matches!(self.0, RequestKind::Write(..))
+    }
+
+    /// Whether the server must wait for a ReadIndex before deciding. Listings need a fresh view,
+    /// because the listed records are not guarded.
+    pub fn needs_read_index(&self) -> bool {
+        matches!(self.0, RequestKind::List(_))
+    }
+}
+
+/// The hash label of fingerprints, which distinguish requests with equal request ids. The protobuf
+/// encoding is canonical enough, since a retry sends an identical message.
+const FINGERPRINT_LABEL: &[u8] = b"conclave/kms/request/v2";
+
+pub(crate) fn compute_fingerprint(action: Action, canonical: &[u8]) -> [u8; 16] {
+    let hash = sha256(&[FINGERPRINT_LABEL, action.name().as_bytes(), b"\0", canonical]);
+    *hash.first_chunk().expect("SHA-256 has 32 bytes")
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_proto::v1;
+
+    use super::*;
+
+    /// Fingerprints are stored, so nodes of all releases must compute equal values.
+    #[test]
+    fn golden_fingerprints() {
+        let fingerprint_of = |request: Request| match request.0 {
+            RequestKind::Write(_, fingerprint) => hex::encode(fingerprint),
+            _ => "none".to_owned(),
+        };
+        let key_id = "12345678-1234-4234-9234-123456789012".to_owned();
+        let deletion = v1::ScheduleKeyDeletionRequest {
+            key_id: key_id.clone(),
+            pending_window_in_days: Some(7),
+        };
+        let creation = v1::CreateKeyRequest {
+            description: "a key".to_owned(),
+            tags: vec![v1::Tag { tag_key: "a".to_owned(), tag_value: "b".to_owned() }],
+            key_spec: "ECC_NIST_P256".to_owned(),
+            key_usage: "SIGN_VERIFY".to_owned(),
+            ..Default::default()
+        };
+        let enabling = v1::EnableKeyRequest { key_id: key_id.clone() };
+        let disabling = v1::DisableKeyRequest { key_id };
+        let fingerprints = [
+            fingerprint_of(deletion.try_into().unwrap()),
+            fingerprint_of(creation.try_into().unwrap()),
+            // The two messages have identical bytes. Only the action differs.
+            fingerprint_of(enabling.try_into().unwrap()),
+            fingerprint_of(disabling.try_into().unwrap()),
+            fingerprint_of(
+                v1::GenerateRandomRequest { number_of_bytes: Some(1), ..Default::default() }
+                    .try_into()
+                    .unwrap(),
+            ),
+        ];
+        // Computed by an independent implementation.
+        assert_eq!(
+            fingerprints,
+            [
+                "c84943868f67765a427cba7593dd39eb",
+                "c0fb616bb62fdcc973428b6be6a25dea",
+                "b4976d5b9cc2ef8a751b883fba275643",
+                "e6428372fb0622014016d42f356de023",
+                "none",
+            ]
+        );
+    }
+}

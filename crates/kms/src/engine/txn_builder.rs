@@ -1,0 +1,349 @@
+//! Builds the transaction of a request: guards, writes, idempotency record and audit entry.
+
+use std::sync::Arc;
+
+use conclave_audit::new_entry;
+use conclave_crypto::{Entropy, Secret};
+use conclave_proto::{audit, record};
+use conclave_seal::Keyring;
+use conclave_store::{RecordId, Touch, TxnBody, Write};
+use prost::Message;
+
+use super::audit_fields::AuditFields;
+use super::authorize::Authorization;
+use super::computation::Computation;
+use super::context::{Caller, Ctx};
+use super::idempotency::{IdempotencyRecord, WriteOutcome};
+use super::plan::{DecideError, Plan};
+use super::reads::{DOMAIN, Reads, RecordGuards, key_record_id, scheduled_action_record_id};
+use super::response::Response;
+use crate::model::action::Action;
+use crate::model::aws_enum::AwsEnum;
+use crate::model::key_ref::{DomainInfo, KeyId, KeyName, KeyRef};
+use crate::model::key_state::check_usable;
+use crate::model::material::{KeyPair, Material};
+use crate::model::records::{BackingKey, KeyRecord, StoredKey};
+use crate::model::refusal::Refusal;
+use crate::model::refusal::invalid::Invalid;
+use crate::model::spec::KeyUsage;
+
+/// The transaction of a request, under construction. Operations read through `reads` and write
+/// through the methods.
+pub(crate) struct TxnBuilder<'a> {
+    pub(crate) reads: Reads<'a>,
+    pub(crate) keyring: &'a Keyring,
+    pub(crate) entropy: &'a mut dyn Entropy,
+    pub(crate) now_ms: u64,
+    pub(crate) domain: &'a DomainInfo,
+    pub(crate) keys_max: u32,
+    pub(crate) caller: &'a Caller,
+    node: &'a str,
+    region: &'a str,
+    /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
+    /// in the request.
+    resources: Vec<String>,
+    writes: Vec<Write>,
+    /// The uses of keys to record if the request succeeds.
+    key_uses: Vec<Touch>,
+    /// Whether the response holds an import token, encrypted under the domain key.
+    returns_import_token: bool,
+}
+
+impl<'a> TxnBuilder<'a> {
+    pub(crate) fn new(ctx: &'a mut Ctx<'_>) -> Self {
+        Self {
+            reads: Reads::new(ctx.view, ctx.keyring, ctx.cache, &ctx.domain.account),
+            keyring: ctx.keyring,
+            entropy: ctx.entropy,
+            now_ms: ctx.now_ms,
+            domain: ctx.domain,
+            keys_max: ctx.keys_max,
+            caller: ctx.caller,
+            node: ctx.node,
+            region: ctx.region,
+            resources: Vec::new(),
+            writes: Vec::new(),
+            key_uses: Vec::new(),
+            returns_import_token: false,
+        }
+    }
+
+    /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.
+    pub(crate) fn find_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
+        let unknown = |arn| Refusal::UnknownKey { arn };
+        if let Some(arn_domain) =
+            key_ref.arn_domain.as_ref().filter(|arn_domain| *arn_domain != self.domain)
+        {
+            return Err(if arn_domain.name == self.domain.name {
+                unknown(key_ref.arn(self.domain)).into()
+            } else {
+                Refusal::ForeignArn { region: arn_domain.name.clone() }.into()
+            });
+        }
+        let id = match &key_ref.name {
+            KeyName::Id(id) => *id,
+            KeyName::Alias(alias) => match self.reads.alias(alias)? {
+                Some(alias) => alias.key,
+                None => return Err(Refusal::UnknownAlias { arn: key_ref.arn(self.domain) }.into()),
+            },
+        };
+        let key = self.reads.key(id)?.ok_or_else(|| unknown(self.domain.key_arn(id)))?;
+        self.add_key_resource(key.id);
+        Ok(key)
+    }
+
+    /// Finds a key and registers the use with [`Self::use_key`].
+    pub(crate) fn find_usable_key(
+        &mut self,
+        key_ref: &KeyRef,
+        usage: KeyUsage,
+        action: Action,
+    ) -> Result<Arc<KeyRecord>, Abort> {
+        let key = self.find_key(key_ref)?;
+        self.use_key(&key, usage, action)?;
+        Ok(key)
+    }
+
+    /// Checks the key's state and usage, and records `action` as the key's last use.
+    pub(crate) fn use_key(
+        &mut self,
+        key: &KeyRecord,
+        usage: KeyUsage,
+        action: Action,
+    ) -> Result<(), Abort> {
+        let arn = self.domain.key_arn(key.id);
+        check_usable(key.state, &arn)?;
+        if key.usage != usage {
+            return Err(Refusal::KeyUsage { arn, usage: key.usage.name(), action }.into());
+        }
+        if let Some(operation) = action.use_number() {
+            self.key_uses.push(Touch { record: key_record_id(key.id), operation });
+        }
+        Ok(())
+    }
+
+    /// The current version of a usable key, with the version number.
+    pub(crate) fn current_version<'k>(
+        &self,
+        key: &'k KeyRecord,
+    ) -> Result<(u32, &'k BackingKey), Abort> {
+        match key.current() {
+            Some(current) => Ok(current),
+            None => Err(Refusal::PendingImport { arn: self.domain.key_arn(key.id) }.into()),
+        }
+    }
+
+    /// The key pair of a version. Refuses symmetric or missing material.
+    pub(crate) fn key_pair<'k>(
+        &self,
+        key: &KeyRecord,
+        version: &'k BackingKey,
+    ) -> Result<&'k KeyPair, Abort> {
+        match version.material.as_ref().and_then(Material::pair) {
+            Some(pair) => Ok(pair),
+            None => Err(Refusal::unsupported(format!("A key pair of {}", key.spec.name())).into()),
+        }
+    }
+
+    /// Ends a dry run. Call this after all other checks.
+    pub(crate) fn check_dry_run(&self, dry_run: bool) -> Result<(), Abort> {
+        if dry_run { Err(Refusal::DryRun.into()) } else { Ok(()) }
+    }
+
+    /// Adds a key to the resources of the audit entry.
+    pub(crate) fn add_key_resource(&mut self, id: KeyId) {
+        self.add_resource(self.domain.key_arn(id));
+    }
+
+    /// Adds a resource to the audit entry, without duplicates.
+    pub(crate) fn add_resource(&mut self, resource: String) {
+        if !self.resources.contains(&resource) {
+            self.resources.push(resource);
+        }
+    }
+
+    /// Writes a new key as a child of the domain.
+    pub(crate) fn put_new_key(&mut self, id: KeyId, key: &StoredKey) {
+        self.put_child(DOMAIN, key_record_id(id), &key.encode());
+        self.put_scheduled_action(id, key);
+    }
+
+    /// Overwrites an existing key.
+    pub(crate) fn put_key(&mut self, key: &StoredKey) {
+        let id = KeyId::new(key.id.as_slice().try_into().expect("16 bytes"));
+        self.put(key_record_id(id), &key.encode());
+        self.put_scheduled_action(id, key);
+    }
+
+    /// Updates the key's scheduled action. A key with a due time has exactly one such record.
+    fn put_scheduled_action(&mut self, id: KeyId, key: &StoredKey) {
+        let (was_due, is_due) = (key.stored_due_ms, key.due_ms());
+        if was_due == is_due {
+            return;
+        }
+        if let Some(at_ms) = was_due {
+            let record = scheduled_action_record_id(at_ms, id);
+            self.reads.guard(record);
+            self.delete(record);
+        }
+        if let Some(at_ms) = is_due {
+            let record = scheduled_action_record_id(at_ms, id);
+            self.reads.guard(record);
+            let due = record::Due { key_id: id.bytes().to_vec() };
+            self.put(record, &Secret::from_vec(due.encode_to_vec()));
+        }
+    }
+
+    /// Encrypts and writes a record.
+    pub(crate) fn put(&mut self, record: RecordId, plaintext: &Secret) {
+        let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
+        self.writes.push(Write::put(record, blob));
+    }
+
+    /// Encrypts and writes a record as a child of `parent`.
+    pub(crate) fn put_child(&mut self, parent: RecordId, record: RecordId, plaintext: &Secret) {
+        let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
+        self.writes.push(Write::put(record, blob).under(parent));
+    }
+
+    pub(crate) fn delete(&mut self, record: RecordId) {
+        self.writes.push(Write::delete(record));
+    }
+
+    /// Encrypts an import token for the key `id`. The caller returns the token in
+    /// ImportKeyMaterial.
+    pub(crate) fn encrypt_import_token(&mut self, id: KeyId, content: &Secret) -> Vec<u8> {
+        self.returns_import_token = true;
+        self.keyring.seal_import_token(id.bytes(), content, self.entropy)
+    }
+
+    /// Adds writes prepared by the server or the keyring, without encrypting them.
+    pub(crate) fn write_all(&mut self, writes: &[Write]) {
+        self.writes.extend_from_slice(writes);
+    }
+
+    /// The idempotency key, derived from the principal and the request id.
+    pub(crate) fn idempotency_key(&self) -> [u8; 32] {
+        self.keyring.token(&self.caller.principal, self.caller.request_id.as_str())
+    }
+
+    /// Builds the plan, with the encrypted audit entry. A request with a `fingerprint` is a
+    /// mutation and also gets an idempotency record.
+    ///
+    /// Refused mutations need the idempotency key and record too. Otherwise a retry could see the
+    /// writes of a successful first attempt and report "already exists", or a delayed first attempt
+    /// could take effect after a refused retry. Only denials of unknown principals get no record,
+    /// because any certificate holder could fill the table.
+    pub(crate) fn finish(
+        mut self,
+        fields: AuditFields<'_>,
+        fingerprint: Option<[u8; 16]>,
+        authorization: &Authorization,
+        reply: Result<OperationOutput, Refusal>,
+    ) -> Result<Plan, DecideError> {
+        if reply.is_err() {
+            self.writes.clear();
+            self.key_uses.clear();
+            self.returns_import_token = false;
+        }
+        let (idempotency_key, idempotency_record) = match (fingerprint, authorization) {
+            (None, _) => (None, Vec::new()),
+            (Some(_), Authorization::Denied { principal_exists: false }) => {
+                (Some(self.idempotency_key()), Vec::new())
+            }
+            (Some(fingerprint), _) => {
+                let key = self.idempotency_key();
+                let empty = WriteOutcome::empty(self.now_ms);
+                let outcome = reply.as_ref().map(|(_, outcome)| outcome.as_ref().unwrap_or(&empty));
+                let record = IdempotencyRecord::new(fingerprint, self.now_ms, outcome);
+                (Some(key), record.encrypt(self.keyring, &key, self.entropy)?)
+            }
+        };
+        if idempotency_key.is_some()
+            || self.returns_import_token
+            || self.writes.iter().any(is_encrypted_write)
+        {
+            // A stale keyring must not encrypt new data under a domain key that is being retired.
+            self.reads.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
+        }
+        // Validate before encrypting: a malformed entry would be unreadable later.
+        let entry = new_entry(self.audit_entry(fields, authorization, reply.as_ref().err()))?;
+        let (guards, child_set_guards, count_limits) = self.reads.into_guards();
+        let body = TxnBody {
+            guards,
+            scans: child_set_guards,
+            fewer: count_limits,
+            writes: self.writes,
+            touches: self.key_uses,
+            token: idempotency_key,
+            answer: idempotency_record,
+            ..TxnBody::new(self.now_ms, self.keyring.seal_entry(&entry, self.entropy))
+        };
+        body.validate()?;
+        Ok(Plan { body, reply: reply.map(|(response, _)| response) })
+    }
+
+    fn audit_entry(
+        &mut self,
+        fields: AuditFields<'_>,
+        authorization: &Authorization,
+        refusal: Option<&Refusal>,
+    ) -> audit::Entry {
+        let mut resources = std::mem::take(&mut self.resources);
+        if resources.is_empty() {
+            resources = fields.resources;
+        }
+        let outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome);
+        let node = (self.node, self.region);
+        audit::Entry {
+            resources,
+            parameters: fields.parameters,
+            encryption_context: fields.context,
+            outcome: outcome as i32,
+            reason: refusal.map(Refusal::reason).unwrap_or_default(),
+            decided_by: authorization.decided_by(),
+            ..self.caller.entry(fields.action.name(), node, self.now_ms)
+        }
+    }
+}
+
+fn is_encrypted_write(write: &Write) -> bool {
+    write.blob().is_some() && !write.record.kind().is_public()
+}
+
+/// The reason why an operation ends without a response.
+pub(crate) enum Abort {
+    /// An expected outcome. The plan has an audit entry, but no writes.
+    Refused(Refusal),
+    /// An internal error, without a plan.
+    Failed(DecideError),
+    /// A slow computation must run first.
+    NeedsComputation(Computation),
+}
+
+impl From<Computation> for Abort {
+    fn from(computation: Computation) -> Self {
+        Self::NeedsComputation(computation)
+    }
+}
+
+impl From<Refusal> for Abort {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<Invalid> for Abort {
+    fn from(invalid: Invalid) -> Self {
+        Self::Refused(invalid.into())
+    }
+}
+
+impl From<DecideError> for Abort {
+    fn from(error: DecideError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+/// A response and, for a mutation, the outcome to store for retries.
+pub(crate) type OperationOutput = (Response, Option<WriteOutcome>);

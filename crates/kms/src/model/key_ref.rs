@@ -1,0 +1,261 @@
+//! Names of keys: ids, aliases and ARNs, with parsers and a canonical text form.
+//!
+//! Resolving an alias needs a record, so `TxnBuilder::find_key` does the lookup.
+
+use std::fmt;
+
+use uuid::Uuid;
+
+use crate::model::refusal::Refusal;
+use crate::model::refusal::bounds::truncated;
+use crate::model::refusal::invalid::Invalid;
+
+/// The maximum length of a key reference. Conclave neither creates nor audits longer ARNs.
+const KEY_REF_BYTES_MAX: usize = 512;
+const ALIAS_PREFIX: &str = "alias/";
+const ALIAS_RESERVED: &str = "alias/aws/";
+/// The maximum length of an alias after the prefix.
+const ALIAS_CHARS_MAX: usize = 250;
+
+/// The region and account parts of a domain's ARNs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DomainInfo {
+    /// The domain's name, used as the region.
+    pub name: String,
+    /// 12 digits.
+    pub account: String,
+}
+
+impl DomainInfo {
+    /// `arn:aws:kms:<domain>:<account>:key/<uuid>`.
+    pub fn key_arn(&self, id: KeyId) -> String {
+        // Every request needs a key ARN, and `format!` would grow the string twice.
+        let mut buffer = Uuid::encode_buffer();
+        let id = Uuid::from_bytes(id.0).hyphenated().encode_lower(&mut buffer);
+        ["arn:aws:kms:", &self.name, ":", &self.account, ":key/", id].concat()
+    }
+
+    /// `arn:aws:iam::<account>:user/<name>`.
+    pub fn principal_arn(&self, name: &str) -> String {
+        format!("arn:aws:iam::{}:user/{name}", self.account)
+    }
+
+    /// `arn:aws:iam::<account>:root`. The ARN stands for all principals, subject to their roles.
+    pub fn root_arn(&self) -> String {
+        format!("arn:aws:iam::{}:root", self.account)
+    }
+
+    /// `arn:aws:kms:<domain>:<account>:alias/<name>`.
+    pub fn alias_arn(&self, alias: &AliasName) -> String {
+        self.stored_alias_arn(alias.as_str())
+    }
+
+    /// Like [`Self::alias_arn`], for the name in an alias record.
+    pub(crate) fn stored_alias_arn(&self, alias: &str) -> String {
+        format!("arn:aws:kms:{}:{}:{alias}", self.name, self.account)
+    }
+}
+
+/// A key's id: a UUID, 16 bytes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct KeyId([u8; 16]);
+
+impl KeyId {
+    /// Wraps the bytes of a UUID.
+    pub const fn new(bytes: [u8; 16]) -> Self {
+        Self(bytes)
+    }
+
+    /// The binary form, used in record ids and ciphertexts.
+    pub fn bytes(&self) -> &[u8; 16] {
+        &self.0
+    }
+
+    /// Parses the hyphenated form of 36 characters, in upper or lower case.
+    pub fn parse(text: &str) -> Option<Self> {
+        let hyphenated = text.len() == 36;
+        Uuid::try_parse(text).ok().filter(|_| hyphenated).map(|id| Self(id.into_bytes()))
+    }
+}
+
+impl fmt::Display for KeyId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        Uuid::from_bytes(self.0).hyphenated().fmt(f)
+    }
+}
+
+/// The full name of an alias: `alias/` and 1 to 250 of a-z, A-Z, 0-9, `/`, `_` and `-`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AliasName(String);
+
+impl AliasName {
+    /// Parses the name of an alias to create, update or delete.
+    ///
+    /// # Errors
+    /// [`Refusal`] if the name is missing, malformed or reserved by AWS.
+    pub fn parse(text: &str) -> Result<Self, Refusal> {
+        if text.is_empty() {
+            return Err(Invalid::Missing { field: "aliasName" }.into());
+        }
+        if !text.starts_with(ALIAS_PREFIX) {
+            return Err(Invalid::AliasPrefix.into());
+        }
+        if text.starts_with(ALIAS_RESERVED) {
+            return Err(Refusal::AliasReserved);
+        }
+        Self::parse_syntax(text).ok_or(Refusal::AliasCharacters)
+    }
+
+    fn parse_syntax(text: &str) -> Option<Self> {
+        let rest = text.strip_prefix(ALIAS_PREFIX)?;
+        let fits = (1..=ALIAS_CHARS_MAX).contains(&rest.len());
+        let plain = rest.bytes().all(|b| b.is_ascii_alphanumeric() || b"/_-".contains(&b));
+        (fits && plain).then(|| Self(text.to_owned()))
+    }
+
+    /// The name, including the prefix.
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+}
+
+impl fmt::Display for AliasName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+/// A key as named in a request: an id, an alias, a key ARN or an alias ARN.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyRef {
+    /// The region and account of an ARN. `None` for a bare id or alias.
+    pub(crate) arn_domain: Option<DomainInfo>,
+    pub(crate) name: KeyName,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum KeyName {
+    Id(KeyId),
+    Alias(AliasName),
+}
+
+impl KeyRef {
+    pub(crate) fn from_id(key: KeyId) -> Self {
+        Self { arn_domain: None, name: KeyName::Id(key) }
+    }
+
+    /// Parses any of the four forms.
+    ///
+    /// # Errors
+    /// [`Refusal::InvalidKeyRef`] if the text is malformed.
+    pub fn parse(text: &str) -> Result<Self, Refusal> {
+        if text.is_empty() {
+            return Err(Invalid::Missing { field: "keyId" }.into());
+        }
+        let parsed = if text.len() > KEY_REF_BYTES_MAX { None } else { Self::parse_any_form(text) };
+        parsed.ok_or_else(|| Refusal::InvalidKeyRef { given: truncated(text) })
+    }
+
+    /// Parses a key id or key ARN. AWS KMS accepts aliases for using a key, but not for managing a
+    /// key.
+    pub(crate) fn parse_id(text: &str) -> Result<Self, Refusal> {
+        Self::parse_id_field("keyId", text)
+    }
+
+    /// Like [`Self::parse_id`], for a field with a different name than `keyId`.
+    pub(crate) fn parse_id_field(field: &'static str, text: &str) -> Result<Self, Refusal> {
+        if text.is_empty() {
+            return Err(Invalid::Missing { field }.into());
+        }
+        let parsed = Self::parse(text)?;
+        match parsed.name {
+            KeyName::Id(_) => Ok(parsed),
+            KeyName::Alias(_) => Err(Refusal::InvalidKeyRef { given: truncated(text) }),
+        }
+    }
+
+    /// Like [`Self::parse`], but returns `None` for an empty text.
+    pub(crate) fn parse_optional(text: &str) -> Result<Option<Self>, Refusal> {
+        if text.is_empty() { Ok(None) } else { Self::parse(text).map(Some) }
+    }
+
+    fn parse_any_form(text: &str) -> Option<Self> {
+        let Some(arn) = text.strip_prefix("arn:aws:kms:") else {
+            let name = match KeyId::parse(text) {
+                Some(id) => KeyName::Id(id),
+                None => KeyName::Alias(AliasName::parse_syntax(text)?),
+            };
+            return Some(Self { arn_domain: None, name });
+        };
+        let mut parts = arn.splitn(3, ':');
+        let (region, account, resource) = (parts.next()?, parts.next()?, parts.next()?);
+        let name = match resource.strip_prefix("key/") {
+            Some(id) => KeyName::Id(KeyId::parse(id)?),
+            None => KeyName::Alias(AliasName::parse_syntax(resource)?),
+        };
+        let arn_domain = DomainInfo { name: region.to_owned(), account: account.to_owned() };
+        Some(Self { arn_domain: Some(arn_domain), name })
+    }
+
+    /// The reference as an ARN. A bare id or alias belongs to `domain`.
+    pub(crate) fn arn(&self, domain: &DomainInfo) -> String {
+        let arn_domain = self.arn_domain.as_ref().unwrap_or(domain);
+        match &self.name {
+            KeyName::Id(id) => arn_domain.key_arn(*id),
+            KeyName::Alias(alias) => arn_domain.alias_arn(alias),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const ID: &str = "01234567-89ab-4def-8123-456789abcdef";
+
+    #[test]
+    fn every_form_of_a_key_ref_is_read_and_written() {
+        let eu = DomainInfo { name: "eu".into(), account: "000000000001".into() };
+        for (given, arn) in [
+            (ID, "arn:aws:kms:eu:000000000001:key/01234567-89ab-4def-8123-456789abcdef"),
+            ("alias/a", "arn:aws:kms:eu:000000000001:alias/a"),
+            ("arn:aws:kms:us:000000000002:alias/a/b", "arn:aws:kms:us:000000000002:alias/a/b"),
+        ] {
+            assert_eq!(KeyRef::parse(given).unwrap().arn(&eu), arn);
+        }
+        let arn = eu.key_arn(KeyId::parse(ID).unwrap());
+        assert_eq!(KeyRef::parse(&arn).unwrap().arn(&eu), arn);
+    }
+
+    #[test]
+    fn a_malformed_key_ref_is_refused_as_in_aws() {
+        for bad in [
+            "fake-key-id",
+            "0123456789ab4def8123456789abcdef",
+            "mrk-fake",
+            "alias/",
+            "alias/ä",
+            "arn:aws:kms:eu:1",
+        ] {
+            let refusal = KeyRef::parse(bad).unwrap_err();
+            assert_eq!(refusal.name(), "NotFoundException");
+            assert_eq!(refusal.message(), format!("Invalid keyId '{bad}'"));
+        }
+        let long = KeyRef::parse(&"x".repeat(100_000)).unwrap_err().message();
+        assert!(long.len() < 200, "{long}");
+    }
+
+    #[test]
+    fn alias_names_follow_the_rule() {
+        assert!(AliasName::parse(&format!("alias/{}", "a".repeat(250))).is_ok());
+        for (bad, name) in [
+            ("a", "ValidationException"),
+            ("alias/aws/x", "InvalidAliasNameException"),
+            ("alias/", "InvalidAliasNameException"),
+            ("alias/a:b", "InvalidAliasNameException"),
+            (&format!("alias/{}", "a".repeat(251)), "InvalidAliasNameException"),
+        ] {
+            assert_eq!(AliasName::parse(bad).unwrap_err().name(), name, "{bad}");
+        }
+    }
+}

@@ -1,0 +1,341 @@
+//! Parsed key material for all key specs.
+
+use std::sync::OnceLock;
+
+use conclave_crypto::ec::Curve;
+use conclave_crypto::hmac::{MacAlgorithm, MacKey};
+use conclave_crypto::secret::KEY_LEN;
+use conclave_crypto::{
+    Entropy, GenerateError, Key, KeyError, Secret, ecdh, ecdsa, ed25519, hmac_sha256, ml_dsa,
+    ml_kem, rsa, sha256,
+};
+
+use super::aws_enum::AwsEnum;
+use super::key_ref::KeyId;
+use super::spec::{KeySpec, KeyUsage};
+use crate::model::refusal::invalid::MaterialError;
+
+/// The id of a key material. The id derives from the material, so a repeated import gets the
+/// original id.
+pub(crate) type MaterialId = [u8; 32];
+
+/// Key material, both as stored bytes and in parsed form.
+#[derive(Debug)]
+pub(crate) enum Material {
+    Symmetric(Key),
+    Mac { bytes: Secret, key: Box<MacKey> },
+    KeyPair { pkcs8: Secret, pair: Box<KeyPair> },
+}
+
+/// A key pair, parsed for the key's usage.
+#[derive(Debug)]
+pub(crate) enum KeyPair {
+    RsaSign(Box<rsa::SigningKey>),
+    RsaDecrypt(rsa::DecryptingKey),
+    Ecdsa(ecdsa::SigningKey),
+    Ecdh(ecdh::PrivateKey),
+    Ed25519(ed25519::SigningKey),
+    MlDsa(ml_dsa::SigningKey),
+    MlKem(ml_kem::DecapsulationKey),
+}
+
+/// The public key of a signing pair. Verification never sees the private key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum VerifyingKeyRef<'k> {
+    Rsa(&'k rsa::VerifyingKey),
+    Ecdsa(&'k ecdsa::VerifyingKey),
+    Ed25519(ed25519::VerifyingKey),
+    MlDsa(&'k ml_dsa::VerifyingKey),
+}
+
+/// A key spec in the terms of `conclave_crypto`.
+enum AlgorithmFamily {
+    Symmetric,
+    Mac(MacAlgorithm),
+    Rsa(rsa::Size),
+    Ec(Curve),
+    Ed25519,
+    MlDsa(ml_dsa::Parameters),
+    MlKem(ml_kem::Parameters),
+}
+
+/// Returns `None` for the unsupported SM2.
+fn algorithm_family(spec: KeySpec) -> Option<AlgorithmFamily> {
+    Some(match spec {
+        KeySpec::SymmetricDefault => AlgorithmFamily::Symmetric,
+        KeySpec::Rsa2048 => AlgorithmFamily::Rsa(rsa::Size::Rsa2048),
+        KeySpec::Rsa3072 => AlgorithmFamily::Rsa(rsa::Size::Rsa3072),
+        KeySpec::Rsa4096 => AlgorithmFamily::Rsa(rsa::Size::Rsa4096),
+        KeySpec::EccNistP256 => AlgorithmFamily::Ec(Curve::P256),
+        KeySpec::EccNistP384 => AlgorithmFamily::Ec(Curve::P384),
+        KeySpec::EccNistP521 => AlgorithmFamily::Ec(Curve::P521),
+        KeySpec::EccSecgP256k1 => AlgorithmFamily::Ec(Curve::Secp256k1),
+        KeySpec::EccNistEdwards25519 => AlgorithmFamily::Ed25519,
+        KeySpec::Hmac224 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha224),
+        KeySpec::Hmac256 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha256),
+        KeySpec::Hmac384 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha384),
+        KeySpec::Hmac512 => AlgorithmFamily::Mac(MacAlgorithm::HmacSha512),
+        KeySpec::MlDsa44 => AlgorithmFamily::MlDsa(ml_dsa::Parameters::MlDsa44),
+        KeySpec::MlDsa65 => AlgorithmFamily::MlDsa(ml_dsa::Parameters::MlDsa65),
+        KeySpec::MlDsa87 => AlgorithmFamily::MlDsa(ml_dsa::Parameters::MlDsa87),
+        KeySpec::MlKem512 => AlgorithmFamily::MlKem(ml_kem::Parameters::MlKem512),
+        KeySpec::MlKem768 => AlgorithmFamily::MlKem(ml_kem::Parameters::MlKem768),
+        KeySpec::MlKem1024 => AlgorithmFamily::MlKem(ml_kem::Parameters::MlKem1024),
+        KeySpec::Sm2 => return None,
+    })
+}
+
+/// Key material generated on first use, and only once even if the request is decided again. The
+/// server triggers slow generation before the decision, to avoid blocking other requests.
+#[derive(Debug)]
+pub(crate) struct LazyMaterial {
+    spec: KeySpec,
+    usage: KeyUsage,
+    generated: OnceLock<Result<Material, GenerateError>>,
+}
+
+impl LazyMaterial {
+    pub(crate) fn new(spec: KeySpec, usage: KeyUsage) -> Self {
+        Self { spec, usage, generated: OnceLock::new() }
+    }
+
+    pub(crate) fn is_slow(&self) -> bool {
+        self.spec.is_slow_to_generate() && self.generated.get().is_none()
+    }
+
+    pub(crate) fn get(&self, entropy: &mut dyn Entropy) -> Result<&Material, GenerateError> {
+        let generated =
+            self.generated.get_or_init(|| Material::generate(self.spec, self.usage, entropy));
+        generated.as_ref().map_err(|error| *error)
+    }
+}
+
+impl KeySpec {
+    /// Whether key generation is too slow to run inside a decision.
+    fn is_slow_to_generate(self) -> bool {
+        matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
+    }
+}
+
+impl Material {
+    /// Generates material and runs the pairwise consistency test. RSA can take seconds.
+    pub(crate) fn generate(
+        spec: KeySpec,
+        usage: KeyUsage,
+        entropy: &mut dyn Entropy,
+    ) -> Result<Self, GenerateError> {
+        let Some(family) = algorithm_family(spec) else {
+            return Err(GenerateError { algorithm: spec.name() });
+        };
+        let for_key_agreement = usage == KeyUsage::KeyAgreement;
+        let pair = match family {
+            AlgorithmFamily::Symmetric => return Ok(Self::Symmetric(Key::generate(entropy))),
+            AlgorithmFamily::Mac(algorithm) => {
+                let bytes = algorithm.generate(entropy);
+                return Ok(Self::Mac { key: Box::new(MacKey::new(algorithm, &bytes)), bytes });
+            }
+            AlgorithmFamily::Rsa(size) if usage == KeyUsage::SignVerify => {
+                KeyPair::RsaSign(Box::new(rsa::SigningKey::generate(size)?))
+            }
+            AlgorithmFamily::Rsa(size) => KeyPair::RsaDecrypt(rsa::DecryptingKey::generate(size)?),
+            AlgorithmFamily::Ec(curve) if for_key_agreement => {
+                KeyPair::Ecdh(ecdh::PrivateKey::generate(curve)?)
+            }
+            AlgorithmFamily::Ec(curve) => KeyPair::Ecdsa(ecdsa::SigningKey::generate(curve)?),
+            AlgorithmFamily::Ed25519 => KeyPair::Ed25519(ed25519::SigningKey::generate(entropy)?),
+            AlgorithmFamily::MlDsa(parameters) => {
+                KeyPair::MlDsa(ml_dsa::SigningKey::generate(parameters, entropy)?)
+            }
+            AlgorithmFamily::MlKem(parameters) => {
+                KeyPair::MlKem(ml_kem::DecapsulationKey::generate(parameters, entropy)?)
+            }
+        };
+        Ok(Self::KeyPair { pkcs8: pair.to_pkcs8(), pair: Box::new(pair) })
+    }
+
+    /// Parses stored or imported bytes.
+    pub(crate) fn parse(spec: KeySpec, usage: KeyUsage, bytes: &[u8]) -> Result<Self, KeyError> {
+        let Some(family) = algorithm_family(spec) else {
+            return Err(KeyError::OtherAlgorithm { expected: spec.name() });
+        };
+        let for_key_agreement = usage == KeyUsage::KeyAgreement;
+        let pair = match family {
+            AlgorithmFamily::Symmetric => {
+                let key = Key::from_slice(bytes).map_err(|_| KeyError::Inconsistent)?;
+                return Ok(Self::Symmetric(key));
+            }
+            AlgorithmFamily::Mac(algorithm) => {
+                let bytes = Secret::copy_from(bytes);
+                return Ok(Self::Mac { key: Box::new(MacKey::new(algorithm, &bytes)), bytes });
+            }
+            AlgorithmFamily::Rsa(size) if usage == KeyUsage::SignVerify => {
+                KeyPair::RsaSign(Box::new(rsa::SigningKey::from_pkcs8(size, bytes)?))
+            }
+            AlgorithmFamily::Rsa(size) => {
+                KeyPair::RsaDecrypt(rsa::DecryptingKey::from_pkcs8(size, bytes)?)
+            }
+            AlgorithmFamily::Ec(curve) if for_key_agreement => {
+                KeyPair::Ecdh(ecdh::PrivateKey::from_pkcs8(curve, bytes)?)
+            }
+            AlgorithmFamily::Ec(curve) => {
+                KeyPair::Ecdsa(ecdsa::SigningKey::from_pkcs8(curve, bytes)?)
+            }
+            AlgorithmFamily::Ed25519 => KeyPair::Ed25519(ed25519::SigningKey::from_pkcs8(bytes)?),
+            AlgorithmFamily::MlDsa(parameters) => {
+                KeyPair::MlDsa(ml_dsa::SigningKey::from_pkcs8(parameters, bytes)?)
+            }
+            AlgorithmFamily::MlKem(parameters) => {
+                KeyPair::MlKem(ml_kem::DecapsulationKey::from_pkcs8(parameters, bytes)?)
+            }
+        };
+        Ok(Self::KeyPair { pkcs8: Secret::copy_from(bytes), pair: Box::new(pair) })
+    }
+
+    /// Parses imported material and checks it like generated material. The result has the canonical
+    /// encoding, so the id does not depend on the caller's encoding.
+    pub(crate) fn import(
+        spec: KeySpec,
+        usage: KeyUsage,
+        bytes: &Secret,
+    ) -> Result<Self, MaterialError> {
+        let expected = match algorithm_family(spec) {
+            Some(AlgorithmFamily::Symmetric) => Some(KEY_LEN),
+            Some(AlgorithmFamily::Mac(algorithm)) => Some(algorithm.key_len()),
+            _ => None,
+        };
+        let found = bytes.len();
+        if let Some(expected) = expected.filter(|expected| *expected != found) {
+            return Err(MaterialError::Length { spec: spec.name(), expected, found });
+        }
+        match Self::parse(spec, usage, bytes.expose())? {
+            Self::KeyPair { pair, .. } => {
+                pair.check()?;
+                Ok(Self::KeyPair { pkcs8: pair.to_pkcs8(), pair })
+            }
+            symmetric => Ok(symmetric),
+        }
+    }
+
+    /// The stored form.
+    pub(crate) fn bytes(&self) -> &[u8] {
+        match self {
+            Self::Symmetric(key) => key.expose(),
+            Self::Mac { bytes, .. } => bytes.expose(),
+            Self::KeyPair { pkcs8, .. } => pkcs8.expose(),
+        }
+    }
+
+    /// Derives the material's id with a one-way function. The id is different for every `key`.
+    pub(crate) fn id(&self, key: KeyId) -> MaterialId {
+        let hash = Secret::copy_from(&sha256(&[self.bytes()]));
+        let hashed = Key::from_slice(hash.expose()).expect("a SHA-256 hash has a key's length");
+        hmac_sha256(&hashed, &[b"conclave/kms/key-material-id/v1", key.bytes()])
+    }
+
+    pub(crate) fn symmetric(&self) -> Option<&Key> {
+        match self {
+            Self::Symmetric(key) => Some(key),
+            Self::Mac { .. } | Self::KeyPair { .. } => None,
+        }
+    }
+
+    pub(crate) fn mac(&self) -> Option<&MacKey> {
+        match self {
+            Self::Mac { key, .. } => Some(key),
+            Self::Symmetric(_) | Self::KeyPair { .. } => None,
+        }
+    }
+
+    pub(crate) fn pair(&self) -> Option<&KeyPair> {
+        match self {
+            Self::KeyPair { pair, .. } => Some(pair),
+            Self::Symmetric(_) | Self::Mac { .. } => None,
+        }
+    }
+}
+
+impl KeyPair {
+    /// Runs the pairwise consistency test.
+    fn check(&self) -> Result<(), KeyError> {
+        match self {
+            Self::RsaSign(key) => key.check_pair(),
+            Self::RsaDecrypt(key) => key.check_pair(),
+            Self::Ecdsa(key) => key.check_pair(),
+            Self::Ecdh(key) => key.check_pair(),
+            Self::Ed25519(key) => key.check_pair(),
+            Self::MlDsa(key) => key.check_pair(),
+            Self::MlKem(key) => key.check_pair(),
+        }
+    }
+
+    /// Returns `None` unless the pair is for signing.
+    pub(crate) fn public(&self) -> Option<VerifyingKeyRef<'_>> {
+        match self {
+            Self::RsaSign(key) => Some(VerifyingKeyRef::Rsa(key.public())),
+            Self::Ecdsa(key) => Some(VerifyingKeyRef::Ecdsa(key.public())),
+            Self::Ed25519(key) => Some(VerifyingKeyRef::Ed25519(key.verifying_key())),
+            Self::MlDsa(key) => Some(VerifyingKeyRef::MlDsa(key.public())),
+            Self::RsaDecrypt(_) | Self::Ecdh(_) | Self::MlKem(_) => None,
+        }
+    }
+
+    fn to_pkcs8(&self) -> Secret {
+        match self {
+            Self::RsaSign(key) => key.to_pkcs8(),
+            Self::RsaDecrypt(key) => key.to_pkcs8(),
+            Self::Ecdsa(key) => key.to_pkcs8(),
+            Self::Ecdh(key) => key.to_pkcs8(),
+            Self::Ed25519(key) => key.to_pkcs8(),
+            Self::MlDsa(key) => key.to_pkcs8(),
+            Self::MlKem(key) => key.to_pkcs8(),
+        }
+    }
+
+    /// The public key as DER-encoded SubjectPublicKeyInfo.
+    pub(crate) fn spki(&self) -> Vec<u8> {
+        match self {
+            Self::RsaSign(key) => key.public().spki().to_vec(),
+            Self::RsaDecrypt(key) => key.public().spki().to_vec(),
+            Self::Ecdsa(key) => key.public().to_spki(),
+            Self::Ecdh(key) => key.public().spki().to_vec(),
+            Self::Ed25519(key) => key.verifying_key().to_spki(),
+            Self::MlDsa(key) => key.public().to_spki(),
+            Self::MlKem(key) => key.public().to_spki(),
+        }
+    }
+}
+
+impl VerifyingKeyRef<'_> {
+    /// Parses a DER-encoded SubjectPublicKeyInfo for `spec` and passes the key to `use_key`.
+    pub(crate) fn with_spki<T>(
+        spec: KeySpec,
+        spki: &[u8],
+        use_key: impl FnOnce(VerifyingKeyRef<'_>) -> T,
+    ) -> Result<T, KeyError> {
+        let other = KeyError::OtherAlgorithm { expected: spec.name() };
+        Ok(match algorithm_family(spec) {
+            Some(AlgorithmFamily::Rsa(size)) => {
+                let key = rsa::VerifyingKey::from_spki(spki)?;
+                if key.size() != size {
+                    return Err(other);
+                }
+                use_key(VerifyingKeyRef::Rsa(&key))
+            }
+            Some(AlgorithmFamily::Ec(curve)) => {
+                use_key(VerifyingKeyRef::Ecdsa(&ecdsa::VerifyingKey::from_spki(curve, spki)?))
+            }
+            Some(AlgorithmFamily::Ed25519) => {
+                use_key(VerifyingKeyRef::Ed25519(ed25519::VerifyingKey::from_spki(spki)?))
+            }
+            Some(AlgorithmFamily::MlDsa(parameters)) => {
+                use_key(VerifyingKeyRef::MlDsa(&ml_dsa::VerifyingKey::from_spki(parameters, spki)?))
+            }
+            Some(
+                AlgorithmFamily::Symmetric | AlgorithmFamily::Mac(_) | AlgorithmFamily::MlKem(_),
+            )
+            | None => {
+                return Err(other);
+            }
+        })
+    }
+}

@@ -1,0 +1,16 @@
+//! The data model: names, specs, key material, records, key states and refusals.
+//!
+//! The model is the lowest layer, and knows nothing about transactions.
+
+pub(crate) mod action;
+pub(crate) mod algorithm;
+pub(crate) mod aws_enum;
+pub(crate) mod grant;
+pub(crate) mod key_ref;
+pub(crate) mod key_state;
+pub(crate) mod material;
+pub(crate) mod period;
+pub(crate) mod principal;
+pub(crate) mod records;
+pub(crate) mod refusal;
+pub(crate) mod spec;

@@ -1,0 +1,371 @@
+//! The record of a key, with all versions.
+//!
+//! Decoding moves key material into zeroizing types and wipes the intermediate protobuf message.
+
+use std::ops::{Deref, DerefMut};
+
+use conclave_crypto::Secret;
+use conclave_proto::record;
+use prost::Message;
+use zeroize::Zeroize;
+
+use super::encoding::{RecordError, decode_key_id, stored_tags};
+use crate::model::key_ref::KeyId;
+use crate::model::key_state::KeyState;
+use crate::model::material::{KeyPair, Material, MaterialId};
+use crate::model::spec::{KeySpec, KeyUsage};
+
+/// A decoded key with all backing keys.
+#[derive(Debug)]
+pub(crate) struct KeyRecord {
+    pub(crate) id: KeyId,
+    pub(crate) spec: KeySpec,
+    pub(crate) usage: KeyUsage,
+    /// Whether the key material is imported (origin `EXTERNAL`).
+    pub(crate) external: bool,
+    pub(crate) multi_region: bool,
+    pub(crate) description: String,
+    /// Pairs of key and value, sorted by key.
+    pub(crate) tags: Vec<(String, String)>,
+    pub(crate) state: KeyState,
+    pub(crate) created_ms: u64,
+    /// The chosen waiting period of a key pending deletion.
+    pub(crate) deletion_days: u32,
+    pub(crate) rotation: Option<record::AutomaticRotation>,
+    pub(crate) on_demand_rotations: u32,
+    /// Version n is at index n − 1, and the last version is current. Empty only before the first
+    /// import.
+    pub(crate) backing_keys: Vec<BackingKey>,
+    /// Imported material that becomes current at the next rotation.
+    pub(crate) pending: Option<BackingKey>,
+}
+
+/// The maximum number of versions per key. All versions share a record, and every use of the key
+/// reads the record. Four automatic rotations a year reach the limit after 25 years.
+pub const VERSIONS_MAX: u32 = 100;
+
+/// A version of a key.
+#[derive(Debug)]
+pub(crate) struct BackingKey {
+    /// `None` after imported material was deleted or has expired.
+    pub(crate) material: Option<Material>,
+    pub(crate) id: MaterialId,
+    pub(crate) created_ms: u64,
+    /// How the version became current. `None` for the first version.
+    pub(crate) rotation: Option<Rotation>,
+    pub(crate) rotated_ms: u64,
+    /// The expiry time of imported material. `None` if the material never expires.
+    pub(crate) valid_to_ms: Option<u64>,
+    pub(crate) description: String,
+}
+
+/// How a version of a key became current.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Rotation {
+    Automatic,
+    OnDemand,
+}
+
+impl Rotation {
+    /// The name in the AWS KMS API.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Automatic => "AUTOMATIC",
+            Self::OnDemand => "ON_DEMAND",
+        }
+    }
+
+    fn to_proto(self) -> record::RotationType {
+        match self {
+            Self::Automatic => record::RotationType::Automatic,
+            Self::OnDemand => record::RotationType::OnDemand,
+        }
+    }
+}
+
+/// The editable protobuf form of a key. Dropping the value wipes the key material.
+#[derive(Debug)]
+pub(crate) struct StoredKey {
+    key: record::Key,
+    /// The time of the key's scheduled action before any edits.
+    pub(crate) stored_due_ms: Option<u64>,
+}
+
+impl StoredKey {
+    /// Wraps a key without a stored scheduled action.
+    pub(crate) fn new(key: record::Key) -> Self {
+        Self { key, stored_due_ms: None }
+    }
+
+    /// The time of the next scheduled action: destruction, expiry of material, or rotation. Only
+    /// enabled keys rotate.
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        let deletion = Some(self.deletion_ms).filter(|deletion_ms| *deletion_ms != 0);
+        let versions = self.backing_keys.iter().chain(&self.pending);
+        let expiries =
+            versions.filter(|key| !key.material.is_empty()).filter_map(|k| k.valid_to_ms);
+        let rotates =
+            self.state == record::KeyState::Enabled as i32 && self.versions() < VERSIONS_MAX;
+        let rotation = self.rotation.filter(|_| rotates).map(|rotation| rotation.next_ms);
+        expiries.chain(deletion).chain(rotation).min()
+    }
+
+    pub(crate) fn set_state(&mut self, state: KeyState) {
+        self.state = state.to_proto() as i32;
+        self.deletion_ms = state.deletion_ms();
+    }
+
+    /// Appends a new current version.
+    pub(crate) fn push_version(&mut self, mut added: record::BackingKey) {
+        added.version = self.versions() + 1;
+        self.backing_keys.push(added);
+    }
+
+    /// Appends a new current version and records the rotation.
+    pub(crate) fn rotate_to(
+        &mut self,
+        mut next: record::BackingKey,
+        rotation: Rotation,
+        now_ms: u64,
+    ) {
+        next.rotation = rotation.to_proto() as i32;
+        next.rotated_ms = now_ms;
+        self.push_version(next);
+    }
+
+    pub(crate) fn versions(&self) -> u32 {
+        u32::try_from(self.backing_keys.len()).expect("a key has at most VERSIONS_MAX versions")
+    }
+
+    /// Whether the key has versions and every version has material.
+    pub(crate) fn has_all_material(&self) -> bool {
+        let mut versions = self.backing_keys.iter();
+        !self.backing_keys.is_empty() && versions.all(|version| !version.material.is_empty())
+    }
+
+    pub(crate) fn encode(&self) -> Secret {
+        Secret::from_vec(self.encode_to_vec())
+    }
+}
+
+impl Deref for StoredKey {
+    type Target = record::Key;
+
+    fn deref(&self) -> &record::Key {
+        &self.key
+    }
+}
+
+impl DerefMut for StoredKey {
+    fn deref_mut(&mut self) -> &mut record::Key {
+        &mut self.key
+    }
+}
+
+impl Drop for StoredKey {
+    fn drop(&mut self) {
+        for key in self.key.backing_keys.iter_mut().chain(&mut self.key.pending) {
+            key.material.zeroize();
+        }
+    }
+}
+
+impl KeyRecord {
+    pub(crate) fn decode(plaintext: &Secret) -> Result<Self, RecordError> {
+        let stored = StoredKey::new(record::Key::decode(plaintext.expose())?);
+        let spec =
+            KeySpec::from_proto(stored.spec).ok_or(RecordError::Spec { found: stored.spec })?;
+        let usage =
+            KeyUsage::from_proto(stored.usage).ok_or(RecordError::Usage { found: stored.usage })?;
+        let state = KeyState::from_proto(stored.state, stored.deletion_ms)
+            .ok_or(RecordError::State { found: stored.state })?;
+        let mut backing_keys = Vec::with_capacity(stored.backing_keys.len());
+        for (key, version) in stored.backing_keys.iter().zip(1..) {
+            backing_keys.push(BackingKey::decode(spec, usage, key, version)?);
+        }
+        let pending = stored.pending.as_ref().map(|key| BackingKey::decode(spec, usage, key, 0));
+        let has_all_material = stored.has_all_material();
+        if !has_all_material && !stored.external {
+            return Err(RecordError::BackingKeys);
+        }
+        Ok(Self {
+            id: decode_key_id(&stored.id)?,
+            spec,
+            usage,
+            external: stored.external,
+            multi_region: stored.multi_region,
+            description: stored.description.clone(),
+            tags: stored.tags.iter().map(|tag| (tag.key.clone(), tag.value.clone())).collect(),
+            state: match state {
+                KeyState::Enabled | KeyState::Disabled if !has_all_material => {
+                    KeyState::PendingImport
+                }
+                state => state,
+            },
+            created_ms: stored.created_ms,
+            deletion_days: stored.deletion_days,
+            rotation: stored.rotation,
+            on_demand_rotations: stored.on_demand_rotations,
+            backing_keys,
+            pending: pending.transpose()?,
+        })
+    }
+
+    /// Creates a copy for editing and writing back.
+    pub(crate) fn to_stored(&self) -> StoredKey {
+        let mut stored = StoredKey::new(record::Key {
+            id: self.id.bytes().to_vec(),
+            description: self.description.clone(),
+            tags: stored_tags(&self.tags),
+            state: self.state.to_proto() as i32,
+            created_ms: self.created_ms,
+            deletion_ms: self.state.deletion_ms(),
+            backing_keys: self.backing_keys.iter().zip(1..).map(BackingKey::encode).collect(),
+            spec: self.spec.to_proto() as i32,
+            usage: self.usage.to_proto() as i32,
+            external: self.external,
+            multi_region: self.multi_region,
+            deletion_days: self.deletion_days,
+            rotation: self.rotation,
+            pending: self.pending.as_ref().map(|key| BackingKey::encode((key, 0))),
+            on_demand_rotations: self.on_demand_rotations,
+        });
+        stored.stored_due_ms = stored.due_ms();
+        stored
+    }
+
+    /// Whether the key has versions and every version has material.
+    pub(crate) fn has_all_material(&self) -> bool {
+        let mut versions = self.backing_keys.iter();
+        !self.backing_keys.is_empty() && versions.all(|version| version.material.is_some())
+    }
+
+    /// The version for encrypting and signing, with the version number. `None` if the material is
+    /// missing.
+    pub(crate) fn current(&self) -> Option<(u32, &BackingKey)> {
+        let current = self.backing_keys.last().filter(|current| current.material.is_some());
+        current.map(|current| (self.versions(), current))
+    }
+
+    /// Looks up a version by number, for decryption.
+    pub(crate) fn version(&self, version: u32) -> Option<&BackingKey> {
+        let position = usize::try_from(version).ok()?.checked_sub(1)?;
+        self.backing_keys.get(position)
+    }
+
+    /// The key pair of a version. `None` if the material is missing or symmetric.
+    pub(crate) fn pair(&self, version: u32) -> Option<&KeyPair> {
+        self.version(version)?.material.as_ref()?.pair()
+    }
+
+    pub(crate) fn versions(&self) -> u32 {
+        u32::try_from(self.backing_keys.len()).expect("a key has at most VERSIONS_MAX versions")
+    }
+}
+
+impl BackingKey {
+    fn decode(
+        spec: KeySpec,
+        usage: KeyUsage,
+        stored: &record::BackingKey,
+        version: u32,
+    ) -> Result<Self, RecordError> {
+        let damaged = || RecordError::BackingKeys;
+        let material = match stored.material.as_slice() {
+            [] => None,
+            bytes => Some(Material::parse(spec, usage, bytes).map_err(|_| damaged())?),
+        };
+        if stored.version != version {
+            return Err(damaged());
+        }
+        Ok(Self {
+            material,
+            id: stored.id.as_slice().try_into().map_err(|_| damaged())?,
+            created_ms: stored.created_ms,
+            rotation: match record::RotationType::try_from(stored.rotation) {
+                Ok(record::RotationType::Unspecified) => None,
+                Ok(record::RotationType::Automatic) => Some(Rotation::Automatic),
+                Ok(record::RotationType::OnDemand) => Some(Rotation::OnDemand),
+                Err(_) => return Err(damaged()),
+            },
+            rotated_ms: stored.rotated_ms,
+            valid_to_ms: stored.valid_to_ms,
+            description: stored.description.clone(),
+        })
+    }
+
+    fn encode((key, version): (&Self, u32)) -> record::BackingKey {
+        record::BackingKey {
+            version,
+            material: key.material.as_ref().map(|m| m.bytes().to_vec()).unwrap_or_default(),
+            id: key.id.to_vec(),
+            created_ms: key.created_ms,
+            rotation: key.rotation.map_or(0, |rotation| rotation.to_proto() as i32),
+            rotated_ms: key.rotated_ms,
+            valid_to_ms: key.valid_to_ms,
+            description: key.description.clone(),
+        }
+    }
+}
+
+/// The stored form of a version with generated material.
+pub(crate) fn new_version(material: &Material, id: KeyId, now_ms: u64) -> record::BackingKey {
+    record::BackingKey {
+        version: 1,
+        material: material.bytes().to_vec(),
+        id: material.id(id).to_vec(),
+        created_ms: now_ms,
+        ..Default::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Pins the stored format of a key, and checks the round trip.
+    #[test]
+    fn golden_key() {
+        let version = |version: u32| record::BackingKey {
+            version,
+            material: vec![0x11; 32],
+            created_ms: 1,
+            id: vec![0x22; 32],
+            rotation: if version == 1 { 0 } else { record::RotationType::OnDemand as i32 },
+            rotated_ms: u64::from(version - 1),
+            valid_to_ms: None,
+            description: String::new(),
+        };
+        let stored = StoredKey::new(record::Key {
+            id: vec![0x33; 16],
+            description: "d".to_owned(),
+            tags: vec![record::Tag { key: "k".to_owned(), value: "v".to_owned() }],
+            state: record::KeyState::PendingDeletion as i32,
+            created_ms: 2,
+            deletion_ms: 3,
+            backing_keys: vec![version(1), version(2)],
+            spec: record::KeySpec::SymmetricDefault as i32,
+            usage: record::KeyUsage::EncryptDecrypt as i32,
+            external: false,
+            multi_region: true,
+            deletion_days: 7,
+            rotation: Some(record::AutomaticRotation { period_days: 90, next_ms: 4 }),
+            pending: None,
+            on_demand_rotations: 1,
+        });
+        let encoded = stored.encode();
+        assert_eq!(
+            hex::encode(encoded.expose()),
+            "0a10333333333333333333333333333333331201641a060a016b1201762003280230033a4808\
+             0112201111111111111111111111111111111111111111111111111111111111111111180122\
+             2022222222222222222222222222222222222222222222222222222222222222223a4c080212\
+             2011111111111111111111111111111111111111111111111111111111111111111801222022\
+             2222222222222222222222222222222222222222222222222222222222222228023001480150\
+             01600168077204085a1004800101"
+        );
+        let read = KeyRecord::decode(&encoded).unwrap();
+        assert_eq!(read.to_stored().encode().expose(), encoded.expose());
+        assert_eq!(read.state, KeyState::PendingDeletion { deletion_ms: 3 });
+        assert_eq!(read.current().map(|(version, _)| version), Some(2));
+    }
+}

@@ -1,0 +1,21 @@
+//! The records in the store, in decoded form.
+//!
+//! A record that decrypts but does not decode is damaged or comes from a newer release. Both cases
+//! are internal errors, never refusals.
+
+mod alias;
+mod encoding;
+mod grant;
+mod key;
+mod key_policy;
+mod principal;
+
+pub(crate) use alias::AliasRecord;
+pub use encoding::RecordError;
+pub(crate) use encoding::stored_tags;
+pub(crate) use grant::GrantRecord;
+pub use key::VERSIONS_MAX;
+pub(crate) use key::{BackingKey, KeyRecord, Rotation, StoredKey, new_version};
+pub(crate) use key_policy::KeyPolicyRecord;
+pub(crate) use principal::PrincipalRecord;
+pub use principal::encode_principal;

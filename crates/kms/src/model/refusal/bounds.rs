@@ -1,0 +1,41 @@
+//! Range checks for the fields of requests, with the error messages of AWS KMS.
+
+use std::borrow::Cow;
+
+use super::invalid::Invalid;
+
+/// Checks a length in the field's own unit: bytes, characters or elements.
+pub(crate) fn check_len(
+    field: impl Into<Cow<'static, str>>,
+    len: usize,
+    min: usize,
+    max: usize,
+    hint: &'static str,
+) -> Result<(), Invalid> {
+    if len > max {
+        return Err(Invalid::TooLong { field: field.into(), max, hint });
+    }
+    if len < min {
+        return Err(Invalid::TooShort { field: field.into(), min });
+    }
+    Ok(())
+}
+
+pub(crate) fn check_number(
+    field: &'static str,
+    value: i32,
+    min: u32,
+    max: u32,
+) -> Result<u32, Invalid> {
+    match u32::try_from(value) {
+        Ok(value) if (min..=max).contains(&value) => Ok(value),
+        Ok(more) if more > max => Err(Invalid::TooLarge { field, value, max }),
+        _ => Err(Invalid::TooSmall { field, value, min }),
+    }
+}
+
+/// Shortens a value for an error message, so a request cannot flood the log.
+pub(crate) fn truncated(text: &str) -> String {
+    const CHARS_MAX: usize = 128;
+    text.chars().take(CHARS_MAX).collect()
+}

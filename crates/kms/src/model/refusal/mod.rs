@@ -1,0 +1,307 @@
+//! All reasons to refuse a request, and the only mapping from a reason to an AWS KMS exception.
+//!
+//! A refusal is an expected outcome and not an internal error. Refusals are audited, and the caller
+//! sees the message.
+
+pub(crate) mod bounds;
+pub(crate) mod exception;
+pub(crate) mod invalid;
+
+use conclave_policy::PolicyError;
+use conclave_proto::audit;
+
+use self::exception::{Exception, GrpcCode, RefusalClass};
+use self::invalid::{Invalid, InvalidTags, MaterialError};
+use crate::model::action::Action;
+
+/// The reason why a request was refused. `Display` gives the message for the caller, in the wording
+/// of AWS KMS. Fields named `given` echo the request, with a bounded length.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages explain the variants and fields")]
+pub enum Refusal {
+    #[error(transparent)]
+    Invalid(#[from] Invalid),
+    #[error(transparent)]
+    Tags(#[from] InvalidTags),
+    #[error("Alias names beginning with alias/aws/ are reserved")]
+    AliasReserved,
+    #[error(
+        "The alias contains invalid characters for an alias, or is too long: \
+         use 1 to 250 of a-z, A-Z, 0-9, /, _ and - after alias/"
+    )]
+    AliasCharacters,
+    #[error("Invalid marker: pass the NextMarker of the previous page, or list from the start")]
+    InvalidMarker,
+    #[error("Invalid keyId '{given}'")]
+    InvalidKeyRef { given: String },
+    /// The ARN belongs to a different domain.
+    #[error("Invalid arn {region}")]
+    ForeignArn { region: String },
+    #[error("Key '{arn}' does not exist")]
+    UnknownKey { arn: String },
+    #[error("Alias {arn} is not found.")]
+    UnknownAlias { arn: String },
+    #[error("Principal '{name}' does not exist")]
+    UnknownPrincipal { name: String },
+    #[error("An alias with the name {arn} already exists")]
+    AliasExists { arn: String },
+    /// Users of an alias rely on the key's type and usage, so UpdateAlias must preserve both.
+    #[error(
+        "Alias {alias} cannot be associated with key {key}, a key of type {new}: the alias's \
+         current key has type {old}. Choose a key of that type, or delete the alias and create it \
+         again"
+    )]
+    AliasTypeMismatch { alias: String, key: String, new: String, old: String },
+    #[error(
+        "The domain has {max} keys and has reached its quota; delete keys, or ask an operator to \
+         raise limits.keys"
+    )]
+    KeyLimit { max: u32 },
+    #[error("Key {arn} has {max} aliases and has reached its quota; delete an alias first")]
+    AliasLimit { arn: String, max: u32 },
+    /// A late retry of CreateKey, after the idempotency record has expired.
+    #[error("Key '{arn}' was already created by this request; describe it instead of retrying")]
+    KeyExists { arn: String },
+    #[error("Principal '{name}' already exists")]
+    PrincipalExists { name: String },
+    #[error("Principal '{principal}' is not authorized to perform: kms:{} on resource: {resource}", .action.name())]
+    Denied {
+        principal: String,
+        action: Action,
+        /// `*` if the action has no specific resource.
+        resource: String,
+    },
+    /// Operators cannot delete themselves, so at least one operator remains.
+    #[error("Principal '{principal}' is not authorized to delete itself; another operator can")]
+    OwnPrincipal { principal: String },
+    #[error("{arn} is disabled.")]
+    Disabled { arn: String },
+    #[error("{arn} is pending deletion.")]
+    PendingDeletion { arn: String },
+    #[error("{arn} is pending import.")]
+    PendingImport { arn: String },
+    #[error("{arn} key usage is {usage} which is not valid for {}.", .action.name())]
+    KeyUsage { arn: String, usage: &'static str, action: Action },
+    #[error("Algorithm {algorithm} is incompatible with key spec {spec}.")]
+    IncompatibleAlgorithm { algorithm: &'static str, spec: &'static str },
+    /// Keys of this spec cannot be rotated.
+    #[error("")]
+    NotRotatable,
+    /// Rotating a key with imported material needs a prior import of new material.
+    #[error("No available key material pending rotation for the key: {arn}.")]
+    NoPendingMaterial { arn: String },
+    /// The scheduled action has already run or was rescheduled.
+    #[error("No action is due for {arn}: the action has already run or was rescheduled.")]
+    NotDue { arn: String },
+    #[error("Key '{arn}' has no tombstone: the key still exists or never existed")]
+    NotDestroyed { arn: String },
+    #[error("{arn} is not a multi-region primary key.")]
+    NotPrimary { arn: String },
+    #[error("Custom key store '{given}' does not exist: custom key stores are not supported")]
+    UnknownCustomKeyStore { given: String },
+    #[error("{arn} origin is {origin} which is not valid for this operation.")]
+    Origin { arn: String, origin: &'static str },
+    #[error(
+        "Wrapping algorithm {algorithm} with wrapping key spec {wrapping_spec} is too small for \
+         key material of key spec {spec}; use RSA_AES_KEY_WRAP_SHA_256"
+    )]
+    IncompatibleWrapping {
+        algorithm: &'static str,
+        wrapping_spec: &'static str,
+        spec: &'static str,
+    },
+    #[error("{field} is supported for symmetric encryption keys only; leave it out")]
+    SymmetricKeysOnly { field: &'static str },
+    /// The import token belongs to a different key or was modified.
+    #[error("the import token is not valid for this key; call GetParametersForImport again")]
+    InvalidImportToken,
+    #[error("the import token has expired; call GetParametersForImport again")]
+    ExpiredImportToken,
+    #[error(transparent)]
+    MaterialError(#[from] MaterialError),
+    #[error("the key material differs from the material previously imported into this key")]
+    KeyMaterialMismatch,
+    #[error(
+        "the key material is associated with this key already; import it as EXISTING_KEY_MATERIAL"
+    )]
+    DuplicateKeyMaterial,
+    #[error(
+        "New key material (id: {new}) cannot be imported into KMS key {key}, because another key \
+         material (id: {pending}) is pending rotation."
+    )]
+    OtherMaterialPending { new: String, key: String, pending: String },
+    #[error("Key material '{id}' of key '{arn}' does not exist")]
+    UnknownKeyMaterial { arn: String, id: String },
+    /// Conclave does not support a feature of AWS KMS.
+    #[error("{feature} is not supported, see docs/aws-compatibility.md")]
+    Unsupported {
+        /// The subject of the message's sentence.
+        feature: String,
+    },
+    #[error(transparent)]
+    Policy(#[from] PolicyError),
+    #[error("The new key policy will not allow you to update the key policy in the future.")]
+    PolicyLockout,
+    #[error("No such policy exists: a key's only policy is named 'default'")]
+    UnknownPolicy,
+    #[error(
+        "ARN does not refer to a valid principal: '{given}'; give a principal's name or \
+         arn:aws:iam::ACCOUNT:user/NAME"
+    )]
+    InvalidPrincipal { given: String },
+    #[error("Invalid grant token: pass the token returned by CreateGrant")]
+    InvalidGrantToken,
+    #[error("Invalid grant id '{given}'")]
+    InvalidGrantId { given: String },
+    #[error("Grant '{id}' of {arn} does not exist")]
+    UnknownGrant { id: String, arn: String },
+    #[error("You have reached the limit of {max} grants for {arn}")]
+    GrantLimit { arn: String, max: u32 },
+    /// The signature does not match the message and key.
+    #[error("")]
+    InvalidSignature,
+    /// The MAC does not match the message and key.
+    #[error("")]
+    InvalidMac,
+    #[error("The request would have succeeded, but the DryRun option is set.")]
+    DryRun,
+    #[error("{arn} is not pending deletion.")]
+    NotPendingDeletion { arn: String },
+    #[error(
+        "The on-demand rotations limit has been reached for the given keyId. \
+         No more on-demand rotations can be performed for this key: {arn}"
+    )]
+    RotationLimit { arn: String },
+    /// During a change of share epoch, two root keys wrap the domain keys, and a node may have only
+    /// one root key.
+    #[error(
+        "a share epoch is pending; wait until all nodes have their shares, or exclude lost nodes \
+         with `conclave node exclude`"
+    )]
+    ShareEpochPending,
+    /// A record has changed since the server prepared an administrative step.
+    #[error("the cluster's state changed during the operation; run the command again")]
+    //> Overtaken Conflict
+    Overtaken,
+    #[error(
+        "{older} older domain keys are still in use, which is the maximum; wait until the records \
+         are re-encrypted, see `conclave status`"
+    )]
+    TooManyDomainKeys { older: usize },
+    /// The ciphertext is damaged, comes from a different service, or has a different encryption
+    /// context. The cases are indistinguishable.
+    #[error("")]
+    InvalidCiphertext,
+    /// The ciphertext does not belong to the key named in the request.
+    #[error("The key ID in the request does not identify a CMK that can perform this operation.")]
+    IncorrectKey,
+    /// The refusal of the first attempt, repeated for a retry. A long message is truncated.
+    #[error("{message}")]
+    Replayed { exception: Exception, message: String },
+}
+
+impl Refusal {
+    pub(crate) fn unsupported(feature: impl Into<String>) -> Self {
+        Self::Unsupported { feature: feature.into() }
+    }
+
+    /// The corresponding AWS KMS exception.
+    pub fn exception(&self) -> Exception {
+        match self {
+            Self::Invalid(_) | Self::AliasTypeMismatch { .. } => Exception::Validation,
+            Self::Tags(_) => Exception::Tag,
+            Self::AliasReserved | Self::AliasCharacters => Exception::InvalidAliasName,
+            Self::InvalidMarker => Exception::InvalidMarker,
+            Self::InvalidKeyRef { .. }
+            | Self::ForeignArn { .. }
+            | Self::UnknownKey { .. }
+            | Self::UnknownAlias { .. }
+            | Self::NotDestroyed { .. }
+            | Self::UnknownPrincipal { .. }
+            | Self::UnknownKeyMaterial { .. }
+            | Self::UnknownPolicy
+            | Self::UnknownGrant { .. } => Exception::NotFound,
+            Self::Policy(PolicyError::TooLong { .. }) | Self::GrantLimit { .. } => {
+                Exception::LimitExceeded
+            }
+            Self::Policy(_) | Self::PolicyLockout => Exception::MalformedPolicyDocument,
+            Self::InvalidPrincipal { .. } => Exception::InvalidArn,
+            Self::InvalidGrantToken => Exception::InvalidGrantToken,
+            Self::InvalidGrantId { .. } => Exception::InvalidGrantId,
+            Self::AliasExists { .. } | Self::KeyExists { .. } | Self::PrincipalExists { .. } => {
+                Exception::AlreadyExists
+            }
+            Self::Denied { .. } | Self::OwnPrincipal { .. } => Exception::AccessDenied,
+            Self::Disabled { .. } => Exception::Disabled,
+            Self::PendingDeletion { .. }
+            | Self::PendingImport { .. }
+            | Self::NoPendingMaterial { .. }
+            | Self::NotPendingDeletion { .. }
+            | Self::NotDue { .. }
+            | Self::OtherMaterialPending { .. }
+            | Self::ShareEpochPending => Exception::InvalidState,
+            Self::Overtaken => Exception::Conflict,
+            Self::RotationLimit { .. }
+            | Self::TooManyDomainKeys { .. }
+            | Self::KeyLimit { .. }
+            | Self::AliasLimit { .. } => Exception::LimitExceeded,
+            Self::InvalidCiphertext | Self::MaterialError(_) => Exception::InvalidCiphertext,
+            Self::IncorrectKey => Exception::IncorrectKey,
+            Self::KeyUsage { .. } | Self::IncompatibleAlgorithm { .. } => {
+                Exception::InvalidKeyUsage
+            }
+            Self::NotRotatable
+            | Self::NotPrimary { .. }
+            | Self::Unsupported { .. }
+            | Self::Origin { .. }
+            | Self::IncompatibleWrapping { .. }
+            | Self::SymmetricKeysOnly { .. } => Exception::UnsupportedOperation,
+            Self::InvalidImportToken => Exception::InvalidImportToken,
+            Self::ExpiredImportToken => Exception::ExpiredImportToken,
+            Self::KeyMaterialMismatch | Self::DuplicateKeyMaterial => {
+                Exception::IncorrectKeyMaterial
+            }
+            Self::UnknownCustomKeyStore { .. } => Exception::CustomKeyStoreNotFound,
+            Self::InvalidSignature => Exception::InvalidSignature,
+            Self::InvalidMac => Exception::InvalidMac,
+            Self::DryRun => Exception::DryRun,
+            Self::Replayed { exception, .. } => *exception,
+        }
+    }
+
+    /// The exception's name, e.g. `NotFoundException`.
+    pub fn name(&self) -> &'static str {
+        self.exception().name()
+    }
+
+    /// The message for the caller. Empty where AWS KMS sends no message.
+    pub fn message(&self) -> String {
+        self.to_string()
+    }
+
+    /// The general cause of the refusal.
+    pub fn class(&self) -> RefusalClass {
+        self.exception().class()
+    }
+
+    /// The status code for the gRPC API.
+    pub fn grpc_code(&self) -> GrpcCode {
+        self.class().grpc_code()
+    }
+
+    /// The outcome in the audit entry.
+    pub(crate) fn outcome(&self) -> audit::Outcome {
+        match self.class() {
+            RefusalClass::Denied => audit::Outcome::Denied,
+            _ => audit::Outcome::Refused,
+        }
+    }
+
+    /// The reason in the audit entry: the exception's name, followed by any message.
+    pub fn reason(&self) -> String {
+        match self.message() {
+            message if message.is_empty() => self.name().to_owned(),
+            message => format!("{}: {message}", self.name()),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! ListAliases: returns a page of aliases, after a ReadIndex.
+
+use conclave_store::{Kind, RecordId};
+
+use crate::model::records::AliasRecord;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct ListAliases {
+    /// `None` lists the aliases of all keys.
+    key: Option<KeyRef>,
+    limit: PageLimit,
+    after: Option<RecordId>,
+}
+
+impl ListAliases {
+    pub(crate) fn parse(request: v1::ListAliasesRequest) -> Result<Self, Refusal> {
+        // The marker is a record id, formatted like a key id.
+        let after = match request.marker.as_str() {
+            "" => None,
+            marker => {
+                let id = KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?;
+                Some(RecordId::new(Kind::Alias, *id.bytes()))
+            }
+        };
+        let key = match request.key_id.as_str() {
+            "" => None,
+            key => Some(KeyRef::parse_id(key)?),
+        };
+        Ok(Self { key, limit: PageLimit::parse(request.limit, 50, 100)?, after })
+    }
+}
+
+impl Operation for ListAliases {
+    fn action(&self) -> Action {
+        Action::ListAliases
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        if let Some(key) = &self.key {
+            audit.add_key(key);
+        }
+        audit.put("Limit", &self.limit.get().to_string());
+    }
+}
+
+impl ReadOperation for ListAliases {
+    /// The order is by record id and not alphabetical, because the store does not index names.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let (limit, after) = (self.limit.get(), self.after.as_ref());
+        let (page, truncated) = match &self.key {
+            None => txn.reads.unguarded_page(Kind::Alias, after, limit),
+            Some(key) => {
+                let key = txn.find_key(key)?;
+                txn.reads.unguarded_page_of_aliases(key.id, after, limit)
+            }
+        };
+        let mut aliases = Vec::with_capacity(page.len());
+        for record in &page {
+            aliases.push(list_entry(&*txn.reads.unguarded_alias(*record)?, txn.domain));
+        }
+        let last = page.last().filter(|_| truncated);
+        Ok(Response::ListAliases(v1::ListAliasesResponse {
+            aliases,
+            next_marker: last.map(|record| KeyId::new(*record.id()).to_string()),
+            truncated,
+            read_index: txn.reads.read_index(),
+        }))
+    }
+}
+
+fn list_entry(alias: &AliasRecord, domain: &DomainInfo) -> v1::AliasListEntry {
+    v1::AliasListEntry {
+        alias_name: alias.name.clone(),
+        alias_arn: domain.stored_alias_arn(&alias.name),
+        target_key_id: alias.key.to_string(),
+        creation_date_ms: alias.created_ms,
+        // Creation counts as the first update.
+        last_updated_date_ms: alias.updated_ms.max(alias.created_ms),
+    }
+}

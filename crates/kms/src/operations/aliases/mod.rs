@@ -1,0 +1,15 @@
+//! Aliases: names that point to a key.
+//!
+//! An alias is a child record of the key, looked up by name. Changing an alias leaves the key's
+//! record untouched, so concurrent uses by key id do not conflict.
+
+mod common;
+mod create_alias;
+mod delete_alias;
+mod list_aliases;
+mod update_alias;
+
+pub(crate) use create_alias::{CreateAlias, create_alias};
+pub(crate) use delete_alias::DeleteAlias;
+pub(crate) use list_aliases::ListAliases;
+pub(crate) use update_alias::UpdateAlias;

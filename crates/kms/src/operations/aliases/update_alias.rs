@@ -1,0 +1,66 @@
+//! UpdateAlias: points an alias to a different key.
+
+use super::common::{AliasParams, check_alias_quota, find_alias};
+use crate::engine::reads::key_record_id;
+use crate::model::key_state::check_metadata_editable;
+use crate::model::records::AliasRecord;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct UpdateAlias(AliasParams);
+
+impl UpdateAlias {
+    pub(crate) fn parse(request: v1::UpdateAliasRequest) -> Result<Self, Refusal> {
+        AliasParams::parse(&request.alias_name, &request.target_key_id).map(Self)
+    }
+}
+
+impl Operation for UpdateAlias {
+    fn action(&self) -> Action {
+        Action::UpdateAlias
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.0.describe(audit);
+    }
+}
+
+impl WriteOperation for UpdateAlias {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let AliasParams { alias, key } = &self.0;
+        let (record, stored) = find_alias(txn, alias)?;
+        let key = txn.find_key(key)?;
+        let arn = txn.domain.key_arn(key.id);
+        check_metadata_editable(key.state, &arn)?;
+        // The old key only loses a name, so any state is acceptable.
+        let old = txn.reads.key(stored.key)?;
+        txn.add_key_resource(stored.key);
+        if let Some(old) = old.filter(|old| type_of(old) != type_of(&key)) {
+            let (new, old) = (type_of(&key), type_of(&old));
+            let alias = txn.domain.alias_arn(alias);
+            return Err(Refusal::AliasTypeMismatch { alias, key: arn, new, old }.into());
+        }
+        // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
+        // of the alias would conflict.
+        if stored.key != key.id {
+            check_alias_quota(txn, key.id)?;
+            let moved = AliasRecord {
+                name: stored.name.clone(),
+                key: key.id,
+                created_ms: stored.created_ms,
+                updated_ms: txn.now_ms,
+            };
+            txn.put_child(key_record_id(key.id), record, &moved.encode());
+        }
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::UpdateAlias(v1::UpdateAliasResponse {})
+    }
+}
+
+/// The type and usage of a key. Users of an alias rely on both.
+fn type_of(key: &KeyRecord) -> String {
+    format!("{} {}", key.spec.kind(), key.usage.name())
+}

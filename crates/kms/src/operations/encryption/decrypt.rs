@@ -1,0 +1,176 @@
+//! Decrypt: decrypts a ciphertext of a symmetric or RSA key.
+
+use std::sync::Arc;
+
+use conclave_crypto::Secret;
+use conclave_crypto::rsa::Oaep;
+
+use super::encrypt::{EncryptParams, oaep_padding, parse_encryption_algorithm};
+use crate::ciphertext::Envelope;
+use crate::engine::computation::ComputedValue;
+use crate::model::algorithm::EncryptionAlgorithm;
+use crate::operations::prelude::*;
+use crate::params::CiphertextBlob;
+
+#[derive(Debug)]
+pub(crate) struct Decrypt {
+    params: DecryptParams,
+    dry_run: bool,
+}
+
+impl Decrypt {
+    pub(crate) fn parse(request: v1::DecryptRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        if request.recipient.is_some() {
+            return Err(Refusal::unsupported("Recipient"));
+        }
+        let params = DecryptParams::parse(
+            request.ciphertext_blob,
+            &request.encryption_algorithm,
+            request.encryption_context,
+            &request.key_id,
+        )?;
+        Ok(Self { params, dry_run: request.dry_run })
+    }
+}
+
+impl Operation for Decrypt {
+    fn action(&self) -> Action {
+        Action::Decrypt
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.params.describe(audit);
+        if let Some(key) = &self.params.key {
+            audit.put_key_arn("KeyId", key);
+        }
+        audit.put("EncryptionAlgorithm", self.params.algorithm());
+        audit.put_dry_run(self.dry_run);
+        audit.set_context(&self.params.context);
+    }
+}
+
+impl ReadOperation for Decrypt {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let decrypted = decrypt(txn, Action::Decrypt, &self.params)?;
+        txn.check_dry_run(self.dry_run)?;
+        Ok(Response::Decrypt(v1::DecryptResponse {
+            key_id: decrypted.key_arn,
+            plaintext: decrypted.plaintext.expose().to_vec(),
+            encryption_algorithm: decrypted.algorithm.to_owned(),
+            key_material_id: decrypted.material_id,
+        }))
+    }
+}
+
+/// A ciphertext with the parameters for decryption.
+#[derive(Debug)]
+pub(crate) struct DecryptParams {
+    ciphertext: CiphertextBlob,
+    algorithm: EncryptionAlgorithm,
+    pub(crate) context: EncryptionContext,
+    /// Optional for symmetric keys, where the ciphertext's header names the key.
+    pub(crate) key: Option<KeyRef>,
+    decrypted: ComputedValue<Option<Secret>>,
+}
+
+pub(crate) struct DecryptOutput {
+    pub(crate) plaintext: Secret,
+    pub(crate) key_arn: String,
+    pub(crate) algorithm: &'static str,
+    /// Only set for symmetric keys.
+    pub(crate) material_id: Option<String>,
+}
+
+impl DecryptParams {
+    pub(crate) fn parse(
+        ciphertext: Vec<u8>,
+        algorithm_name: &str,
+        context: impl IntoIterator<Item = (String, String)>,
+        key: &str,
+    ) -> Result<Self, Refusal> {
+        let algorithm = parse_encryption_algorithm("encryptionAlgorithm", algorithm_name)?;
+        let context = EncryptionContext::parse(context)?;
+        EncryptParams::check_context(algorithm, &context)?;
+        let key = KeyRef::parse_optional(key)?;
+        if key.is_none() && algorithm != EncryptionAlgorithm::SymmetricDefault {
+            return Err(Invalid::Missing { field: "keyId" }.into());
+        }
+        let ciphertext = CiphertextBlob::parse(ciphertext)?;
+        Ok(Self { ciphertext, algorithm, context, key, decrypted: ComputedValue::default() })
+    }
+
+    pub(crate) fn describe(&self, audit: &mut AuditFields<'_>) {
+        match (&self.key, self.algorithm) {
+            (_, EncryptionAlgorithm::SymmetricDefault) => {
+                audit.add_ciphertext_key(self.ciphertext.bytes());
+            }
+            (Some(key), _) => audit.add_key_arn(key),
+            (None, _) => {}
+        }
+    }
+
+    pub(crate) fn algorithm(&self) -> &'static str {
+        self.algorithm.name()
+    }
+}
+
+/// Decrypts a ciphertext. A key named in the request must match the key in the ciphertext's header.
+pub(crate) fn decrypt(
+    txn: &mut TxnBuilder<'_>,
+    action: Action,
+    params: &DecryptParams,
+) -> Result<DecryptOutput, Abort> {
+    let algorithm = params.algorithm.name();
+    if let (Some(oaep), Some(key_ref)) = (oaep_padding(params.algorithm), &params.key) {
+        return decrypt_oaep(txn, action, key_ref, oaep, params);
+    }
+    let envelope = Envelope::parse(params.ciphertext.bytes());
+    let envelope = envelope.ok_or(Refusal::InvalidCiphertext)?;
+    let id = envelope.header.key;
+    if let Some(key_ref) = &params.key
+        && txn.find_key(key_ref)?.id != id
+    {
+        return Err(Refusal::IncorrectKey.into());
+    }
+    let key = txn.reads.key(id)?.ok_or(Refusal::InvalidCiphertext)?;
+    txn.add_key_resource(id);
+    txn.use_key(&key, KeyUsage::EncryptDecrypt, action)?;
+    let version = key.version(envelope.header.version).ok_or(Refusal::InvalidCiphertext)?;
+    let Some(material) = version.material.as_ref() else {
+        return Err(Refusal::PendingImport { arn: txn.domain.key_arn(id) }.into());
+    };
+    let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
+    let plaintext = envelope.open(material, &params.context).ok_or(Refusal::InvalidCiphertext)?;
+    let material_id = Some(hex::encode(version.id));
+    Ok(DecryptOutput { plaintext, key_arn: txn.domain.key_arn(id), algorithm, material_id })
+}
+
+fn decrypt_oaep(
+    txn: &mut TxnBuilder<'_>,
+    action: Action,
+    key_ref: &KeyRef,
+    oaep: Oaep,
+    params: &DecryptParams,
+) -> Result<DecryptOutput, Abort> {
+    let key = txn.find_usable_key(key_ref, KeyUsage::EncryptDecrypt, action)?;
+    let (algorithm, spec) = (params.algorithm.name(), key.spec.name());
+    let (version, current) = txn.current_version(&key)?;
+    let Some(KeyPair::RsaDecrypt(_)) = key.pair(version) else {
+        return Err(Refusal::IncompatibleAlgorithm { algorithm, spec }.into());
+    };
+    let (shared_key, ciphertext) = (Arc::clone(&key), params.ciphertext.clone());
+    let compute = move || match shared_key.pair(version) {
+        Some(KeyPair::RsaDecrypt(pair)) => pair.decrypt(oaep, ciphertext.bytes()).ok(),
+        _ => None,
+    };
+    let decrypted = params.decrypted.get(current.id, compute)?;
+    let plaintext = decrypted.as_ref().as_ref().ok_or(Refusal::InvalidCiphertext)?;
+    let plaintext = Secret::copy_from(plaintext.expose());
+    Ok(DecryptOutput {
+        plaintext,
+        key_arn: txn.domain.key_arn(key.id),
+        algorithm,
+        material_id: None,
+    })
+}

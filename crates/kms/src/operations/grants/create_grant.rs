@@ -1,0 +1,141 @@
+//! CreateGrant: stores a grant for a key.
+
+use conclave_crypto::sha256;
+use conclave_store::Kind;
+
+use crate::engine::reads::{GRANTS_MAX, grant_record_id, key_record_id};
+use crate::model::grant::GrantOperations;
+use crate::model::key_state::check_usable;
+use crate::model::records::GrantRecord;
+use crate::operations::prelude::*;
+use crate::params::{GrantConstraints, GrantName, GrantToken, PrincipalRef};
+
+#[derive(Debug)]
+pub(crate) struct CreateGrant {
+    key: KeyRef,
+    grantee: PrincipalRef,
+    retiring: Option<PrincipalRef>,
+    operations: GrantOperations,
+    constraints: GrantConstraints,
+    name: Option<GrantName>,
+    dry_run: bool,
+}
+
+impl CreateGrant {
+    pub(crate) fn parse(request: v1::CreateGrantRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        if !request.grantee_service_principal.is_empty()
+            || !request.retiring_service_principal.is_empty()
+        {
+            return Err(Refusal::unsupported("A service principal"));
+        }
+        Ok(Self {
+            key: KeyRef::parse_id(&request.key_id)?,
+            grantee: PrincipalRef::parse("granteePrincipal", &request.grantee_principal)?,
+            retiring: PrincipalRef::parse_optional(
+                "retiringPrincipal",
+                &request.retiring_principal,
+            )?,
+            operations: GrantOperations::parse(&request.operations)?,
+            constraints: GrantConstraints::parse(request.constraints)?,
+            name: GrantName::parse(request.name)?,
+            dry_run: request.dry_run,
+        })
+    }
+}
+
+impl Operation for CreateGrant {
+    fn action(&self) -> Action {
+        Action::CreateGrant
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("GranteePrincipal", &self.grantee.as_given());
+        if let Some(retiring) = &self.retiring {
+            audit.put("RetiringPrincipal", &retiring.as_given());
+        }
+        audit.put("Operations", &self.operations.names().join(","));
+        audit.put_non_empty("Name", self.name.as_ref().map_or("", GrantName::as_str));
+        audit.put_all("EncryptionContextEquals.", self.constraints.equals.pairs());
+        audit.put_all("EncryptionContextSubset.", self.constraints.subset.pairs());
+        audit.put_dry_run(self.dry_run);
+    }
+}
+
+impl WriteOperation for CreateGrant {
+    /// The id of a named grant derives from all parameters, so equal requests yield a single grant.
+    /// The id of an unnamed grant derives from the idempotency key, so even a very late retry
+    /// creates no duplicate.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let arn = txn.domain.key_arn(key.id);
+        check_usable(key.state, &arn)?;
+        self.operations.check_key(key.spec, key.usage).map_err(Refusal::from)?;
+        if key.spec != KeySpec::SymmetricDefault && !self.constraints.is_empty() {
+            return Err(Invalid::ConstraintsNeedSymmetricKey.into());
+        }
+        let mut grant = self.grant(txn, key.id)?;
+        grant.id = self.id(txn, &grant);
+        match txn.reads.grant(grant.id)? {
+            Some(existing) if existing.encode_parameters() == grant.encode_parameters() => {
+                txn.check_dry_run(self.dry_run)?;
+            }
+            Some(_) => {
+                let request_id = txn.caller.request_id.as_str().to_owned();
+                return Err(Invalid::RequestIdReused { request_id }.into());
+            }
+            None => {
+                if !txn.reads.has_room_for_grant(key.id) {
+                    return Err(Refusal::GrantLimit { arn, max: GRANTS_MAX }.into());
+                }
+                txn.check_dry_run(self.dry_run)?;
+                let record = grant_record_id(grant.id);
+                txn.put_child(key_record_id(key.id), record, &grant.encode());
+            }
+        }
+        let versions = key.versions();
+        let outcome = WriteOutcome::for_key(
+            txn.now_ms,
+            KeySummary { id: key.id, state: key.state, versions },
+        );
+        Ok(WriteOutcome { item_id: grant.id.bytes().to_vec(), ..outcome })
+    }
+
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        let (Some(key), Ok(grant)) = (outcome.key, outcome.item_id.as_slice().try_into()) else {
+            return Response::Done;
+        };
+        let grant = GrantId::new(grant);
+        let grant_token = GrantToken { key: key.id, grant }.to_string();
+        Response::CreateGrant(v1::CreateGrantResponse { grant_token, grant_id: grant.to_string() })
+    }
+}
+
+impl CreateGrant {
+    /// Builds the record with a placeholder id.
+    fn grant(&self, txn: &TxnBuilder<'_>, key: KeyId) -> Result<GrantRecord, Refusal> {
+        let retiring = self.retiring.as_ref().map(|retiring| retiring.arn(txn.domain));
+        Ok(GrantRecord {
+            id: GrantId::new([0; 16]),
+            key,
+            name: self.name.as_ref().map(|name| name.as_str().to_owned()),
+            grantee: self.grantee.arn(txn.domain)?,
+            retiring: retiring.transpose()?,
+            operations: self.operations.clone(),
+            context_equals: self.constraints.equals.pairs().to_vec(),
+            context_subset: self.constraints.subset.pairs().to_vec(),
+            issuer: txn.domain.principal_arn(&txn.caller.principal),
+            created_ms: txn.now_ms,
+        })
+    }
+
+    fn id(&self, txn: &TxnBuilder<'_>, grant: &GrantRecord) -> GrantId {
+        if self.name.is_none() {
+            return GrantId::new(txn.keyring.derived_grant_id(&txn.idempotency_key()));
+        }
+        let digest = hex::encode(sha256(&[&grant.encode_parameters()]));
+        let record = txn.keyring.name_id(Kind::Grant, &txn.domain.account, &digest);
+        GrantId::new(*record.id())
+    }
+}

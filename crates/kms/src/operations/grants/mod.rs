@@ -1,0 +1,17 @@
+//! Grants: permissions on a single key, stored as children of the key.
+//!
+//! Grants are validated, stored and listed, but not enforced yet. A grant only determines who may
+//! retire the grant.
+
+mod create_grant;
+mod list_grants;
+mod list_retirable_grants;
+mod page;
+mod retire_grant;
+mod revoke_grant;
+
+pub(crate) use create_grant::CreateGrant;
+pub(crate) use list_grants::ListGrants;
+pub(crate) use list_retirable_grants::ListRetirableGrants;
+pub(crate) use retire_grant::RetireGrant;
+pub(crate) use revoke_grant::RevokeGrant;

@@ -1,0 +1,81 @@
+//! RetireGrant: deletes a grant, usually for the grantee or the retiring principal.
+
+use std::sync::Arc;
+
+use crate::engine::authorize::may_retire;
+use crate::engine::reads::grant_record_id;
+use crate::model::records::GrantRecord;
+use crate::operations::prelude::*;
+use crate::params::GrantToken;
+
+#[derive(Debug)]
+pub(crate) struct RetireGrant {
+    key: KeyRef,
+    grant: GrantId,
+    dry_run: bool,
+}
+
+impl RetireGrant {
+    pub(crate) fn parse(request: v1::RetireGrantRequest) -> Result<Self, Refusal> {
+        let by_ids = !request.key_id.is_empty() || !request.grant_id.is_empty();
+        let (key, grant) = match request.grant_token.as_str() {
+            "" if by_ids => {
+                (KeyRef::parse_id(&request.key_id)?, GrantId::parse(&request.grant_id)?)
+            }
+            token if !by_ids && !token.is_empty() => {
+                let GrantToken { key, grant } = GrantToken::parse(token)?;
+                (KeyRef::from_id(key), grant)
+            }
+            _ => return Err(Invalid::AmbiguousGrant.into()),
+        };
+        Ok(Self { key, grant, dry_run: request.dry_run })
+    }
+}
+
+impl Operation for RetireGrant {
+    fn action(&self) -> Action {
+        Action::RetireGrant
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put("GrantId", &self.grant.to_string());
+        audit.put_dry_run(self.dry_run);
+    }
+}
+
+impl WriteOperation for RetireGrant {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let grant = find_grant(txn, &self.key, self.grant)?;
+        let caller = txn.caller.principal.clone();
+        let principal = txn.reads.principal(&caller)?;
+        let arn = txn.domain.principal_arn(&caller);
+        if !principal.is_some_and(|principal| may_retire(&principal, &arn, &grant)) {
+            return Err(Refusal::Denied {
+                principal: caller,
+                action: Action::RetireGrant,
+                resource: txn.domain.key_arn(grant.key),
+            }
+            .into());
+        }
+        txn.check_dry_run(self.dry_run)?;
+        txn.delete(grant_record_id(grant.id));
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::RetireGrant(v1::RetireGrantResponse {})
+    }
+}
+
+/// Finds a grant of a key. The key may be in any state.
+pub(super) fn find_grant(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRef,
+    id: GrantId,
+) -> Result<Arc<GrantRecord>, Abort> {
+    let key = txn.find_key(key)?;
+    let grant = txn.reads.grant(id)?.filter(|grant| grant.key == key.id);
+    let unknown = || Refusal::UnknownGrant { id: id.to_string(), arn: txn.domain.key_arn(key.id) };
+    grant.ok_or_else(|| unknown().into())
+}

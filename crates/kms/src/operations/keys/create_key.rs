@@ -1,0 +1,161 @@
+//! CreateKey: creates a key, optionally with an alias and a key policy.
+
+use conclave_proto::record;
+
+use crate::model::key_ref::AliasName;
+use crate::model::material::LazyMaterial;
+use crate::model::records::{StoredKey, new_version, stored_tags};
+use crate::model::spec::Origin;
+use crate::operations::aliases::create_alias;
+use crate::operations::metadata::{KeyProperties, api_tags};
+use crate::operations::policies::{describe_policy, put_policy};
+use crate::operations::prelude::*;
+use crate::params::{Description, PolicyDocument, Tags};
+
+#[derive(Debug)]
+pub(crate) struct CreateKey {
+    properties: KeyProperties,
+    material: LazyMaterial,
+    description: Description,
+    tags: Tags,
+    alias: Option<AliasName>,
+    policy: Option<PolicyDocument>,
+    bypass_lockout_check: bool,
+}
+
+impl CreateKey {
+    pub(crate) fn parse(request: v1::CreateKeyRequest) -> Result<Self, Refusal> {
+        let spec = match (request.key_spec.as_str(), request.customer_master_key_spec.as_str()) {
+            ("", "") => KeySpec::SymmetricDefault,
+            ("", old) => KeySpec::parse("customerMasterKeySpec", old)?,
+            (new, "") => KeySpec::parse("keySpec", new)?,
+            _ => return Err(Invalid::ConflictingSpecs.into()),
+        };
+        let usage = match request.key_usage.as_str() {
+            "" if spec == KeySpec::SymmetricDefault => KeyUsage::EncryptDecrypt,
+            "" => return Err(Invalid::NoKeyUsage.into()),
+            usage => KeyUsage::parse("keyUsage", usage)?,
+        };
+        if !spec.usages().contains(&usage) {
+            return Err(
+                Invalid::IncompatibleUsage { usage: usage.name(), spec: spec.name() }.into()
+            );
+        }
+        if spec == KeySpec::Sm2 {
+            return Err(Refusal::unsupported("Key spec SM2"));
+        }
+        let external = match request.origin.as_str() {
+            "" => false,
+            origin => match Origin::parse("origin", origin)? {
+                Origin::AwsKms => false,
+                Origin::External => true,
+                Origin::AwsCloudHsm | Origin::ExternalKeyStore => {
+                    return Err(Refusal::unsupported("A custom key store"));
+                }
+            },
+        };
+        if !request.custom_key_store_id.is_empty() || !request.xks_key_id.is_empty() {
+            return Err(Refusal::unsupported("A custom key store"));
+        }
+        let alias = match request.alias.as_str() {
+            "" => None,
+            alias => Some(AliasName::parse(alias)?),
+        };
+        let policy = match request.policy {
+            none if none.is_empty() => None,
+            policy => Some(PolicyDocument::parse(policy)?),
+        };
+        Ok(Self {
+            properties: KeyProperties { spec, usage, external, multi_region: request.multi_region },
+            material: LazyMaterial::new(spec, usage),
+            description: Description::parse(request.description)?,
+            tags: Tags::parse_proto(request.tags)?,
+            alias,
+            policy,
+            bypass_lockout_check: request.bypass_policy_lockout_safety_check,
+        })
+    }
+}
+
+impl Operation for CreateKey {
+    fn action(&self) -> Action {
+        Action::CreateKey
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("KeySpec", self.properties.spec.name());
+        audit.put("KeyUsage", self.properties.usage.name());
+        audit.put("Origin", if self.properties.external { "EXTERNAL" } else { "AWS_KMS" });
+        audit.put_non_empty("Alias", self.alias.as_ref().map_or("", AliasName::as_str));
+        audit.put_non_empty("Description", self.description.as_str());
+        audit.put_all("Tag.", self.tags.pairs());
+        if let Some(policy) = &self.policy {
+            describe_policy(audit, policy, self.bypass_lockout_check);
+        }
+    }
+
+    fn material_to_generate(&self) -> Option<&LazyMaterial> {
+        (!self.properties.external).then_some(&self.material)
+    }
+}
+
+impl WriteOperation for CreateKey {
+    /// The key id derives from the idempotency key. Even a very late retry creates no second key,
+    /// also after the first key was destroyed.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let id = KeyId::new(txn.keyring.derived_key_id(&txn.idempotency_key()));
+        txn.add_key_resource(id);
+        if txn.reads.key(id)?.is_some() || txn.reads.tombstone(id)?.is_some() {
+            return Err(Refusal::KeyExists { arn: txn.domain.key_arn(id) }.into());
+        }
+        if !txn.reads.has_room_for_key(txn.keys_max) {
+            return Err(Refusal::KeyLimit { max: txn.keys_max }.into());
+        }
+        if let Some(alias) = &self.alias {
+            create_alias(txn, alias, id)?;
+        }
+        if let Some(policy) = &self.policy {
+            put_policy(txn, id, policy, self.bypass_lockout_check)?;
+        }
+        let KeyProperties { spec, usage, external, multi_region } = self.properties;
+        let mut key = StoredKey::new(record::Key {
+            id: id.bytes().to_vec(),
+            description: self.description.as_str().to_owned(),
+            tags: stored_tags(self.tags.pairs()),
+            created_ms: txn.now_ms,
+            spec: spec.to_proto() as i32,
+            usage: usage.to_proto() as i32,
+            external,
+            multi_region,
+            ..Default::default()
+        });
+        let mut item_id = Vec::new();
+        let (state, versions) = if external {
+            (KeyState::PendingImport, 0)
+        } else {
+            let material = self.material.get(txn.entropy).map_err(DecideError::from)?;
+            item_id = material.id(id).to_vec();
+            key.push_version(new_version(material, id, txn.now_ms));
+            (KeyState::Enabled, 1)
+        };
+        key.set_state(state);
+        txn.put_new_key(id, &key);
+        let outcome = WriteOutcome::for_key(txn.now_ms, KeySummary { id, state, versions });
+        Ok(WriteOutcome { item_id, ..outcome })
+    }
+
+    fn response(&self, outcome: &WriteOutcome, domain: &DomainInfo) -> Response {
+        let key = outcome.key.map(|key| {
+            let material = outcome.item_id.as_slice().try_into().ok();
+            v1::KeyMetadata {
+                description: self.description.as_str().to_owned(),
+                creation_date_ms: outcome.now_ms,
+                aliases: self.alias.iter().map(|alias| alias.as_str().to_owned()).collect(),
+                tags: api_tags(self.tags.pairs()),
+                versions: key.versions,
+                ..self.properties.metadata(domain, key.id, key.state, material)
+            }
+        });
+        Response::CreateKey(v1::CreateKeyResponse { key_metadata: key })
+    }
+}

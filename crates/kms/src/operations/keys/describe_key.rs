@@ -1,0 +1,34 @@
+//! DescribeKey: returns the metadata and aliases of a key.
+
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct DescribeKey {
+    key: KeyRef,
+}
+
+impl DescribeKey {
+    pub(crate) fn parse(request: v1::DescribeKeyRequest) -> Result<Self, Refusal> {
+        GrantTokens::parse(&request.grant_tokens)?;
+        Ok(Self { key: KeyRef::parse(&request.key_id)? })
+    }
+}
+
+impl Operation for DescribeKey {
+    fn action(&self) -> Action {
+        Action::DescribeKey
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+    }
+}
+
+impl ReadOperation for DescribeKey {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let aliases = txn.reads.aliases_of(key.id)?;
+        let metadata = v1::KeyMetadata { aliases, ..key.metadata(txn.domain) };
+        Ok(Response::DescribeKey(v1::DescribeKeyResponse { key_metadata: Some(metadata) }))
+    }
+}

@@ -1,0 +1,44 @@
+//! GetKeyLastUsage: returns the time and operation of a key's last successful use.
+
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct GetKeyLastUsage {
+    key: KeyRef,
+}
+
+impl GetKeyLastUsage {
+    pub(crate) fn parse(request: v1::GetKeyLastUsageRequest) -> Result<Self, Refusal> {
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)? })
+    }
+}
+
+impl Operation for GetKeyLastUsage {
+    fn action(&self) -> Action {
+        Action::GetKeyLastUsage
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+    }
+}
+
+impl ReadOperation for GetKeyLastUsage {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        let last = txn.reads.unguarded_last_use(key.id).map(|last| v1::KeyLastUsage {
+            operation: Action::from_use_number(last.operation)
+                .map_or("Unknown", Action::name)
+                .to_owned(),
+            timestamp_ms: last.time.0,
+            cloud_trail_event_id: last.audit_index.to_string(),
+        });
+        Ok(Response::GetKeyLastUsage(v1::GetKeyLastUsageResponse {
+            key_id: txn.domain.key_arn(key.id),
+            key_last_usage: last,
+            // Uses are tracked from the creation of the key.
+            tracking_start_date_ms: key.created_ms,
+            key_creation_date_ms: key.created_ms,
+        }))
+    }
+}

@@ -1,0 +1,48 @@
+//! GetKeyTombstone: returns when a key was destroyed, and whether the domain keys of that time are
+//! retired.
+
+use crate::model::key_ref::KeyName;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct GetKeyTombstone {
+    key: KeyRef,
+}
+
+impl GetKeyTombstone {
+    pub(crate) fn parse(request: v1::GetKeyTombstoneRequest) -> Result<Self, Refusal> {
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)? })
+    }
+}
+
+impl Operation for GetKeyTombstone {
+    fn action(&self) -> Action {
+        Action::GetKeyTombstone
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+    }
+}
+
+impl ReadOperation for GetKeyTombstone {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let arn = self.key.arn(txn.domain);
+        let found = match self.key.name {
+            KeyName::Id(id) => txn.reads.tombstone(id)?,
+            KeyName::Alias(_) => None,
+        };
+        let tombstone = found.ok_or_else(|| Refusal::NotDestroyed { arn: arn.clone() })?;
+        let epochs = txn.reads.domain_keys()?;
+        let is_in_use = epochs.is_some_and(|epochs| {
+            epochs.current <= tombstone.domain_key
+                || epochs.older.iter().any(|epoch| *epoch <= tombstone.domain_key)
+        });
+        Ok(Response::GetKeyTombstone(v1::GetKeyTombstoneResponse {
+            key_id: arn,
+            destroyed_date_ms: tombstone.destroyed_ms,
+            domain_key: tombstone.domain_key,
+            domain_key_retired: !is_in_use,
+        }))
+    }
+}

@@ -1,0 +1,23 @@
+//! The operations of the service, with a file per operation.
+//!
+//! Every file has the same parts: a struct with the validated parameters, `parse` for the protocol
+//! message, `describe` for the audit entry, and `perform`. A new operation also needs an entry in
+//! `registry.rs`, a variant in `Action` and in `Response`, and a row in `Action::roles`.
+
+pub(crate) mod admin;
+mod aliases;
+mod encryption;
+mod grants;
+mod import;
+mod key_agreement;
+pub(crate) mod keys;
+mod metadata;
+mod policies;
+mod prelude;
+mod principals;
+mod registry;
+mod rotation;
+mod scheduled;
+pub(crate) mod signing;
+mod tags;
+mod unsupported;

@@ -1,0 +1,12 @@
+//! Key policies. Every key has a single policy, named `default`.
+//!
+//! Policies are validated and stored, but not enforced yet. Roles alone decide, as under the
+//! default policy.
+
+mod get_key_policy;
+mod list_key_policies;
+mod put_key_policy;
+
+pub(crate) use get_key_policy::GetKeyPolicy;
+pub(crate) use list_key_policies::ListKeyPolicies;
+pub(crate) use put_key_policy::{PutKeyPolicy, describe_policy, put_policy};

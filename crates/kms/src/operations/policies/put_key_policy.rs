@@ -1,0 +1,90 @@
+//! PutKeyPolicy: replaces the policy of a key. CreateKey shares the checks.
+
+use conclave_policy::Question;
+
+use crate::engine::reads::{key_policy_record_id, key_record_id};
+use crate::model::records::KeyPolicyRecord;
+use crate::operations::prelude::*;
+use crate::params::{PolicyDocument, PolicyName};
+
+#[derive(Debug)]
+pub(crate) struct PutKeyPolicy {
+    key: KeyRef,
+    policy: PolicyDocument,
+    bypass_lockout_check: bool,
+}
+
+impl PutKeyPolicy {
+    pub(crate) fn parse(request: v1::PutKeyPolicyRequest) -> Result<Self, Refusal> {
+        let key = KeyRef::parse_id(&request.key_id)?;
+        PolicyName::parse(&request.policy_name)?;
+        Ok(Self {
+            key,
+            policy: PolicyDocument::parse(request.policy)?,
+            bypass_lockout_check: request.bypass_policy_lockout_safety_check,
+        })
+    }
+}
+
+impl Operation for PutKeyPolicy {
+    fn action(&self) -> Action {
+        Action::PutKeyPolicy
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        describe_policy(audit, &self.policy, self.bypass_lockout_check);
+    }
+}
+
+impl WriteOperation for PutKeyPolicy {
+    /// Works in every key state. The policy of a key pending deletion still says who may cancel the
+    /// deletion.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let key = txn.find_key(&self.key)?;
+        put_policy(txn, key.id, &self.policy, self.bypass_lockout_check)?;
+        Ok(WriteOutcome::empty(txn.now_ms))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::PutKeyPolicy(v1::PutKeyPolicyResponse {})
+    }
+}
+
+/// Validates and writes a key policy. The policy must not name foreign accounts, and must let the
+/// caller change the policy again, unless the caller bypasses the lockout check.
+pub(crate) fn put_policy(
+    txn: &mut TxnBuilder<'_>,
+    key: KeyId,
+    document: &PolicyDocument,
+    bypass_lockout_check: bool,
+) -> Result<(), Abort> {
+    let policy = document.policy();
+    policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
+    let question = Question {
+        account: &txn.domain.account,
+        principal: &txn.caller.principal,
+        action: "kms:PutKeyPolicy",
+        resource: &txn.domain.key_arn(key),
+    };
+    if !bypass_lockout_check && !policy.allows_surely(&question) {
+        return Err(Refusal::PolicyLockout.into());
+    }
+    // The read adds a guard, so concurrent changes conflict.
+    txn.reads.key_policy(key)?;
+    let record = key_policy_record_id(key);
+    txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));
+    Ok(())
+}
+
+/// Audits a policy by digest. The whole text would not fit into an audit entry.
+pub(crate) fn describe_policy(
+    audit: &mut AuditFields<'_>,
+    document: &PolicyDocument,
+    bypassed: bool,
+) {
+    audit.put("PolicySha256", &document.digest());
+    if bypassed {
+        audit.put("BypassPolicyLockoutSafetyCheck", "true");
+    }
+}

@@ -1,0 +1,65 @@
+//! ListPrincipals: returns a page of principals, after a ReadIndex.
+
+use conclave_store::{Kind, RecordId};
+
+use crate::model::records::PrincipalRecord;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct ListPrincipals {
+    limit: PageLimit,
+    after: Option<RecordId>,
+}
+
+impl ListPrincipals {
+    pub(crate) fn parse(request: v1::ListPrincipalsRequest) -> Result<Self, Refusal> {
+        // The marker is a record id, formatted like a key id.
+        let after = match request.marker.as_str() {
+            "" => None,
+            marker => {
+                let id = KeyId::parse(marker).ok_or(Refusal::InvalidMarker)?;
+                Some(RecordId::new(Kind::Principal, *id.bytes()))
+            }
+        };
+        Ok(Self { limit: PageLimit::parse(request.limit, 100, 1000)?, after })
+    }
+}
+
+impl Operation for ListPrincipals {
+    fn action(&self) -> Action {
+        Action::ListPrincipals
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("Limit", &self.limit.get().to_string());
+    }
+}
+
+impl ReadOperation for ListPrincipals {
+    /// The order is by record id and not alphabetical, because the store does not index names.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let limit = self.limit.get();
+        let (page, truncated) =
+            txn.reads.unguarded_page(Kind::Principal, self.after.as_ref(), limit);
+        let mut principals = Vec::with_capacity(page.len());
+        for record in &page {
+            let listed = txn.reads.unguarded_principal(*record)?;
+            principals.extend(listed.map(|principal| principal_info(&principal)));
+        }
+        let last = page.last().filter(|_| truncated);
+        Ok(Response::ListPrincipals(v1::ListPrincipalsResponse {
+            principals,
+            next_marker: last.map(|record| KeyId::new(*record.id()).to_string()),
+            truncated,
+            read_index: txn.reads.read_index(),
+        }))
+    }
+}
+
+fn principal_info(principal: &PrincipalRecord) -> v1::PrincipalInfo {
+    v1::PrincipalInfo {
+        name: principal.name.clone(),
+        roles: principal.roles.names(),
+        created_ms: principal.created_ms,
+    }
+}

@@ -1,0 +1,49 @@
+//! GetKeyRotationStatus: returns the period and the next date of automatic rotation.
+
+use super::common::check_rotatable;
+use crate::model::records::VERSIONS_MAX;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct GetKeyRotationStatus {
+    key: KeyRef,
+}
+
+impl GetKeyRotationStatus {
+    pub(crate) fn parse(request: v1::GetKeyRotationStatusRequest) -> Result<Self, Refusal> {
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)? })
+    }
+}
+
+impl Operation for GetKeyRotationStatus {
+    fn action(&self) -> Action {
+        Action::GetKeyRotationStatus
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+    }
+}
+
+impl ReadOperation for GetKeyRotationStatus {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = txn.find_key(&self.key)?;
+        check_rotatable(&key)?;
+        // As in AWS KMS, rotation appears disabled while the key is pending deletion, and returns
+        // after a cancellation.
+        let is_pending_deletion = matches!(key.state, KeyState::PendingDeletion { .. });
+        let rotation = key.rotation.filter(|_| !is_pending_deletion);
+        let can_add_version = key.versions() < VERSIONS_MAX;
+        Ok(Response::GetKeyRotationStatus(v1::GetKeyRotationStatusResponse {
+            key_rotation_enabled: rotation.is_some(),
+            key_id: txn.domain.key_arn(key.id),
+            rotation_period_in_days: rotation
+                .map(|it| it.period_days.try_into().unwrap_or(i32::MAX)),
+            next_rotation_date_ms: rotation
+                .filter(|_| can_add_version)
+                .map(|rotation| rotation.next_ms),
+            // An on-demand rotation completes at once, and is never in progress.
+            on_demand_rotation_start_date_ms: None,
+        }))
+    }
+}

@@ -1,0 +1,178 @@
+//! Scheduled actions on keys: rotation, expiry of imported material, and destruction.
+//!
+//! No principal requests these actions. The decision checks again that the action is due.
+
+use conclave_crypto::Secret;
+use conclave_proto::record;
+use conclave_store::{Family, Kind, RecordId};
+use prost::Message;
+
+use crate::engine::context::Ctx;
+use crate::engine::reads::{ALIASES_MAX, key_record_id, tombstone_record_id};
+use crate::engine::request::{Request, RequestKind};
+use crate::model::material::Material;
+use crate::model::period::after_days;
+use crate::model::records::{Rotation, new_version};
+use crate::operations::import::delete_expired_material;
+use crate::operations::prelude::*;
+
+/// The maximum number of grants deleted per transaction, to stay below the store's limit on writes.
+const GRANTS_PER_TXN_MAX: usize = 50;
+
+#[derive(Debug)]
+struct ScheduledAction {
+    key: KeyId,
+    due: RecordId,
+    kind: ScheduledActionKind,
+    /// A time that the clocks of a majority of voters have passed.
+    passed_ms: u64,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum ScheduledActionKind {
+    Rotate,
+    Expire,
+    Destroy,
+    /// Deletes the grants of a destroyed key.
+    DeleteGrants,
+}
+
+impl Request {
+    /// Builds the request for the scheduled action in the record `due`. Returns `None` if the view
+    /// shows no due action.
+    ///
+    /// A majority of voters must have confirmed that their clocks have passed `passed_ms`.
+    ///
+    /// # Errors
+    /// [`DecideError`] if the records cannot be read.
+    //> due scheduled
+    pub fn due(
+        ctx: &mut Ctx<'_>,
+        due: RecordId,
+        passed_ms: u64,
+    ) -> Result<Option<Self>, DecideError> {
+        let mut txn = TxnBuilder::new(ctx);
+        if due.due_at().is_none_or(|at| at.0 > passed_ms) {
+            return Ok(None);
+        }
+        let Some(key) = txn.reads.scheduled_key(due)? else { return Ok(None) };
+        let kind = match txn.reads.key(key)? {
+            Some(key) => due_action(&key, passed_ms),
+            None => Some(ScheduledActionKind::DeleteGrants),
+        };
+        let Some(kind) = kind else { return Ok(None) };
+        let operation = ScheduledAction { key, due, kind, passed_ms };
+        Ok(Some(Self(RequestKind::Scheduled(Box::new(operation)))))
+    }
+}
+
+/// The action due by the key's own dates. Destruction takes priority.
+fn due_action(key: &KeyRecord, passed_ms: u64) -> Option<ScheduledActionKind> {
+    let passed = |at_ms: u64| at_ms <= passed_ms;
+    // Only imported material expires. An expiry date written to a generated key would be invisible
+    // to users, and is ignored.
+    let versions = key.backing_keys.iter().chain(&key.pending).filter(|_| key.external);
+    let mut expiries =
+        versions.filter(|version| version.material.is_some()).filter_map(|it| it.valid_to_ms);
+    match key.state {
+        KeyState::PendingDeletion { deletion_ms } if passed(deletion_ms) => {
+            Some(ScheduledActionKind::Destroy)
+        }
+        _ if expiries.any(passed) => Some(ScheduledActionKind::Expire),
+        KeyState::Enabled if key.rotation.is_some_and(|it| passed(it.next_ms)) => {
+            Some(ScheduledActionKind::Rotate)
+        }
+        _ => None,
+    }
+}
+
+impl Operation for ScheduledAction {
+    fn action(&self) -> Action {
+        match self.kind {
+            ScheduledActionKind::Rotate => Action::RotateKey,
+            ScheduledActionKind::Expire => Action::DeleteExpiredKeyMaterial,
+            ScheduledActionKind::Destroy => Action::DestroyKey,
+            ScheduledActionKind::DeleteGrants => Action::DeleteGrantsOfDestroyedKey,
+        }
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key_id(self.key);
+        audit.put("ClocksPast", &self.passed_ms.to_string());
+    }
+}
+
+impl ReadOperation for ScheduledAction {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let not_due = || Abort::from(Refusal::NotDue { arn: txn.domain.key_arn(self.key) });
+        // An earlier transaction may have deleted or moved the record.
+        if txn.reads.scheduled_key(self.due)? != Some(self.key) {
+            return Err(not_due());
+        }
+        let key = txn.reads.key(self.key)?;
+        match (self.kind, key.as_deref()) {
+            (ScheduledActionKind::DeleteGrants, None) => delete_grants(txn, self.key, self.due)?,
+            (kind, Some(key)) if Some(kind) == due_action(key, self.passed_ms) => match kind {
+                ScheduledActionKind::Rotate => rotate(txn, key)?,
+                ScheduledActionKind::Expire => {
+                    let mut stored = key.to_stored();
+                    delete_expired_material(&mut stored, self.passed_ms);
+                    txn.put_key(&stored);
+                }
+                ScheduledActionKind::Destroy | ScheduledActionKind::DeleteGrants => {
+                    destroy(txn, key, self.due)?
+                }
+            },
+            _ => return Err(not_due()),
+        }
+        Ok(Response::Done)
+    }
+}
+
+fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
+    let mut stored = key.to_stored();
+    let material = Material::generate(key.spec, key.usage, txn.entropy);
+    let next = new_version(&material.map_err(DecideError::from)?, key.id, txn.now_ms);
+    stored.rotate_to(next, Rotation::Automatic, txn.now_ms);
+    if let Some(rotation) = &mut stored.rotation {
+        rotation.next_ms = after_days(txn.now_ms, rotation.period_days);
+    }
+    txn.put_key(&stored);
+    Ok(())
+}
+
+/// Deletes the key, the aliases and the policy, and writes a tombstone. Later transactions delete
+/// the grants.
+fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Abort> {
+    let record = key_record_id(key.id);
+    txn.delete(record);
+    for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {
+        for child in txn.reads.children(Family::new(record, kind), limit) {
+            txn.delete(child);
+        }
+    }
+    let tombstone = record::Tombstone {
+        key_id: key.id.bytes().to_vec(),
+        destroyed_ms: txn.now_ms,
+        domain_key: txn.keyring.domain_key_epoch(),
+    };
+    let tombstone = Secret::from_vec(tombstone.encode_to_vec());
+    txn.put(tombstone_record_id(key.id), &tombstone);
+    if txn.reads.children(Family::new(record, Kind::Grant), 1).is_empty() {
+        txn.delete(due);
+    }
+    Ok(())
+}
+
+/// Deletes a batch of grants. A destroyed key gets no new grants, so the batches come to an end.
+fn delete_grants(txn: &mut TxnBuilder<'_>, key: KeyId, due: RecordId) -> Result<(), Abort> {
+    let grants = Family::new(key_record_id(key), Kind::Grant);
+    let page = txn.reads.children(grants, GRANTS_PER_TXN_MAX);
+    if page.len() < GRANTS_PER_TXN_MAX {
+        txn.delete(due);
+    }
+    for grant in page {
+        txn.delete(grant);
+    }
+    Ok(())
+}

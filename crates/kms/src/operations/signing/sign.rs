@@ -1,0 +1,69 @@
+//! Sign: signs a message or a digest.
+
+use std::sync::Arc;
+
+use conclave_crypto::SignError;
+
+use super::signature::SignatureParams;
+use crate::engine::computation::ComputedValue;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct Sign {
+    params: Arc<SignatureParams>,
+    signed: ComputedValue<Result<Vec<u8>, SignError>>,
+}
+
+impl Sign {
+    pub(crate) fn parse(request: v1::SignRequest) -> Result<Self, Refusal> {
+        let v1::SignRequest { key_id, message, message_type, grant_tokens, .. } = request;
+        let algorithm = &request.signing_algorithm;
+        let params = SignatureParams::parse(
+            &key_id,
+            message,
+            &message_type,
+            algorithm,
+            &grant_tokens,
+            request.dry_run,
+        )?;
+        Ok(Self { params: Arc::new(params), signed: ComputedValue::default() })
+    }
+}
+
+impl Operation for Sign {
+    fn action(&self) -> Action {
+        Action::Sign
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.params.describe(audit);
+    }
+}
+
+impl ReadOperation for Sign {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        let key = self.params.key(txn, self.action())?;
+        let (version, current) = txn.current_version(&key)?;
+        let signed = match txn.key_pair(&key, current)? {
+            KeyPair::RsaSign(_) => {
+                let (key, params) = (Arc::clone(&key), Arc::clone(&self.params));
+                let sign = move || match key.pair(version) {
+                    Some(pair) => params.sign(pair),
+                    None => Err(SignError::Failed),
+                };
+                (*self.signed.get(current.id, sign)?).clone()
+            }
+            pair => self.params.sign(pair),
+        };
+        let signature = signed.map_err(|error| match error {
+            SignError::Digest(_) => Abort::from(self.params.wrong_digest_length()),
+            error @ SignError::Failed => DecideError::from(error).into(),
+        })?;
+        txn.check_dry_run(self.params.dry_run)?;
+        Ok(Response::Sign(v1::SignResponse {
+            key_id: txn.domain.key_arn(key.id),
+            signature,
+            signing_algorithm: self.params.algorithm.name().to_owned(),
+        }))
+    }
+}

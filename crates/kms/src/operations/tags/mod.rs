@@ -1,0 +1,9 @@
+//! Tags for organizing keys. Tags have no effect on authorization.
+
+mod list_resource_tags;
+mod tag_resource;
+mod untag_resource;
+
+pub(crate) use list_resource_tags::ListResourceTags;
+pub(crate) use tag_resource::TagResource;
+pub(crate) use untag_resource::UntagResource;

@@ -1,0 +1,58 @@
+//! TagResource: adds tags to a key, or replaces their values.
+
+use crate::model::key_state::check_metadata_editable;
+use crate::model::records::stored_tags;
+use crate::operations::prelude::*;
+use crate::params::Tags;
+
+#[derive(Debug)]
+pub(crate) struct TagResource {
+    key: KeyRef,
+    tags: Tags,
+}
+
+impl TagResource {
+    pub(crate) fn parse(request: v1::TagResourceRequest) -> Result<Self, Refusal> {
+        let tags = Tags::parse_proto(request.tags)?;
+        Ok(Self { key: KeyRef::parse_id(&request.key_id)?, tags })
+    }
+}
+
+impl Operation for TagResource {
+    fn action(&self) -> Action {
+        Action::TagResource
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_key(&self.key);
+        audit.put_all("Tag.", self.tags.pairs());
+    }
+}
+
+impl WriteOperation for TagResource {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        change_tags(txn, &self.key, |key| self.tags.merge_into(&key.tags))
+    }
+
+    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
+        Response::TagResource(v1::TagResourceResponse {})
+    }
+}
+
+pub(super) fn change_tags(
+    txn: &mut TxnBuilder<'_>,
+    key: &KeyRef,
+    change: impl FnOnce(&KeyRecord) -> Result<Tags, Refusal>,
+) -> Result<WriteOutcome, Abort> {
+    let key = txn.find_key(key)?;
+    check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
+    let tags = change(&key)?;
+    // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use of
+    // the key would conflict.
+    if tags.pairs() != key.tags {
+        let mut stored = key.to_stored();
+        stored.tags = stored_tags(tags.pairs());
+        txn.put_key(&stored);
+    }
+    Ok(WriteOutcome::empty(txn.now_ms))
+}

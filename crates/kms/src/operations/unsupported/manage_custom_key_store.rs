@@ -1,0 +1,36 @@
+//! ConnectCustomKeyStore, DisconnectCustomKeyStore, UpdateCustomKeyStore and DeleteCustomKeyStore.
+
+use super::describe_custom_key_stores::unknown_key_store;
+use crate::operations::prelude::*;
+use crate::params::KeyStoreName;
+
+/// Any of the four operations. All are refused, since no custom key store exists.
+#[derive(Debug)]
+pub(crate) struct ManageCustomKeyStore {
+    action: Action,
+    id: KeyStoreName,
+}
+
+impl ManageCustomKeyStore {
+    pub(crate) fn parse(action: Action, id: String) -> Result<Self, Refusal> {
+        let id =
+            KeyStoreName::parse_id(id)?.ok_or(Invalid::Missing { field: "customKeyStoreId" })?;
+        Ok(Self { action, id })
+    }
+}
+
+impl Operation for ManageCustomKeyStore {
+    fn action(&self) -> Action {
+        self.action
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.put("CustomKeyStoreId", self.id.as_str());
+    }
+}
+
+impl ReadOperation for ManageCustomKeyStore {
+    fn perform(&self, _: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        Err(unknown_key_store(&self.id).into())
+    }
+}
