@@ -102,21 +102,21 @@ def what_is_refused():
         ("no ARN", "InvalidArnException", arn, {"RetiringPrincipal": "Some+Body"}),
         ("operation", INVALID, operation, {"Operations": ["Encrypt", "Sign"]}),
         ("no operation", INVALID, begins(f"{DETECTED}Value 'Foo' at 'operations'"), {"Operations": ["Foo"]}),
-        ("token", "InvalidGrantTokenException", begins("The grant token is not"), {"GrantTokens": ["t"]}),
+        ("token", "InvalidGrantTokenException", begins("Invalid grant token"), {"GrantTokens": ["t"]}),
         ("dry", "DryRunOperationException", DRY_RUN, {"DryRun": True}),
         ("MAC", INVALID, constraints, {"key": mac, "Operations": ["GenerateMac"], "Constraints": bound}),
     ):  # fmt: skip
         refused(what, create, code, message, **arguments)
     retire, revoke = node().retire_grant, node().revoke_grant
     refused("neither", retire, INVALID, begins("Please specify either a grant token"))
-    refused("token", retire, "InvalidGrantTokenException", begins("The grant"), GrantToken="t")
+    refused("token", retire, "InvalidGrantTokenException", begins("Invalid grant token"), GrantToken="t")
     code = "InvalidGrantIdException"
     refused("id", revoke, code, "Invalid grant id 'x'", KeyId=key, GrantId="x")
     code = "NotFoundException"
     message = f"Grant '{NO_GRANT}' of {arn_of(f'key/{key}')} does not exist"
     for call in (retire, revoke):
         refused("unknown", call, code, message, KeyId=key, GrantId=NO_GRANT)
-    refused("marker", node().list_grants, "InvalidMarkerException", begins("The marker"), KeyId=key, Marker="x")
+    refused("marker", node().list_grants, "InvalidMarkerException", begins("Invalid marker"), KeyId=key, Marker="x")
     made = grant(key)
     node().disable_key(KeyId=key)
     refused("disabled", create, "DisabledException", f"{arn_of(f'key/{key}')} is disabled.")

@@ -74,7 +74,7 @@ def pages_of_aliases_hold_each_once():
     once = client(ENDPOINTS[0], retries={"total_max_attempts": 1}).create_alias
     for _ in range(35):
         node().create_alias(AliasName=fresh("paged"), TargetKeyId=key)
-    message = f"Key {arn_of(f'key/{key}')} has 50 aliases, the most that a key can have; delete one first"
+    message = f"Key {arn_of(f'key/{key}')} has 50 aliases and has reached its quota; delete an alias first"
     refused("one too many", once, "LimitExceededException", message, AliasName=fresh(), TargetKeyId=key)
 
 
@@ -114,7 +114,7 @@ def aliases_that_cannot_be():
     refused("to a key that goes", create, STATE, message, AliasName=fresh(), TargetKeyId=gone)
     refused("to a key that goes", update, STATE, message, AliasName=taken, TargetKeyId=gone)
     members("from a key that goes", update(AliasName=none, TargetKeyId=symmetric), set())
-    message = "The marker is not one that an earlier page gave; list from the start"
+    message = "Invalid marker: pass the NextMarker of the previous page, or list from the start"
     refused("marker", node().list_aliases, "InvalidMarkerException", message, Marker="x")
     listed = node().list_aliases
     refused("no such key", listed, NOT_FOUND, f"Invalid keyId '{taken}'", KeyId=taken)
@@ -194,7 +194,7 @@ def there_are_no_custom_key_stores():
     refused("Create", create, UNSUPPORTED, lambda told: "not supported" in told, CustomKeyStoreName="a")
     answer = members("Describe", node().describe_custom_key_stores(), {"CustomKeyStores", "Truncated"})
     expect("Describe", (answer["CustomKeyStores"], answer["Truncated"]), ([], False))
-    message = "Custom key store 'cks-1' does not exist: there are none here"
+    message = "Custom key store 'cks-1' does not exist: custom key stores are not supported"
     describe = node().describe_custom_key_stores
     for name in ("CustomKeyStoreId", "CustomKeyStoreName"):
         refused("Describe", describe, STORE_NOT_FOUND, message, **{name: "cks-1"})

@@ -11,7 +11,7 @@ impl Days {
     /// Parses the period. The default is 30 days.
     ///
     /// # Errors
-    /// [`Invalid`] if the number is out of bounds.
+    /// [`Refusal::Invalid`] if the number is out of bounds.
     pub fn parse(days: Option<i32>) -> Result<Self, Refusal> {
         Ok(Self(check_number("pendingWindowInDays", days.unwrap_or(30), 7, 30)?))
     }
@@ -33,7 +33,7 @@ impl RotationPeriod {
     /// Parses the period. The default is 365 days.
     ///
     /// # Errors
-    /// [`Invalid`] if the number is out of bounds.
+    /// [`Refusal::Invalid`] if the number is out of bounds.
     pub fn parse(days: Option<i32>) -> Result<Self, Refusal> {
         Ok(Self(check_number("rotationPeriodInDays", days.unwrap_or(365), 90, 2560)?))
     }
