@@ -137,6 +137,8 @@ unary! { kms_server::SERVICE_NAME:
     Acts UpdateKeyDescription update_key_description(UpdateKeyDescriptionRequest) -> UpdateKeyDescriptionResponse;
     /// Lets a client certificate's name in, with roles.
     Acts CreatePrincipal create_principal(CreatePrincipalRequest) -> CreatePrincipalResponse;
+    /// Replaces the roles of an existing principal.
+    Acts SetPrincipalRoles set_principal_roles(SetPrincipalRolesRequest) -> SetPrincipalRolesResponse;
     /// Lists principals, a page at a time.
     Reads ListPrincipals list_principals(ListPrincipalsRequest) -> ListPrincipalsResponse;
     /// Shuts a principal out.

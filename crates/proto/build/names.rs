@@ -7,8 +7,13 @@ pub(crate) const KMS: &str = "conclave/v1/kms.proto";
 /// Fields from this number on are not part of it.
 const OWN_FIELDS: i32 = 100;
 /// Nor are these operations.
-pub(crate) const OWN_OPERATIONS: [&str; 4] =
-    ["GetKeyTombstone", "CreatePrincipal", "ListPrincipals", "DeletePrincipal"];
+pub(crate) const OWN_OPERATIONS: [&str; 5] = [
+    "GetKeyTombstone",
+    "CreatePrincipal",
+    "SetPrincipalRoles",
+    "ListPrincipals",
+    "DeletePrincipal",
+];
 
 /// Its upper camel case name; none for a field that is Conclave's own.
 pub(crate) fn json_name(field: &FieldDescriptorProto) -> Option<String> {

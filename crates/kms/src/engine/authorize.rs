@@ -6,11 +6,12 @@
 
 use crate::model::action::Action;
 use crate::model::grant::GrantOperation;
-use crate::model::principal::Role;
+use crate::model::principal::{Role, Roles};
 use crate::model::records::{GrantRecord, PrincipalRecord};
 
 impl Action {
-    /// The roles allowed to perform the action.
+    /// The roles allowed to perform the action. A denial suggests the last role, so list
+    /// administrative roles first.
     pub fn roles(self) -> &'static [Role] {
         use Role::{Auditor, KeyAdministrator, KeyUser, Operator};
         match self {
@@ -25,6 +26,7 @@ impl Action {
             | Self::DealOperatorShares
             | Self::RotateDomainKey
             | Self::CreatePrincipal
+            | Self::SetPrincipalRoles
             | Self::DeletePrincipal => &[Operator],
             Self::ListPrincipals => &[Operator, Auditor],
             // Keys
@@ -137,6 +139,24 @@ pub(crate) fn authorize(principal: Option<&PrincipalRecord>, action: Action) -> 
     } else {
         Authorization::Allowed { by }
     }
+}
+
+/// The end of a denial's message: the cause, and the command that would allow `action`.
+pub(crate) fn denial_hint(
+    name: &str,
+    principal: Option<&PrincipalRecord>,
+    action: Action,
+) -> String {
+    let Some(&needed) = action.roles().last() else { return String::new() };
+    let (cause, command, present) = match principal {
+        Some(principal) => ("a role is missing", "set-roles", principal.roles.as_slice()),
+        None => ("the principal does not exist", "create", &[][..]),
+    };
+    // Operators cannot change their own roles.
+    let operator =
+        if present.contains(&Role::Operator) { "Another operator" } else { "An operator" };
+    let roles = Roles::new([present, &[needed]].concat()).to_cli_options();
+    format!(" because {cause}. {operator} can run `conclave principal {command} {name} {roles}`")
 }
 
 /// Whether a principal may retire a grant. `arn` is the ARN of the principal.

@@ -1,11 +1,12 @@
 //! Turns a request into a plan. Every request is authorized, performed and audited, in this order.
 
-use super::authorize::{Authorization, authorize};
+use super::authorize::{Authorization, authorize, denial_hint};
 use super::computation::Computation;
 use super::context::Ctx;
 use super::plan::{DecideError, Plan};
 use super::request::{Request, RequestKind};
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
+use crate::model::records::PrincipalRecord;
 use crate::model::refusal::Refusal;
 
 /// The result of [`decide`].
@@ -39,11 +40,12 @@ pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, Decide
 /// internal error.
 pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideError> {
     let mut txn = TxnBuilder::new(ctx);
+    let mut principal = None;
     let mut authorization = match request.0 {
         RequestKind::Scheduled(_) => Authorization::Scheduled,
         RequestKind::Approved(_) => Authorization::Approved,
         _ => {
-            let principal = txn.reads.principal(&txn.caller.principal)?;
+            principal = txn.reads.principal(&txn.caller.principal)?;
             authorize(principal.as_deref(), request.action())
         }
     };
@@ -51,7 +53,7 @@ pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideEr
         Authorization::Allowed { .. } | Authorization::Scheduled | Authorization::Approved => {
             perform(&mut txn, request)
         }
-        Authorization::Denied { .. } => Err(denied(&txn, request).into()),
+        Authorization::Denied { .. } => Err(denied(&txn, request, principal.as_deref()).into()),
     };
     let reply = match result {
         Ok(output) => Ok(output),
@@ -95,11 +97,12 @@ fn perform(txn: &mut TxnBuilder<'_>, request: &Request) -> Result<OperationOutpu
     }
 }
 
-fn denied(txn: &TxnBuilder<'_>, request: &Request) -> Refusal {
+fn denied(txn: &TxnBuilder<'_>, request: &Request, principal: Option<&PrincipalRecord>) -> Refusal {
     let resource = request.audit_fields(txn.domain).resources.into_iter().next();
     Refusal::Denied {
         principal: txn.caller.principal.clone(),
         action: request.action(),
         resource: resource.unwrap_or_else(|| "*".to_owned()),
+        hint: denial_hint(&txn.caller.principal, principal, request.action()),
     }
 }

@@ -27,6 +27,8 @@ pub(crate) struct WriteOutcome {
     pub(crate) item_id: Vec<u8>,
     /// The epoch of a new domain key.
     pub(crate) epoch: u32,
+    /// The creation time of a changed principal.
+    pub(crate) created_ms: u64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +40,7 @@ pub(crate) struct KeySummary {
 
 impl WriteOutcome {
     pub(crate) fn empty(now_ms: u64) -> Self {
-        Self { now_ms, key: None, item_id: Vec::new(), epoch: 0 }
+        Self { now_ms, key: None, item_id: Vec::new(), epoch: 0, created_ms: 0 }
     }
 
     pub(crate) fn for_key(now_ms: u64, key: KeySummary) -> Self {
@@ -73,6 +75,9 @@ pub(crate) struct IdempotencyRecord {
     /// The id of a key material or a grant.
     #[prost(bytes = "vec", tag = "9")]
     item_id: Vec<u8>,
+    /// The creation time of a changed principal.
+    #[prost(uint64, tag = "10")]
+    created_ms: u64,
 }
 
 impl IdempotencyRecord {
@@ -85,6 +90,7 @@ impl IdempotencyRecord {
         match reply {
             Ok(outcome) => {
                 stored.versions = outcome.epoch;
+                stored.created_ms = outcome.created_ms;
                 stored.item_id.clone_from(&outcome.item_id);
                 if let Some(key) = &outcome.key {
                     stored.key_id = key.id.bytes().to_vec();
@@ -102,8 +108,11 @@ impl IdempotencyRecord {
     }
 
     pub(crate) fn outcome(&self) -> Result<WriteOutcome, DecideError> {
-        let mut outcome =
-            WriteOutcome { item_id: self.item_id.clone(), ..WriteOutcome::empty(self.now_ms) };
+        let mut outcome = WriteOutcome {
+            item_id: self.item_id.clone(),
+            created_ms: self.created_ms,
+            ..WriteOutcome::empty(self.now_ms)
+        };
         if self.key_id.is_empty() {
             outcome.epoch = self.versions;
             return Ok(outcome);
@@ -198,6 +207,14 @@ mod tests {
             "0a102222222222222222222222222222222210054a0444444444"
         );
         assert_eq!(stored.outcome().unwrap(), outcome);
+
+        let outcome = WriteOutcome { created_ms: 3, ..WriteOutcome::empty(5) };
+        let stored = IdempotencyRecord::new([0x22; 16], 5, Ok(&outcome));
+        assert_eq!(
+            hex::encode(stored.encode_to_vec()),
+            "0a102222222222222222222222222222222210055003"
+        );
+        assert_eq!(stored.outcome().unwrap(), outcome);
     }
 
     #[test]
@@ -209,6 +226,7 @@ mod tests {
         assert!(stored.encoded_len() <= ANSWER_LEN_MAX);
         let outcome = WriteOutcome {
             now_ms: u64::MAX,
+            created_ms: u64::MAX,
             item_id: vec![0xff; 32],
             ..changed(u64::MAX, u32::MAX)
         };

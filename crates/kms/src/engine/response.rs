@@ -76,6 +76,7 @@ pub enum Response {
     UpdateCustomKeyStore(v1::UpdateCustomKeyStoreResponse),
     DeleteCustomKeyStore(v1::DeleteCustomKeyStoreResponse),
     CreatePrincipal(v1::CreatePrincipalResponse),
+    SetPrincipalRoles(v1::SetPrincipalRolesResponse),
     ListPrincipals(v1::ListPrincipalsResponse),
     DeletePrincipal(v1::DeletePrincipalResponse),
     RotateDomainKey(v1::RotateDomainKeyResponse),

@@ -42,6 +42,8 @@ pub(crate) struct TxnBuilder<'a> {
     /// The resolved resources for the audit entry. If empty, the entry lists the resources as named
     /// in the request.
     resources: Vec<String>,
+    /// Audit parameters that come from the state and not from the request.
+    parameters: Vec<audit::Pair>,
     writes: Vec<Write>,
     /// The uses of keys to record if the request succeeds.
     key_uses: Vec<Touch>,
@@ -62,6 +64,7 @@ impl<'a> TxnBuilder<'a> {
             node: ctx.node,
             region: ctx.region,
             resources: Vec::new(),
+            parameters: Vec::new(),
             writes: Vec::new(),
             key_uses: Vec::new(),
             returns_import_token: false,
@@ -160,6 +163,11 @@ impl<'a> TxnBuilder<'a> {
         if !self.resources.contains(&resource) {
             self.resources.push(resource);
         }
+    }
+
+    /// Adds a parameter to the audit entry.
+    pub(crate) fn add_parameter(&mut self, name: &str, value: String) {
+        self.parameters.push(audit::Pair { name: name.to_owned(), value });
     }
 
     /// Writes a new key as a child of the domain.
@@ -293,11 +301,13 @@ impl<'a> TxnBuilder<'a> {
         if resources.is_empty() {
             resources = fields.resources;
         }
+        let mut parameters = fields.parameters;
+        parameters.append(&mut self.parameters);
         let outcome = refusal.map_or(audit::Outcome::Success, Refusal::outcome);
         let node = (self.node, self.region);
         audit::Entry {
             resources,
-            parameters: fields.parameters,
+            parameters,
             encryption_context: fields.context,
             outcome: outcome as i32,
             reason: refusal.map(Refusal::reason).unwrap_or_default(),

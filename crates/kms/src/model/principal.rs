@@ -98,6 +98,11 @@ impl Roles {
         self.0.iter().map(|role| role.name().to_owned()).collect()
     }
 
+    /// The roles as options of `conclave principal`, for hints in error messages.
+    pub(crate) fn to_cli_options(&self) -> String {
+        format!("--role {}", self.names().join(" --role "))
+    }
+
     pub(crate) fn as_slice(&self) -> &[Role] {
         &self.0
     }

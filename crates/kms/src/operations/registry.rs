@@ -287,6 +287,13 @@ impl TryFrom<v1::CreatePrincipalRequest> for Request {
     }
 }
 
+impl TryFrom<v1::SetPrincipalRolesRequest> for Request {
+    type Error = Refusal;
+    fn try_from(request: v1::SetPrincipalRolesRequest) -> Result<Self, Refusal> {
+        Self::write(request, principals::SetPrincipalRoles::parse)
+    }
+}
+
 impl TryFrom<v1::DeletePrincipalRequest> for Request {
     type Error = Refusal;
     fn try_from(request: v1::DeletePrincipalRequest) -> Result<Self, Refusal> {

@@ -24,6 +24,7 @@ const TABLE: &[(&str, &str)] = &[
     ("DealOperatorShares", "o"),
     ("RotateDomainKey", "o"),
     ("CreatePrincipal", "o"),
+    ("SetPrincipalRoles", "o"),
     ("DeletePrincipal", "o"),
     ("ListPrincipals", "ox"),
     ("CreateKey", "a"),

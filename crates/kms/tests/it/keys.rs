@@ -182,7 +182,7 @@ fn refusals_say_what_aws_says() {
             "InvalidCiphertextException: ",
             "InvalidCiphertextException: ",
             "KMSInvalidStateException: arn:aws:kms:eu:000000000001:key/KEY is not pending deletion.",
-            "AccessDeniedException: Principal 'ada' is not authorized to perform: kms:Encrypt on resource: arn:aws:kms:eu:000000000001:key/KEY",
+            "AccessDeniedException: Principal 'ada' is not authorized to perform: kms:Encrypt on resource: arn:aws:kms:eu:000000000001:key/KEY because a role is missing. An operator can run `conclave principal set-roles ada --role key-administrator --role key-user`",
         ]
     );
 }

@@ -16,5 +16,6 @@ mod matrix;
 mod names;
 mod policies;
 mod retries;
+mod roles;
 mod scheduled;
 mod wycheproof;

@@ -62,15 +62,25 @@ pub enum Refusal {
     /// A late retry of CreateKey, after the idempotency record has expired.
     #[error("Key '{arn}' was already created by this request; describe it instead of retrying")]
     KeyExists { arn: String },
-    #[error("Principal '{name}' already exists")]
-    PrincipalExists { name: String },
-    #[error("Principal '{principal}' is not authorized to perform: kms:{} on resource: {resource}", .action.name())]
+    #[error(
+        "Principal '{name}' already exists. To replace the roles, run \
+         `conclave principal set-roles {name} {role_options}`"
+    )]
+    PrincipalExists { name: String, role_options: String },
+    #[error("Principal '{principal}' is not authorized to perform: kms:{} on resource: {resource}{hint}", .action.name())]
     Denied {
         principal: String,
         action: Action,
         /// `*` if the action has no specific resource.
         resource: String,
+        /// Advice to append to the message. Empty unless the role check failed.
+        hint: String,
     },
+    /// Operators can neither give themselves access to keys nor give up the operator role.
+    #[error(
+        "Principal '{principal}' is not authorized to change its own roles; another operator can"
+    )]
+    OwnRoles { principal: String },
     /// Operators cannot delete themselves, so at least one operator remains.
     #[error("Principal '{principal}' is not authorized to delete itself; another operator can")]
     OwnPrincipal { principal: String },
@@ -231,7 +241,9 @@ impl Refusal {
             Self::AliasExists { .. } | Self::KeyExists { .. } | Self::PrincipalExists { .. } => {
                 Exception::AlreadyExists
             }
-            Self::Denied { .. } | Self::OwnPrincipal { .. } => Exception::AccessDenied,
+            Self::Denied { .. } | Self::OwnRoles { .. } | Self::OwnPrincipal { .. } => {
+                Exception::AccessDenied
+            }
             Self::Disabled { .. } => Exception::Disabled,
             Self::PendingDeletion { .. }
             | Self::PendingImport { .. }

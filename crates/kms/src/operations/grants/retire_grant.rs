@@ -55,6 +55,7 @@ impl WriteOperation for RetireGrant {
                 principal: caller,
                 action: Action::RetireGrant,
                 resource: txn.domain.key_arn(grant.key),
+                hint: String::new(),
             }
             .into());
         }

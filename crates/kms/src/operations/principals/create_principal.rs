@@ -38,7 +38,8 @@ impl WriteOperation for CreatePrincipal {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
         if txn.reads.principal(name)?.is_some() {
-            return Err(Refusal::PrincipalExists { name: name.to_owned() }.into());
+            let role_options = self.roles.to_cli_options();
+            return Err(Refusal::PrincipalExists { name: name.to_owned(), role_options }.into());
         }
         let record = txn.reads.principal_record_id(name);
         let encoded = encode_principal(&self.name, &self.roles, txn.now_ms);

@@ -286,6 +286,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         ($($message:expr),* $(,)?) => { $(requests.push($message.try_into().unwrap());)* };
     }
     add![
+        v1::SetPrincipalRolesRequest { name: "aud".to_owned(), roles: roles.clone() },
         v1::CreatePrincipalRequest { name: "new".to_owned(), roles },
         v1::DeletePrincipalRequest { name: "aud".to_owned() },
         v1::ListPrincipalsRequest::default(),

@@ -99,6 +99,7 @@ pub(crate) const KEYLESS_OPERATIONS: &[&str] = &[
     "GenerateRandom",
     "ListRetirableGrants",
     "CreatePrincipal",
+    "SetPrincipalRoles",
     "DeletePrincipal",
     "ListPrincipals",
     "CreateCustomKeyStore",

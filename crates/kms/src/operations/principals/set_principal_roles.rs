@@ -1,0 +1,66 @@
+//! SetPrincipalRoles: replaces the roles of an existing principal. The change is a single
+//! transaction, so a role in both the old and the new set is never interrupted.
+
+use conclave_crypto::Secret;
+
+use crate::model::principal::{PrincipalName, Roles};
+use crate::model::records::encode_principal;
+use crate::operations::prelude::*;
+
+#[derive(Debug)]
+pub(crate) struct SetPrincipalRoles {
+    name: PrincipalName,
+    roles: Roles,
+}
+
+impl SetPrincipalRoles {
+    pub(crate) fn parse(request: v1::SetPrincipalRolesRequest) -> Result<Self, Refusal> {
+        Ok(Self {
+            name: PrincipalName::parse(&request.name)?,
+            roles: Roles::parse(&request.roles)?,
+        })
+    }
+}
+
+impl Operation for SetPrincipalRoles {
+    fn action(&self) -> Action {
+        Action::SetPrincipalRoles
+    }
+
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        audit.add_resource(format!("principal/{}", self.name.as_str()));
+        audit.put("Roles", &self.roles.names().join(","));
+    }
+}
+
+impl WriteOperation for SetPrincipalRoles {
+    /// Operators cannot change their own roles, so they cannot give themselves access to keys.
+    ///
+    /// The rule also keeps an operator in the domain: the caller stays an operator, and the guard
+    /// on the caller's record fails after a concurrent demotion or deletion.
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        let name = self.name.as_str();
+        if name == txn.caller.principal {
+            return Err(Refusal::OwnRoles { principal: name.to_owned() }.into());
+        }
+        let Some(principal) = txn.reads.principal(name)? else {
+            return Err(Refusal::UnknownPrincipal { name: name.to_owned() }.into());
+        };
+        txn.add_parameter("PreviousRoles", principal.roles.names().join(","));
+        // A write without changes would conflict with the principal's concurrent requests.
+        if principal.roles != self.roles {
+            let encoded = encode_principal(&self.name, &self.roles, principal.created_ms);
+            txn.put(txn.reads.principal_record_id(name), &Secret::from_vec(encoded));
+        }
+        Ok(WriteOutcome { created_ms: principal.created_ms, ..WriteOutcome::empty(txn.now_ms) })
+    }
+
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        let principal = v1::PrincipalInfo {
+            name: self.name.as_str().to_owned(),
+            roles: self.roles.names(),
+            created_ms: outcome.created_ms,
+        };
+        Response::SetPrincipalRoles(v1::SetPrincipalRolesResponse { principal: Some(principal) })
+    }
+}
