@@ -1,6 +1,7 @@
-//! The ciphertext that Encrypt gives and Decrypt takes. It carries its key's id and version, so it
-//! decrypts without being told its key; everything in it is authenticated, and so is the encryption
-//! context beside it.
+//! The ciphertext format of Encrypt and Decrypt for symmetric keys.
+//!
+//! The header holds the key's id and version, so Decrypt needs no key parameter. The whole
+//! ciphertext and the encryption context are authenticated.
 //!
 //! ```text
 //! magic C0 4E 56 ‖ format 01 ‖ key id, 16 ‖ version, u32 ‖ nonce, 24 ‖ ciphertext ‖ tag, 16
@@ -11,8 +12,8 @@
 
 use conclave_crypto::{Entropy, Key, Secret, aead};
 
-use crate::fields::{CIPHERTEXT_BYTES_MAX, EncryptionContext, PLAINTEXT_BYTES_MAX};
-use crate::key_ref::KeyId;
+use crate::model::key_ref::KeyId;
+use crate::params::{CIPHERTEXT_BYTES_MAX, EncryptionContext, PLAINTEXT_BYTES_MAX};
 
 const MAGIC_AND_FORMAT: [u8; 4] = [0xC0, 0x4E, 0x56, 0x01];
 const HEADER_LEN: usize = 24;
@@ -20,12 +21,12 @@ const LABEL: &[u8] = b"conclave/kms/ciphertext/v1";
 
 const _: () = assert!(HEADER_LEN + PLAINTEXT_BYTES_MAX + aead::OVERHEAD <= CIPHERTEXT_BYTES_MAX);
 
-/// Which version of which key a ciphertext says it is under; trusted only once it has opened.
+/// The key and version named by a ciphertext. Untrusted until decryption succeeds.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Header {
-    /// The key.
+    /// The key used for encryption.
     pub key: KeyId,
-    /// Its version, from 1.
+    /// Versions count from 1.
     pub version: u32,
 }
 
@@ -39,7 +40,8 @@ impl Header {
     }
 }
 
-/// Encrypts under `key`, which is the version of the key that `header` names.
+/// Encrypts a plaintext. `key` must be the backing key named in `header`.
+//> seal encrypt
 pub fn seal(
     header: Header,
     key: &Key,
@@ -48,36 +50,39 @@ pub fn seal(
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
     let header = header.encode();
-    let sealed = aead::seal(key, entropy, &associated_data(&header, context), plaintext.expose());
-    [header.as_slice(), &sealed].concat()
+    let encrypted =
+        aead::seal(key, entropy, &associated_data(&header, context), plaintext.expose());
+    [header.as_slice(), &encrypted].concat()
 }
 
-/// A ciphertext whose header has been read, and nothing more.
+/// A ciphertext with a parsed header, before decryption.
 #[derive(Debug, Clone, Copy)]
 pub struct Envelope<'a> {
-    /// What it says of itself.
+    /// Not authenticated yet.
     pub header: Header,
     header_bytes: &'a [u8; HEADER_LEN],
-    sealed: &'a [u8],
+    encrypted: &'a [u8],
 }
 
 impl<'a> Envelope<'a> {
-    /// `None` for bytes that are no ciphertext of ours.
+    /// Parses the header. Returns `None` if the bytes are not in Conclave's format.
     pub fn parse(ciphertext: &'a [u8]) -> Option<Self> {
-        let (header_bytes, sealed) = ciphertext.split_first_chunk::<HEADER_LEN>()?;
+        let (header_bytes, encrypted) = ciphertext.split_first_chunk::<HEADER_LEN>()?;
         let (magic, rest) = header_bytes.split_first_chunk::<4>()?;
         let (key, rest) = rest.split_first_chunk::<16>()?;
         let version = u32::from_be_bytes(*rest.first_chunk::<4>()?);
         (*magic == MAGIC_AND_FORMAT).then(|| Self {
             header: Header { key: KeyId::new(*key), version },
             header_bytes,
-            sealed,
+            encrypted,
         })
     }
 
-    /// `None` unless key, context and every byte are those that were sealed.
+    /// Decrypts the ciphertext. Returns `None` for a wrong key, a wrong context or any modified
+    /// byte.
+    //> open decrypt
     pub fn open(&self, key: &Key, context: &EncryptionContext) -> Option<Secret> {
-        aead::open(key, &associated_data(self.header_bytes, context), self.sealed).ok()
+        aead::open(key, &associated_data(self.header_bytes, context), self.encrypted).ok()
     }
 }
 

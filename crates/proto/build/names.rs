@@ -7,8 +7,13 @@ pub(crate) const KMS: &str = "conclave/v1/kms.proto";
 /// Fields from this number on exist only in the gRPC API.
 const OWN_FIELDS: i32 = 100;
 /// Nor are these operations.
-pub(crate) const OWN_OPERATIONS: [&str; 4] =
-    ["GetKeyTombstone", "CreatePrincipal", "ListPrincipals", "DeletePrincipal"];
+pub(crate) const OWN_OPERATIONS: [&str; 5] = [
+    "GetKeyTombstone",
+    "CreatePrincipal",
+    "SetPrincipalRoles",
+    "ListPrincipals",
+    "DeletePrincipal",
+];
 
 /// The upper camel case name, or `None` if the AWS API lacks the field.
 pub(crate) fn json_name(field: &FieldDescriptorProto) -> Option<String> {

@@ -1,4 +1,4 @@
-//! Who may do what, and that a decision cannot outlive what it was decided by.
+//! Authorization, and the guards that stop a stale decision from committing.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -12,7 +12,7 @@ use conclave_store::{
     ReadError, RecordId, View, Write,
 };
 
-/// The whole table, written down a second time: o operator, a key administrator, u key user, x auditor.
+/// An independent copy of the role table: o operator, a key administrator, u key user, x auditor.
 const TABLE: &[(&str, &str)] = &[
     ("AddNodes", "o"),
     ("RemoveNode", "o"),
@@ -24,6 +24,7 @@ const TABLE: &[(&str, &str)] = &[
     ("DealOperatorShares", "o"),
     ("RotateDomainKey", "o"),
     ("CreatePrincipal", "o"),
+    ("SetPrincipalRoles", "o"),
     ("DeletePrincipal", "o"),
     ("ListPrincipals", "ox"),
     ("CreateKey", "a"),
@@ -89,7 +90,7 @@ const TABLE: &[(&str, &str)] = &[
 
 const NO_KEY: &str = "01234567-89ab-4def-8123-456789abcdef";
 
-/// Every role, and nobody at all, against every action.
+/// Checks every action for every role and for an unknown principal.
 #[test]
 fn role_by_action() {
     let mut service = Service::new();
@@ -97,7 +98,7 @@ fn role_by_action() {
     let ciphertext = service.encrypt(&key, b"x");
     let requests = every_request(&key, &key, &ciphertext);
     let names: BTreeSet<_> = requests.iter().map(|request| request.action().name()).collect();
-    // What is for nobody to ask comes by itself: `due.rs`.
+    // Actions without roles are tested in `scheduled.rs`.
     let asked_for = Action::ALL.iter().filter(|action| !action.roles().is_empty());
     assert_eq!(names, asked_for.map(|action| action.name()).collect());
     for request in &requests {
@@ -119,14 +120,14 @@ fn role_by_action() {
                 assert_eq!(entry.outcome, audit::Outcome::Denied as i32);
                 assert!(entry.reason.starts_with("AccessDeniedException: Principal '"));
                 assert!(plan.body.writes.is_empty());
-                let told = plan.reply.unwrap_err().message();
-                assert!(told.contains(&format!("kms:{action} on resource: ")), "{told}");
+                let result = plan.reply.unwrap_err().message();
+                assert!(result.contains(&format!("kms:{action} on resource: ")), "{result}");
             }
         }
     }
 }
 
-/// Notes whatever is read.
+/// A view that records all reads.
 struct Spy<'a> {
     store: &'a MemoryStore,
     read: RefCell<BTreeSet<RecordId>>,
@@ -161,8 +162,8 @@ impl View for Spy<'_> {
     }
 }
 
-/// Whatever a decision read is guarded, found or absent, allowed or denied: change any of it, and the
-/// txn conflicts. Only the contents of a page are not, by design.
+/// Changing any record read by a decision causes a conflict, also for absent records and denials.
+/// By design, only the contents of a page are unguarded.
 #[test]
 fn every_read_record_is_a_guard_that_holds() {
     let mut service = Service::new();
@@ -183,7 +184,8 @@ fn every_read_record_is_a_guard_that_holds() {
                 read.retain(|id| plan.body.guards.contains_key(id));
             }
             if request.is_mutation() {
-                // What the keyring was read from, of which this txn is to bear the seal.
+                // The transaction encrypts with the keyring, so the keyring's record counts as
+                // read.
                 read.insert(RecordId::singleton(Kind::DomainKeys));
             }
             let guarded: BTreeSet<_> = plan.body.guards.keys().copied().collect();
@@ -213,7 +215,7 @@ fn every_read_record_is_a_guard_that_holds() {
     assert!(tried > 300, "{tried}");
 }
 
-/// P2: a use decided before a disable does not commit after it.
+/// P2: a use decided before DisableKey does not commit afterwards.
 #[test]
 fn a_use_under_way_does_not_outlive_a_disable() {
     let mut service = Service::new();
@@ -228,7 +230,7 @@ fn a_use_under_way_does_not_outlive_a_disable() {
     assert_eq!(service.call_as(&caller, &request).reply.unwrap_err().name(), "DisabledException");
 }
 
-/// Enabling what is enabled writes nothing, so uses under way go on.
+/// Enabling an enabled key causes no write, so concurrent uses commit.
 #[test]
 fn a_change_that_changes_nothing_disturbs_nobody() {
     let mut service = Service::new();
@@ -248,7 +250,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
         roles: vec![role.to_owned()],
     };
     let delete = |name: &str| v1::DeletePrincipalRequest { name: name.to_owned() };
-    let told = [
+    let result = [
         service.call("olga", create("olga", "key-user")),
         service.call("olga", delete("olga")),
         service.call("olga", create("oskar", "operator")),
@@ -259,7 +261,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
         service.call("oskar", delete("oskar")),
     ];
     assert_eq!(
-        told.iter().map(common::Told::line).collect::<Vec<_>>(),
+        result.iter().map(common::CallResult::line).collect::<Vec<_>>(),
         [
             "AlreadyExistsException | CreatePrincipal Refused role:operator",
             "AccessDeniedException | DeletePrincipal Denied role:operator",
@@ -273,7 +275,7 @@ fn nobody_changes_their_own_principal_and_an_operator_remains() {
     );
 }
 
-/// Two operators who delete each other at once: one of them conflicts.
+/// If two operators delete each other concurrently, the second transaction conflicts.
 #[test]
 fn the_last_two_operators_cannot_delete_each_other() {
     let mut service = Service::new();
@@ -294,8 +296,8 @@ fn principals_are_listed_page_by_page() {
     let mut service = Service::new();
     let (mut listed, mut marker) = (BTreeSet::new(), String::new());
     loop {
-        let told = service.call("aud", v1::ListPrincipalsRequest { limit: Some(3), marker });
-        let page = v1::ListPrincipalsResponse::try_from(told.reply.unwrap()).unwrap();
+        let result = service.call("aud", v1::ListPrincipalsRequest { limit: Some(3), marker });
+        let page = v1::ListPrincipalsResponse::try_from(result.reply.unwrap()).unwrap();
         listed.extend(page.principals.into_iter().map(|it| (it.name, it.roles.join(","))));
         let Some(next) = page.next_marker else { break };
         marker = next;
@@ -304,9 +306,10 @@ fn principals_are_listed_page_by_page() {
     assert_eq!(listed, BTreeSet::from(expected));
 }
 
-/// A ceremony's writes go into the same txn, guarded by what it read and by who may.
+/// An administrative step commits as a single transaction, guarded by the step's reads and the
+/// caller's record.
 #[test]
-fn a_ceremony_is_one_txn() {
+fn an_admin_step_is_one_txn() {
     let mut service = Service::new();
     let record = RecordId::singleton(Kind::Admissions);
     let request = Request::from(Admin {
@@ -322,15 +325,15 @@ fn a_ceremony_is_one_txn() {
     let caller = caller("olga", "b");
     let plan = service.decide(&caller, &request);
     assert_eq!(plan.body.guards.len(), 2);
-    let told = service.commit(&caller, &request, plan);
-    assert_eq!(told.line(), "ok | AddNodes Success role:operator");
-    assert_eq!(told.entry.resources, ["node/node-2"]);
+    let result = service.commit(&caller, &request, plan);
+    assert_eq!(result.line(), "ok | AddNodes Success role:operator");
+    assert_eq!(result.entry.resources, ["node/node-2"]);
     assert_eq!(service.store.blob(&record).unwrap().unwrap()[..], [1, 2, 3]);
 }
 
-/// A step that rests on what is not so any more writes nothing, and comes to an end: that is audited.
+/// A step with stale reads ends in an audited refusal, without writes.
 #[test]
-fn a_ceremony_that_was_overtaken_is_told_so() {
+fn an_admin_step_with_stale_reads_is_refused() {
     let mut service = Service::new();
     let [read, other] = [Kind::Admissions, Kind::ShareCounter].map(RecordId::singleton);
     let guards = [(read, service.store.guard(&read)), (other, service.store.guard(&other))];
@@ -346,14 +349,14 @@ fn a_ceremony_that_was_overtaken_is_told_so() {
     let plan = service.decide(&caller, &request);
     assert!(matches!(plan.reply, Err(Refusal::Overtaken)), "{:?}", plan.reply);
     assert_eq!(plan.body.guards[&read], service.store.guard(&read));
-    let told = service.commit(&caller, &request, plan);
-    assert!(told.line().contains("AddNodes Refused"), "{}", told.line());
+    let result = service.commit(&caller, &request, plan);
+    assert!(result.line().contains("AddNodes Refused"), "{}", result.line());
     assert_ne!(service.store.blob(&other).unwrap().as_deref(), Some(&[1, 2, 3][..]));
 }
 
-/// Damage is our trouble, never a refusal: the caller is told of an internal error, and nothing commits.
+/// A damaged record is an internal error without a commit, and never a refusal.
 #[test]
-fn a_record_that_does_not_open_is_no_outcome() {
+fn an_undecryptable_record_is_an_internal_error() {
     let mut service = Service::new();
     let (key, other) = (service.key(""), service.key(""));
     let id =
@@ -365,6 +368,6 @@ fn a_record_that_does_not_open_is_no_outcome() {
         let request = common::encrypt(&key, b"x").try_into().unwrap();
         let store = service.store.clone();
         let decided = decide_whole(&mut service.ctx(&store, &caller), &request);
-        assert!(matches!(decided, Err(DecideError::Open { .. })));
+        assert!(matches!(decided, Err(DecideError::Decrypt { .. })));
     }
 }

@@ -1,10 +1,10 @@
-//! A service in memory: a founded domain, one open node, and a committed store under it. A test asks
-//! through [`Service::call`] and looks at what was told and what was audited.
+//! An in-memory service: an initialized domain, an open node and a store. Tests send requests with
+//! [`Service::call`] and inspect the reply and the audit entry.
 
 use std::collections::BTreeMap;
 
 use conclave_crypto::{HpkePrivateKey, SeededEntropy};
-use conclave_kms::fields::{PrincipalName, RequestId, Roles};
+use conclave_kms::params::{PrincipalName, RequestId, Roles};
 use conclave_kms::{
     Cache, Caller, Ctx, DomainInfo, Plan, Refusal, Request, Response, decide_whole,
     encode_principal, replay,
@@ -16,7 +16,7 @@ use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 pub(crate) const ACCOUNT: &str = "000000000001";
 
-/// Who there is, one for each role, and `nobody`, who has no record.
+/// A principal for every role. Tests also use `nobody`, a name without a record.
 pub(crate) const PRINCIPALS: [(&str, &str); 4] =
     [("olga", "operator"), ("ada", "key-administrator"), ("uma", "key-user"), ("aud", "auditor")];
 
@@ -31,8 +31,8 @@ pub(crate) struct Service {
     requests: u64,
 }
 
-/// What a caller was told, and what the log says about it.
-pub(crate) struct Told {
+/// The reply and the audit entry of a call.
+pub(crate) struct CallResult {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) entry: audit::Entry,
 }
@@ -77,7 +77,7 @@ impl Service {
         service
     }
 
-    /// Writes a principal past the service.
+    /// Writes a principal directly to the store.
     pub(crate) fn set_principal(&mut self, name: &str, role: &str) {
         let id = self.keyring.name_id(Kind::Principal, ACCOUNT, name);
         let roles = Roles::parse(&[role.to_owned()]).unwrap();
@@ -120,13 +120,13 @@ impl Service {
         }
     }
 
-    /// As the shell does it: decide, commit, and on a known token replay.
-    pub(crate) fn call_as(&mut self, caller: &Caller, request: &Request) -> Told {
+    /// Acts like the server: decides, commits, and replays if the request was already applied.
+    pub(crate) fn call_as(&mut self, caller: &Caller, request: &Request) -> CallResult {
         let plan = self.decide(caller, request);
         self.commit(caller, request, plan)
     }
 
-    pub(crate) fn commit(&mut self, caller: &Caller, request: &Request, plan: Plan) -> Told {
+    pub(crate) fn commit(&mut self, caller: &Caller, request: &Request, plan: Plan) -> CallResult {
         let entry = self.keyring.open_entry(&plan.body.audit).unwrap().entry;
         let reply = match self.store.commit(plan.body, self.now_ms) {
             Outcome::Committed(_) => {
@@ -140,77 +140,77 @@ impl Service {
             }
             other => panic!("neither committed nor known: {other:?}"),
         };
-        Told { reply, entry }
+        CallResult { reply, entry }
     }
 
     pub(crate) fn call(
         &mut self,
         principal: &str,
         request: impl TryInto<Request, Error = Refusal>,
-    ) -> Told {
+    ) -> CallResult {
         let caller = self.caller(principal);
         self.call_as(&caller, &request.try_into().unwrap())
     }
 
-    /// What is to happen to keys at a time, the first first.
+    /// The records of scheduled actions, earliest first.
     pub(crate) fn due(&self) -> Vec<RecordId> {
         self.store.list(Kind::Due, None, 100)
     }
 
-    /// Everything that is due by these clocks, in the order in which the scheduler would find it.
-    pub(crate) fn fall_due(&mut self, passed_ms: u64) -> Vec<Told> {
+    /// Runs all actions due at `passed_ms`, in the scheduler's order.
+    pub(crate) fn run_due_actions(&mut self, passed_ms: u64) -> Vec<CallResult> {
         let caller = self.caller("node/node-1");
-        let mut told = Vec::new();
+        let mut result = Vec::new();
         while let Some(first) = self.due().into_iter().next() {
             let store = self.store.clone();
             let mut ctx = self.ctx(&store, &caller);
             let Some(request) = Request::due(&mut ctx, first, passed_ms).unwrap() else { break };
-            told.push(self.call_as(&caller, &request));
+            result.push(self.call_as(&caller, &request));
         }
-        told
+        result
     }
 
-    /// A new key of the administrator's; its id.
+    /// Creates a key and returns the id.
     pub(crate) fn key(&mut self, alias: &str) -> String {
         let request = v1::CreateKeyRequest { alias: alias.to_owned(), ..Default::default() };
         created(self.call("ada", request)).key_id
     }
 
-    /// The id of the key that an alias names.
+    /// Resolves an alias to a key id.
     pub(crate) fn id_of(&mut self, alias: &str) -> String {
         let request = v1::DescribeKeyRequest { key_id: alias.to_owned(), ..Default::default() };
-        let told = self.call("aud", request).reply.unwrap();
-        v1::DescribeKeyResponse::try_from(told).unwrap().key_metadata.unwrap().key_id
+        let result = self.call("aud", request).reply.unwrap();
+        v1::DescribeKeyResponse::try_from(result).unwrap().key_metadata.unwrap().key_id
     }
 
     pub(crate) fn encrypt(&mut self, key: &str, plaintext: &[u8]) -> Vec<u8> {
-        let told = self.call("uma", encrypt(key, plaintext));
-        v1::EncryptResponse::try_from(told.reply.unwrap()).unwrap().ciphertext_blob
+        let result = self.call("uma", encrypt(key, plaintext));
+        v1::EncryptResponse::try_from(result.reply.unwrap()).unwrap().ciphertext_blob
     }
 }
 
-impl Told {
-    /// One line: what was told, and what was audited. Key ids are not shown.
+impl CallResult {
+    /// Summarizes the reply and the audit entry in a line, without key ids.
     pub(crate) fn line(&self) -> String {
-        let told = match &self.reply {
-            Ok(Response::CreateKey(made)) => metadata_line(&made.key_metadata),
+        let result = match &self.reply {
+            Ok(Response::CreateKey(output)) => metadata_line(&output.key_metadata),
             Ok(Response::DescribeKey(found)) => metadata_line(&found.key_metadata),
             Ok(Response::EnableKey(changed)) => change_line(&changed.key),
             Ok(Response::DisableKey(changed)) => change_line(&changed.key),
             Ok(Response::ScheduleKeyDeletion(changed)) => change_line(&changed.key),
             Ok(Response::CancelKeyDeletion(changed)) => change_line(&changed.key),
             Ok(Response::RotateKeyOnDemand(changed)) => change_line(&changed.key),
-            Ok(Response::Decrypt(opened)) => {
-                format!("plaintext {:?}", String::from_utf8_lossy(&opened.plaintext))
+            Ok(Response::Decrypt(decrypted)) => {
+                format!("plaintext {:?}", String::from_utf8_lossy(&decrypted.plaintext))
             }
-            Ok(Response::CreatePrincipal(made)) => {
-                format!("principal {}", made.principal.as_ref().unwrap().name)
+            Ok(Response::CreatePrincipal(output)) => {
+                format!("principal {}", output.principal.as_ref().unwrap().name)
             }
             Ok(_) => "ok".to_owned(),
             Err(refusal) => refusal.name().to_owned(),
         };
         let outcome = audit::Outcome::try_from(self.entry.outcome).unwrap();
-        format!("{told} | {} {outcome:?} {}", self.entry.action, self.entry.decided_by.join(","))
+        format!("{result} | {} {outcome:?} {}", self.entry.action, self.entry.decided_by.join(","))
     }
 }
 
@@ -234,8 +234,8 @@ pub(crate) fn caller(principal: &str, request_id: &str) -> Caller {
     }
 }
 
-pub(crate) fn created(told: Told) -> v1::KeyMetadata {
-    v1::CreateKeyResponse::try_from(told.reply.unwrap()).unwrap().key_metadata.unwrap()
+pub(crate) fn created(result: CallResult) -> v1::KeyMetadata {
+    v1::CreateKeyResponse::try_from(result.reply.unwrap()).unwrap().key_metadata.unwrap()
 }
 
 pub(crate) fn pairs(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
@@ -254,9 +254,8 @@ pub(crate) fn decrypt(ciphertext: &[u8]) -> v1::DecryptRequest {
     v1::DecryptRequest { ciphertext_blob: ciphertext.to_vec(), ..Default::default() }
 }
 
-/// One request for every action, about `key` and a ciphertext of it.
-///
-/// `key` is an id; `alias` names it, or another key, where an alias may.
+/// Builds a request for every action. `key` is a key id, and `alias` is used wherever aliases are
+/// allowed.
 pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Request> {
     use conclave_kms::{Admin, AdminAction, ReadAudit};
     let key = key.to_owned();
@@ -287,6 +286,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         ($($message:expr),* $(,)?) => { $(requests.push($message.try_into().unwrap());)* };
     }
     add![
+        v1::SetPrincipalRolesRequest { name: "aud".to_owned(), roles: roles.clone() },
         v1::CreatePrincipalRequest { name: "new".to_owned(), roles },
         v1::DeletePrincipalRequest { name: "aud".to_owned() },
         v1::ListPrincipalsRequest::default(),
@@ -425,7 +425,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
     requests
 }
 
-/// The same, of what gives keys names and labels, and of what there is elsewhere.
+/// Adds the requests for aliases, tags, descriptions and unsupported features.
 fn add_names(requests: &mut Vec<Request>, key: &str, alias: &str) {
     let (key_id, alias_name) = (key.to_owned(), alias.to_owned());
     let store = "cks-1".to_owned();

@@ -1,10 +1,10 @@
-//! What keys are called and what is written on them, and what there is elsewhere and not here.
+//! Aliases, tags, descriptions and unsupported features.
 
 mod aliases;
-mod elsewhere;
 mod labels;
+mod unsupported;
 
-use crate::common::{Service, Told, create_alias, created, encrypt, tags, update_alias};
+use crate::common::{CallResult, Service, create_alias, created, encrypt, tags, update_alias};
 use conclave_kms::{Refusal, Request};
 use conclave_proto::{audit, v1};
 use conclave_store::{Kind, View};
@@ -46,7 +46,7 @@ fn describe_as(key: &str, description: &str) -> v1::UpdateKeyDescriptionRequest 
     v1::UpdateKeyDescriptionRequest { key_id, description }
 }
 
-/// Exception and message, whether the request is refused before it is decided or after.
+/// The exception and message of a refusal, from parsing or from the decision.
 fn refused(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> String {
     refusal_of(service, request.try_into())
 }
@@ -56,29 +56,29 @@ fn refusal_of(service: &mut Service, request: Result<Request, Refusal>) -> Strin
         |refusal| refusal,
         |request| {
             let caller = service.caller("ada");
-            let told = service.call_as(&caller, &request);
-            let refusal = told.reply.unwrap_err();
-            assert_eq!(told.entry.outcome, audit::Outcome::Refused as i32);
-            assert!(told.entry.reason.starts_with(refusal.name()));
+            let result = service.call_as(&caller, &request);
+            let refusal = result.reply.unwrap_err();
+            assert_eq!(result.entry.outcome, audit::Outcome::Refused as i32);
+            assert!(result.entry.reason.starts_with(refusal.name()));
             refusal
         },
     );
     format!("{}: {}", refusal.name(), refusal.message())
 }
 
-fn done(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> Told {
-    let told = service.call("ada", request);
-    assert!(told.reply.is_ok(), "{:?}", told.reply);
-    told
+fn done(service: &mut Service, request: impl TryInto<Request, Error = Refusal>) -> CallResult {
+    let result = service.call("ada", request);
+    assert!(result.reply.is_ok(), "{:?}", result.reply);
+    result
 }
 
 fn described(service: &mut Service, key: &str) -> v1::KeyMetadata {
     let request = v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
-    let told = service.call("aud", request).reply.unwrap();
-    v1::DescribeKeyResponse::try_from(told).unwrap().key_metadata.unwrap()
+    let result = service.call("aud", request).reply.unwrap();
+    v1::DescribeKeyResponse::try_from(result).unwrap().key_metadata.unwrap()
 }
 
-/// What changes nothing writes nothing, so uses under way go on.
+/// A request without changes causes no write, so concurrent uses commit.
 #[test]
 fn labels_that_say_the_same_disturb_nobody() {
     let mut service = Service::new();
@@ -97,9 +97,9 @@ fn labels_that_say_the_same_disturb_nobody() {
     assert!(service.commit(&caller, &request, plan).reply.is_ok());
 }
 
-/// Every change here, retried over the state that it made, is told its first answer and does nothing.
+/// A retry of every mutation gets the first reply and has no effect.
 #[test]
-fn a_retry_is_told_the_same() {
+fn a_retry_gets_the_first_reply() {
     let mut service = Service::new();
     let (key, other) = (service.key(""), service.key(""));
     let changes: [Request; 8] = [
@@ -112,12 +112,12 @@ fn a_retry_is_told_the_same() {
         delete_alias("alias/a").try_into().unwrap(),
         delete_alias("alias/a").try_into().unwrap(),
     ];
-    let told: Vec<_> = changes
+    let result: Vec<_> = changes
         .iter()
         .map(|request| {
             assert!(request.is_mutation());
             let caller = service.caller("ada");
-            let shown = |told: Told| match told.reply {
+            let shown = |result: CallResult| match result.reply {
                 Ok(response) => format!("{response:?}"),
                 Err(refusal) => format!("{}: {}", refusal.name(), refusal.message()),
             };
@@ -130,7 +130,7 @@ fn a_retry_is_told_the_same() {
         })
         .collect();
     assert_eq!(
-        told,
+        result,
         [
             "CreateAlias(CreateAliasResponse)".to_owned(),
             format!(
