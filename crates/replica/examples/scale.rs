@@ -1,8 +1,7 @@
-//! What size costs: one replica of its own with many records and a long audit history. Prints how
-//! fast they came, what a snapshot delays, how long a start takes until the replica is proven, and
-//! the memory at each point.
+//! Measures a single replica with many records and a long audit log: throughput, commit latency
+//! during a snapshot, startup time, and memory.
 //!
-//!     cargo run --release -p conclave-replica --example scale -- 100000 5000000 [DIR]
+//! `cargo run --release -p conclave-replica --example scale -- 100000 5000000 [DIR]`
 
 #![allow(clippy::print_stdout, reason = "what it measures is for a person to read")]
 
@@ -18,20 +17,20 @@ use conclave_replica::{Decided, PeerDialer, PeerNode, Replica, ReplicaConfig, St
 use conclave_store::{Kind, RecordId, TxnBody, Write};
 use tonic::transport::{Channel, Endpoint};
 
-/// A blob and a sealed entry as they usually are, in bytes.
+/// Typical sizes of a blob and an encrypted audit entry, in bytes.
 const BLOB: usize = 500;
 const ENTRY: usize = 600;
-/// Txns on their way at once.
+/// The number of txns in flight.
 const LANES: u64 = 4_000;
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// As a node has it.
+/// The same allocator as in a real node.
 #[global_allocator]
 static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// There is nobody to dial.
+/// A dialer for a replica without peers.
 struct Nobody;
 
 impl PeerDialer for Nobody {
@@ -64,7 +63,7 @@ async fn commit(node: &Replica, record: Option<u64>, number: u64) -> Result<(), 
     }
 }
 
-/// Commits `count` txns, the first `records` of them with a record of their own.
+/// Commits `count` txns. The first `records` txns each write a new record.
 async fn fill(node: &Replica, records: u64, count: u64) -> Result<Duration, Failure> {
     let begun = Instant::now();
     let next = Arc::new(AtomicU64::new(0));
@@ -86,7 +85,8 @@ async fn fill(node: &Replica, records: u64, count: u64) -> Result<Duration, Fail
     Ok(begun.elapsed())
 }
 
-/// Commits one after another until a snapshot of all this is there; the longest that one took.
+/// Commits txns while a snapshot is built. Returns the slowest commit and the duration of the
+/// snapshot.
 async fn during_a_snapshot(node: &Replica) -> Result<(Duration, Duration), Failure> {
     let before = node.counters().snapshots_built.get();
     let begun = Instant::now();

@@ -1,9 +1,10 @@
-//! AppendEntries over a stream that stays open, so that no request waits for the answer to the one
-//! before: on a long way that wait would double what a commit takes, since the news of each commit
-//! travels as a request of its own.
+//! The sending side of a replication stream: pipelined AppendEntries requests to one follower.
 //!
-//! A session of openraft's begins with a call of its own, which is all that a heartbeat or a probe
-//! needs; what follows goes through one stream, in order. Answers come in the same order.
+//! Each new commit index travels in a separate request. If every request waited for the previous
+//! response, a commit would take twice as long on a slow link.
+//!
+//! A replication session of openraft begins with a unary call, which is enough for a heartbeat or a
+//! probe. Later requests go through one stream, and the responses arrive in the same order.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,22 +29,25 @@ use crate::network::{APPEND_BYTES, PeerNetwork, encode_within};
 use crate::service::{append_from_proto, append_to_proto};
 use crate::types::{LogId, Types};
 
-/// Requests that may be unanswered at once. More would only cut what gathers into smaller pieces.
+/// The number of requests in flight. A larger window would only split the entries into smaller
+/// requests.
 const WINDOW: usize = 4;
-/// After this wait, a request leaves although the window is full. A distant follower would otherwise cost each commit another
-/// round trip. [`ANSWER_TIMEOUT`] bounds the number of such requests.
+/// After this wait, a request leaves although the window is full. A distant follower would
+/// otherwise cost each commit another round trip. [`RESPONSE_TIMEOUT`] bounds the number of such
+/// requests.
 const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
-/// How long the news of a commit waits for the next entries, which carry the same commit index. Sent at
-/// once, the news wakes both followers before the client gets an answer. Longer than 2 ms, followers lag
-/// so much that requests to them meet records that have changed since.
+/// How long a commit notice waits for the next entries, which carry the same commit index. Sent at
+/// once, the notice wakes both followers before the client gets its response. With more than 2 ms,
+/// followers lag so much that their requests read outdated records.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
-/// A request may take this long: the follower fsyncs before it answers.
+/// Includes the follower's fsync.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Request = AppendEntriesRequest<Types>;
 pub(crate) type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
-/// Sends all that `input` gives, until it ends or one is not appended.
+/// Runs one replication session: sends the requests of `input` until the input ends or an append
+/// fails.
 pub(crate) fn send<S>(
     network: PeerNetwork,
     input: S,
@@ -78,7 +82,7 @@ where
                     Ok(answer) => result_of(answer, before, last),
                     Err(error) => Err(error),
                 };
-                // Of one that was cut, openraft sends the rest in another session.
+                // If only some of the entries were sent, openraft sends the rest in a new session.
                 let goes_on = matches!(&appended, Ok(Ok(reached)) if *reached == last);
                 return Some((appended, if goes_on { Stage::More(input) } else { Stage::Ended }));
             }
@@ -99,19 +103,19 @@ where
     }
 }
 
-/// A stream to one member, and what it has yet to answer.
+/// An open stream to one follower, with the requests in flight.
 struct Open {
     network: PeerNetwork,
     answers: Streaming<proto::AppendEntriesResponse>,
     unanswered: mpsc::UnboundedReceiver<Sent>,
 }
 
-/// A request on its way.
+/// A request that waits for its response.
 struct Sent {
     before: Option<LogId>,
     last: Option<LogId>,
     until: Instant,
-    /// Makes room for another.
+    /// The request's place in the window.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
@@ -141,10 +145,10 @@ impl Open {
         Ok(Self { network, answers, unanswered })
     }
 
-    /// What became of the next request; `None` once all are answered and no more will come.
+    /// The result of the oldest request in flight. `None` at the normal end of the session.
     async fn next(&mut self) -> Option<Appended> {
         let Some(sent) = self.unanswered.recv().await else {
-            // Openraft has no more to send, or the connection broke: then that is the answer.
+            // Either openraft has nothing more to send, or the connection has failed.
             let end = self.answers.try_next().await.err()?;
             return Some(Err(Unreachable::new(&end).into()));
         };
@@ -165,11 +169,11 @@ impl Open {
     }
 }
 
-/// The sending half.
+/// Produces the messages of the stream.
 struct Sending {
     network: PeerNetwork,
     input: BoxStream<'static, Request>,
-    /// What did not fit into the message before.
+    /// The entries that did not fit into the previous message.
     rest: Option<Request>,
     window: Arc<Semaphore>,
     sent: mpsc::UnboundedSender<Sent>,
@@ -177,8 +181,8 @@ struct Sending {
 
 impl Sending {
     async fn next(&mut self) -> Option<proto::AppendEntriesRequest> {
-        // The transport lets go of a request's body only when that ends, and openraft's next session
-        // waits for what this one's holds.
+        // End the request body together with the session. The transport keeps an unfinished body
+        // alive, and openraft's next session waits until `input` is dropped.
         let (permit, request) = tokio::select! {
             () = self.sent.closed() => return None,
             next = Self::take(&self.window, &mut self.rest, &mut self.input) => next?,
@@ -193,7 +197,7 @@ impl Sending {
         Some(message)
     }
 
-    /// The next request, once there is room for it.
+    /// Waits for a place in the window, then for the next request.
     async fn take(
         window: &Arc<Semaphore>,
         rest: &mut Option<Request>,
@@ -209,9 +213,9 @@ impl Sending {
     }
 }
 
-/// Leaves out each request without entries that another request follows within [`COMMIT_NOTICE_DELAY`].
-/// The later request begins after the same entry and has the same or a higher commit index, and openraft
-/// takes the answer to the later request for both.
+/// Drops a request without entries if another request follows within [`COMMIT_NOTICE_DELAY`]. The
+/// later request begins after the same entry and has the same or a higher commit index, so openraft
+/// accepts its response for both requests.
 fn join_commit_notices(
     input: impl Stream<Item = Request> + Send + Unpin + 'static,
 ) -> impl Stream<Item = Request> + Send {
@@ -227,7 +231,8 @@ fn join_commit_notices(
     })
 }
 
-/// A request cut to what fits into one message, its entries as they travel, and what is left over.
+/// Splits a request at `bytes_max`. Returns the first part, the encoded entries of the first part,
+/// and the remainder.
 fn fitting(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>, Option<Request>) {
     let (encoded, cut) = encode_within(&request, bytes_max);
     let rest = cut.map(|last| AppendEntriesRequest {
@@ -239,7 +244,7 @@ fn fitting(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>, Opti
     (request, encoded, rest)
 }
 
-/// The last entry a member that has all of this holds, as far as it is known from this.
+/// The log id up to which the follower matches the leader after a successful `request`.
 fn last_of(request: &Request) -> Option<LogId> {
     request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
@@ -258,7 +263,7 @@ fn result_of(
     }
 }
 
-/// Answers a member's stream, in order, until it ends or something in it is refused.
+/// Serves a replication stream in order, until the stream ends or a request is refused.
 pub(crate) fn answer(
     core: Arc<Core>,
     caller: Option<PeerCaller>,
@@ -270,7 +275,7 @@ pub(crate) fn answer(
         match reading.next().await {
             Ok(request) => request.map(|request| (request, (reading, refuse))),
             Err(status) => {
-                // It is told after the answers to what came before.
+                // The error is sent after the responses to the earlier requests.
                 let _ = refuse.take().map(|refuse| refuse.send(status));
                 None
             }
@@ -294,7 +299,7 @@ pub(crate) fn answer(
     })
 }
 
-/// The receiving half.
+/// Reads and checks the requests of a replication stream.
 struct Reading {
     core: Arc<Core>,
     caller: Option<PeerCaller>,

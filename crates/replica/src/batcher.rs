@@ -1,8 +1,10 @@
-//! Gathers this node's txns into batches, and follows each txn to its outcome. The caller does the I/O and tells the time.
+//! Collects this node's txns into batches, and tracks each txn until its outcome is known. The
+//! caller does the I/O and passes the time.
 //!
-//! The next batch gathers while batches are in flight, so a batch is as large as the load makes it. A txn keeps its number
-//! until its outcome is known. If a leader vanishes, the txn is proposed again, and the store applies each number once.
-//! Outcomes come from the leader's answer or from this node's own apply, whichever is first.
+//! The next batch grows while earlier batches are in flight, so the batch size follows the load. A
+//! txn keeps its number until the outcome is known. If a leader fails, the txn is proposed again,
+//! and the store applies each number once. An outcome comes from the leader's response or from this
+//! node's own apply, whichever is first.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -14,20 +16,20 @@ use conclave_store::{BatchBuilder, Outcome, PushError, Registered, Rejection, Tx
 use crate::decided::{Decided, ProposeError};
 use crate::types::RaftId;
 
-/// Batches on their way at once. With one batch in each [`GATHER_MAX`], no txn waits for an answer while a commit takes up to
-/// two round trips of 400 ms.
+/// With one batch per [`BATCH_DELAY_MAX`], no txn waits for an earlier response as long as a commit
+/// takes at most two round trips of 400 ms.
 const BATCHES_IN_FLIGHT_MAX: usize = 80;
-/// While a batch is on its way, the next one goes once it has this many txns ...
+/// A batch with this many txns is sent without delay, even while other batches are in flight.
 const WORTH_A_BATCH: usize = 64;
-/// ... or this long after the last one went. Many small batches cost all nodes more than they save;
-/// on a long way, waiting for the answer costs more than they do.
+/// The longest pause between two batches while a batch is in flight. Many small batches are
+/// expensive for all nodes, but on a slow link, waiting for the response costs more.
 const GATHER_MAX: Duration = Duration::from_millis(10);
-/// Who was answered tends to ask again: the next batch waits for as many as were there before, at most
-/// this long and twice as long as the last one took.
+/// The longest wait of [`AdaptiveBatching`].
 const COMPANY_MAX: Duration = Duration::from_millis(4);
-/// A batch not answered by then is proposed again; most leaders that vanish are noticed sooner.
+/// A batch without a response is proposed again after this time. Most leader failures are detected
+/// sooner.
 pub const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
-/// After nobody took a batch, the next try waits this long, or until there is another leader.
+/// The pause after a failed proposal. A leader change ends the pause early.
 const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// The result of one txn.
@@ -36,16 +38,16 @@ pub type TxnResult = Result<Decided, ProposeError>;
 /// The state of a node's proposer. A *ticket* of type `T` identifies the caller of a txn.
 pub struct Batcher<T> {
     raft_id: RaftId,
-    /// Tells this start of this node from every other.
+    /// Identifies the current run of this node.
     nonce: [u8; 16],
     writer: Option<u64>,
-    /// The newest ever adopted: an older one that is heard of late must not come back.
+    /// The highest session id so far. A delayed registration must not bring back an older session.
     newest_writer: u64,
     registering: bool,
     next_sequence: u64,
     waiting: VecDeque<Waiting<T>>,
     sent: BTreeMap<Number, Sent<T>>,
-    /// Of the sent ones, those that are in no batch now.
+    /// The sent txns that are in no batch now and must be proposed again.
     again: BTreeSet<Number>,
     in_flight: usize,
     last_sent: Instant,
@@ -56,9 +58,9 @@ pub struct Batcher<T> {
 
 /// Identifies a proposal until [`Batcher::finish`].
 pub enum InFlight {
-    /// The writer and the sequence number of each txn.
+    /// The session id and the sequence number of each txn.
     Batch(Vec<Number>),
-    /// The registration of this node as a writer.
+    /// The registration of this node's client session.
     Registration,
 }
 
@@ -68,13 +70,13 @@ struct Waiting<T> {
     ticket: T,
 }
 
-/// A txn that was proposed, once or more.
+/// A txn that was proposed at least once.
 struct Sent<T> {
     waiting: Waiting<T>,
     proposals: u32,
 }
 
-/// Writer and sequence.
+/// Session id and sequence number.
 type Number = (u64, u64);
 
 impl<T> Batcher<T> {
@@ -141,7 +143,7 @@ impl<T> Batcher<T> {
         (has_room && !self.waiting.is_empty()).then(|| self.gathered_at())
     }
 
-    /// Ends a proposal. Without an answer of the leader, the content is proposed again.
+    /// Ends a proposal. Without a response from the leader, the content is proposed again.
     pub fn finish(&mut self, proposal: InFlight, answer: Option<peer::Applied>, now: Instant) {
         if answer.is_none() {
             self.not_before = now + RETRY_AFTER;
@@ -168,14 +170,14 @@ impl<T> Batcher<T> {
         self.not_before = now;
     }
 
-    /// Takes an applied registration of any node.
+    /// Handles an applied session registration of any node.
     pub fn record_registration(&mut self, registered: Registered) {
         if (registered.raft_id, registered.nonce) == (self.raft_id, self.nonce) {
             self.adopt(registered.writer);
         }
     }
 
-    /// Takes the outcomes of applied txns of any node.
+    /// Handles the outcomes of applied txns of any node.
     pub fn record_outcomes(&mut self, outcomes: &[proto::Outcome]) {
         for outcome in outcomes {
             match Outcome::from_proto(outcome) {
@@ -185,7 +187,7 @@ impl<T> Batcher<T> {
         }
     }
 
-    /// Gives up the txns whose deadlines have passed.
+    /// Fails the txns whose deadlines have passed.
     pub fn expire(&mut self, now: Instant) {
         if self.waiting.iter().any(|waiting| waiting.deadline <= now) {
             let late: VecDeque<_>;
@@ -198,7 +200,7 @@ impl<T> Batcher<T> {
         }
     }
 
-    /// Gives up all txns, because the node stops.
+    /// Fails all txns, because the node stops.
     pub fn abort_all(&mut self) {
         self.results
             .extend(self.waiting.drain(..).map(|it| (it.ticket, Err(ProposeError::Stopped))));
@@ -234,7 +236,7 @@ impl<T> Batcher<T> {
         gathered.max(self.not_before)
     }
 
-    /// First what was proposed before, then what waits, until the batch is full.
+    /// Fills a batch, first with retries and then with new txns.
     fn gather(&mut self, writer: u64) -> (BatchBuilder, Vec<Number>) {
         let mut batch = BatchBuilder::new();
         let mut txns = Vec::new();
@@ -245,7 +247,7 @@ impl<T> Batcher<T> {
             };
             let id = TxnId { writer: number.0, sequence: number.1 };
             if batch.push(id, &sent.waiting.body).is_err() {
-                return (batch, txns); // It was valid before, so the batch is full.
+                return (batch, txns); // The txn was valid before, so the batch is full.
             }
             sent.proposals += 1;
             self.again.remove(&number);
@@ -271,8 +273,8 @@ impl<T> Batcher<T> {
         (batch, txns)
     }
 
-    /// Goes on under `writer`, if it is newer: a registration that was proposed twice counts twice,
-    /// and only the newest is known to the replicas.
+    /// Switches to `session` unless a newer session is known. A registration that was proposed
+    /// twice creates two sessions, and the replicas keep only the newer session.
     fn adopt(&mut self, writer: u64) {
         if self.newest_writer < writer {
             self.newest_writer = writer;
@@ -294,7 +296,8 @@ impl<T> Batcher<T> {
                     self.writer = None;
                 }
                 if proposals == 1 {
-                    // It had no effect and its number is dead: it may go out under another.
+                    // The only attempt had no effect, and its number can never be applied. So the
+                    // txn may be proposed under a new number.
                     self.waiting.push_front(waiting);
                     return;
                 }
@@ -309,10 +312,14 @@ impl<T> Batcher<T> {
     }
 }
 
-/// How many txns are worth waiting for once nothing is on its way.
+/// Decides how many txns to wait for while no batch is in flight.
+///
+/// A client that gets a response usually sends its next request at once. So the next batch waits
+/// for as many txns as were outstanding before. The wait ends after twice the latency of the last
+/// batch, or after [`ADAPTIVE_WAIT_MAX`].
 struct Company {
     expected: usize,
-    /// The most that were open at once since the last answer.
+    /// The highest number of outstanding txns since the last response.
     most: usize,
     until: Instant,
 }
@@ -322,7 +329,7 @@ impl Company {
         Self { expected: 0, most: 0, until: now }
     }
 
-    /// So many are open now: they wait or are on their way.
+    /// Records the number of txns that are queued or in flight.
     fn see(&mut self, open: usize) {
         self.most = self.most.max(open);
     }
@@ -332,7 +339,7 @@ impl Company {
         self.until = now + COMPANY_MAX.min(now.saturating_duration_since(sent) * 2);
     }
 
-    /// Whether those who wait are as many as may be expected, or have been waited for long enough.
+    /// Whether the expected txns have arrived, or the wait is over.
     fn is_there(&self, waiting: usize, now: Instant) -> bool {
         self.expected <= waiting || self.until <= now
     }

@@ -1,4 +1,4 @@
-//! Checks the node that sent a message: it must still be a member, and may use only its own Raft id.
+//! Checks on the sender of a peer message: current membership, and plausible terms and log indexes.
 
 use std::sync::Arc;
 
@@ -7,13 +7,13 @@ use tonic::{Request, Status};
 
 use crate::core::Core;
 
-/// Terms and log indexes grow more slowly than this. So no number is higher than the time allows: a stolen member cannot use up
-/// the numbers, and all nodes have the same limit.
+/// An upper bound for the growth of terms and log indexes per millisecond. The bound keeps a
+/// compromised member from exhausting the numbers, and gives all nodes the same limit.
 const PER_MS_MAX: u64 = 1 << 20;
 /// How far the clocks of two nodes may differ.
 const CLOCK_SKEW_MS: u64 = 24 * 60 * 60 * 1000;
 
-/// The node that sent a request. The server adds this to the extensions of each request.
+/// The node that sent a request. The server adds a `PeerCaller` to the extensions of each request.
 #[derive(Clone)]
 pub struct PeerCaller {
     name: String,
@@ -21,7 +21,8 @@ pub struct PeerCaller {
 }
 
 impl PeerCaller {
-    /// `name` is in the caller's certificate. `check` tells whether the caller may still speak.
+    /// `name` comes from the caller's certificate. `check` tells whether the caller is still
+    /// admitted.
     pub fn new(
         name: String,
         check: impl Fn() -> Result<(), Status> + Send + Sync + 'static,
@@ -29,7 +30,7 @@ impl PeerCaller {
         Self { name, check: Arc::new(check) }
     }
 
-    /// Refuses a node that was removed since it began to call.
+    /// Refuses a node that was removed after the call began.
     ///
     /// # Errors
     /// Permission denied.
@@ -37,25 +38,26 @@ impl PeerCaller {
         (self.check)()
     }
 
-    /// The sender of a request. None: the server does not check its callers, as in tests.
+    /// The sender of a request. `None` if the server does not check its callers, as in tests.
     pub(crate) fn of<T>(request: &Request<T>) -> Option<Self> {
         request.extensions().get().cloned()
     }
 }
 
-/// Refuses a node that was removed since it began to call. A call may last long, and a message may come late.
+/// Refuses a node that was removed after the call began. Calls may last long, and messages may
+/// arrive late.
 pub(crate) fn check(caller: Option<&PeerCaller>) -> Result<(), Status> {
     caller.map_or(Ok(()), PeerCaller::check)
 }
 
-/// Whether a term or a log index is possible at this time, a Unix time in milliseconds.
+/// Whether a term or a log index is possible at the Unix time `now_ms`.
 pub(crate) fn is_possible(number: u64, now_ms: u64) -> bool {
     number <= now_ms.saturating_add(CLOCK_SKEW_MS).saturating_mul(PER_MS_MAX)
 }
 
 impl Core {
-    /// Checks that the caller speaks for itself, and that its term is possible. False: the caller is no member that this node
-    /// knows.
+    /// Checks that the caller uses its own Raft id and a possible term. Returns false if this node
+    /// does not know the Raft id.
     pub(crate) fn check_vote(
         &self,
         caller: Option<&PeerCaller>,

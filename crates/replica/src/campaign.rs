@@ -1,14 +1,13 @@
-//! Heartbeats, and when this node stands for election: after a silence, or at once when the leader's
-//! process is gone.
+//! Decides when this node starts an election.
 //!
-//! openraft's own timers are off. It would give up a heartbeat when the next one is due, and wait for its lease before each
-//! election. Here a silence is measured by [`Hearing`], and whoever
-//! follows a leader also holds a call open to it (`Attend`). A process that dies takes its
-//! connections and its port with it: the call breaks, and the next connection is *refused*, by the
-//! kernel of a machine that is up. That is no guess about time, so nobody waits.
+//! openraft's timers are off, because openraft abandons a heartbeat when the next heartbeat is due,
+//! and waits for the leader lease before each election. Two tasks replace the election timer:
 //!
-//! Either way only a pre-vote is asked for: as long as a majority hears the leader, nothing comes of
-//! it, and no term begins.
+//! - [`timer`] starts an election when the election timeout passes without a heartbeat.
+//! - [`watch_leader`] starts an election at once when the leader's process is gone.
+//!
+//! Both tasks begin with a pre-vote, so no new term begins while a majority still hears from the
+//! leader.
 
 use std::error::Error;
 use std::io;
@@ -25,24 +24,24 @@ use tonic::Status;
 use crate::core::Core;
 use crate::types::{RaftId, Vote};
 
-/// A call that is held open is made anew this often, to measure the round trip.
+/// The `WatchLeader` call is renewed regularly, to measure the round trip.
 const RENEW_EVERY: Duration = Duration::from_secs(5);
-/// A leader that takes longer to answer is left to the election timer.
+/// A slower leader is left to the election timer.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// Between two looks at a leader that is in doubt, at first and at last.
+/// Bounds of the backoff between two calls to an unreachable leader.
 const LOOK_AGAIN_MIN: Duration = Duration::from_millis(5);
 const LOOK_AGAIN_MAX: Duration = Duration::from_millis(250);
-/// Those who find the leader gone stand for election one after another, so far apart that one is
-/// mostly done before the next begins, which would otherwise depose it ...
+/// The gap between the elections of two followers that both find the leader gone. The first
+/// election usually ends within the gap; otherwise the second candidate would depose the winner.
 const TURN: Duration = Duration::from_millis(50);
-/// ... and each a little after its turn: the others have to find out as well.
+/// An additional random delay, because the other voters must detect the failure too.
 const GRACE: Duration = Duration::from_millis(10);
-/// And again after this, until there is a new vote: the others may have found out only meanwhile. The pause
-/// doubles each time.
+/// Bounds of the backoff between elections until the vote changes. A retry helps if the other
+/// voters detected the failure later.
 const STAND_AGAIN: Duration = Duration::from_millis(40);
 const STAND_AGAIN_MAX: Duration = Duration::from_secs(1);
 
-/// What is known of the vote now.
+/// The current vote, and this node's role.
 #[derive(Clone, PartialEq)]
 struct Known {
     vote: Vote,
@@ -65,9 +64,12 @@ impl Core {
         }
     }
 
-    /// A node that had better not lead, or has yet to prove its state, lets the others go first. Not
-    /// before a leader was heard: when all start at once, they are all alike. And not after the quorum is lost: this node may be the
-    /// only node that reaches a majority.
+    /// An additional delay that lets other nodes go first, if this node yields leadership or is not
+    /// ready.
+    ///
+    /// There is no delay before the first heartbeat, because nodes that start together are all in
+    /// the same state. There is also no delay without a quorum, because no other node may be able
+    /// to reach a majority.
     fn reluctance(&self) -> Duration {
         let unfit = self.reluctant.load(Ordering::Relaxed) || !self.standing.is_proven();
         match unfit && self.hearing.has_heard() && self.quorum.has_quorum() {
@@ -76,8 +78,8 @@ impl Core {
         }
     }
 
-    /// When it is this node's turn after the leader is gone: of equal logs the highest Raft id wins
-    /// a term, so it begins.
+    /// The delay of this node's election after the leader `gone` has failed. Among equal logs the
+    /// highest Raft id wins a term, so the highest id goes first.
     fn turn(&self, gone: RaftId) -> Duration {
         let metrics = self.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
@@ -86,7 +88,7 @@ impl Core {
         TURN * u32::try_from(before).unwrap_or(u32::MAX)
     }
 
-    /// Ends when the vote is another.
+    /// Waits until the current vote differs from `vote`.
     async fn vote_is_not(&self, vote: Vote) {
         let mut metrics = self.raft.server_metrics();
         while metrics.borrow_watched().vote == vote {
@@ -110,7 +112,7 @@ pub(crate) async fn send_heartbeats(core: Arc<Core>) {
     }
 }
 
-/// Stands for election when no leader was heard for too long. Runs until Raft stops.
+/// Starts an election after each election timeout. Runs until Raft stops.
 pub(crate) async fn keep_time(core: Arc<Core>) {
     let shortest = Duration::from_millis(core.config.election_min_ms);
     let tick = (shortest / 16).clamp(Duration::from_millis(2), Duration::from_millis(50));
@@ -123,8 +125,8 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
     while !core.is_stopped() {
         let now = Instant::now();
         let found = core.known();
-        // Silence says nothing to a process that was itself stopped: what was said to it meanwhile
-        // waits to be read.
+        // After a pause of this process, silence proves nothing: heartbeats may be waiting in the
+        // socket.
         let slept = now.saturating_duration_since(woke) > shortest;
         woke = now;
         if slept || found.leads || known.as_ref().is_none_or(|it: &Known| it.vote != found.vote) {
@@ -132,7 +134,7 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
             patience = core.hearing.patience(luck());
         }
         let silent = now.saturating_duration_since(since.max(core.hearing.last()));
-        // This node may stand from now on, so it also grants others its vote.
+        // From now on this node may start an election, so it must also grant votes.
         let heard = core.hearing.last();
         let follows = found.vote.committed && !found.leads;
         if follows && silent >= core.hearing.patience(0.0) && released != Some(heard) {
@@ -141,7 +143,7 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
                 return;
             }
         }
-        // The only voter has nobody to wait for, unless it is standing already.
+        // A single voter need not wait, unless its election is running already.
         let due = (found.alone && found.vote.committed) || silent >= patience + core.reluctance();
         if due && found.votes && !found.leads && core.standing.may_vote() {
             // One line for each silence: a partition may last for days.
@@ -159,8 +161,8 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
     }
 }
 
-/// Follows whoever leads, and stands for election at once if its process ends. Runs until Raft
-/// stops.
+/// Watches each leader in turn, and starts an election when the leader's process ends. Runs until
+/// Raft stops.
 pub(crate) async fn attend(core: Arc<Core>) {
     let mut metrics = core.raft.server_metrics();
     while !core.is_stopped() {
@@ -181,7 +183,7 @@ pub(crate) async fn attend(core: Arc<Core>) {
     }
 }
 
-/// Ends only if Raft does.
+/// Watches one leader. Returns only if Raft has stopped.
 async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
     let mut pause = Duration::ZERO;
     let mut connected = false;
@@ -195,7 +197,8 @@ async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
                 Duration::ZERO
             }
             End::Broke => {
-                // At once: the next look tells whether it was the process or the connection.
+                // Retry at once: the next call shows whether the process or only the connection has
+                // ended.
                 connected = false;
                 LOOK_AGAIN_MIN
             }
@@ -222,15 +225,15 @@ async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
     }
 }
 
-/// How a call that is held open to the leader ended.
+/// How a `WatchLeader` call ended.
 enum End {
-    /// It was long enough.
+    /// The call lasted for [`RENEW_INTERVAL`].
     Renewed,
-    /// Somebody hung up.
+    /// The stream was closed.
     Broke,
-    /// It did not come about.
+    /// The call failed, and the leader's state is unknown.
     Unclear(Status),
-    /// There is no such process any more, or it leads no more.
+    /// The leader's process has ended, or the leader has stepped down.
     Gone,
 }
 
@@ -275,7 +278,8 @@ async fn attend_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bo
     }
 }
 
-/// A follower needs both connections: its own for proposals, which carried the report, and the leader's for the log.
+/// Passes the leader's report to the quorum monitor. A follower needs two connections: its own for
+/// proposals, which carried the report, and the leader's for the log. So the older contact counts.
 fn record_report(core: &Core, report: &AttendResponse) {
     let now = Instant::now();
     let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));
@@ -283,7 +287,7 @@ fn record_report(core: &Core, report: &AttendResponse) {
     core.quorum.update(acked.map(|at| at.min(core.hearing.last())), now);
 }
 
-/// Whether somebody was there to say that nobody listens.
+/// Whether the peer's machine is up, but no process listens on the port.
 pub(crate) fn is_refused(status: &Status) -> bool {
     let mut next = status.source();
     while let Some(error) = next {
@@ -296,19 +300,19 @@ pub(crate) fn is_refused(status: &Status) -> bool {
     false
 }
 
-/// Lets this node grant its vote although it heard the leader of `vote` lately. openraft ends the lease of a leader that hands
-/// over, and this comes to the same.
+/// Ends the lease of the leader of `vote`, so that this node can vote for another candidate. Uses a
+/// leadership transfer request, because openraft ends the lease on a transfer.
 async fn release_vote(core: &Core, vote: Vote) -> Result<(), ()> {
     let released = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
     core.raft.handle_transfer_leader(released).await.map(drop).map_err(drop)
 }
 
-/// The leader of `vote` is gone: this node stands for election.
+/// Starts a staggered election after the leader of `vote` is gone.
 async fn stand_for(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<(), ()> {
     core.hearing.record_leader_gone();
     release_vote(core, vote).await?;
     tokio::time::sleep(core.turn(leader) + GRACE.mul_f64(luck()) + core.reluctance()).await;
-    // Whoever has a new vote by now leaves the election to that one.
+    // A new vote means that another candidate was faster.
     let known = core.known();
     if known.vote != vote || !known.votes || !core.standing.may_vote() {
         return Ok(());
@@ -316,7 +320,7 @@ async fn stand_for(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<(), (
     core.raft.trigger().elect(true).await.map_err(|_| ())
 }
 
-/// From 0 to 1.
+/// A random number from 0 to 1.
 fn luck() -> f64 {
     let mut bytes = [0; 4];
     SystemEntropy.fill(&mut bytes);

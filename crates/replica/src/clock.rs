@@ -1,9 +1,9 @@
-//! Cluster time: the lower median of the voters' own clocks, which no single clock can move.
+//! Cluster time: the lower median of the voters' wall clocks, which no single clock can move.
 //!
-//! The leader hears each voter's wall clock with every answer to AppendEntries and stamps batches
-//! by it; everyone else knows the last stamp applied and how long ago that was. A wall clock is
-//! read in one place only, [`WallClock`]; everything in between runs on the monotonic clock.
-//! Nobody changes leader because of a clock.
+//! Every AppendEntries response carries the voter's wall clock, and the leader timestamps each
+//! batch with the median. Other nodes extrapolate from the last applied timestamp. Only
+//! [`WallClock`] reads a wall clock; all intervals use the monotonic clock. A wrong clock never
+//! causes a leader change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::types::RaftId;
 
-/// A voter's clock counts for this long after it was heard.
+/// How long a sample of a voter's clock is valid.
 pub const HEARD_MAX: Duration = Duration::from_secs(2);
-/// Clocks remembered; a domain has fewer members.
+/// The number of samples at which expired samples are dropped. A domain has fewer members.
 const PEERS_MAX: usize = 64;
 
 /// The node's own wall clock.
@@ -32,7 +32,7 @@ impl WallClock for SystemClock {
     }
 }
 
-/// What this node knows of the time, its own and everyone's.
+/// A node's own clock, its samples of the other clocks, and the last applied timestamp.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
     heard: Mutex<BTreeMap<RaftId, Reading>>,
@@ -40,7 +40,7 @@ pub struct ClusterClock {
     steady: Mutex<Steady>,
 }
 
-/// A clock's value and the moment, on our monotonic clock, at which it had it.
+/// The value of a wall clock at an instant of this node's monotonic clock.
 #[derive(Clone, Copy)]
 struct Reading {
     ms: u64,
@@ -59,12 +59,12 @@ impl ClusterClock {
         Self { wall, heard: Mutex::default(), stamped: Mutex::default(), steady: Mutex::default() }
     }
 
-    /// This node's own wall clock, as it tells it to a leader.
+    /// The local wall clock, as reported to the leader.
     pub(crate) fn own_ms(&self) -> u64 {
         self.wall.now_ms()
     }
 
-    /// Notes that `peer` said its clock is at `ms`.
+    /// Records the wall clock that `peer` has reported.
     pub(crate) fn hear(&self, peer: RaftId, ms: u64, at: Instant) {
         let mut heard = lock(&self.heard);
         if heard.len() >= PEERS_MAX {
@@ -73,13 +73,13 @@ impl ClusterClock {
         heard.insert(peer, Reading { ms, at });
     }
 
-    /// Whether `peer` was heard lately.
+    /// Whether `peer` has responded within [`SAMPLE_AGE_MAX`].
     pub(crate) fn hears(&self, peer: RaftId, now: Instant) -> bool {
         lock(&self.heard).get(&peer).is_some_and(|reading| is_fresh(reading, now))
     }
 
-    /// The stamp a leader `me` gives a batch now, under a configuration of one voter set, or two
-    /// while it is joint. `None`: the clocks of a majority of a set are not known.
+    /// The timestamp for a new batch of the leader `me`. `configs` has one voter set, or two sets
+    /// in a joint configuration. `None` if a set lacks fresh samples from a majority.
     pub(crate) fn stamp(
         &self,
         me: RaftId,
@@ -89,13 +89,15 @@ impl ClusterClock {
         let heard = lock(&self.heard);
         let own = self.wall.now_ms();
         let read = |voter: &RaftId| read(&heard, (me, own), voter, now);
-        // Of two sets, the earlier time: neither may be moved ahead by the other's clocks.
+        // Take the earlier of two times, so that the clocks of one set cannot advance the other
+        // set.
         configs.iter().map(|voters| lower_median(voters, read)).min().flatten()
     }
 
-    /// The latest time that a majority of each voter set say their own clocks have passed. What destroys
-    /// something goes by this and not by the stamp, which goes by those of a majority that were heard; and
-    /// by what is [steady](Self::steady) of it.
+    /// The latest time that a majority of each voter set has passed.
+    ///
+    /// Destructive actions use this time, filtered by [`Self::steady`]. The timestamp of a batch is
+    /// weaker, because the median covers only the voters that responded.
     pub(crate) fn passed(
         &self,
         me: RaftId,
@@ -108,26 +110,28 @@ impl ClusterClock {
         configs.iter().map(|voters| passed_by_majority(voters, read)).min().flatten()
     }
 
-    /// What was passed at this look and at every one since one at least [`HEARD_MAX`] ago. A reading counts
-    /// for that long, so two clocks that are wrong one after the other may look wrong together once; by
-    /// then the first has been heard again. `None` begins anew.
+    /// The minimum of `passed` over all calls during at least the last [`SAMPLE_AGE_MAX`]. `None`
+    /// resets the history.
+    ///
+    /// Two clocks that are wrong one after the other can appear wrong together while the first
+    /// sample is valid. The minimum hides the overlap.
     pub(crate) fn steady(&self, passed: Option<u64>, now: Instant) -> Option<u64> {
         lock(&self.steady).look(passed, now)
     }
 
-    /// Notes the stamp of an applied batch.
+    /// Records the timestamp of an applied batch.
     pub(crate) fn applied(&self, stamp_ms: u64) {
         *lock(&self.stamped) = Some(Reading { ms: stamp_ms, at: Instant::now() });
     }
 
-    /// Cluster time as a proposer sees it: the last stamp applied and what has passed since. `None`
-    /// before any stamp.
+    /// The estimated cluster time: the last applied timestamp plus the time since. `None` before
+    /// the first timestamp.
     pub(crate) fn now_ms(&self) -> Option<u64> {
         lock(&self.stamped).map(|reading| reading.carried_to(Instant::now()))
     }
 }
 
-/// The least of what was passed, in the window that goes on and in the one before.
+/// The minimum of a value over the current and the previous time window.
 #[derive(Default)]
 struct Steady {
     before: Option<u64>,
@@ -191,7 +195,7 @@ fn lower_median(voters: &BTreeSet<RaftId>, read: impl Fn(&RaftId) -> Option<u64>
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics while it holds one of these, and the value is whole at every point.
+    // No code panics under these locks, and the values are consistent at every point.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -219,7 +223,7 @@ mod tests {
 
     const TWO_YEARS: u64 = 2 * 365 * 86_400_000;
 
-    /// A voter that is not heard has passed nothing; of those that are, one ahead moves nothing.
+    /// A silent voter has passed no time, and a single fast clock has no effect.
     #[test]
     fn a_majority_of_all_voters_must_have_passed_a_time() {
         let now = Instant::now();
@@ -239,7 +243,8 @@ mod tests {
         assert_eq!(two_years_ahead.passed(1, &joint, now), Some(5));
     }
 
-    /// One voter's clock is put right, then the leader's own goes wrong, before the other is heard again.
+    /// A voter's clock is corrected, and the leader's clock goes wrong before the voter's next
+    /// response.
     #[test]
     fn clocks_that_are_wrong_one_after_the_other_have_passed_nothing() {
         let set = [voters(&[1, 2, 3])];
@@ -258,7 +263,7 @@ mod tests {
         for second_says in [None, Some(1_000), Some(1_000), Some(1_000), Some(1_000), None] {
             assert!(look(second_says).is_some_and(|passed| passed < 10_000));
         }
-        // Two that stay wrong are a majority.
+        // Two clocks that stay wrong are a majority.
         let two_wrong: Vec<_> = (0..7).map(|_| look(Some(TWO_YEARS))).collect();
         assert!(two_wrong[..3].iter().flatten().all(|passed| *passed < 10_000), "{two_wrong:?}");
         assert_eq!(two_wrong[6], Some(TWO_YEARS));
@@ -270,13 +275,13 @@ mod tests {
     fn one_clock_two_years_ahead_moves_nothing() {
         let now = Instant::now();
         let set = [voters(&[1, 2, 3])];
-        // A follower's.
+        // A follower's clock is wrong.
         let follower = clock(1_000);
         follower.hear(2, TWO_YEARS, now);
         assert_eq!(follower.stamp(1, &set, now), Some(1_000));
         follower.hear(3, 1_010, now);
         assert_eq!(follower.stamp(1, &set, now), Some(1_010));
-        // The leader's own.
+        // The leader's clock is wrong.
         let leader = clock(TWO_YEARS);
         leader.hear(2, 1_000, now);
         assert_eq!(leader.stamp(1, &set, now), Some(1_000));
@@ -293,7 +298,7 @@ mod tests {
         assert_eq!(clock.stamp(1, &[voters(&[1, 2, 3])], late), None);
         // A joint configuration needs a majority of both.
         assert_eq!(clock.stamp(1, &[voters(&[1, 2]), voters(&[1, 4, 5])], now), None);
-        // A leader that votes no more still stamps by those who do.
+        // A leader that is no longer a voter uses the clocks of the voters.
         assert_eq!(clock.stamp(9, &[voters(&[2])], now), Some(5));
     }
 

@@ -1,8 +1,7 @@
-//! Raft's types to and from their protobuf form, for the disk and the wire alike.
+//! Converts Raft's types to and from protobuf, for both the disk and the wire.
 //!
-//! Every direction from bytes is total and checked: whatever comes in, the answer is a value that
-//! openraft may hold or an error that names what is wrong. Nothing is framed or checksummed here;
-//! the log and the snapshots do that for what they keep.
+//! Every decoder checks its input, and returns either a value that is safe for openraft or a
+//! descriptive error. The log and the snapshots add their own framing and checksums.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,50 +15,30 @@ use crate::types::{
     Vote,
 };
 
-/// The largest encoded entry that the log takes and the wire carries. A proposer keeps its batches
-/// well below; what is larger is refused before anything is written.
+/// The largest encoded entry in the log and on the wire. Larger entries are refused before any
+/// write. A proposer keeps its batches well below the limit.
 pub const ENTRY_BYTES_MAX: usize = 4 << 20;
-/// Configurations in one membership: two in a joint change, with room to spare.
+/// The limit for voter sets in one membership. A joint configuration needs two.
 pub const CONFIGS_MAX: usize = 4;
-/// Members of one domain, voters and learners.
+/// The limit for the members of one domain, voters and learners together.
 pub const NODES_MAX: usize = 64;
-/// Bytes of a node's name (a DNS label list) or of its host:port.
+/// The length limit for a node's DNS name, and for its host:port.
 pub const NODE_TEXT_BYTES_MAX: usize = 512;
 
-/// Why bytes are not one of Raft's types.
+/// Invalid input to a decoder.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum CodecError {
-    /// Not protobuf, or of another message.
     #[error("the bytes are not a valid {what}: {source}")]
-    Malformed {
-        /// The message expected.
-        what: &'static str,
-        /// What the decoder says.
-        source: prost::DecodeError,
-    },
-    /// A field that must be there is absent.
+    Malformed { what: &'static str, source: prost::DecodeError },
     #[error("{what} is missing")]
-    Missing {
-        /// Message and field.
-        what: &'static str,
-    },
+    Missing { what: &'static str },
     /// Two fields contradict each other.
     #[error("{what}")]
-    Contradiction {
-        /// Which do, and how.
-        what: &'static str,
-    },
-    /// More than the bound.
+    Contradiction { what: &'static str },
     #[error("{what}: {count} is more than {max}")]
-    TooMany {
-        /// Of what.
-        what: &'static str,
-        /// How many there are.
-        count: usize,
-        /// How many there may be.
-        max: usize,
-    },
-    /// A configuration that openraft would not accept.
+    TooMany { what: &'static str, count: usize, max: usize },
+    /// openraft does not accept the configuration.
     #[error("the membership is invalid: {0}")]
     Membership(String),
 }
@@ -75,7 +54,7 @@ pub fn log_id_to_proto(id: &LogId) -> proto::LogId {
     proto::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
 }
 
-/// A log id from its wire form; any three numbers are one.
+/// A log id from its wire form. All values are valid.
 pub fn log_id_from_proto(id: &proto::LogId) -> LogId {
     LogId::new(Leader { term: id.term, node_id: id.leader }, id.index)
 }
@@ -89,7 +68,7 @@ pub fn vote_to_proto(vote: &Vote) -> proto::Vote {
     }
 }
 
-/// A vote from its wire form; any term and leader make one.
+/// A vote from its wire form. All values are valid.
 pub fn vote_from_proto(vote: &proto::Vote) -> Vote {
     Vote { leader_id: Leader { term: vote.term, node_id: vote.leader }, committed: vote.committed }
 }
@@ -113,7 +92,8 @@ pub fn membership_to_proto(membership: &Membership) -> proto::Membership {
     }
 }
 
-/// A membership from its wire form: bounded, no id twice, each voter with its node.
+/// A membership from its wire form. Refuses exceeded limits, duplicate ids, and voters without an
+/// address.
 pub fn membership_from_proto(membership: &proto::Membership) -> Result<Membership, CodecError> {
     bound("configurations in a membership", membership.configs.len(), CONFIGS_MAX)?;
     bound("nodes in a membership", membership.nodes.len(), NODES_MAX)?;
@@ -197,17 +177,17 @@ pub fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_proto(entry).encode_to_vec()
 }
 
-/// Appends what [`encode_entry`] answers.
+/// Appends the result of [`encode_entry`] to `out`.
 pub(crate) fn append_entry(entry: &Entry, out: &mut Vec<u8>) {
     entry_to_proto(entry).encode_raw(out);
 }
 
-/// Bytes that [`encode_entry`] answers.
+/// The length of the result of [`encode_entry`].
 pub(crate) fn entry_len(entry: &Entry) -> usize {
     entry_to_proto(entry).encoded_len()
 }
 
-/// Shares the command's bytes, uncopied.
+/// Does not copy the command's bytes.
 fn entry_to_proto(entry: &Entry) -> proto::Entry {
     let command = entry.payload.command.as_ref();
     proto::Entry {
@@ -218,7 +198,7 @@ fn entry_to_proto(entry: &Entry) -> proto::Entry {
     }
 }
 
-/// An entry from bytes, bounded by [`ENTRY_BYTES_MAX`]. Its command shares them, uncopied.
+/// Decodes an entry of at most [`ENTRY_BYTES_MAX`]. Does not copy the command's bytes.
 pub fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
     bound("bytes of a log entry", bytes.len(), ENTRY_BYTES_MAX)?;
     let entry = proto::Entry::decode(bytes)

@@ -1,8 +1,4 @@
-//! What the parts of one running replica share, and how anything is asked of the leader.
-//!
-//! A request to the leader has one form, whether the leader is this node or another: the peer
-//! message. `lead` and `members` answer them, `service` takes them off the wire, and
-//! [`Core::ask_leader`] brings them to whoever leads.
+//! The state that the tasks and services of one running replica share.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -37,45 +33,45 @@ use crate::witness::Witness;
 pub(crate) type Raft = openraft::Raft<Types, Machine>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<Types>;
 
-/// The shared parts.
+/// The openraft handle and the other shared parts of a replica.
 pub(crate) struct Core {
     pub(crate) config: ReplicaConfig,
     pub(crate) identity: Identity,
     pub(crate) raft: Raft,
     pub(crate) applied: Arc<Applied>,
     pub(crate) snapshots: Arc<SnapshotStore>,
-    /// Whether the log has room to grow.
+    /// Whether the Raft log has space to grow.
     pub(crate) room: watch::Receiver<Room>,
     pub(crate) coder: Coder,
     pub(crate) mac: Arc<DiskMac>,
-    /// Of the log, at the start.
+    /// The end of the Raft log at the start of the process.
     pub(crate) ending: Ending,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) hearing: Hearing,
     pub(crate) quorum: QuorumMonitor,
-    /// Whether others had better lead: this node is sealed, or drained.
+    /// Whether other nodes should lead, because this node is sealed or drained.
     pub(crate) reluctant: AtomicBool,
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) witness: Arc<Witness>,
     pub(crate) standing: Arc<Standings>,
-    /// Held for reading while a command is on its way through Raft, for writing by a change of
-    /// members, whose checks must stay true until its entry is in the log.
+    /// Each command holds a read lock on its way through Raft. A membership change holds the write
+    /// lock, because its checks must stay true until its entry is in the log.
     pub(crate) gate: Arc<RwLock<()>>,
-    /// One change of Raft's configuration at a time.
+    /// Allows one membership change at a time.
     pub(crate) members: Arc<Mutex<()>>,
-    /// One snapshot is received at a time.
+    /// Allows one incoming snapshot at a time.
     pub(crate) receiving: Arc<Mutex<()>>,
 }
 
-/// A request that only the leader answers.
+/// A request that only the leader can handle.
 pub(crate) trait AskLeader: Send + 'static {
     type Answer: Send;
 
-    /// This node believes that it leads.
+    /// Handles the request on this node, which believes that it leads.
     fn here(self, core: &Arc<Core>) -> impl Future<Output = Self::Answer> + Send;
 
-    /// Another does.
+    /// Sends the request to the leader on another node.
     fn there(
         self,
         client: PeerClient,
@@ -105,7 +101,7 @@ ask_leader! {
     ChangeMembersRequest => ChangeMembersResponse, answer_change_members, change_members;
 }
 
-/// Why nobody answered. For a proposal that means its fate is unknown, but for `NoLeader`.
+/// Why the leader did not respond. Except after `NoLeader`, the outcome of a proposal is unknown.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Unanswered {
     #[error("no leader is known")]
@@ -130,7 +126,7 @@ impl Core {
         self.raft.metrics().borrow_watched().clone()
     }
 
-    /// The leader this node knows, 0 for none.
+    /// The Raft id of the known leader, or 0.
     pub(crate) fn leader_id(&self) -> RaftId {
         self.raft.server_metrics().borrow_watched().current_leader.unwrap_or(0)
     }
@@ -152,21 +148,20 @@ impl Core {
         self.raft.metrics().borrow_watched().running_state.is_err()
     }
 
-    /// Ends when Raft has stopped.
     pub(crate) async fn until_stopped(&self) {
         // Raft closes this channel when it stops. The full metrics would wake this task several times for each log entry.
         let mut metrics = self.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
     }
 
-    /// Where a member's peer listener is.
+    /// The name and the peer address of a member.
     pub(crate) fn node(&self, id: RaftId) -> Option<PeerNode> {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         membership.membership().get_node(&id).cloned()
     }
 
-    /// Brings a request to the leader and waits for the answer, at most `timeout`, and only as long
-    /// as that leader leads as far as this node knows.
+    /// Sends a request to the leader. Waits until the response arrives, the leader changes, or
+    /// `timeout` passes.
     pub(crate) async fn ask_leader<R: AskLeader>(
         self: &Arc<Self>,
         request: R,
@@ -195,15 +190,14 @@ impl Core {
         }
     }
 
-    /// Ends when this node hears of another leader, at the latest after `longest`: what could not be
-    /// asked of the last one may be asked again.
+    /// The pause before a retry: waits for a leader change, but at most for `longest`.
     pub(crate) async fn another_leader(&self, longest: Duration) {
         let leader = self.leader_id();
-        // The leader may be the same and still have become able to answer.
+        // After the timeout, the same leader may be able to respond.
         let _ = tokio::time::timeout(longest, self.leader_is_not(leader)).await;
     }
 
-    /// Ends once this node takes another, or none, for the leader.
+    /// Waits until `leader` is no longer the known leader.
     async fn leader_is_not(&self, leader: RaftId) {
         let mut metrics = self.raft.server_metrics();
         let leads = |metrics: &RaftServerMetrics<Types>| metrics.current_leader.unwrap_or(0);

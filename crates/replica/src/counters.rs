@@ -1,10 +1,10 @@
-//! What a replica counts, for the server's metrics. Plain atomics: whoever exports them reads them.
+//! A replica's counters. The server reads the atomics and exports them as metrics.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 macro_rules! counters {
     ($($(#[$doc:meta])* $name:ident),* $(,)?) => {
-        /// Counts since the replica started. Each only ever grows.
+        /// Monotonic counts since the start of the replica.
         #[derive(Debug, Default)]
         pub struct Counters { $($(#[$doc])* pub $name: Counter,)* }
 
@@ -22,13 +22,13 @@ counters! {
     appends,
     /// Log entries applied.
     applied_entries,
-    /// Txns applied that committed.
+    /// Applied txns with the outcome "committed".
     committed_txns,
-    /// Txns applied that conflicted.
+    /// Applied txns with a conflict.
     conflicts,
-    /// Txns applied whose token was already taken.
+    /// Applied txns whose idempotency key was used before.
     known,
-    /// Txns applied that were rejected.
+    /// Applied txns with a rejection.
     rejections,
     /// Snapshots written.
     snapshots_built,
@@ -38,22 +38,22 @@ counters! {
     term_changes,
     /// Times this node became leader.
     elections_won,
-    /// Batches proposed again because their fate was unknown.
+    /// Batches proposed again because their outcome was unknown.
     propose_retries,
-    /// Txns given up at their deadline with an unknown outcome.
+    /// Txns that ended with an unknown outcome.
     outcomes_unknown,
-    /// Txns turned away because the queue was full.
+    /// Txns refused because the queue was full.
     overloads,
     /// Batches not appended because a majority's clocks were unknown.
     clock_refusals,
 }
 
-/// One count.
+/// A monotonic counter.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// The count now.
+    /// The current value.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }

@@ -1,44 +1,42 @@
-//! What whoever proposed a txn is told.
+//! The result of a proposed txn.
 
 use conclave_store::{BodyError, Guarded, LogIndex, Revision};
 
 /// How a txn ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decided {
-    /// It took effect.
+    /// The txn took effect.
     Committed(Revision),
-    /// It had no effect: what it was decided by has changed.
+    /// The txn had no effect, because the state has changed since the decision.
     Conflict {
-        /// Wait until this is applied, then decide again.
+        /// The caller should wait until this index is applied, then decide again.
         log_index: LogIndex,
         /// The first guard that failed; `None`: the decision was too old.
         on: Option<Guarded>,
     },
-    /// It had no effect: its token was taken before.
+    /// The txn had no effect, because its idempotency key was used before.
     Known {
-        /// Where the first one took effect.
+        /// The revision of the original txn.
         revision: Revision,
-        /// Its sealed answer.
+        /// The encrypted response of the original txn.
         answer: Vec<u8>,
     },
 }
 
-/// Why a txn has no outcome.
+/// Why a txn has no outcome. Except after `OutcomeUnknown`, the txn has no effect.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum ProposeError {
-    /// It may have taken effect, or may yet.
+    /// The txn may have taken effect, or may take effect later.
     #[error("the outcome is unknown: the change may or may not have taken effect")]
     OutcomeUnknown,
-    /// It was never proposed: no leader was found in time. It has no effect.
+    /// The txn was never proposed.
     #[error("no leader could be reached in time; nothing was done")]
     Unavailable,
-    /// The queue is full. It has no effect.
     #[error("this node has too many requests waiting; nothing was done, try again later")]
     Overloaded,
-    /// The replica has stopped. It has no effect.
     #[error("this node is stopping; nothing was done")]
     Stopped,
-    /// It has a shape that no replica accepts. It has no effect.
     #[error("the txn is malformed: {0}")]
     Malformed(#[from] BodyError),
 }

@@ -1,4 +1,4 @@
-//! The few disk verbs that durability rests on.
+//! File system helpers for durability and against symbolic links, and the MAC key of the disk.
 
 use std::fs::{File, OpenOptions};
 use std::io;
@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-/// Options that refuse a symbolic link. An attacker who writes to the data folder could link to a file with a secret.
+/// Options that refuse a symbolic link. An attacker who writes to the data directory could link to
+/// a file with a secret.
 pub(crate) fn no_follow() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.custom_flags(OFlags::NOFOLLOW.bits() as i32);
@@ -29,7 +30,7 @@ pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }
 
-/// Makes a folder and its name in the parent durable.
+/// Creates a directory, and makes its name durable.
 pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
     std::fs::create_dir_all(dir)?;
     match dir.parent() {
@@ -38,7 +39,8 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
     }
 }
 
-/// Whether an error may pass by itself: no room, or no file descriptor or memory to make room with.
+/// Whether an error may go away without repair, such as a lack of disk space, file descriptors or
+/// memory.
 pub(crate) fn passes(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, OutOfMemory, QuotaExceeded, StorageFull};
     const TOO_MANY_FILES: [i32; 2] = [23, 24];
@@ -46,18 +48,18 @@ pub(crate) fn passes(error: &io::Error) -> bool {
         || error.raw_os_error().is_some_and(|code| TOO_MANY_FILES.contains(&code))
 }
 
-/// An error of the disk, with the file it happened on.
+/// An I/O error with its path.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {source}", path.display())]
 pub struct FileError {
-    /// File or folder.
+    /// The file or directory.
     pub path: PathBuf,
-    /// What the system said.
+    /// The error from the operating system.
     pub source: io::Error,
 }
 
 pub(crate) trait OnFile<T> {
-    /// Names the file in the error.
+    /// Adds the path to the error.
     fn on(self, path: &Path) -> Result<T, FileError>;
 }
 

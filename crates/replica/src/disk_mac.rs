@@ -1,25 +1,25 @@
-//! How a node recognizes its own log and snapshot after a start.
+//! The MACs with which a node authenticates its own disk after a start.
 //!
-//! Whoever can write to the disk of a stopped node can write a sound Raft log, because checksums need no key. So the
-//! log and the snapshots carry message authentication codes (HMAC-SHA-256). The key is in the memory of the node, and
-//! on the disk only under the node's share of the root key. A sealed node therefore cannot check its disk, and writes
+//! Checksums need no key, so an attacker with write access to the disk could forge a valid Raft
+//! log. The log and the snapshots therefore carry MACs (HMAC-SHA-256). On the disk, the MAC key is
+//! protected by the node's share of the root key. A sealed node cannot check its disk and writes
 //! nothing: the log waits for the key.
 //!
-//! The disk may change after this check. So the process keeps digests of the authenticated bytes, and compares each later
-//! read with these digests.
+//! The disk may change after the check. So the process keeps digests of the authenticated bytes,
+//! and compares each later read with the digests.
 //!
-//! An older state of the same disk has valid codes. The other voters recognize an older state: see `returning`.
+//! An older state of the same disk has valid MACs too. The other voters detect such a rollback: see
+//! [`crate::rollback`].
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use conclave_crypto::{Key, hmac_sha256};
 
-/// Bytes of a message authentication code.
 pub(crate) const TAG_BYTES: usize = 32;
-/// A message authentication code.
+/// An HMAC-SHA-256 value.
 pub(crate) type Tag = [u8; TAG_BYTES];
 
-/// The key of one replica's disk, which many wait for.
+/// The MAC key of one replica's disk. Writers block until the key is known.
 #[derive(Debug)]
 pub(crate) struct DiskMac {
     state: Mutex<State>,
@@ -30,10 +30,10 @@ pub(crate) struct DiskMac {
 enum State {
     /// Nothing may be written yet.
     Awaited,
-    /// Written without codes, for disks whose reader cannot have a key.
+    /// The disk has no MACs, because its reader cannot have a key.
     Without,
     Known(Arc<Key>),
-    /// The log closes, and the key never came.
+    /// The log was closed before the key arrived.
     Closed,
 }
 
@@ -42,17 +42,15 @@ enum State {
 pub(crate) struct Closed;
 
 impl DiskMac {
-    /// The log waits for its key.
+    /// Blocks the log's writes until [`DiskMac::set`] is called.
     pub(crate) fn awaited() -> Self {
         Self::new(State::Awaited)
     }
 
-    /// The key is known already.
     pub(crate) fn known(key: Key) -> Self {
         Self::new(State::Known(Arc::new(key)))
     }
 
-    /// The disk has no codes.
     pub(crate) fn without() -> Self {
         Self::new(State::Without)
     }
@@ -65,7 +63,7 @@ impl DiskMac {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends the waiting. What is written from now on has codes under `key`.
+    /// Sets the key for all later writes, and wakes the waiting writers.
     pub(crate) fn set(&self, key: Key) {
         let mut state = self.state();
         if matches!(*state, State::Awaited | State::Known(_)) {
@@ -74,12 +72,11 @@ impl DiskMac {
         }
     }
 
-    /// Whether nothing may be written yet.
+    /// Whether writes must still wait for the key.
     pub(crate) fn is_awaited(&self) -> bool {
         matches!(*self.state(), State::Awaited)
     }
 
-    /// The key, if there is one by now.
     pub(crate) fn key(&self) -> Option<Arc<Key>> {
         match &*self.state() {
             State::Known(key) => Some(key.clone()),
@@ -87,7 +84,7 @@ impl DiskMac {
         }
     }
 
-    /// Waits until something may be written. None: without codes. Blocks the thread.
+    /// Blocks the thread until writes are allowed. Returns `None` if MACs are disabled.
     pub(crate) fn wait(&self) -> Result<Option<Arc<Key>>, Closed> {
         let waits = |state: &mut State| matches!(state, State::Awaited);
         let state = self.changed.wait_while(self.state(), waits);
@@ -98,7 +95,7 @@ impl DiskMac {
         }
     }
 
-    /// Nobody waits any longer.
+    /// Makes all waits fail, if the key is still missing.
     pub(crate) fn close(&self) {
         let mut state = self.state();
         if matches!(*state, State::Awaited) {
@@ -108,17 +105,17 @@ impl DiskMac {
     }
 }
 
-/// The code of a snapshot with this SHA-256.
+/// The MAC of a snapshot, computed from the snapshot's SHA-256.
 pub(crate) fn snapshot_tag(key: &Key, sha256: &[u8; 32]) -> Tag {
     hmac_sha256(key, &[b"conclave/snapshot/v1", sha256])
 }
 
-/// The code of what this node saw of the other disks.
+/// The MAC of the rollback detector's file.
 pub(crate) fn witness_tag(key: &Key, seen: &[u8]) -> Tag {
     hmac_sha256(key, &[b"conclave/witness/v1", seen])
 }
 
-/// The code of a Raft log with this history.
+/// The MAC of a Raft log, computed from the log's history digest.
 pub(crate) fn log_tag(key: &Key, history: &[u8; 32]) -> Tag {
     hmac_sha256(key, &[b"conclave/raft-log/v1", history])
 }

@@ -1,9 +1,8 @@
-//! What is done unasked: a leader ends a joint configuration that it found, and proposes
-//! checkpoints; every replica takes a snapshot when its log has grown by many bytes, which openraft,
-//! counting entries, would not see.
+//! Periodic background tasks.
 //!
-//! Every replica notes (index, state digest, audit head) when it applies a checkpoint entry;
-//! `returning` compares the notes.
+//! The leader sends heartbeats, resolves a leftover joint configuration, and proposes the
+//! checkpoints that [`crate::startup_check`] compares. In addition, every replica takes a snapshot
+//! when its log has grown by many bytes, because openraft counts only entries.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,14 +12,13 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::core::Core;
 
-/// Between two checkpoints of one leader.
 pub(crate) const CHECKPOINT_EVERY: Duration = Duration::from_secs(60);
-/// After a checkpoint that could not be proposed.
 const CHECKPOINT_AGAIN: Duration = Duration::from_millis(250);
-/// Between two rounds, unless the vote or the members change. No duty is worth a round for each log entry.
+/// The pause between two rounds, unless the vote or the membership changes. No task needs a round
+/// for each log entry.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// Bytes of commands after which a snapshot is taken: what a start has to apply again at most.
+/// Bytes of commands that trigger a snapshot. Limits the replay after a restart.
 const LOG_BYTES_MAX: u64 = 256 << 20;
 
 /// Runs until Raft stops.

@@ -1,5 +1,5 @@
-//! The parsers of outside bytes that are nobody's interface, for `conclave-fuzz` alone. Each says
-//! whether it took the bytes, and panics if it contradicts itself.
+//! Entry points to the private parsers of untrusted bytes, for `conclave-fuzz` only. Each function
+//! returns whether the input was accepted, and panics on an inconsistency.
 
 use std::path::Path;
 
@@ -10,30 +10,30 @@ use conclave_proto::store::SnapshotItem;
 
 use crate::snapshot::SnapshotFileError;
 
-/// An AppendEntries call, as a follower takes it.
+/// Parses an AppendEntries request like a follower.
 pub fn append_entries(request: AppendEntriesRequest) -> bool {
     crate::service::parse_append(request).is_ok()
 }
 
-/// A change of members, as the leader takes it.
+/// Parses a membership change like the leader.
 pub fn change_members(request: ChangeMembersRequest) -> bool {
     crate::members::is_well_formed(request)
 }
 
-/// One record of the log, of a kind and with a body, under a checksum that fits.
+/// Parses one log record, framed with a valid checksum.
 pub fn log_record(kind: u8, body: &[u8]) -> bool {
     crate::log::fuzzing::record(kind, body)
 }
 
-/// What a batch of the log carries.
+/// Parses the payload of a log batch.
 pub fn log_payload(payload: Bytes) -> bool {
     crate::log::fuzzing::payload(payload)
 }
 
-/// Gives each item of a snapshot file to `take`, until that says no.
+/// Passes each item of a snapshot file to `take`, until `take` returns false.
 ///
 /// # Errors
-/// If the file is not one that was written whole.
+/// If the file is incomplete or damaged.
 pub fn snapshot_items(
     file: &Path,
     mut take: impl FnMut(SnapshotItem) -> bool,

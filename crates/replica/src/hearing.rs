@@ -1,8 +1,7 @@
-//! When this node last heard its leader, and how long it therefore waits before it stands for
-//! election.
+//! Tracks the leader's heartbeats and computes the election timeout. The caller passes the time.
 //!
-//! The configured times are the shortest. A leader that is far away is waited for longer, because its heartbeats come once in a
-//! round trip. Nothing here reads a clock.
+//! The configured timeouts are lower bounds. A distant leader gets more time, because only one
+//! heartbeat arrives per round trip.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -12,7 +11,7 @@ use crate::types::RaftId;
 /// A leader that was silent for this many round trips has missed two heartbeats.
 const ROUND_TRIPS: u32 = 3;
 
-/// What was heard of leaders. Shared by whoever hears and whoever waits.
+/// A follower's knowledge of its leader, shared by the replication service and the election tasks.
 pub(crate) struct Hearing {
     shortest: Duration,
     longest: Duration,
@@ -24,22 +23,22 @@ struct Heard {
     last: Instant,
     /// Whether the leader has sent a message since it last refused a connection.
     is_live: bool,
-    /// Smoothed; zero before the first was measured.
+    /// A moving average; zero before the first measurement.
     round_trip: Duration,
 }
 
 impl Hearing {
-    /// `shortest` and `longest`: the configured election times.
+    /// `shortest` and `longest` are the configured election timeouts.
     pub(crate) fn new(shortest: Duration, longest: Duration, now: Instant) -> Self {
         let heard = Heard { leader: (0, 0), last: now, is_live: false, round_trip: Duration::ZERO };
         Self { shortest, longest, heard: Mutex::new(heard) }
     }
 
-    /// The leader of that term was heard.
+    /// Records an AppendEntries request from the leader of `term`.
     pub(crate) fn hear(&self, term: u64, leader: RaftId, now: Instant) {
         let mut heard = self.lock();
         if (term, leader) < heard.leader {
-            return; // It woke up and does not know yet that it was deposed.
+            return; // The sender is a deposed leader.
         }
         heard.leader = (term, leader);
         heard.last = now;
@@ -59,7 +58,7 @@ impl Hearing {
         heard.is_live && now < heard.last + timeout
     }
 
-    /// A call to the leader and back took that long.
+    /// Records the duration of a call to the leader.
     pub(crate) fn measure(&self, round_trip: Duration) {
         let mut heard = self.lock();
         heard.round_trip = match heard.round_trip {
@@ -68,18 +67,17 @@ impl Hearing {
         };
     }
 
-    /// When a leader was heard last; at first, when this began.
+    /// The time of the last heartbeat. Initially the creation time of the monitor.
     pub(crate) fn last(&self) -> Instant {
         self.lock().last
     }
 
-    /// Whether any leader was heard since this began.
     pub(crate) fn has_heard(&self) -> bool {
         self.lock().leader != (0, 0)
     }
 
-    /// How long a silence lasts before this node stands for election. `luck`: from 0 to 1, drawn
-    /// anew each time, so that two nodes seldom stand at once.
+    /// The silence after which this node starts an election. `jitter` is a fresh random number from
+    /// 0 to 1, so that two nodes rarely start together.
     pub(crate) fn patience(&self, luck: f64) -> Duration {
         let shortest = self.shortest.max(self.lock().round_trip * ROUND_TRIPS);
         let spread = self.longest.saturating_sub(self.shortest);

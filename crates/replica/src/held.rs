@@ -1,9 +1,9 @@
-//! How far a node's disk is known to have come.
+//! A monotonic measure of the progress of a node's disk.
 //!
-//! The vote and the log are one stream on disk: a vote is durable before the entries it allows, and
-//! under one vote's leader the log only grows. So (vote, last entry of that leader) only ever grows,
-//! whatever openraft truncates, and a disk that holds less than it was seen to hold went back: an
-//! older image, a lost tail, a device that lied about what it had written.
+//! The vote and the log are one stream on the disk. A vote is durable before the entries of its
+//! leader, and under one leader the log only grows. So the pair (vote, last entry of the vote's
+//! leader) never decreases, even if openraft truncates the log. A lower position proves a rollback:
+//! an older image, a lost tail, or a device that lied about its writes.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -11,19 +11,19 @@ use conclave_proto::raft as proto;
 
 use crate::types::{LogId, Vote};
 
-/// A point in the growth of one node's disk.
+/// The durable vote and log end of one node, in a total order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Held {
     term: u64,
     leader: u64,
     is_committed: bool,
-    /// Of the last entry that the vote's leader made; 0 if the log ends in an earlier leader's,
-    /// which this one may yet truncate.
+    /// The index of the last entry of the vote's leader. 0 if the log ends with an entry of an
+    /// earlier leader, which may still be truncated.
     index: u64,
 }
 
 impl Held {
-    /// Of a durable vote and log end.
+    /// The position of a durable vote and log end.
     pub fn of(vote: Option<Vote>, last: Option<LogId>) -> Self {
         let Some(vote) = vote else { return Self::default() };
         let last = last.filter(|last| last.leader_id == vote.leader_id);
@@ -35,13 +35,13 @@ impl Held {
         }
     }
 
-    /// As it travels, with the start of the node that holds it.
+    /// The wire form, together with the run id of the disk's node.
     pub(crate) fn to_proto(self, start: u64) -> proto::Held {
         let Self { term, leader, is_committed, index } = self;
         proto::Held { term, leader, committed: is_committed, index, start }
     }
 
-    /// As it travelled; any values are a point somewhere.
+    /// All values are valid.
     pub(crate) fn from_proto(held: &proto::Held) -> Self {
         Self {
             term: held.term,
@@ -58,17 +58,18 @@ impl std::fmt::Display for Held {
     }
 }
 
-/// What is durable in the log now: the log's writer says it, and every message to a peer carries it.
+/// The current position of this node's disk. The log writer updates the position, and Raft messages
+/// carry it to the peers.
 #[derive(Debug, Default)]
 pub struct Durable(Mutex<Held>);
 
 impl Durable {
-    /// How far the disk has come.
+    /// The position after the last fsync.
     pub fn get(&self) -> Held {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What this vote and log end say was fsynced.
+    /// Records a vote and a log end after their fsync.
     pub(crate) fn set(&self, vote: Option<Vote>, last: Option<LogId>) {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Held::of(vote, last);
     }
@@ -93,7 +94,7 @@ mod tests {
             held((1, 2, true), None),
             held((1, 2, true), Some((1, 2, 1))),
             held((1, 2, true), Some((1, 2, 100))),
-            // Another stands, wins, and cuts away what it does not have before it adds its own.
+            // Another node wins an election, truncates the log, and appends a new entry.
             held((2, 1, false), Some((1, 2, 100))),
             held((2, 1, true), Some((1, 2, 100))),
             held((2, 1, true), Some((1, 2, 85))),
@@ -101,7 +102,7 @@ mod tests {
         ];
         assert!(history.windows(2).all(|two| two[0] <= two[1]));
         assert!(history[4] < history[8] && history[3] < history[4]);
-        // What was truncated counts for nothing by itself.
+        // A truncation alone does not change the position.
         assert_eq!(history[6], history[7]);
     }
 }

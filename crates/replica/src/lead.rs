@@ -1,4 +1,4 @@
-//! What the leader does for everyone: stamps and appends commands, and confirms that it leads.
+//! The leader's write path: timestamps commands, appends them, and serves read indexes.
 
 use std::time::Instant;
 
@@ -15,24 +15,23 @@ use crate::caller::{PeerCaller, check};
 use crate::core::Core;
 use crate::types::{ApplyReply, Command, RaftId, Types};
 
-/// Why the leader did not, or may not have, put something into the log.
+/// Why the leader cannot confirm a write.
 #[derive(Debug)]
 pub(crate) enum Refusal {
-    /// This node does not lead; who does, or 0.
+    /// Contains the Raft id of the known leader, or 0.
     NotLeader(RaftId),
-    /// Nothing was appended, or it is not known: ask again.
+    /// Nothing was appended, or the outcome is unknown. The caller should retry.
     Unavailable(String),
 }
 
-/// A command that was applied.
 pub(crate) struct Led {
     pub(crate) log_index: u64,
     pub(crate) reply: ApplyReply,
 }
 
 impl Core {
-    /// Stamps a command, puts it through Raft and gives back what applying it said. `caller` is the node that asks, if it is
-    /// another one: it may have been removed while its request waited here.
+    /// Timestamps and replicates a command, and returns the result of apply. A remote `caller` is
+    /// checked again, because the node may have been removed while its request waited for the gate.
     pub(crate) async fn lead(
         &self,
         op: command::Op,
@@ -49,7 +48,7 @@ impl Core {
         }
     }
 
-    /// A command as it enters the log: with cluster time, checked to be one that replicas apply.
+    /// Adds the cluster time to `op`, and checks that replicas can apply the command.
     pub(crate) fn stamped(&self, op: command::Op) -> Result<Command, Refusal> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
         if !self.standing.takes_part() {
@@ -98,10 +97,11 @@ impl Core {
         ProposeResponse { result: Some(result) }
     }
 
-    /// Commits an empty batch, and answers with its index.
+    /// Commits an empty batch, and responds with its index.
     ///
-    /// openraft's own ReadIndex is not safe over a stream: openraft takes one answer for all requests that end at the same
-    /// log entry, so an answer from before the read can confirm a deposed leader.
+    /// openraft's own ReadIndex is not safe over a stream: openraft accepts one response for all
+    /// requests that end at the same log entry, so a response from before the read can confirm a
+    /// deposed leader.
     pub(crate) async fn answer_read_index(
         &self,
         _: ReadIndexRequest,

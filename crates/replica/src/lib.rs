@@ -1,18 +1,27 @@
-//! One domain's replica on one node: openraft over a durable log, the applied state, snapshots, the
-//! audit history's files, the transport between members, and the proposer.
+//! One domain's replica on one node, built on openraft. The server uses [`Replica`].
 //!
-//! Bottom up: `types` and `codec` are Raft's own types and their bytes; [`log`] keeps log and vote;
-//! `segments` keeps the audit history; `snapshot` keeps snapshots; `applied` is the store's state
-//! with its blobs, and `machine` drives it from openraft. `peers`, `network`, `service` and
-//! `receive` talk to the other members; `held` and `witness` are what they see of each other's
-//! disks. [`clock`] is cluster time, `hearing` how long a leader may be silent. `core` joins these;
-//! on it stand `lead` and `members` (what a leader does when asked), `duties` (what it does unasked),
-//! `returning` (from a start to serving), `campaign` (when a node stands for election) and
-//! `proposer`. [`Replica`] is what the server holds. [`recovery`] is for when a quorum is gone, and runs
-//! while nothing else does.
+//! The main modules, from the bottom up:
 //!
-//! **Architecture invariant:** nothing here reads a record's content. The store judges commands,
-//! and the audit crate judges steps.
+//! | module | job |
+//! |---|---|
+//! | [`types`], [`codec`] | Raft's types and their encoding |
+//! | `disk`, `rollback` | file helpers, MACs, and the detection of rolled-back disks |
+//! | [`log`] | the durable Raft log and the vote |
+//! | `audit_log` | the segment files of the audit log |
+//! | `state_machine`, `snapshot` | the applied state and its snapshots |
+//! | `raft_adapter` | connects the applied state and the snapshots to openraft |
+//! | [`clock`], `liveness`, `readiness` | cluster time, contact with other nodes, startup progress |
+//! | `network` | outgoing calls to other members |
+//! | `core` | the state shared by all following modules |
+//! | `leader` | writes, membership changes and periodic tasks on the leader |
+//! | `election` | starts elections |
+//! | `proposer` | batches this node's txns and sends them to the leader |
+//! | `startup_check` | compares disk and state with the other voters before the node serves |
+//! | `service` | incoming calls from other members |
+//! | [`recovery`] | offline recovery after the loss of a quorum |
+//!
+//! **Architecture invariant:** this crate never reads the content of a record. The store validates
+//! commands, and the audit crate validates chain entries.
 
 mod append_stream;
 mod applied;

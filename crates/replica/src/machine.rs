@@ -1,5 +1,5 @@
-//! openraft's state machine: hands committed entries to [`Applied`] and snapshots to
-//! [`SnapshotStore`]. It decides nothing itself.
+//! Implements openraft's state machine trait. Passes committed entries to [`AppliedState`] and
+//! snapshots to [`SnapshotStore`], without logic of its own.
 
 use std::io;
 use std::sync::Arc;
@@ -14,12 +14,11 @@ use crate::snapshot::{Builder, Snapshot, SnapshotData, SnapshotStore};
 use crate::standing::Standings;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Types};
 
-/// Entries applied in one round at most; a round is one write to the index.
+/// The limit for entries in one round. Each round is one write to the blob index.
 const ROUND_ENTRIES_MAX: usize = 64;
 /// A round ends once its commands have this many bytes.
 const ROUND_BYTES_MAX: usize = 4 << 20;
 
-/// What openraft drives.
 pub(crate) struct Machine {
     pub(crate) applied: Arc<Applied>,
     pub(crate) snapshots: Arc<SnapshotStore>,

@@ -4,7 +4,8 @@ use tonic::Status;
 
 use crate::codec::CodecError;
 
-/// The same message will never be read, so the status is one that nobody retries.
+/// The status for a message that cannot be decoded. A retry would fail too, so the code is not
+/// retryable.
 pub(crate) fn malformed(error: CodecError) -> Status {
     Status::invalid_argument(error.to_string())
 }

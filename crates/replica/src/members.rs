@@ -1,9 +1,9 @@
-//! What the leader does about Raft's configuration: learners, voters, and a joint configuration
-//! that an earlier leader left behind.
+//! Membership changes on the leader: new learners, new voters, and leftover joint configurations.
 //!
-//! A change of voters carries its public records in Raft's own entry: a removal in the joint entry,
-//! from which it counts, an admission in the final one. The records are unguarded, so they are
-//! checked here while nothing else can enter the log.
+//! A change of voters carries its public records in Raft's own membership entry. A removal uses the
+//! joint entry, because the removal takes effect there. An admission uses the final entry. Apply
+//! checks no guards for these records, so the leader checks the guards while no other command can
+//! enter the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -30,19 +30,19 @@ use crate::lead::Refusal;
 use crate::replica::MembersError;
 use crate::types::{Membership, Payload, PeerNode, RaftId, Types};
 
-/// A new voter may be this many entries behind the leader: what a busy leader has on its way.
+/// The number of entries that a new voter may lag. A busy leader has as many entries in flight.
 const VOTER_LAG_MAX: u64 = 64;
-/// A learner that is asked for gets this long to catch up before its asker has to ask again.
+/// How long one request waits for a learner to catch up. The requester may then try again.
 const CATCH_UP_MAX: Duration = Duration::from_secs(20);
-/// What is in the log gets this long to be applied before a change of members gives up.
+/// How long a membership change waits until the whole log is applied.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
-/// Why members were not changed.
+/// Why the leader did not change the membership.
 enum Stopped {
     NotLeader(RaftId),
     Refused(String),
-    /// A record is not as it was read.
+    /// A guarded record has changed.
     Overtaken,
 }
 
@@ -115,7 +115,7 @@ impl Core {
                 return Ok(log_id.map_or(0, |id| id.index));
             }
             if Instant::now() >= deadline {
-                // Whoever asked asks again, for as long as it likes.
+                // `NotLeader` makes the requester retry until its own deadline.
                 return Err(Stopped::NotLeader(self.own_id()));
             }
             tokio::time::sleep(POLL).await;
@@ -147,7 +147,7 @@ impl Core {
         let change = Change::parse(request)?;
         let alone = self.members.clone().lock_owned().await;
         self.check_voters(&self.leading()?, &change)?;
-        // From here on nothing enters the log but this change.
+        // From here on, no other command enters the log.
         let gate = self.gate.clone().write_owned().await;
         let metrics = self.settled().await?;
         check(caller.as_ref()).map_err(removed)?;
@@ -177,8 +177,8 @@ impl Core {
         Ok(records_in.unwrap_or(&outcome.uniform).log_id.index)
     }
 
-    /// A removed member may have left learners that nobody admitted, and that are in the way of new nodes. A new node that is
-    /// being added meanwhile must be added again.
+    /// Removes all learners. A removed member may have added learners without approval, which would
+    /// block new nodes. A node that is joining at the same time must be added again.
     async fn drop_learners(&self) {
         let membership = self.metrics().membership_config;
         let learners: BTreeSet<RaftId> = membership.membership().learner_ids().collect();
@@ -193,13 +193,13 @@ impl Core {
         }
     }
 
-    /// Whether the records still are what the guards say.
     fn holds(&self, guards: &[(RecordId, Option<GuardDigest>)]) -> bool {
         let view = self.applied.view();
         guards.iter().all(|(record, digest)| view.guard(record) == *digest)
     }
 
-    /// Runs on even if whoever asked goes away: a change half done must not have its locks taken.
+    /// Runs the change in a separate task, so that a cancelled request cannot release the locks
+    /// halfway.
     async fn carry_out(
         self: &Arc<Self>,
         request: ChangeMembershipRequest<Types>,
@@ -218,7 +218,7 @@ impl Core {
         }
     }
 
-    /// What must hold of the new voters.
+    /// Checks that the new voters have caught up, and that a majority is reachable.
     fn check_voters(&self, metrics: &RaftMetrics, change: &Change) -> Result<(), Stopped> {
         if !is_settled(metrics) {
             return refused("another change of members is under way; try again");
@@ -246,7 +246,7 @@ impl Core {
         Ok(())
     }
 
-    /// Waits until all of the log is applied, and with it the last change of members.
+    /// Waits until the whole log is applied, including the last membership change.
     async fn settled(&self) -> Result<RaftMetrics, Stopped> {
         let deadline = Instant::now() + SETTLE_MAX;
         loop {
@@ -270,10 +270,11 @@ impl Core {
         }
     }
 
-    /// Ends a joint configuration that an earlier leader left. One that removes a voter has its
-    /// records in the log already and is finished. One that only adds would have brought its
-    /// records with the final entry, which nobody has any more, so it is taken back: the nodes
-    /// stay learners, and the change can be asked for again.
+    /// Ends a joint configuration that an earlier leader left behind.
+    ///
+    /// A removal is completed, because its records are in the log already. A pure admission is
+    /// rolled back, because its records were lost with the final entry. The new nodes then stay
+    /// learners, and the change can be requested again.
     pub(crate) async fn finish_joint(&self) {
         let Ok(_alone) = self.members.try_lock() else { return };
         let membership = self.metrics().membership_config;
@@ -292,7 +293,7 @@ impl Core {
     }
 }
 
-/// Whether a call to change members says what it must.
+/// Whether the request passes the parser. For fuzzing.
 pub(crate) fn is_well_formed(request: ChangeMembersRequest) -> bool {
     Change::parse(request).is_ok()
 }
@@ -330,9 +331,9 @@ impl Change {
     }
 }
 
-/// The Raft ids under which a node of that name came in before and did not become a voter. It has emptied
-/// its data folder since, so nobody answers under them, and entries would be sent there for ever. Raft ids
-/// grow.
+/// The earlier Raft ids under which the node `name` joined without becoming a voter. Raft ids only
+/// grow. The node has emptied its data directory since, so the leader would replicate to the old
+/// ids forever without a response.
 fn former_selves(known: &Membership, id: RaftId, name: &str) -> BTreeSet<RaftId> {
     let voters: BTreeSet<RaftId> = known.voter_ids().collect();
     let others = known.nodes().filter(|(other, node)| **other < id && node.name == name);
@@ -346,7 +347,8 @@ fn is_settled(metrics: &RaftMetrics) -> bool {
         && effective.log_id() == metrics.committed_membership_config.log_id()
 }
 
-/// How many entries a member is behind the leader; `None` if it was not heard from yet.
+/// The number of entries that a member lags behind the leader. `None` before the member's first
+/// response.
 fn lag(metrics: &RaftMetrics, id: RaftId) -> Option<u64> {
     if id == metrics.id {
         return Some(0);

@@ -1,7 +1,7 @@
-//! What openraft says to the other members, over gRPC.
+//! Sends Raft requests to one member, and checks the responses.
 //!
-//! The answering side is `service`. A peer's wall clock comes back with every answer to
-//! AppendEntries and is handed to [`ClusterClock`].
+//! Responses carry the member's disk position for the [`RollbackDetector`], and the member's wall
+//! clock for the [`ClusterClock`].
 
 use std::future::Future;
 use std::sync::Arc;
@@ -33,16 +33,16 @@ use crate::standing::Standings;
 use crate::types::{LogId, PeerNode, RaftId, Types, Vote};
 use crate::witness::Witness;
 
-/// Entries are added to an AppendEntries until it has this many bytes; what remains goes next.
+/// An AppendEntries message is closed at this size. The remaining entries go into the next message.
 pub(crate) const APPEND_BYTES: usize = 2 << 20;
-/// An AppendEntries with entries may take this long: the follower fsyncs before it answers.
+/// For requests with entries. Includes the follower's fsync.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
-/// A vote may take this long: the voter fsyncs before it answers.
+/// Includes the voter's fsync.
 const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Chunks read ahead of the network.
 const SNAPSHOT_CHUNKS_AHEAD: usize = 4;
 
-/// Makes a [`PeerNetwork`] per target.
+/// Creates a [`PeerNetwork`] for each target.
 pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
     pub(crate) clock: Arc<ClusterClock>,
@@ -65,7 +65,7 @@ impl RaftNetworkFactory<Types> for Network {
     }
 }
 
-/// What is said to one member.
+/// The Raft client for one member.
 #[derive(Clone)]
 pub(crate) struct PeerNetwork {
     peers: Arc<Peers>,
@@ -81,8 +81,8 @@ impl PeerNetwork {
         self.peers.client(self.target, &self.node).map_err(|status| Unreachable::new(&status))
     }
 
-    /// Notes what the target said of its disk. One that went back is as good as unreachable: what
-    /// it grants or acknowledges must not count.
+    /// Records the target's disk position. A rolled-back node is treated as unreachable, because
+    /// its votes and acknowledgements must not count.
     fn hear(&self, held: Option<&proto::Held>) -> Result<(), Unreachable<Types>> {
         self.witness.hear(self.target, held).map_err(|went_back| {
             tracing::error!(peer = self.node.name, error = %went_back, "a peer is not heard");
@@ -90,7 +90,7 @@ impl PeerNetwork {
         })
     }
 
-    /// An AppendEntries that carries these of its entries.
+    /// Builds the message for `rpc` with the given encoded entries.
     pub(crate) fn append_message(
         &self,
         rpc: &AppendEntriesRequest<Types>,
@@ -105,7 +105,7 @@ impl PeerNetwork {
         }
     }
 
-    /// Takes from an answer what it says of its sender, and gives back what it says of the request.
+    /// Records the sender's disk position and clock, and decodes the result.
     pub(crate) fn hear_append(
         &self,
         answer: proto::AppendEntriesResponse,
@@ -122,7 +122,7 @@ impl PeerNetwork {
         Ok(answer)
     }
 
-    /// A member that was stolen must not use up the terms.
+    /// Keeps a compromised member from exhausting the terms.
     fn check_term(&self, vote: &Vote) -> Result<(), Unreachable<Types>> {
         match is_possible(vote.leader_id.term, self.clock.own_ms()) {
             true => Ok(()),
@@ -130,7 +130,7 @@ impl PeerNetwork {
         }
     }
 
-    /// The same, with a line in the log if the target has become silent or answers again.
+    /// Passes `result` through, and logs when the target becomes unreachable or reachable.
     fn noted<T>(&self, answered: Result<T, Unreachable<Types>>) -> Result<T, Unreachable<Types>> {
         let failure = answered.as_ref().err().map(|error| error as &dyn std::error::Error);
         self.peers.note_answer(self.target, &self.node, failure);
@@ -190,8 +190,8 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             answered
         };
         let answered = if heartbeat {
-            // openraft gives a heartbeat up when the next is due, which on a long way is before it
-            // is answered. The clock in the answer is wanted all the same.
+            // On a slow link, openraft may abandon a heartbeat before the response arrives. A
+            // separate task still records the clock sample.
             let call = tokio::spawn(tokio::time::timeout(HEARD_MAX, call));
             within(timeout, async { flat(call.await) }).await
         } else {
@@ -291,7 +291,7 @@ impl RaftNetworkV2<Types> for PeerNetwork {
     }
 }
 
-/// What became of a call that was spawned with a time limit.
+/// Flattens the result of a call that was spawned with a timeout.
 fn flat<T>(
     ended: Result<Result<Result<T, Status>, tokio::time::error::Elapsed>, tokio::task::JoinError>,
 ) -> Result<T, Status> {
@@ -302,8 +302,8 @@ fn flat<T>(
     }
 }
 
-/// The answer of a call, or why the peer counts as unreachable. Always so, that openraft backs off:
-/// a peer that refuses us refuses the next call too.
+/// Awaits a call. Every failure counts as unreachable so that openraft backs off, because a peer
+/// that refuses one call will refuse the next call too.
 async fn within<T>(
     timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
@@ -315,7 +315,8 @@ async fn within<T>(
     }
 }
 
-/// The entries encoded, as far as they fit, at least one. If not all did, also the last that did.
+/// Encodes entries until `bytes_max` is reached, but at least one entry. If entries remain, also
+/// returns the id of the last encoded entry.
 pub(crate) fn encode_within(
     rpc: &AppendEntriesRequest<Types>,
     bytes_max: usize,
@@ -352,7 +353,8 @@ fn append_response_from_proto(
     }
 }
 
-/// Sends the file until its end or until nobody listens. Returns only if this node's own file is damaged.
+/// Sends the snapshot file until the file or the call ends. Returns only if the local file is
+/// damaged.
 async fn send_chunks(
     start: proto::SnapshotStart,
     data: SnapshotData,

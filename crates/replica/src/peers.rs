@@ -1,8 +1,8 @@
-//! Reaching the other members: one lazy connection per peer, and the metadata every call carries.
+//! One lazy connection per peer, and the metadata of every call.
 //!
-//! How a connection is made (mutual TLS, in production) is the server's business; it hands in a
-//! [`PeerDialer`]. Each call names cluster, domain and the target's Raft id, so that a node that
-//! took over an address, or fell back to an older disk, refuses what was not meant for it.
+//! The server supplies a [`PeerDialer`], which uses mutual TLS in production. Each call names the
+//! cluster, the domain and the target's Raft id. A node that took over an address or fell back to
+//! an older disk can therefore refuse calls for another node.
 
 use std::collections::{HashMap, HashSet};
 use std::error::Error;
@@ -18,20 +18,20 @@ use tonic::{Request, Status};
 use crate::config::ReplicaConfig;
 use crate::types::{PeerNode, RaftId};
 
-/// Largest message between nodes: an AppendEntries holds at most [`crate::network::APPEND_BYTES`]
-/// and one entry more.
+/// The largest message between nodes. An AppendEntries request has at most `APPEND_BYTES` plus one
+/// entry.
 pub const MESSAGE_BYTES_MAX: usize = 8 << 20;
-/// Connections kept; a domain has fewer members, and their addresses change seldom.
+/// The limit for cached connections. A domain has fewer members, and addresses rarely change.
 const CHANNELS_MAX: usize = 256;
 
 const CLUSTER: &str = "conclave-cluster";
 const DOMAIN: &str = "conclave-domain";
 const RAFT_ID: &str = "conclave-raft-id";
 
-/// Makes connections to peers.
+/// Creates connections to peers.
 pub trait PeerDialer: Send + Sync + 'static {
-    /// A connection to the node called `name` at `addr` (host:port) that is opened when first used
-    /// and again after it broke.
+    /// A channel to the node `name` at `addr` (host:port). The channel connects on first use, and
+    /// reconnects after a failure.
     fn dial(&self, name: &str, addr: &str) -> Channel;
 }
 
@@ -96,7 +96,7 @@ impl Peers {
     }
 }
 
-/// What a call must say to be heard by a replica.
+/// The cluster and the domain that every call to a replica must name.
 #[derive(Clone)]
 pub struct Identity {
     cluster: String,
@@ -104,13 +104,13 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// Of a domain in a cluster.
+    /// The identity of a domain in a cluster.
     pub fn new(cluster: &str, domain_id: [u8; 16]) -> Self {
         let domain = domain_id.iter().map(|byte| format!("{byte:02x}")).collect();
         Self { cluster: cluster.to_owned(), domain }
     }
 
-    /// What puts this on each call to the node with that Raft id.
+    /// An interceptor for calls to the node with the Raft id `target`.
     pub fn addressed_to(&self, target: RaftId) -> Result<Addressed, Status> {
         let ascii = |text: &str| {
             MetadataValue::try_from(text)
@@ -142,7 +142,7 @@ impl Identity {
     }
 }
 
-/// Puts the target's identity on each call.
+/// Adds the target's cluster, domain and Raft id to each call.
 #[derive(Clone)]
 pub struct Addressed {
     cluster: MetadataValue<Ascii>,

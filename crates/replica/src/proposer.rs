@@ -1,4 +1,7 @@
-//! The task that connects the [`Batcher`] with the callers, the leader and the clock.
+//! The proposer brings this node's txns to the leader and returns their outcomes.
+//!
+//! [`Batcher`] is the logic without I/O. The task in this file connects the batcher with the
+//! callers, the leader and the clock.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,15 +19,15 @@ use crate::batcher::{BATCH_TIMEOUT, Batcher, InFlight, TxnResult};
 use crate::core::Core;
 use crate::decided::ProposeError;
 
-/// Txns that may wait or be in flight; beyond it a node says that it is overloaded.
+/// The limit for queued and in-flight txns. Further txns fail with [`ProposeError::Overloaded`].
 pub const QUEUE_MAX: usize = 16_384;
-/// How often deadlines are looked at.
+/// How often deadlines are checked.
 const TICK: Duration = Duration::from_millis(20);
 
 const _: () =
     assert!(QUEUE_MAX < WRITER_WINDOW, "no txn in flight falls out of the writer's window");
 
-/// Where txns are handed in.
+/// A handle for submitting txns.
 #[derive(Clone)]
 pub(crate) struct Proposer {
     room: Arc<Semaphore>,
@@ -33,7 +36,7 @@ pub(crate) struct Proposer {
 }
 
 impl Proposer {
-    /// Starts the task. It ends when every handle is dropped, or when Raft stops.
+    /// Starts the task, which runs until all handles are dropped or Raft stops.
     pub(crate) fn start(
         core: Arc<Core>,
         notices: mpsc::UnboundedReceiver<Notice>,
@@ -115,7 +118,7 @@ async fn run(
                 if let (InFlight::Batch(_), None) = (&proposal, &answer) {
                     core.counters.propose_retries.one();
                 }
-                // If the task has ended, nobody waits any more.
+                // The proposer may have stopped.
                 let _ = answers.send((proposal, answer));
             });
         }
@@ -143,7 +146,7 @@ fn reply(core: &Core, batcher: &mut Batcher<Ticket>) {
     }
 }
 
-/// Asks the leader once.
+/// Sends a proposal to the leader, without retries.
 async fn ask(core: &Arc<Core>, op: propose_request::Op) -> Option<peer::Applied> {
     let feature_level = core.applied.read(|content| content.state.feature_level());
     let request = ProposeRequest { feature_level, op: Some(op) };

@@ -1,8 +1,8 @@
-//! Receiving a snapshot from the leader: the file first, then the audit steps that lead to it, and
-//! only then openraft.
+//! Receives a snapshot from the leader: first the file, then the missing chain entries of the audit
+//! log.
 //!
-//! Everything that may fail because of the network happens here, before openraft hears of the
-//! snapshot, so that a leader that vanishes midway costs a retry and not the node.
+//! openraft learns of the snapshot only after all network transfers. So a leader that fails midway
+//! causes a retry, and does not stop this node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::segments::ChainEnd;
 use crate::snapshot::{Arrived, SNAPSHOT_BYTES_MAX, SnapshotError, StagedSteps, StepStager};
 use crate::types::{PeerNode, RaftId};
 
-/// How long a sender may take for the next part. Meanwhile, nobody else can send a snapshot.
+/// The timeout for each chunk, because a stalled sender blocks all other snapshots.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) async fn snapshot(
@@ -41,7 +41,8 @@ pub(crate) async fn snapshot(
     let steps = steps(core, vote.leader_id.node_id, &arrived).await?;
     let snapshot = arrived.with_steps(steps).map_err(failed)?;
     check(caller.as_ref())?;
-    // It goes on if the sender hangs up, and nobody may write to its file until it has ended.
+    // The install continues if the sender disconnects. The task keeps the lock, so that no other
+    // transfer can overwrite the file.
     let raft = core.raft.clone();
     let installing = tokio::spawn(async move {
         let answer = raft.install_full_snapshot(vote, snapshot).await;
@@ -53,7 +54,7 @@ pub(crate) async fn snapshot(
     Ok(SnapshotResponse { vote: Some(codec::vote_to_proto(&answer.vote)) })
 }
 
-/// What a sender may send, as long as it is a member.
+/// The incoming stream. Checks the sender's membership at each chunk.
 struct Chunks<'a> {
     chunks: Streaming<SnapshotChunk>,
     caller: Option<&'a PeerCaller>,
@@ -108,7 +109,7 @@ async fn file(
     Ok(arrived)
 }
 
-/// Fetches what the audit history here lacks: from the sender, then from whoever else has it.
+/// Fetches the missing chain entries from the sender, or else from the other members.
 async fn steps(
     core: &Arc<Core>,
     sender: RaftId,
@@ -123,7 +124,7 @@ async fn steps(
         return Err(Status::failed_precondition("this node has applied more than the snapshot"));
     }
     let mut stager = StepStager::create(&core.snapshots, from, target).map_err(failed)?;
-    // Those the snapshot names: a new learner knows of nobody else.
+    // Use the snapshot's membership, because a new learner knows no other nodes.
     let members = snapshot.meta().last_membership.membership();
     let (first, others): (Vec<_>, Vec<_>) =
         members.nodes().filter(|(id, _)| **id != core.own_id()).partition(|(id, _)| **id == sender);

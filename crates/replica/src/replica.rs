@@ -1,7 +1,7 @@
-//! One domain's replica on this node: what the server holds and calls.
+//! [`Replica`], the interface of this crate for the server.
 //!
-//! Methods that reach openraft return boxed futures. The body of an `async fn` is compiled again in every
-//! crate that awaits the function, and with the body most of openraft.
+//! Methods that reach openraft return boxed futures. The body of an `async fn` is compiled again in
+//! every crate that awaits the function, and with the body most of openraft.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -52,12 +52,12 @@ use crate::status::ReplicaStatus;
 use crate::types::{PeerNode, RaftId};
 use crate::witness::Witness;
 
-/// Between two tries to reach a leader, unless there is another one sooner.
+/// The pause between two attempts to reach a leader. A leader change ends the pause early.
 const RETRY_AFTER: Duration = Duration::from_millis(25);
-/// A leader confirms that it leads within this, or is asked again.
+/// The timeout of one attempt to get a read index.
 const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A running replica. Clones are handles of the same one.
+/// A handle of a running replica. Clones share the replica.
 #[derive(Clone)]
 pub struct Replica {
     core: Arc<Core>,
@@ -66,15 +66,15 @@ pub struct Replica {
 }
 
 struct Tasks {
-    /// These end when Raft does.
+    /// The tasks that end when Raft stops.
     ending: Vec<JoinHandle<()>>,
-    /// Waits for others, and holds nothing that must be put in order.
+    /// Aborted at shutdown, because the task waits for other nodes and needs no cleanup.
     returning: JoinHandle<()>,
 }
 
 impl Replica {
-    /// Opens what is on disk and starts taking part. The applied state is rebuilt from the last
-    /// snapshot and the log, so a long log takes its time.
+    /// Opens the data directory and starts Raft. The applied state is rebuilt from the last
+    /// snapshot and the log, so a long log slows the start.
     pub fn start(
         config: ReplicaConfig,
         dialer: Arc<dyn PeerDialer>,
@@ -176,8 +176,8 @@ impl Replica {
         .boxed()
     }
 
-    /// Proposes a txn and waits for its outcome, or until `deadline`. A replica that has yet to prove
-    /// itself after its start proposes nothing.
+    /// Proposes a txn, and waits for the outcome until `deadline`. The txn is held back until the
+    /// replica is ready.
     pub fn propose(
         &self,
         body: TxnBody,
@@ -192,20 +192,21 @@ impl Replica {
         .boxed()
     }
 
-    /// The key of the message authentication codes on this replica's disk, once it is known.
+    /// The key for the MACs on this replica's disk, once the key is known.
     pub fn disk_key(&self) -> Option<Arc<Key>> {
         self.core.mac.key()
     }
 
-    /// Whether this replica's disk held neither a log entry, nor a vote, nor a snapshot at the start, and says nothing of other
-    /// disks.
+    /// Whether the disk had no log entry, no vote, no snapshot and no peer position at the start.
     pub fn was_blank(&self) -> bool {
         let Core { ending, snapshots, witness, .. } = &*self.core;
         ending.is_blank() && snapshots.index().is_none() && witness.is_empty()
     }
 
-    /// The one of `keys` under which the log was written. None: somebody else wrote the log, the snapshot, or what this
-    /// replica saw of the others. While the key changes, these are under different keys.
+    /// Authenticates the disk, and returns the key of the log.
+    ///
+    /// `None` if the log, the snapshot or the rollback detector's file matches none of `keys`.
+    /// During a key change, the three files may have different keys.
     pub fn wrote_disk(&self, keys: Vec<Key>) -> Option<Key> {
         let Core { ending, snapshots, witness, .. } = &*self.core;
         let is_own = keys.iter().any(|key| snapshots.is_under(key))
@@ -213,39 +214,38 @@ impl Replica {
         keys.into_iter().find(|key| is_own && ending.is_under(key))
     }
 
-    /// Says under which key the disk is written from now on. Before the first call, a replica that started silent writes
-    /// nothing. The log has its next code with the next entry, or after [`Replica::write_code`].
+    /// Sets the MAC key for all later writes. A replica that starts sealed writes nothing before
+    /// the first call. The log gets a new MAC with the next entry, or from [`Replica::write_mac`].
     ///
     /// # Errors
-    /// If the disk refuses.
+    /// If a disk write fails.
     pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
         self.core.mac.set(key);
         self.core.snapshots.rename()?;
         self.core.witness.save_all()
     }
 
-    /// Ends when the log has a code under the present key. Keep a key only then: a log without a code is somebody
-    /// else's.
+    /// Waits until the log has a durable MAC under the current key. Store a new key only
+    /// afterwards, because a log without a MAC counts as forged.
     ///
     /// # Errors
-    /// If the disk refuses, or the replica has stopped.
+    /// If a disk write fails, or the replica has stopped.
     pub async fn write_code(&self) -> io::Result<()> {
         self.core.coder.write_code().await
     }
 
-    /// Stops taking part for good, for a reason that `status` shows.
+    /// Stops Raft until the process restarts. [`Replica::status`] shows the reason.
     pub fn give_up(&self, reason: String) {
         returning::give_up(&self.core, reason);
     }
 
-    /// Makes this replica take part in Raft, or silences it: the replica of a sealed node neither votes nor
-    /// acknowledges, and proposes nothing. What is on its disk can be read all the same.
+    /// Starts or suspends the participation in Raft. The replica of a sealed node does not vote,
+    /// acknowledge or propose, but its state stays readable.
     pub fn take_part(&self, takes_part: bool) {
         self.core.standing.take_part(takes_part);
     }
 
-    /// How far this replica has got since its start. Until it is [`Standing::Proven`], what is
-    /// proposed waits.
+    /// The progress of the startup checks. Proposals wait for [`Readiness::Ready`].
     pub fn standing(&self) -> Standing {
         self.core.standing.get()
     }
@@ -261,8 +261,8 @@ impl Replica {
         self.core.quorum.lost().await;
     }
 
-    /// A log index such that whoever has applied it sees everything that was acknowledged before
-    /// this call.
+    /// The read index for a linearizable read. The state at this index includes every write that
+    /// was acknowledged before the call.
     pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<u64, Unavailable>> {
         async move {
             loop {
@@ -292,24 +292,26 @@ impl Replica {
         }
     }
 
-    /// The applied index, as it advances.
+    /// Subscribes to the applied index.
     pub fn applied_watch(&self) -> watch::Receiver<u64> {
         self.core.applied.watch()
     }
 
-    /// One consistent reading of applied state; see [`AppliedView`] for how long to hold it.
+    /// A consistent view of the applied state. The view blocks apply: see [`AppliedView`].
     pub fn view(&self) -> AppliedView<'_> {
         self.core.applied.view()
     }
 
-    /// Cluster time as known here, milliseconds since 1970; `None` before the first stamp.
+    /// The estimated cluster time in milliseconds since 1970. `None` before the first applied
+    /// timestamp.
     pub fn now_ms(&self) -> Option<u64> {
         self.core.clock.now_ms()
     }
 
-    /// The latest time that a majority of the voters say their own clocks have passed, at every call for the
-    /// last seconds, milliseconds since 1970. Only the leader hears them: `None` elsewhere, and while too few
-    /// were heard lately. For whoever calls it again and again.
+    /// The latest time that the clocks of a majority of the voters had passed at every call in the
+    /// last seconds, in milliseconds since 1970. Must be called regularly.
+    ///
+    /// `None` on a follower, and while too few voters respond.
     pub fn passed_ms(&self) -> Option<u64> {
         let metrics = self.core.metrics();
         let configs = metrics.membership_config.get_joint_config();
@@ -319,12 +321,12 @@ impl Replica {
         clock.steady(passed, now)
     }
 
-    /// This node's own wall clock, milliseconds since 1970.
+    /// The local wall clock in milliseconds since 1970.
     pub fn own_clock_ms(&self) -> u64 {
         self.core.clock.own_ms()
     }
 
-    /// What this replica says about itself.
+    /// The current status of this replica.
     pub fn status(&self) -> ReplicaStatus {
         ReplicaStatus::of(&self.core)
     }
@@ -334,23 +336,25 @@ impl Replica {
         self.core.applied.state_digest()
     }
 
-    /// What this replica noted at the last checkpoint entries, oldest first.
+    /// The digests at the most recent checkpoints, oldest first.
     pub fn checkpoints(&self) -> Vec<CheckpointNote> {
         self.core.applied.checkpoints()
     }
 
-    /// What it counts.
+    /// The counters for the server's metrics.
     pub fn counters(&self) -> &Counters {
         &self.core.counters
     }
 
-    /// Audit steps from `first` up to but not including `end`, at most
-    /// [`STEPS_PER_READ_MAX`](crate::STEPS_PER_READ_MAX). Reads the disk, and verifies the steps against hashes in memory.
+    /// Reads the chain entries `first..end` of the audit log, at most
+    /// [`CHAIN_ENTRIES_PER_READ_MAX`](crate::CHAIN_ENTRIES_PER_READ_MAX). Verifies the entries from
+    /// the disk against hashes in memory.
     pub fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
         self.core.applied.steps(first, end).inspect_err(|error| returning::found(&self.core, error))
     }
 
-    /// Forms the Raft group. Every founder may call it, with the same members; it counts once.
+    /// Forms the Raft group. Every initial member may make the call with the same `members`, and
+    /// the group is formed once.
     pub fn initialize(
         &self,
         members: BTreeMap<RaftId, PeerNode>,
@@ -365,7 +369,7 @@ impl Replica {
         .boxed()
     }
 
-    /// Makes a node a learner and waits until it has caught up, audit history included.
+    /// Adds a learner, and waits until the learner has caught up, including the audit log.
     pub fn add_learner(
         &self,
         raft_id: RaftId,
@@ -392,12 +396,12 @@ impl Replica {
         .boxed()
     }
 
-    /// Changes the voters and, in Raft's own log entry, the public records in `change`.
-    /// `guards` are the records that the change was planned on: the leader refuses it if one of them
-    /// is another by now. Gives back the index of the entry that holds the records.
+    /// Changes the voters, and writes the public records of `change` in Raft's own membership
+    /// entry. Returns the index of the entry with the records. The leader refuses the change if a
+    /// record in `guards` has changed.
     ///
-    /// Asked once: if the leader is lost midway, whether the change took effect is for
-    /// [`Replica::status`] to say.
+    /// The request is not repeated if the leader fails midway. [`Replica::status`] then shows
+    /// whether the change took effect.
     pub fn change_members<'a>(
         &'a self,
         voters: &'a [RaftId],
@@ -441,18 +445,19 @@ impl Replica {
         .boxed()
     }
 
-    /// Whether others had better lead, since this node is sealed, say, or about to stop. It goes on
-    /// voting, and leads if nobody else does.
+    /// Lets other nodes go first in elections, for example because this node is sealed or about to
+    /// stop. The node still votes, and leads if no other node does.
     pub fn set_reluctant(&self, reluctant: bool) {
         self.core.reluctant.store(reluctant, Ordering::Relaxed);
     }
 
-    /// Makes new connections to the other members for all further calls; calls that are under way go on.
+    /// Uses new connections to the other members for all later calls. Running calls continue.
     pub fn reconnect(&self) {
         self.core.peers.reconnect();
     }
 
-    /// Hands leadership to another voter, if this node has it, and waits until it is gone.
+    /// Transfers the leadership from this node to the voter `to`, and waits until another node
+    /// leads.
     pub fn transfer_leader(&self, to: RaftId) -> BoxFuture<'_, Result<(), MembersError>> {
         async move {
             let metrics = self.core.metrics();
@@ -480,13 +485,14 @@ impl Replica {
         .boxed()
     }
 
-    /// Forgets how far the disks of the other nodes have come.
+    /// Forgets the recorded disk positions of the other nodes.
     pub fn forget_disks(&self) {
         self.core.witness.forget();
     }
 
-    /// Waits until a majority of the voters knows durably that everything acknowledged before this call is committed.
-    /// A node writes this news to its disk with the entries that follow the news, so two more entries are proposed.
+    /// Waits until a majority of the voters has saved a commit index that covers all writes
+    /// acknowledged before the call. A node saves a commit index only together with later entries,
+    /// so two more entries are proposed.
     pub fn settle(&self, deadline: Instant) -> BoxFuture<'_, Result<(), Unavailable>> {
         async move {
             let mut left = 2;
@@ -502,32 +508,31 @@ impl Replica {
         .boxed()
     }
 
-    /// Ends when Raft has stopped, by [`Replica::shutdown`] or because this node must not go on, and
-    /// says why.
+    /// Waits until Raft stops, after [`Replica::shutdown`] or a fatal error. Returns the reason.
     pub async fn stopped(&self) -> String {
         self.core.until_stopped().await;
         self.status().stopped.unwrap_or_else(|| "Raft has stopped".to_owned())
     }
 
-    /// Takes a snapshot now, whatever the log's length; done in the background.
+    /// Starts a snapshot in the background, regardless of the log's length.
     pub fn trigger_snapshot(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
         async move { self.core.raft.trigger().snapshot().await.map_err(|_| Unavailable) }.boxed()
     }
 
-    /// Lets go of the log's entries up to `upto` now, as far as the snapshot on disk stands for them,
-    /// rather than keep some for followers that are a little behind; done in the background.
+    /// Purges the log through `upto` in the background, as far as the snapshot covers the entries.
+    /// Keeps no entries for lagging followers.
     pub fn purge_log(&self, upto: u64) -> BoxFuture<'_, Result<(), Unavailable>> {
         async move { self.core.raft.trigger().purge_log(upto).await.map_err(|_| Unavailable) }
             .boxed()
     }
 
-    /// The service that other members call, for the peer listener. Whoever calls it must have been
-    /// found to be a member already.
+    /// The gRPC service for the peer listener. The listener must admit only members.
     pub fn services(&self) -> ReplicationServer<ReplicationService> {
         ReplicationService::server(self.core.clone())
     }
 
-    /// Stops taking part. What waits is told; nothing acknowledged is lost by it, or without it.
+    /// Stops the replica, and fails the waiting txns. Acknowledged writes are durable with or
+    /// without a shutdown.
     pub fn shutdown(&self) -> BoxFuture<'_, ()> {
         async move {
         self.core.applied.stop_proposer();
@@ -538,7 +543,7 @@ impl Replica {
         if let Some(Tasks { ending, returning }) = tasks {
             returning.abort();
             for task in ending.into_iter().chain([returning]) {
-                // A task that panicked was reported when it did.
+                // A panic of the task was reported already.
                 let _ = task.await;
             }
         }
@@ -577,48 +582,42 @@ fn remaining(deadline: Instant) -> Result<Duration, Unavailable> {
 
 /// Why a replica did not start.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum StartError {
-    /// The configuration.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The data folder.
     #[error("data folder: {0}")]
     File(#[from] FileError),
-    /// The Raft log.
     #[error(transparent)]
     Log(#[from] crate::log::OpenError),
-    /// The snapshot.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// The audit history or the index.
+    /// The audit log or the blob index cannot be opened.
     #[error(transparent)]
     Apply(#[from] ApplyError),
-    /// openraft, reading back what is on the disk.
     #[error("Raft did not start: {0}")]
     Raft(String),
 }
 
-/// Nobody who could answer was reached before the deadline, or this replica has stopped.
+/// No leader responded before the deadline, or this replica has stopped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no leader answered in time, or this node is stopping")]
 pub struct Unavailable;
 
-/// Why the members were not changed.
+/// Why a membership change or a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum MembersError {
-    /// Something stands against it.
     #[error("{0}")]
     Refused(String),
-    /// A record that it was planned on has changed; nothing else has.
+    /// A guarded record has changed. The request had no effect.
     #[error("a record has changed since this was planned; plan again")]
     Overtaken,
-    /// Only the leader can do this.
     #[error("this node is not the leader")]
     NotLeader(Option<RaftId>),
-    /// It may have happened or may yet; look at the status.
+    /// The change may have taken effect, or may take effect later.
     #[error("whether the members were changed is not known ({0}); look at the status")]
     OutcomeUnknown(String),
-    /// No leader in time.
     #[error("no leader answered in time, or this node is stopping; nothing was changed")]
     Unavailable,
 }

@@ -1,9 +1,11 @@
-//! A node that has started, on its way to serving: first its disk against what the others saw of
-//! it, then its state against theirs; the latter goes on at every checkpoint.
+//! The checks between the start of a node and its first request.
 //!
-//! No single node asserts the truth here, the leader included: a majority of voters does. One that a
-//! majority contradicts stops. If states differ and no majority decides, no node serves. If voters
-//! are only missing, a node that serves goes on, and a node that has yet to serve waits.
+//! 1. [`disk`]: the voters report the highest position seen on this node's disk. If the disk ends
+//!    below a reported position, the disk was rolled back and the node stops.
+//! 2. [`state`]: a majority of the voters must have the same state at a new checkpoint. Then the
+//!    node serves. Later checkpoints are compared too.
+//!
+//! Meanwhile, [`audit`] verifies the older files of the audit log in the background.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,33 +27,30 @@ use crate::segments::SegmentsError;
 use crate::standing::Standing;
 use crate::types::{Membership, PeerNode, RaftId, Types};
 
-/// How long one member may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A voter whose process is down, or whose node is sealed, refuses connections. It is waited for this many times
-/// shorter than a voter that does not answer at all: an operator may be about to unseal the nodes one by one.
+/// Shortens the wait if all silent voters refuse connections. Such voters are down or sealed, and
+/// an operator may be unsealing the nodes one by one.
 const REFUSED_WAIT_DIVISOR: u32 = 5;
-/// Between two rounds of asking those who have not answered yet.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
-/// Between two rounds of asking those who were silent when this node began to take part.
+/// The retry interval after this node has begun to vote.
 const ASK_SILENT_AGAIN: Duration = Duration::from_secs(1);
-/// How long the others may take to apply a checkpoint that this node has applied.
+/// Slower voters need time to apply the same checkpoint.
 const COMPARE_MAX: Duration = Duration::from_secs(3);
-/// Between two looks for new notes.
+/// The pause between two polls for a new checkpoint.
 const LOOK_UNPROVEN: Duration = Duration::from_millis(20);
 const LOOK_PROVEN: Duration = Duration::from_secs(1);
-/// An unproven node asks for a checkpoint again after this.
+/// How often a node requests a checkpoint until the node is ready.
 const PROPOSE_AGAIN: Duration = Duration::from_millis(500);
-/// What the witnesses saw is written down this often.
 const SAVE_EVERY: Duration = Duration::from_secs(1);
 
 type Others = BTreeMap<RaftId, PeerNode>;
 
-/// Runs until Raft stops or this replica gives up. `held_at_start` is what its disk held then, and
-/// `floor` the last entry of its log.
+/// Runs until Raft stops. `position` and `last_log_index` describe the disk at the start of the
+/// node.
 pub(crate) async fn run(core: Arc<Core>, held_at_start: Held, floor: u64) {
     let silent = loop {
         core.standing.until_taking_part().await;
-        // Raft's own state: its metrics say nothing until it has run for a while.
+        // Read from Raft's state, since Raft's metrics are empty during the first moments.
         let membership = |state: &openraft::RaftState<Types>| {
             state.membership_state.effective().membership().clone()
         };
@@ -69,8 +68,8 @@ pub(crate) async fn run(core: Arc<Core>, held_at_start: Held, floor: u64) {
     );
 }
 
-/// Asks every other voter what it saw of this node's disk, and waits a while for those who do not
-/// answer; gives back who did not. `None`: this replica has given up or is stopping.
+/// Compares `position` with the records of the other voters. Returns the voters that did not
+/// respond in time.
 async fn compare_disk(core: &Arc<Core>, held: Held, mut silent: Others) -> Option<Others> {
     let began = Instant::now();
     loop {
@@ -88,7 +87,7 @@ async fn compare_disk(core: &Arc<Core>, held: Held, mut silent: Others) -> Optio
     }
 }
 
-/// Whoever was silent at the start may come back and know better.
+/// Continues the disk check with the voters that were unreachable at the start.
 async fn hear_silent(core: &Arc<Core>, held: Held, mut silent: Others) {
     while !silent.is_empty() {
         tokio::time::sleep(ASK_SILENT_AGAIN).await;
@@ -99,8 +98,8 @@ async fn hear_silent(core: &Arc<Core>, held: Held, mut silent: Others) {
     }
 }
 
-/// One round; who answers is silent no more. Says whether all others refused the connection. `None`: this replica has
-/// given up or is stopping.
+/// Asks all `silent` voters in parallel, and removes the voters that respond. Returns whether all
+/// remaining voters refused the connection.
 async fn ask_witnesses(core: &Arc<Core>, held: Held, silent: &mut Others) -> Option<bool> {
     if core.is_stopped() {
         return None;
@@ -144,8 +143,8 @@ fn is_final(code: Code) -> bool {
     matches!(code, Code::FailedPrecondition | Code::PermissionDenied)
 }
 
-/// Compares each new checkpoint with the other voters, and asks for checkpoints until one has
-/// proven this replica.
+/// Compares each new checkpoint with the other voters. Also requests checkpoints until this replica
+/// is ready.
 async fn compare_states(core: &Arc<Core>, floor: u64) {
     let mut compared = floor;
     let mut asked = None::<Instant>;
@@ -203,7 +202,7 @@ async fn compare_states(core: &Arc<Core>, floor: u64) {
     }
 }
 
-/// Whether a checkpoint was committed.
+/// Asks the leader for a checkpoint. Returns whether the checkpoint was committed.
 pub(crate) async fn propose_checkpoint(core: &Arc<Core>) -> bool {
     let checkpoint = Checkpoint { raft_id: core.own_id() };
     let op = Some(propose_request::Op::Checkpoint(checkpoint));
@@ -217,7 +216,7 @@ pub(crate) async fn propose_checkpoint(core: &Arc<Core>) -> bool {
     }
 }
 
-/// Asks the other voters until there is a verdict, or no more are likely to answer.
+/// Asks the other voters until a majority decides, all have responded, or the time is up.
 async fn compare(core: &Arc<Core>, own: &CheckpointNote) -> Verdict {
     let deadline = Instant::now() + COMPARE_MAX;
     let mut alike = BTreeSet::from([core.own_id()]);
@@ -261,8 +260,8 @@ enum Verdict {
     Open { missing: BTreeSet<RaftId>, unlike: BTreeSet<RaftId> },
 }
 
-/// Of one set of voters, or of two while the configuration is joint: alike to a majority of each,
-/// or against a majority of one.
+/// Applies the majority rule. A joint configuration has two sets of voters: a match needs a
+/// majority in both sets, and a mismatch needs a majority in one set.
 fn tally(
     configs: &[BTreeSet<RaftId>],
     alike: &BTreeSet<RaftId>,
@@ -285,13 +284,13 @@ fn tally(
     }
 }
 
-/// The voters but this node.
+/// The voters of `membership`, except this node.
 fn others(core: &Core, membership: &Membership) -> Others {
     let others = membership.voter_ids().filter(|id| *id != core.own_id());
     others.filter_map(|id| Some((id, membership.get_node(&id)?.clone()))).collect()
 }
 
-/// Checks the audit history that the start took on trust.
+/// Verifies the older files of the audit log. The start reads only the newest file, to be quick.
 pub(crate) fn scrub(core: &Arc<Core>) {
     let scrub = core.applied.segments().scrub();
     let files = scrub.files();
@@ -305,14 +304,14 @@ pub(crate) fn scrub(core: &Arc<Core>) {
     }
 }
 
-/// Stops a replica whose audit history was found damaged while it served.
+/// Stops the replica if `error` means that the audit log is damaged.
 pub(crate) fn found(core: &Arc<Core>, error: &SegmentsError) {
     if error.is_damage() {
         give_up(core, error.to_string());
     }
 }
 
-/// Stops taking part, for good.
+/// Stops Raft on this node until the process is restarted.
 pub(crate) fn give_up(core: &Arc<Core>, reason: String) {
     tracing::error!(reason, "this replica stops");
     core.standing.give_up(reason);
@@ -357,9 +356,9 @@ mod tests {
         assert_eq!(tally(&[set(&[1, 2])], &set(&[1]), &set(&[2])), open(&[], &[2]));
         assert_eq!(tally(&[set(&[1])], &set(&[1]), &set(&[])), Verdict::Alike);
         assert_eq!(tally(&[], &set(&[1]), &set(&[])), open(&[], &[]));
-        // A learner is no voter: its own note counts for nothing.
+        // A learner's own state does not count.
         assert_eq!(tally(&three, &set(&[9, 1]), &set(&[])), open(&[2, 3], &[]));
-        // Both halves of a joint configuration.
+        // A joint configuration has two sets of voters.
         let joint = [set(&[1]), set(&[1, 2, 3])];
         assert_eq!(tally(&joint, &set(&[1]), &set(&[])), open(&[2, 3], &[]));
         assert_eq!(tally(&joint, &set(&[1, 3]), &set(&[])), Verdict::Alike);

@@ -1,7 +1,7 @@
-//! The answering side of what members say to each other.
+//! The gRPC service for incoming calls from other members. [`crate::network`] is the calling side.
 //!
-//! Each call must name this cluster, domain and Raft id. Who the caller is, by its certificate, the
-//! server has checked before a call gets here.
+//! Each call must name this cluster, domain and Raft id. The server authenticates the caller's
+//! certificate before a call gets here.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -39,11 +39,11 @@ use crate::returning;
 use crate::segments::SegmentsError;
 use crate::types::{Entry, Types, Vote};
 
-/// Entries in one AppendEntries that are looked at; a leader sends far fewer.
+/// The limit for entries in one AppendEntries request. A leader sends far fewer.
 const ENTRIES_MAX: usize = 4096;
-/// Steps are put into one answer until they have this many bytes.
+/// The size at which a response is closed.
 const STEPS_BYTES: usize = 1 << 20;
-/// Answers read ahead of the network.
+/// Responses read ahead of the network.
 const ANSWERS_AHEAD: usize = 2;
 
 /// The replication service of one replica, for the server's peer listener.
@@ -58,8 +58,8 @@ impl ReplicationService {
             .max_encoding_message_size(MESSAGE_BYTES_MAX)
     }
 
-    /// The message, if it is meant for this replica and its sender is still admitted. The message may come long after the
-    /// headers.
+    /// Returns the message if it is addressed to this replica and the sender is still admitted. The
+    /// message may arrive long after the headers.
     fn open<T>(&self, request: Request<T>) -> Result<T, Status> {
         self.core.identity.check(self.core.own_id(), request.metadata())?;
         check(PeerCaller::of(&request).as_ref())?;
@@ -67,8 +67,8 @@ impl ReplicationService {
     }
 }
 
-/// Notes what the sender, who leads or stands under this vote, said of its disk. One that went
-/// back is not heard: it may lack what it had acknowledged.
+/// Checks the vote of a leader or candidate, and records the sender's disk position. A rolled-back
+/// sender is refused, because it may have lost acknowledged entries.
 fn hear(
     core: &Core,
     vote: Option<&proto::Vote>,
@@ -128,7 +128,8 @@ impl Replication for ReplicationService {
             false => raft.vote(rpc).await,
         };
         let answer = answer.map_err(stopped)?;
-        // openraft never renews a lease that `campaign` has released, although the leader may be back.
+        // openraft never renews a lease that `election` has released, although the leader may be
+        // back.
         let keeps_leader = request.pre_vote && self.core.hearing.has_live_leader(Instant::now());
         Ok(Response::new(proto::VoteResponse {
             vote: Some(codec::vote_to_proto(&answer.vote)),
@@ -274,7 +275,7 @@ fn leader_report(core: &Core) -> AttendResponse {
     }
 }
 
-/// Sends steps until the end or until nobody listens.
+/// Sends the chain entries `first..end`, unless the receiver goes away.
 fn read_steps(
     core: &Arc<Core>,
     mut first: u64,
@@ -330,7 +331,7 @@ fn in_answers(steps: Vec<Step>) -> Vec<Vec<Step>> {
     answers
 }
 
-/// An AppendEntries that this replica may hear, from one who may lead it.
+/// Checks and decodes an AppendEntries request, and records the request as a heartbeat.
 pub(crate) fn append_from_proto(
     core: &Core,
     request: proto::AppendEntriesRequest,

@@ -1,10 +1,8 @@
-//! How far a replica has got since its start, and why it gave up, if it did.
+//! The progress of a replica from its start until it serves.
 //!
-//! The replica of a sealed node is silent: it neither votes nor acknowledges, and proposes nothing.
-//! Two things are settled before an open node serves. Its disk holds no less than the others saw it hold;
-//! until then it neither votes nor acknowledges. And a majority of the voters noted the same state
-//! as it did at a checkpoint applied since; until then it takes part, but proposes nothing for
-//! anyone and sends no snapshot.
+//! The replica of a sealed node does not vote, acknowledge or propose. An open node passes the two
+//! checks of [`crate::startup_check`]. After the disk check, the replica votes and acknowledges.
+//! After the state check, the replica also proposes txns and sends snapshots.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -13,21 +11,21 @@ use std::time::Instant;
 use tokio::sync::watch;
 use tonic::Status;
 
-/// What was settled since the start.
+/// The phase of a replica's startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Its node is sealed: it takes no part.
+    /// The node is sealed, and the replica does not participate in Raft.
     Silent,
-    /// Nothing: it asks the others what they saw of its disk.
+    /// The replica asks the other voters whether its disk was rolled back.
     Returning,
-    /// It takes part, and looks for a majority that noted the same as it did.
+    /// The replica participates in Raft, and waits for a majority with the same state.
     Unproven {
-        /// Voters that have not said what they noted.
+        /// The voters that have not reported their state.
         missing: Vec<String>,
-        /// Voters that noted something else.
+        /// The voters with a different state.
         unlike: Vec<String>,
     },
-    /// A majority noted the same.
+    /// A majority of the voters has the same state.
     Proven,
 }
 
@@ -53,7 +51,7 @@ impl std::fmt::Display for Standing {
     }
 }
 
-/// The standing of one replica, which many look at.
+/// The shared [`Readiness`] of one replica, and the reason if the replica has stopped itself.
 pub(crate) struct Standings {
     now: watch::Sender<Standing>,
     disk_compared: AtomicBool,
@@ -70,7 +68,7 @@ impl Standings {
         }
     }
 
-    /// Sets the standing, unless the replica is silent.
+    /// Has no effect while the node is sealed.
     pub(crate) fn set(&self, standing: Standing) {
         self.now.send_if_modified(|now| {
             let changes = *now != standing && *now != Standing::Silent;
@@ -81,7 +79,7 @@ impl Standings {
         });
     }
 
-    /// Makes the replica silent, or ends the silence. The disk is compared once in the life of a process.
+    /// Leaves or enters [`Readiness::Sealed`]. The disk check runs only once per process.
     pub(crate) fn take_part(&self, takes_part: bool) {
         self.now.send_if_modified(|now| {
             if takes_part != (*now == Standing::Silent) {
@@ -96,18 +94,17 @@ impl Standings {
         });
     }
 
-    /// Whether the replica may send and answer anything.
+    /// Whether the replica may send and handle Raft messages.
     pub(crate) fn takes_part(&self) -> bool {
         *self.now.borrow() != Standing::Silent
     }
 
-    /// Ends when the replica takes part.
     pub(crate) async fn until_taking_part(&self) {
         // The sender lives as long as `self`.
         let _ = self.now.subscribe().wait_for(|now| *now != Standing::Silent).await;
     }
 
-    /// The disk holds no less than the others saw. False: the replica became silent meanwhile.
+    /// Records a successful disk check. Returns false if the node was sealed meanwhile.
     pub(crate) fn disk_is_compared(&self) -> bool {
         if !self.takes_part() {
             return false;
@@ -125,7 +122,7 @@ impl Standings {
         *self.now.borrow() == Standing::Proven
     }
 
-    /// Waits until the replica is proven; false: not before `deadline`.
+    /// Returns false if the replica is not ready by `deadline`.
     pub(crate) async fn proven(&self, deadline: Instant) -> bool {
         if self.is_proven() {
             return true;
@@ -135,12 +132,12 @@ impl Standings {
         matches!(tokio::time::timeout_at(deadline.into(), proven).await, Ok(Ok(_)))
     }
 
-    /// Whether the disk was compared.
+    /// Whether the node is open and has passed the disk check.
     pub(crate) fn may_vote(&self) -> bool {
         !matches!(*self.now.borrow(), Standing::Silent | Standing::Returning)
     }
 
-    /// A refusal of what would vote or acknowledge, until the disk was compared.
+    /// Refuses a request for a vote or an acknowledgement before the end of the disk check.
     pub(crate) fn check_returned(&self) -> Result<(), Status> {
         match self.may_vote() {
             true => Ok(()),
@@ -148,12 +145,12 @@ impl Standings {
         }
     }
 
-    /// Why the replica stopped itself, if it did.
+    /// Why the replica has stopped itself.
     pub(crate) fn gave_up(&self) -> Option<&str> {
         self.gave_up.get().map(String::as_str)
     }
 
-    /// The first reason stands.
+    /// Keeps only the first reason.
     pub(crate) fn give_up(&self, reason: String) {
         // A second reason is a consequence of the first.
         let _ = self.gave_up.set(reason);

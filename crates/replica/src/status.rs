@@ -1,4 +1,4 @@
-//! What a replica says about itself.
+//! The status report of a replica.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -8,46 +8,46 @@ use crate::log::Room;
 use crate::standing::Standing;
 use crate::types::{PeerNode, RaftId};
 
-/// One replica's state, as it sees it.
+/// A replica's own view of its state and of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaStatus {
-    /// Its Raft id.
+    /// The replica's Raft id.
     pub raft_id: RaftId,
-    /// The leader it knows.
+    /// The known leader.
     pub leader: Option<RaftId>,
-    /// Its term.
+    /// The current term.
     pub term: u64,
-    /// The last log entry it applied.
+    /// The index of the last applied log entry.
     pub applied_index: u64,
-    /// The last log entry it has.
+    /// The index of the last entry in the log.
     pub last_log_index: Option<u64>,
-    /// Steps of its audit chain.
+    /// The number of entries in the audit chain.
     pub audit_size: u64,
-    /// The chain's hash after the last one.
+    /// The chain hash after the last entry.
     pub audit_head: [u8; 32],
     /// Cluster time of the last batch applied, milliseconds since 1970.
     pub time_ms: u64,
-    /// Who votes; while the configuration is joint, in either half.
+    /// The voters, from both sets of a joint configuration.
     pub voters: Vec<RaftId>,
-    /// Who has a copy but no vote.
+    /// The members without a vote.
     pub learners: Vec<RaftId>,
     /// Whether a change of voters is under way.
     pub is_joint: bool,
-    /// All members and where they are.
+    /// The names and addresses of all members.
     pub nodes: BTreeMap<RaftId, PeerNode>,
-    /// On the leader: how many entries each other member lacks, as far as it was heard from.
+    /// On the leader: the lag of each member that has responded, in log entries.
     pub lags: BTreeMap<RaftId, u64>,
-    /// On the leader: how many voters were heard lately, beyond a majority.
+    /// On the leader: the number of responsive voters beyond a majority.
     pub spare_voters: Option<u32>,
     /// The last log entry in the snapshot on disk.
     pub snapshot_index: Option<u64>,
     /// The last log entry that was purged.
     pub purged_index: Option<u64>,
-    /// How far it has got since its start.
+    /// The progress of the startup checks.
     pub standing: Standing,
-    /// Whether the disk has room for the log to grow.
+    /// Whether the log has space to grow.
     pub log_room: Room,
-    /// Why Raft stopped, if it did.
+    /// Why Raft has stopped. `None` while Raft runs.
     pub stopped: Option<String>,
 }
 

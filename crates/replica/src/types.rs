@@ -1,8 +1,8 @@
-//! What openraft is told about Conclave: its type configuration and the few types it lets us choose.
+//! Conclave's type configuration for openraft.
 //!
-//! The payload is our own, because openraft's carries either a command or a membership, and a
-//! change of members must write its public records in the very log entry that changes Raft's
-//! configuration. Bytes are made in `codec`; what a command means is the store's business.
+//! openraft's default payload carries either a command or a membership. A membership change must
+//! write its public records in the same log entry, so Conclave has its own [`Payload`]. `codec`
+//! encodes the types, and the store interprets the commands.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -13,7 +13,8 @@ use openraft::entry::RaftPayload;
 use openraft::impls::leader_id_adv::LeaderId;
 use prost::{DecodeError, Message};
 
-/// A node's Raft id: made anew for every empty data folder, never reused; 0 means none.
+/// A node's Raft id. Each empty data directory gets a new id, and ids are never reused. 0 means
+/// none.
 pub type RaftId = u64;
 /// The term and the leader that proposed an entry.
 pub type Leader = LeaderId<u64, RaftId>;
@@ -21,15 +22,15 @@ pub type Leader = LeaderId<u64, RaftId>;
 pub type LogId = openraft::LogId<Leader>;
 /// A vote or a leadership, and whether a quorum granted it.
 pub type Vote = openraft::Vote<Leader>;
-/// Who votes and who learns.
+/// The voters and the learners.
 pub type Membership = openraft::Membership<RaftId, PeerNode>;
-/// A membership and the entry that made it so.
+/// A membership with the id of its log entry.
 pub type StoredMembership = openraft::StoredMembership<Leader, RaftId, PeerNode>;
-/// What a snapshot covers.
+/// The last log id and the membership of a snapshot.
 pub type SnapshotMeta = openraft::storage::SnapshotMeta<Leader, RaftId, PeerNode>;
 /// One entry of the Raft log.
 pub type Entry = openraft::Entry<Leader, Payload>;
-/// openraft's answer to the completion of an append.
+/// The callback that tells openraft when an append is durable.
 pub type Flushed = openraft::storage::IOFlushed<Types>;
 
 openraft::declare_raft_types!(
@@ -44,7 +45,7 @@ openraft::declare_raft_types!(
         Payload = Payload,
 );
 
-/// An encoded `conclave.store.v1.Command`. Its content never shows in logs.
+/// An encoded `conclave.store.v1.Command`. The content never appears in log lines.
 #[derive(Clone)]
 pub struct Command {
     bytes: Bytes,
@@ -101,10 +102,11 @@ impl fmt::Display for Command {
     }
 }
 
-/// What an entry carries: a command, a membership, both, or neither (a new leader's blank).
+/// The content of a log entry: a command, a membership, both, or neither (a new leader's blank
+/// entry).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Payload {
-    /// For the store, if any.
+    /// The command for the store.
     pub command: Option<Command>,
     /// Raft's new configuration, if any.
     pub membership: Option<Membership>,
@@ -145,16 +147,16 @@ impl fmt::Display for Payload {
     }
 }
 
-/// What applying one entry answers the leader's `client_write` with.
+/// The result of applying one entry, returned by the leader's `client_write`.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ApplyReply {
     /// Cluster time after the entry, in milliseconds since 1970; 0 for an entry without a command.
     pub time_ms: u64,
-    /// How each txn of the batch ended, in its order; empty for an entry without a batch.
+    /// The outcome of each txn, in batch order. Empty for an entry without a batch.
     pub outcomes: Vec<Outcome>,
 }
 
-/// Where a member's peer listener is, as Raft's configuration keeps it.
+/// A member's name and address in Raft's configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeerNode {
     /// The node's stable name.

@@ -1,12 +1,12 @@
-//! What this node saw of the others' disks, so that one that went back is caught before it votes
-//! or acknowledges.
+//! Remembers the disk positions of the other members.
 //!
-//! Every Raft message says how far its sender's disk has come. The most that was seen of each
-//! member is kept, and written to a small file now and then: all nodes may lose power together.
-//! Whoever starts asks for it; and whoever talks without having asked is not heard if it has less.
+//! Raft messages carry the sender's disk position. The detector keeps the highest position of each
+//! member, also in a small file, because all nodes may lose power together. A starting node asks
+//! for its recorded position. Messages with a lower position are refused even if the sender has not
+//! asked.
 //!
-//! The file is written at most once a second and not at every message, so of a fall back by less
-//! than that, while every witness lost its memory too, nobody knows.
+//! The file is written at most once per second. So a rollback by less than a second goes undetected
+//! if all other nodes lose their memory at the same time.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -23,16 +23,16 @@ use crate::disk_mac::{DiskMac, witness_tag};
 use crate::held::{Durable, Held};
 use crate::types::RaftId;
 
-/// Members remembered; a domain has fewer, and ids are never used again.
+/// The limit for remembered Raft ids. A domain has fewer members, but ids are never reused.
 const SEEN_MAX: usize = 1024;
 /// Largest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 const FILE: &str = "witness";
 const UNNAMED: &str = "witness.tmp";
 
-/// What was seen of everyone, and what everyone is told of this node.
+/// The disk positions of this node and its peers.
 pub(crate) struct Witness {
-    /// Drawn at this start of the node.
+    /// A random number that identifies the current run of this node.
     start: u64,
     own: Arc<Durable>,
     dir: PathBuf,
@@ -50,13 +50,13 @@ struct Seen {
     is_saved: bool,
 }
 
-/// What was seen of one member.
+/// The highest disk positions of one member.
 #[derive(Clone, Copy, Default)]
 struct Sighting {
-    /// The start of the node it was last seen in, and what it held in it.
+    /// The member's latest run. `current` is the highest position in this run.
     start: u64,
     held: Held,
-    /// The most it held in earlier starts.
+    /// The highest position in all earlier runs.
     before: Held,
 }
 
@@ -66,7 +66,7 @@ impl Sighting {
     }
 }
 
-/// A member's disk holds less than it was seen to hold.
+/// A member has reported a lower disk position than in an earlier run.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the disk of Raft id {raft_id} went back: it holds {now}, and held {before}")]
 pub(crate) struct WentBack {
@@ -76,8 +76,8 @@ pub(crate) struct WentBack {
 }
 
 impl Witness {
-    /// With what an earlier start wrote. A file that cannot be read is as good as none: what it
-    /// said is known to others too, or was lost with the power.
+    /// Loads the file of an earlier run. An unreadable file counts as missing: the positions are
+    /// known to other nodes too, or were lost in the power failure.
     pub(crate) fn open(dir: &Path, start: u64, own: Arc<Durable>, mac: Arc<DiskMac>) -> Self {
         let path = dir.join(FILE);
         let mut seen = Seen { is_saved: true, ..Seen::default() };
@@ -104,27 +104,26 @@ impl Witness {
         self.loaded.as_ref().is_some_and(|(seen, code)| witness_tag(key, seen)[..] == *code)
     }
 
-    /// Whether this node has seen nobody's disk.
+    /// Whether no position is recorded.
     pub(crate) fn is_empty(&self) -> bool {
         self.seen().of.is_empty()
     }
 
-    /// Forgets what this node saw. A stolen member may have told it of disks that never were.
+    /// Forgets all positions, because a compromised member may have reported false positions.
     pub(crate) fn forget(&self) {
         *self.seen() = Seen::default();
     }
 
-    /// This start of the node.
     pub(crate) fn start(&self) -> u64 {
         self.start
     }
 
-    /// What this node says of its own disk.
+    /// The position of the local disk, for outgoing messages.
     pub(crate) fn own(&self) -> proto::Held {
         self.own.get().to_proto(self.start)
     }
 
-    /// Notes how far `raft_id` says that its disk has come, if it says so.
+    /// Records the position that `raft_id` has reported, if any. Fails on a rollback.
     pub(crate) fn hear(&self, raft_id: RaftId, said: Option<&proto::Held>) -> Result<(), WentBack> {
         let Some(said) = said else { return Ok(()) };
         let (start, now) = (said.start, Held::from_proto(said));
@@ -145,12 +144,12 @@ impl Witness {
         Ok(())
     }
 
-    /// The most that `raft_id` held before its present start.
+    /// The highest position of `raft_id` before the run `run_id`.
     pub(crate) fn before(&self, raft_id: RaftId, start: u64) -> Option<Held> {
         self.seen().of.get(&raft_id).map(|known| known.before(start))
     }
 
-    /// Writes what has changed.
+    /// Writes the file if a position has changed and writes are allowed.
     pub(crate) fn save(&self) -> Result<(), FileError> {
         match self.seen().is_saved || self.mac.is_awaited() {
             true => Ok(()),
@@ -158,7 +157,7 @@ impl Witness {
         }
     }
 
-    /// Writes the file, with its code under the present key.
+    /// Writes the file, with a MAC under the current key.
     pub(crate) fn save_all(&self) -> Result<(), FileError> {
         let _alone = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = {
@@ -183,12 +182,12 @@ impl Witness {
     }
 
     fn seen(&self) -> MutexGuard<'_, Seen> {
-        // Nothing panics while it holds this, and the map is whole at every point.
+        // No code panics under the lock, and the map is consistent at every point.
         self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// What the code is of.
+/// The bytes that the MAC covers.
 fn encode_seen(of: &BTreeMap<RaftId, Sighting>) -> Vec<u8> {
     to_proto(of).encode_to_vec()
 }
@@ -209,7 +208,7 @@ fn to_proto(of: &BTreeMap<RaftId, Sighting>) -> proto::SeenFile {
     proto::SeenFile { seen: seen.collect(), code: Bytes::new() }
 }
 
-/// What was seen, and the code.
+/// Returns the positions and the MAC.
 fn decode(bytes: &[u8]) -> Option<(BTreeMap<RaftId, Sighting>, Bytes)> {
     let (crc, bytes) = bytes.split_first_chunk::<4>()?;
     if crc32c::crc32c(bytes).to_be_bytes() != *crc {
@@ -254,7 +253,7 @@ mod tests {
         assert!(witness.hear(7, Some(&held(2, 500, 2))).is_err());
         witness.save().unwrap();
 
-        // The same by another start of the witness.
+        // The positions survive a restart of the detector.
         let witness = open(dir.path());
         assert!(witness.hear(7, Some(&held(3, 99, 2))).is_err());
         witness.hear(7, Some(&held(4, 0, 2))).unwrap();

@@ -1,5 +1,5 @@
-//! One session after another, to a real replica: what one leaves behind must not be in the next one's
-//! way.
+//! Consecutive replication sessions to a real replica. An ended session must not block the next
+//! session.
 
 use std::sync::Weak;
 
@@ -19,10 +19,10 @@ use crate::types::{Leader, PeerNode, Vote};
 use crate::witness::Witness;
 use crate::{Replica, ReplicaConfig, Standing, SystemClock};
 
-/// Ends a wait that would never end.
+/// Turns a hang into a test failure.
 const LONG: Duration = Duration::from_secs(60);
 
-/// One connection for all sessions, as the dialer of the server keeps one.
+/// Uses one connection for all sessions, like the server's dialer.
 struct Dialer(Channel);
 
 impl PeerDialer for Dialer {
@@ -31,8 +31,8 @@ impl PeerDialer for Dialer {
     }
 }
 
-/// Requests that are appended, and then none for ever, as while nothing is proposed. Weak: whether the
-/// session still holds them.
+/// A stream that yields `count` valid requests and then stays idle. The weak reference shows
+/// whether the session still owns the stream.
 fn idle_after(count: u64) -> (impl Stream<Item = Request> + Send + Unpin + 'static, Weak<()>) {
     let held = Arc::new(());
     let weak = Arc::downgrade(&held);
@@ -47,8 +47,8 @@ fn idle_after(count: u64) -> (impl Stream<Item = Request> + Send + Unpin + 'stat
     (requests.boxed(), weak)
 }
 
-/// Openraft ends a session by dropping its answers: while it waits for the next, since there is nothing
-/// to send. All that the session held is given up then, and the next one is answered.
+/// openraft ends an idle session by dropping the response stream. The session must then release all
+/// its resources.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
     let folder = tempfile::tempdir().unwrap();
@@ -79,7 +79,7 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
     let node = PeerNode { name: "member".to_owned(), peer: address.to_string() };
     let network = network.new_client(1, &node).await;
 
-    // More than may be unanswered at once: a session that held on to its place would be noticed.
+    // More sessions than the window has places, to detect a leaked permit.
     for session in 0..3 * WINDOW {
         let (requests, held) = idle_after(3);
         let mut answers = send(network.clone(), requests, RPCOption::new(LONG)).boxed();

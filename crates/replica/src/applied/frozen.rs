@@ -1,8 +1,9 @@
-//! The applied state as it was at one moment, while apply goes on: what a snapshot is written from.
+//! A point-in-time view of the applied state, so that a snapshot can be written while apply
+//! continues.
 //!
-//! The state itself is copied; blobs are read from the index, which has no reading of the past. So
-//! as long as a frozen state lives, apply keeps the blob that it is about to replace, once for each
-//! record. The store checks each blob against its digest, so a mistake here cannot pass.
+//! The state is copied, but the blobs stay in the index, which keeps no old versions. While a
+//! frozen state exists, apply therefore saves each blob before replacing it for the first time. The
+//! store checks each blob against its digest, so a mistake here cannot go unnoticed.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,10 +14,10 @@ use conclave_store::{ReadError, RecordId, State};
 use super::{Applied, Content, IndexError, UNPOISONED};
 use crate::types::{LogId, StoredMembership};
 
-/// Blobs that were replaced or deleted since.
+/// The old blobs of the records that were replaced or deleted since the state was frozen.
 pub(super) type PreImages = BTreeMap<RecordId, Arc<[u8]>>;
 
-/// The state at one moment. There is one at a time; its holder sees to that.
+/// The applied state at one moment. The caller must not create two frozen states at a time.
 pub(crate) struct Frozen<'a> {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
@@ -25,7 +26,6 @@ pub(crate) struct Frozen<'a> {
 }
 
 impl Applied {
-    /// Freezes the state as it is now.
     pub(crate) fn freeze(&self) -> Frozen<'_> {
         let mut content = self.content.write().expect(UNPOISONED);
         content.pre_images = Some(PreImages::new());
@@ -40,7 +40,7 @@ impl Applied {
 }
 
 impl Frozen<'_> {
-    /// The blob of a record as it was.
+    /// The blob of `record` at the moment of the freeze.
     pub(crate) fn blob(&self, record: &RecordId) -> Result<Vec<u8>, ReadError> {
         let content = self.applied.content.read().expect(UNPOISONED);
         if let Some(blob) = content.pre_images.as_ref().and_then(|images| images.get(record)) {
@@ -54,7 +54,7 @@ impl Frozen<'_> {
 
 impl Drop for Frozen<'_> {
     fn drop(&mut self) {
-        // If apply panicked, nothing is read any more.
+        // After a panic in apply, the content is never read again.
         if let Ok(mut content) = self.applied.content.write() {
             content.pre_images = None;
         }
@@ -62,7 +62,7 @@ impl Drop for Frozen<'_> {
 }
 
 impl Content {
-    /// Keeps what the index holds of a record that is about to change.
+    /// Saves the current blob of `record` before a change, if a frozen state needs the blob.
     pub(super) fn keep_pre_image(&mut self, record: &RecordId) -> Result<(), IndexError> {
         let Some(images) = &mut self.pre_images else { return Ok(()) };
         if !images.contains_key(record)

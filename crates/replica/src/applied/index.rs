@@ -1,7 +1,7 @@
-//! Blobs of the applied records, in sled: an index that is thrown away and rebuilt at every start.
+//! The blobs of the applied records, in a sled database that is rebuilt at every start.
 //!
-//! sled's `flush` does not reach the disk on Linux, so nothing depends on what it kept. What is
-//! read from it is checked against the digest that the state holds in memory.
+//! sled's `flush` does not reach the disk on Linux, so durability never depends on the index. Blobs
+//! from the index are checked against their digests in memory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,18 +14,18 @@ use rustix::fs::{FallocateFlags, fallocate};
 
 use crate::disk::{FileError, OnFile, no_follow};
 
-/// sled's own cache, in bytes.
 const CACHE_BYTES: u64 = 32 << 20;
 const ENCODING: Configuration = standard();
 
-/// Stands before each blob. Never read by another version: the index does not outlive the process.
+/// The prefix of each blob. The format needs no version, because the index does not outlive the
+/// process.
 #[derive(bincode::Encode, bincode::Decode)]
 struct ValueHeader {
-    /// The log entry that wrote the blob; 0 if it came with a snapshot.
+    /// The index of the log entry that wrote the blob; 0 for a blob from a snapshot.
     written_at: u64,
 }
 
-/// Changes that take effect together.
+/// Changes that are applied atomically.
 #[derive(Default)]
 pub(super) struct IndexBatch {
     batch: sled::Batch,
@@ -59,13 +59,13 @@ impl IndexBatch {
     }
 }
 
-/// Room kept on the disk beyond the index's file. sled takes a write that found no room for the end,
-/// and by the time this is used up a log on the same disk has stopped the supply.
+/// Disk space reserved beyond the end of sled's file, because a full disk is fatal for sled. A Raft
+/// log on the same disk stops accepting entries before the reserve is used up.
 const RESERVED_BYTES: u64 = 64 << 20;
-/// Bytes handed to sled after which room is reserved anew.
+/// The reserve is renewed after this many written bytes.
 const RESERVE_EVERY: u64 = 4 << 20;
 
-/// The blobs, by record.
+/// A map from record id to blob.
 pub(super) struct Index {
     db: sled::Db,
     file: PathBuf,
@@ -73,7 +73,7 @@ pub(super) struct Index {
 }
 
 impl Index {
-    /// An empty index, whatever was in the folder.
+    /// Creates an empty index. Deletes any earlier content of `dir`.
     pub(super) fn create(dir: &Path) -> Result<Self, IndexError> {
         if dir.exists() {
             fs::remove_dir_all(dir).on(dir)?;
@@ -85,7 +85,8 @@ impl Index {
         Ok(index)
     }
 
-    /// Makes room ahead of need. Where there is none the log finds out too, and says so.
+    /// Reserves disk space in advance. A failure is no error, because the Raft log reports a full
+    /// disk.
     fn reserve(&self) {
         let reserved = no_follow().write(true).open(&self.file).and_then(|file| {
             let end = file.metadata()?.len();
@@ -111,7 +112,7 @@ impl Index {
         Ok(self.db.clear()?)
     }
 
-    /// What is there for `record`, whatever it is.
+    /// The stored blob of `record`, without a digest check.
     pub(super) fn unchecked_blob(
         &self,
         record: &RecordId,
@@ -143,16 +144,14 @@ fn blob_of(value: &[u8]) -> Option<&[u8]> {
     value.get(read..)
 }
 
-/// Why the index failed. The node stops and rebuilds it at the next start.
+/// A failure of the blob index. The node stops, and rebuilds the index at the next start.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum IndexError {
-    /// The folder could not be emptied.
     #[error("index: {0}")]
     File(#[from] FileError),
-    /// sled failed.
     #[error("index: {0}")]
     Sled(#[from] sled::Error),
-    /// A value could not be encoded.
     #[error("index: {0}")]
     Value(String),
 }

@@ -1,9 +1,8 @@
-//! What this node has applied: the store's state, its blobs in the index, its steps in segments.
+//! Applies committed log entries to the store's state, the blob index and the audit log.
 //!
-//! Apply holds the write lock for a round of entries, from the first change to the last byte handed
-//! to the system; then it publishes the applied index, answers whoever waits for these entries at
-//! the leader, and tells this node's own proposer what became of its txns. An error in here is
-//! fatal: this replica would part from the others.
+//! Apply holds the write lock for a round of entries, from the first change to the last write call.
+//! Then apply publishes the applied index, reports outcomes to this node's proposer, and returns
+//! the replies for the leader's callers. Every error is fatal, because the replica would diverge.
 
 mod frozen;
 mod index;
@@ -30,9 +29,9 @@ pub(crate) use self::frozen::Frozen;
 pub use self::index::IndexError;
 pub use self::view::AppliedView;
 
-/// Checkpoint notes kept: an hour of them.
+/// About one hour of checkpoints.
 pub(crate) const CHECKPOINTS_KEPT: usize = 64;
-/// Records written to the index at once while it is rebuilt.
+/// Records in one write while the index is rebuilt.
 const REBUILD_BATCH: usize = 256;
 
 /// The applied state, shared by apply, readers and the snapshot builder.
@@ -41,7 +40,8 @@ pub(crate) struct Applied {
     segments: Mutex<Segments>,
     applied_index: watch::Sender<u64>,
     checkpoints: Mutex<VecDeque<CheckpointNote>>,
-    /// The proposer's writer; outcomes of others are not its business.
+    /// The id of the proposer's client session. The proposer gets only the outcomes of this
+    /// session.
     own_writer: AtomicU64,
     notices: mpsc::UnboundedSender<Notice>,
     /// Bytes of commands applied since the last snapshot began.
@@ -50,28 +50,28 @@ pub(crate) struct Applied {
     counters: Arc<Counters>,
 }
 
-/// What changes together.
+/// The parts of the applied state that change together under one lock.
 pub(crate) struct Content {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
     index: Index,
-    /// While a snapshot is being built: blobs as they were when it began, of records changed since.
+    /// `Some` while a snapshot is being built.
     pre_images: Option<frozen::PreImages>,
 }
 
-/// What apply tells this node's proposer.
+/// A message from apply to this node's proposer.
 #[derive(Debug)]
 pub(crate) enum Notice {
-    /// A writer of this node's Raft id was registered.
+    /// A client session was registered.
     Registered(Registered),
-    /// How txns of its writer ended.
+    /// Txns of the proposer's session were applied.
     Outcomes(Vec<proto::Outcome>),
     /// The replica is shutting down.
     Stop,
 }
 
-/// A state without its blobs, and where Raft stood: what a snapshot restores.
+/// The content of a snapshot, without the blobs.
 pub(crate) struct Restored {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
@@ -79,7 +79,7 @@ pub(crate) struct Restored {
 }
 
 impl Restored {
-    /// A domain before its first entry.
+    /// The state of a domain before its first log entry.
     pub(crate) fn nothing(config: &ReplicaConfig) -> Self {
         Self {
             state: State::with_segment_bytes(config.domain_id, config.segment_bytes),
@@ -94,7 +94,7 @@ impl Restored {
 }
 
 impl Applied {
-    /// Starts from what a snapshot restored; the index is empty until [`Applied::fill`].
+    /// Starts from a restored state. The index is empty until [`AppliedState::fill`].
     pub(crate) fn open(
         config: &ReplicaConfig,
         restored: Restored,
@@ -130,12 +130,13 @@ impl Applied {
         AppliedView { content: self.content.read().expect(UNPOISONED) }
     }
 
-    /// The applied index, as it advances.
+    /// Subscribes to the applied index.
     pub(crate) fn watch(&self) -> watch::Receiver<u64> {
         self.applied_index.subscribe()
     }
 
-    /// Verified audit steps from the disk. Steps beyond the applied head belong to an unfinished install, and are not trusted.
+    /// Reads verified chain entries from the disk. Entries beyond the applied head belong to an
+    /// unfinished snapshot install, and are not trusted.
     pub(crate) fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
         let have = self.read(|content| content.state.head().size);
         if end > have {
@@ -146,8 +147,8 @@ impl Applied {
     }
 
     pub(crate) fn segments(&self) -> MutexGuard<'_, Segments> {
-        // A half-appended round is never read: its steps are beyond what any reader asks for, and
-        // the node stops.
+        // A poisoned lock is harmless: a half-appended round is beyond the range of every reader,
+        // and the node stops.
         self.segments.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -159,28 +160,26 @@ impl Applied {
         self.own_writer.store(writer, Ordering::Relaxed);
     }
 
-    /// Bytes of commands that a start would have to apply again.
+    /// Bytes of commands that a restart would have to replay.
     pub(crate) fn unsnapshotted_bytes(&self) -> u64 {
         self.unsnapshotted_bytes.load(Ordering::Relaxed)
     }
 
-    /// Tells the proposer to end.
     pub(crate) fn stop_proposer(&self) {
-        // It may have ended already.
+        // The proposer may have stopped already.
         let _ = self.notices.send(Notice::Stop);
     }
 
-    /// With the content locked for reading.
+    /// Calls `read` under the read lock.
     pub(crate) fn read<T>(&self, read: impl FnOnce(&Content) -> T) -> T {
         read(&self.content.read().expect(UNPOISONED))
     }
 
-    /// The state's digest now.
     pub(crate) fn state_digest(&self) -> [u8; 32] {
         self.content.write().expect(UNPOISONED).state.state_digest()
     }
 
-    /// Applies a round of entries, in order, and says what to answer for each.
+    /// Applies a round of entries in order. Returns one reply for each entry.
     pub(crate) fn apply(&self, entries: &[Entry]) -> Result<Vec<ApplyReply>, ApplyError> {
         let mut round = Round::default();
         {
@@ -217,7 +216,7 @@ impl Applied {
             let surplus = kept.len().saturating_sub(CHECKPOINTS_KEPT);
             kept.drain(..surplus);
         }
-        // A proposer that is gone needs no notice.
+        // Sending fails only if the proposer has stopped.
         for registered in round.registered {
             let _ = self.notices.send(Notice::Registered(registered));
         }
@@ -236,7 +235,7 @@ impl Applied {
         }
     }
 
-    /// Goes on as another group, whose log begins after `at`; see [`State::skip_to`].
+    /// Continues as a new Raft group whose log begins after `at`. See [`State::skip_to`].
     pub(crate) fn continue_at(
         &self,
         at: LogId,
@@ -249,7 +248,7 @@ impl Applied {
         Ok(())
     }
 
-    /// Fills the index from a snapshot's records, before anyone reads.
+    /// Fills the index with a snapshot's records. Must run before the first read.
     pub(crate) fn fill(
         &self,
         records: impl Iterator<Item = Result<Record, RecordError>>,
@@ -257,8 +256,8 @@ impl Applied {
         self.content.write().expect(UNPOISONED).fill(records)
     }
 
-    /// Puts a received snapshot in place of everything applied so far. Its audit steps are already
-    /// on the disk.
+    /// Replaces the applied state with a received snapshot. The snapshot's chain entries must be on
+    /// the disk already.
     pub(crate) fn replace(
         &self,
         restored: Restored,
@@ -282,7 +281,7 @@ impl Applied {
 
 /// A record and its blob.
 pub(crate) type Record = (conclave_store::RecordId, Vec<u8>);
-/// Why whatever holds the records could not give one.
+/// An error from the source of the records.
 pub(crate) type RecordError = Box<dyn std::error::Error + Send + Sync>;
 
 const UNPOISONED: &str = "apply panicked, so its state is not whole and must not be read";
@@ -308,7 +307,7 @@ impl Content {
     }
 }
 
-/// What a round of entries did.
+/// The accumulated results of one round of entries.
 #[derive(Default)]
 struct Round {
     replies: Vec<ApplyReply>,
@@ -358,27 +357,20 @@ impl Round {
     }
 }
 
-/// Why this replica cannot go on applying. It stops.
+/// A fatal error of apply. The replica stops.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum ApplyError {
-    /// The log holds what this version must not apply.
+    /// The log contains an entry that this version must not apply.
     #[error(transparent)]
     Fatal(#[from] Fatal),
-    /// The log holds bytes that are no command.
     #[error("log entry {index} holds no command: {source}; rebuild this node")]
-    Command {
-        /// Which entry.
-        index: u64,
-        /// What the decoder says.
-        source: prost::DecodeError,
-    },
-    /// The audit history on this disk.
+    Command { index: u64, source: prost::DecodeError },
     #[error(transparent)]
     Segments(#[from] SegmentsError),
-    /// The index on this disk.
     #[error(transparent)]
     Index(#[from] IndexError),
-    /// The snapshot that a record came from.
+    /// A record cannot be read from the snapshot.
     #[error(transparent)]
     Record(#[from] RecordError),
 }

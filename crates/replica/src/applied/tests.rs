@@ -1,4 +1,4 @@
-//! Apply's effects on the index, and what a frozen state still sees.
+//! Tests of the blob index and the frozen state.
 
 use conclave_proto::audit::SealedEntry;
 use conclave_proto::store::command::Op;

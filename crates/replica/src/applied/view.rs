@@ -1,4 +1,4 @@
-//! One consistent reading of applied state.
+//! Read access to the applied state.
 
 use std::sync::{Arc, RwLockReadGuard};
 
@@ -8,14 +8,16 @@ use conclave_store::{
 
 use super::Content;
 
-/// A reading of this node's applied state. Apply waits while one is held, so hold it for one
-/// decision and no longer; it cannot be held across an await in a task that moves threads.
+/// A consistent view of this node's applied state.
+///
+/// A view blocks apply, so keep the view for one decision only. A view is not `Send`, and cannot be
+/// held across an await in a spawned task.
 pub struct AppliedView<'a> {
     pub(super) content: RwLockReadGuard<'a, Content>,
 }
 
 impl AppliedView<'_> {
-    /// The state itself: audit head, cluster time, feature level.
+    /// The store's state, with the audit head, the cluster time and the feature level.
     pub fn state(&self) -> &State {
         &self.content.state
     }

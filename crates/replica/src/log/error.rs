@@ -1,4 +1,4 @@
-//! Why a log does not open, in words that say what to do next.
+//! The errors of opening and reading the Raft log.
 
 use std::io;
 use std::path::PathBuf;
@@ -6,175 +6,68 @@ use std::path::PathBuf;
 use crate::codec::CodecError;
 use crate::types::LogId;
 
-/// A log that cannot be trusted or reached. Nothing was changed on disk.
+/// Why a log cannot be opened. The files are unchanged.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum OpenError {
-    /// Another process holds the folder.
     #[error("{path:?} is in use: another process runs on this data folder; stop it first")]
-    InUse {
-        /// The log's folder.
-        path: PathBuf,
-    },
-    /// It cannot be reached.
+    InUse { path: PathBuf },
     #[error("cannot open the Raft log {path:?}: {source}; check the disk and the permissions")]
-    Io {
-        /// The log's folder.
-        path: PathBuf,
-        /// What the system says.
-        source: io::Error,
-    },
-    /// A log of an earlier build, which this one does not read.
+    Io { path: PathBuf, source: io::Error },
     #[error(
         "{path:?} is a Raft log of an unreleased build and cannot be read; move the data folder \
          aside and let the node join under a new Raft id"
     )]
-    Earlier {
-        /// The earlier log's file.
-        path: PathBuf,
-    },
-    /// What lies there is not what was written.
+    Earlier { path: PathBuf },
     #[error("the Raft log {path:?} is damaged: {damage}. {REMEDY}")]
-    Damaged {
-        /// The log's folder.
-        path: PathBuf,
-        /// Where.
-        damage: Damage,
-    },
-    /// Written by another version.
+    Damaged { path: PathBuf, damage: Damage },
     #[error(
         "the Raft log {path:?} has format {found}, this version reads {known}; run the version that wrote the log"
     )]
-    Format {
-        /// The log's folder.
-        path: PathBuf,
-        /// The format found.
-        found: u32,
-        /// The format this version writes.
-        known: u32,
-    },
+    Format { path: PathBuf, found: u32, known: u32 },
 }
 
 const REMEDY: &str = "Nothing was cut away. Do not start this node with an emptied folder under \
      the same Raft id: move the data folder aside and let the node rejoin under a new Raft id";
 
-/// What is wrong, and where.
+/// The kind and the place of damage in the log.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum Damage {
-    /// The folder is there, and no segment in it.
     #[error("its folder holds no segment")]
     NoSegment,
-    /// A segment between others is absent.
     #[error("segment {segment:08x} is missing")]
-    NoFile {
-        /// Which.
-        segment: u32,
-    },
-    /// A file is shorter or longer than its header says.
+    NoFile { segment: u32 },
     #[error("segment {segment:08x} has {found} bytes, its header says {expected}")]
-    Size {
-        /// Which.
-        segment: u32,
-        /// Bytes found.
-        found: u64,
-        /// Bytes it should have.
-        expected: u64,
-    },
-    /// A segment does not begin as one.
+    Size { segment: u32, found: u64, expected: u64 },
     #[error("the header of segment {segment:08x} is damaged")]
-    Header {
-        /// Which.
-        segment: u32,
-    },
-    /// A sound segment in the place of another, or of another log.
+    Header { segment: u32 },
+    /// A valid segment has the wrong number, or belongs to another log.
     #[error("segment {segment:08x} belongs elsewhere: {found}")]
-    Foreign {
-        /// The place.
-        segment: u32,
-        /// What its header says it is.
-        found: String,
-    },
-    /// A sector that was written, and is not what was written.
+    Foreign { segment: u32, found: String },
     #[error("sector {sector} of segment {segment:08x} fails its checksum")]
-    Sector {
-        /// Which segment.
-        segment: u32,
-        /// Which sector of it.
-        sector: u32,
-    },
-    /// A sound sector where it cannot be.
+    Sector { segment: u32, sector: u32 },
+    /// A valid sector is in an impossible place.
     #[error("sector {sector} of segment {segment:08x} is not what belongs after batch {after}")]
-    Misfit {
-        /// Which segment.
-        segment: u32,
-        /// Which sector of it.
-        sector: u32,
-        /// The last sound batch before it.
-        after: u64,
-    },
-    /// A segment does not begin where the one before it ended.
+    Misfit { segment: u32, sector: u32, after: u64 },
     #[error("segment {segment:08x} does not continue the one before it")]
-    Break {
-        /// Which.
-        segment: u32,
-    },
-    /// A record in sound sectors that is none.
+    Break { segment: u32 },
+    /// Valid sectors contain an invalid record.
     #[error("batch {batch} in segment {segment:08x} holds a record that is not sound")]
-    Record {
-        /// Which segment.
-        segment: u32,
-        /// Which batch.
-        batch: u64,
-    },
-    /// A record that is sound, and not an entry although it says so.
+    Record { segment: u32, batch: u64 },
     #[error("an entry in batch {batch} of segment {segment:08x} cannot be read: {source}")]
-    EntryRecord {
-        /// Which segment.
-        segment: u32,
-        /// Which batch.
-        batch: u64,
-        /// Why not.
-        source: CodecError,
-    },
-    /// A record of a kind that this version does not know.
+    EntryRecord { segment: u32, batch: u64, source: CodecError },
     #[error("batch {batch} holds a record of unknown kind {kind}, maybe of a newer version")]
-    Kind {
-        /// Which batch.
-        batch: u64,
-        /// The kind.
-        kind: u8,
-    },
-    /// The checksum of an entry does not fit.
+    Kind { batch: u64, kind: u8 },
     #[error("entry {index} fails its checksum")]
-    Checksum {
-        /// Which entry.
-        index: u64,
-    },
-    /// An entry's bytes are intact, but not an entry.
+    Checksum { index: u64 },
     #[error("entry {index} cannot be read: {source}")]
-    Entry {
-        /// Which entry.
-        index: u64,
-        /// Why not.
-        source: CodecError,
-    },
-    /// An entry has valid checksums, but is not the entry that this process knows.
+    Entry { index: u64, source: CodecError },
+    /// An entry has valid checksums, but differs from its digest in memory.
     #[error("entry {index} changed while the node ran; find out who can write to this disk")]
-    Changed {
-        /// Which entry.
-        index: u64,
-    },
-    /// An entry that does not continue the log.
+    Changed { index: u64 },
     #[error("entry {found} follows {last:?}")]
-    Order {
-        /// The entry found.
-        found: LogId,
-        /// The entry before it.
-        last: Option<LogId>,
-    },
-    /// A hole.
+    Order { found: LogId, last: Option<LogId> },
     #[error("entry {index} is missing")]
-    Missing {
-        /// Which entry.
-        index: u64,
-    },
+    Missing { index: u64 },
 }

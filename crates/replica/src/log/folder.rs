@@ -1,6 +1,7 @@
-//! The verbs that the log needs of a disk, and the operating system's way of doing them.
+//! The disk operations of the log, and their implementation on the real file system.
 //!
-//! They are a trait so that tests can lose power, fill the disk or break it at every single step.
+//! The operations are traits, so that tests can inject a power loss, a full disk or an I/O error at
+//! every step.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -23,45 +24,44 @@ use crate::disk::sync_dir;
 /// file system asks for more.
 const PAGE_BYTES: usize = PAGE_SECTORS as usize * SECTOR;
 
-/// The folder that the log lies in; nobody else uses it meanwhile.
+/// The directory of a log. The log has exclusive access.
 pub trait Folder: Debug + Send + Sync + 'static {
     /// The names of all files.
     fn names(&self) -> io::Result<Vec<String>>;
-    /// Opens a file that is there.
+    /// Opens an existing file.
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>>;
-    /// Makes a file in place of one that is there, with room for so many bytes if the file system can
-    /// reserve room.
+    /// Creates or replaces a file, and reserves `bytes` if the file system supports reservations.
     fn create(&self, name: &str, bytes: u64) -> io::Result<Arc<dyn SegmentFile>>;
-    /// Gives a file another name. Durable after [`Folder::sync`].
+    /// Renames a file. Durable after [`LogDir::sync`].
     fn rename(&self, from: &str, to: &str) -> io::Result<()>;
-    /// Removes a file. Durable after [`Folder::sync`].
+    /// Removes a file. Durable after [`LogDir::sync`].
     fn remove(&self, name: &str) -> io::Result<()>;
     /// Makes names durable.
     fn sync(&self) -> io::Result<()>;
 }
 
-/// A file that grows only while it is made, and is written over after that.
+/// A file that gets its final size at creation and is overwritten afterwards.
 pub trait SegmentFile: Debug + Send + Sync + 'static {
-    /// Bytes.
+    /// The size in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// Whether it has no bytes.
+    /// Whether the size is zero.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
-    /// Fills `out` with what begins at `at`.
+    /// Fills `out` with the bytes at offset `at`.
     fn read_at(&self, at: u64, out: &mut [u8]) -> io::Result<()>;
     /// Writes at `at`, a multiple of 4,096, and returns once the bytes are durable. The rest of the last
     /// 4,096 bytes must be zeros already, because direct writes take whole pages.
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()>;
-    /// Writes so many zeros at `at`, both multiples of 4,096. Durable after [`SegmentFile::sync`].
+    /// Writes `count` zeros at `at`, both multiples of 4,096. Durable after [`SegmentFile::sync`].
     fn write_zeros(&self, at: u64, count: usize) -> io::Result<()>;
-    /// Makes zeros durable, and what an earlier process wrote.
+    /// Makes the zeros durable, and also the writes of an earlier process.
     fn sync(&self) -> io::Result<()>;
-    /// Asks that the next reading comes from the disk, not from a cache.
+    /// Advises the kernel to drop cached pages, so that the next read comes from the disk.
     fn forget(&self) -> io::Result<()>;
 }
 
-/// A folder of the operating system's, locked while it is open.
+/// A real directory, locked while it is open.
 #[derive(Debug)]
 pub(super) struct OsFolder {
     path: PathBuf,
@@ -70,7 +70,7 @@ pub(super) struct OsFolder {
 }
 
 impl OsFolder {
-    /// Opens a folder that is there. None: another process has it open.
+    /// Locks an existing directory. `None` if another process holds the lock.
     pub(super) fn lock(path: &Path) -> io::Result<Option<Self>> {
         let folder = File::open(path)?;
         match folder.try_lock() {
@@ -160,7 +160,7 @@ fn write_all(file: &File, mut bytes: &[u8], mut at: u64, flags: ReadWriteFlags) 
     Ok(())
 }
 
-/// Whether the error is the file system's answer to `O_DIRECT`, or to the alignment of a direct write.
+/// Whether the file system refuses `O_DIRECT`, or the alignment of a direct write.
 fn refuses_direct(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported)
 }

@@ -1,10 +1,10 @@
-//! The log's records, for `conclave-fuzz`: what is read must be written as it was.
+//! Round-trip checks of the log's records, for `conclave-fuzz`.
 
 use bytes::Bytes;
 
 use super::record::{Record, decode, encode_change, encode_opening, encode_tag, frame};
 
-/// A record of this kind and body, with the right checksum around them.
+/// Decodes `body` inside a frame with a valid checksum.
 pub(crate) fn record(kind: u8, body: &[u8]) -> bool {
     let mut framed = Vec::new();
     frame(kind, &mut framed, |out| out.extend_from_slice(body));
@@ -18,7 +18,7 @@ pub(crate) fn record(kind: u8, body: &[u8]) -> bool {
     true
 }
 
-/// Records without a checksum of their own that fits.
+/// Decodes raw bytes, whose checksums may be invalid.
 pub(crate) fn payload(bytes: Bytes) -> bool {
     matches!(decode(&bytes), Ok(Some(_)))
 }

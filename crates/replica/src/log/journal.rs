@@ -1,8 +1,8 @@
-//! What of the log is on disk: segments, filled one after another, one sync a batch.
+//! Writes the log to the disk: fills one segment after another, with one sync per batch.
 //!
-//! `create` and `open` make or find it; changes are added one by one and made durable together by
-//! `commit`. Nothing here knows of queues, callbacks or what readers may see. The format is in
-//! `sector`, `segment` and `record`; docs/decisions/0007-a-raft-log-of-our-own.md says why it is so.
+//! [`Journal::add`] collects changes, and [`Journal::commit`] makes them durable together. The
+//! journal knows nothing about queues, callbacks or readers. See
+//! docs/decisions/0007-a-raft-log-of-our-own.md for the design.
 
 use std::collections::VecDeque;
 use std::io;
@@ -28,14 +28,14 @@ use super::segment::{FILL_BYTES_MAX, FIRST_SECTOR, Header, Owner, SegmentNumber,
 use super::supply::Supply;
 use crate::disk_mac::log_tag;
 
-/// Payload of one batch at most, unless one entry is larger: what one sync waits for.
+/// Limits the payload of a batch, and thus the duration of a sync. A single entry may be larger.
 const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// A segment that holds batches.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Extent {
     pub(super) segment: SegmentNumber,
-    /// The highest index among its entries, truncated ones included.
+    /// The highest entry index in the segment, including truncated entries.
     pub(super) last_index: Option<u64>,
 }
 
@@ -44,23 +44,23 @@ pub(super) struct Journal {
     owner: Owner,
     files: Arc<Files>,
     supply: Arc<Supply>,
-    /// Oldest first; the last one is being written.
+    /// Oldest first. The last segment is being written.
     extents: VecDeque<Extent>,
     active: Active,
     next_batch: BatchNumber,
     history: History,
     batch_bytes_max: usize,
-    /// As it is on disk.
+    /// The metadata on the disk.
     durable: Head,
-    /// With what was added since.
+    /// The metadata including the uncommitted changes.
     head: Head,
     /// Records added since the last commit.
     payload: Vec<u8>,
-    /// Of them the entries: index, offset in `payload`, bytes.
+    /// The entries in `payload`: index, offset and length.
     marks: Vec<(u64, usize, usize)>,
-    /// Entries made durable, for whoever asks by `take_placed`.
+    /// Durable entries that wait for [`Journal::take_placed`].
     placed: Vec<(u64, Slot)>,
-    /// Kept to be filled again.
+    /// A reused buffer.
     sealed: Vec<u8>,
     opening: Vec<u8>,
 }
@@ -73,13 +73,13 @@ struct Active {
     sectors: u32,
 }
 
-/// The largest record that a segment of this size takes.
+/// The largest record that fits into a segment of `segment_bytes`.
 pub(super) fn record_bytes_max(segment_bytes: u32) -> usize {
     let sectors = segment_bytes as usize / SECTOR - FIRST_SECTOR as usize;
     sectors * PAYLOAD - SMALL_FRAME_MAX - TAG_FRAME
 }
 
-/// Makes the first segment of a log that never was.
+/// Creates the first segment of a new log.
 pub(super) fn create(folder: &dyn Folder, owner: Owner, segment_bytes: u32) -> io::Result<()> {
     let header = Header { owner, number: SegmentNumber::FIRST, bytes: segment_bytes };
     let (mut opening, mut sealed) = (Vec::new(), Vec::new());
@@ -89,8 +89,8 @@ pub(super) fn create(folder: &dyn Folder, owner: Owner, segment_bytes: u32) -> i
 }
 
 impl Journal {
-    /// Opens a log that is there and checks all of it; `memory` takes over what it holds. Whether this node wrote the
-    /// log is for the [`Ending`] to say.
+    /// Opens and checks an existing log, and replays the records into `memory`. The caller must
+    /// authenticate the log with the returned [`LogEnd`].
     pub(super) fn open(
         folder: Arc<dyn Folder>,
         owner: Owner,
@@ -147,8 +147,8 @@ impl Journal {
         self.durable
     }
 
-    /// Adds a change to the next batch; commits the ones before it first if they would not fit
-    /// together. After an error, nothing more may be written.
+    /// Adds a change to the next batch. If the change does not fit, the earlier changes are
+    /// committed first. After an error, nothing more may be written.
     pub(super) fn add(&mut self, change: &Change, key: Option<&Key>) -> io::Result<()> {
         let expected = match change {
             Change::Append(entry) => framed_len(entry),
@@ -169,8 +169,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Makes everything added durable: when this returns, it survives a power loss. Waits while
-    /// there is no room. After an error, nothing more may be written. With a key, the batch ends in its code.
+    /// Makes all added changes durable, waiting if the disk is full. With a key, the batch ends
+    /// with a MAC. After an error, nothing more may be written.
     pub(super) fn commit(&mut self, key: Option<&Key>) -> io::Result<()> {
         if self.payload.is_empty() {
             return Ok(());
@@ -212,12 +212,12 @@ impl Journal {
         Ok(())
     }
 
-    /// Where the entries lie that were made durable since this was last asked.
+    /// The positions of the entries that became durable since the last call.
     pub(super) fn take_placed(&mut self) -> std::vec::Drain<'_, (u64, Slot)> {
         self.placed.drain(..)
     }
 
-    /// Goes on in the next segment, which is to begin with the state so far.
+    /// Switches to the next segment, and prepares its prologue.
     fn roll(&mut self) -> io::Result<()> {
         let (number, file) = self.supply.take()?;
         let sectors = (file.len()? / SECTOR as u64) as u32;
@@ -230,8 +230,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Lets go of the oldest segments whose entries are all purged, durably so. What else they say,
-    /// later segments repeat.
+    /// Discards the oldest segments whose entries are all durably purged. The prologues of later
+    /// segments repeat the other information.
     fn drop_waste(&mut self) {
         let Some(purged) = self.durable.bounds.purged else { return };
         while self.extents.len() > 1
@@ -244,7 +244,7 @@ impl Journal {
         }
     }
 
-    /// One large batch does not keep its memory for ever.
+    /// Releases the memory of an unusually large batch.
     fn shrink(&mut self) {
         const KEEP_BYTES: usize = 256 << 10;
         self.payload.shrink_to(KEEP_BYTES);

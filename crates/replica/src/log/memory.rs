@@ -1,9 +1,8 @@
-//! What readers of the log see: its bounds, the vote, its most recent entries, and where on disk the
-//! others are.
+//! The in-memory part of the log: the bounds, the vote, the recent entries, and the disk positions
+//! of all entries. Does no I/O.
 //!
-//! An entry is here from the moment it is appended, and stays at least until it is durable; then the
-//! oldest give way to [`RECENT_BYTES_MAX`], and only a [`Slot`] of 44 bytes remains of each.
-//! Nothing here touches the disk.
+//! An entry stays in memory at least until it is durable. Beyond [`RECENT_BYTES_MAX`], the oldest
+//! entries are evicted, and only a [`Slot`] of 44 bytes remains of each.
 
 use std::collections::VecDeque;
 use std::io;
@@ -15,26 +14,27 @@ use super::record::{Bounds, Change, Head};
 use super::segment::SegmentNumber;
 use crate::types::{Entry, LogId, Vote};
 
-/// Recent entries kept decoded, so that neither replication to healthy followers nor apply reads
-/// the disk. Entries that are not yet durable may exceed it.
+/// The size of the cache of decoded entries, which keeps apply and the replication to healthy
+/// followers off the disk. Entries that are not durable yet may exceed the limit.
 pub(super) const RECENT_BYTES_MAX: usize = 8 << 20;
 
-/// Counts appends; an entry is durable once the disk has reached its number.
+/// The sequence number of an append. An entry is durable once its append has been flushed.
 pub(super) type AppendNumber = u64;
 
 #[derive(Default)]
 pub(super) struct Memory {
     head: Head,
-    /// Where entries lie, from `slots_from` on.
+    /// The disk positions of the entries, beginning with index `slots_from`.
     slots: VecDeque<Slot>,
-    /// `head.bounds.first`, except while a log is opened whose older segments are gone.
+    /// Equals `meta.bounds.first`, except during the replay of a log whose older segments were
+    /// removed.
     slots_from: u64,
     bytes: u64,
     recent: VecDeque<Recent>,
     recent_bytes: usize,
     appended: AppendNumber,
     durable: AppendNumber,
-    /// Counts truncations and purges, so that a read from disk knows that it ran across one.
+    /// Counts truncations and purges, so that a disk read can detect a concurrent removal.
     removals: u64,
     failure: Option<String>,
 }
@@ -44,11 +44,12 @@ pub(super) struct Memory {
 pub(super) struct Slot {
     /// Meaningless until the entry is durable, and so are `offset` and `sha256`.
     pub(super) segment: SegmentNumber,
-    /// In the segment's file.
+    /// The offset in the segment file.
     pub(super) offset: u32,
-    /// Of the record, without what sectors add to it.
+    /// The length of the record, without sector headers.
     pub(super) bytes: u32,
-    /// Of the record that this process wrote, or authenticated at its start. The disk may return other bytes later.
+    /// The digest of the record as this process wrote or authenticated it. The disk may return
+    /// other bytes later.
     pub(super) sha256: [u8; 32],
 }
 
@@ -74,26 +75,27 @@ struct Recent {
     append: AppendNumber,
 }
 
-/// Where the entries of a read are.
+/// The sources of the entries for one read.
 pub(super) struct Plan {
-    /// The index of the first one to be read from disk.
+    /// The index of the first entry in `disk`.
     pub(super) start: u64,
-    /// To be read from disk, before ...
+    /// The older entries, to be read from the disk.
     pub(super) disk: Vec<Slot>,
-    /// ... these.
+    /// The cached entries that follow.
     pub(super) recent: Vec<Entry>,
-    /// What [`Memory::removals`] was.
+    /// The value of [`MemoryLog::removals`] at the time of planning.
     pub(super) removals: u64,
 }
 
 impl Memory {
-    /// What the disk holds begins with this; its entries follow, or are no longer there.
+    /// Starts a replay with the metadata from the oldest segment's prologue.
     pub(super) fn begin(&mut self, head: Head) {
         self.head = head;
         self.slots_from = head.bounds.end();
     }
 
-    /// Takes over a change found on disk; an entry's place must have been checked.
+    /// Applies a change from the disk. The caller must check that an appended entry continues the
+    /// log.
     pub(super) fn replay(&mut self, change: Change, slot: Slot) {
         match change {
             Change::Append(entry) => {
@@ -106,7 +108,7 @@ impl Memory {
         }
     }
 
-    /// The first entry of the log that is nowhere on disk.
+    /// After a replay: the index of the first entry that should be on the disk but is missing.
     pub(super) fn missing(&self) -> Option<u64> {
         let bounds = &self.head.bounds;
         let all = bounds.is_empty() || (!self.slots.is_empty() && self.slots_from == bounds.first);
@@ -129,7 +131,7 @@ impl Memory {
         self.removals
     }
 
-    /// A vote that is durable.
+    /// The vote must be durable already.
     pub(super) fn set_vote(&mut self, vote: Option<Vote>) {
         self.head.vote = vote;
     }
@@ -138,12 +140,12 @@ impl Memory {
         self.head.committed = committed;
     }
 
-    /// Makes every later call fail. The first reason stands.
+    /// Marks the log as failed. Only the first reason is kept.
     pub(super) fn fail(&mut self, reason: String) {
         self.failure.get_or_insert(reason);
     }
 
-    /// An error if the log has failed.
+    /// Returns an error if the log has failed.
     pub(super) fn sound(&self) -> io::Result<()> {
         match &self.failure {
             None => Ok(()),
@@ -153,7 +155,7 @@ impl Memory {
         }
     }
 
-    /// Makes entries readable; each comes with the bytes of its record.
+    /// Makes entries readable. Each entry comes with the length of its record.
     pub(super) fn append(
         &mut self,
         entries: impl IntoIterator<Item = (Entry, usize)>,
@@ -165,8 +167,8 @@ impl Memory {
         self.appended
     }
 
-    /// Says where an entry lies on disk. It may have been purged or truncated since; if another
-    /// took its place, that one is still among the recent ones and will be placed later.
+    /// Records the disk position of an entry, which may have been purged or truncated meanwhile. A
+    /// replacement at the same index is still cached, and gets its own position later.
     pub(super) fn place(&mut self, index: u64, slot: Slot) {
         let at = index.checked_sub(self.slots_from).and_then(|at| usize::try_from(at).ok());
         if let Some(known) = at.and_then(|at| self.slots.get_mut(at)) {
@@ -174,13 +176,13 @@ impl Memory {
         }
     }
 
-    /// The appends up to this one are durable, and placed.
+    /// Records that the appends through `upto` are durable and have their positions.
     pub(super) fn flushed(&mut self, upto: AppendNumber) {
         self.durable = self.durable.max(upto);
         self.evict();
     }
 
-    /// Removes all after `last`, but nothing purged.
+    /// Removes the entries after `last`. The purged prefix does not change.
     pub(super) fn truncate_after(&mut self, last: Option<LogId>) {
         self.head.apply(&Change::Truncate(last));
         let end = self.head.bounds.end();
@@ -192,7 +194,7 @@ impl Memory {
         self.removals += 1;
     }
 
-    /// Removes all up to `upto`, which may lie beyond the end: a snapshot came instead.
+    /// Removes the entries through `upto`, which may be beyond the end after a snapshot install.
     pub(super) fn purge(&mut self, upto: LogId) {
         self.head.apply(&Change::Purge(upto));
         while !self.slots.is_empty() && self.slots_from <= upto.index {
@@ -205,7 +207,8 @@ impl Memory {
         self.removals += 1;
     }
 
-    /// Where to read a range, of it the first entries that fit into `bytes_max`, but at least one.
+    /// Plans to read the longest prefix of `range` that fits into `bytes_max`, but at least one
+    /// entry.
     pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> Plan {
         let start = range.start.max(self.slots_from);
         let end = range.end.min(self.slots_end());

@@ -1,11 +1,17 @@
-//! The durable Raft log, the vote beside it, and what openraft asks of both.
+//! The durable Raft log and the vote.
 //!
-//! `journal` keeps them in segments on disk, `supply` makes segments ahead of need, `writer` is the
-//! thread that commits, `memory` is what readers see, `read` fetches what is no longer there; here
-//! they meet openraft's storage traits. Entries are readable as soon as `append` returns and
-//! acknowledged when they are durable. A log that is damaged does not open; a log whose disk failed
-//! takes nothing more; a log whose disk is full waits. See
-//! docs/decisions/0007-a-raft-log-of-our-own.md.
+//! Entries are readable as soon as `append` returns, and are acknowledged once they are durable. A
+//! damaged log does not open. After an I/O error, the log refuses all operations. On a full disk,
+//! writes wait.
+//!
+//! - `store` and `raft_storage`: the handle, and openraft's storage traits.
+//! - `writer` and `journal`: the thread that commits, and its segment files.
+//! - `allocator`: creates segments in advance.
+//! - `memory` and `read`: recent entries from memory, older entries from the disk.
+//! - `replay`: checks the files at a start.
+//! - `format`: the bytes on the disk.
+//!
+//! See docs/decisions/0007-a-raft-log-of-our-own.md.
 
 mod error;
 mod folder;
@@ -56,18 +62,17 @@ use crate::disk_mac::DiskMac;
 use crate::held::Durable;
 use crate::types::{Entry, Flushed, LogId, Types, Vote};
 
-/// Entries of one replication message, and of one step of the stream that apply reads. A larger
-/// entry goes alone.
+/// The size limit of one read for replication or apply. A larger entry is read alone.
 pub const READ_BYTES_MAX: usize = 1 << 20;
-/// Bytes of entries that may wait to become durable; with more, `append` waits. Only a disk that is
-/// full or hangs lets so many gather.
+/// `append` waits while more bytes are queued for the disk. Only a full or hanging disk reaches the
+/// limit.
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
-/// What an earlier build called its log, in the folder above.
+/// The log file of an earlier build, in the parent directory.
 const EARLIER: &str = "raft.redb";
 
-/// The log of one replica. Clones are handles of the same log; when the last one goes, the log is
-/// closed, which waits for what is queued, but not for room on a full disk.
+/// A handle of one replica's Raft log. Dropping the last clone closes the log. Closing waits for
+/// the queued writes, but not for space on a full disk.
 #[derive(Clone)]
 pub struct LogStore {
     inner: Arc<Inner>,
@@ -87,11 +92,11 @@ struct Inner {
     writer: Option<JoinHandle<()>>,
 }
 
-/// Lets the log end in a code under the present key.
+/// A weak handle that can append a MAC under the current key.
 pub(crate) struct Coder(Weak<Inner>);
 
 impl Coder {
-    /// Returns when the code is durable.
+    /// Returns when the MAC is durable.
     pub(crate) async fn write_code(&self) -> io::Result<()> {
         let closed = || io::Error::other("the Raft log is closed");
         let log = LogStore { inner: self.0.upgrade().ok_or_else(closed)? };
@@ -105,7 +110,7 @@ impl Drop for Inner {
         self.mac.close();
         self.supply.close();
         if let Some(writer) = self.writer.take() {
-            // A panic of the writer was already reported to everyone who waited.
+            // A panic of the writer was already reported to all waiting callers.
             drop(writer.join());
         }
         self.supply.stop();
@@ -113,13 +118,13 @@ impl Drop for Inner {
 }
 
 impl LogStore {
-    /// Opens the log in this folder and checks all of it; without the folder, makes a new one. The log has no
-    /// message authentication codes. Blocks: not for async workers.
+    /// Opens and checks the log in the directory `path`, or creates a log if the directory is
+    /// missing. The log has no MACs. Blocks the thread.
     pub fn open(path: &Path, owner: Owner) -> Result<Self, OpenError> {
         Self::open_with(path, owner, Arc::new(DiskMac::without()))
     }
 
-    /// As [`LogStore::open`], for a log with message authentication codes. Nothing is written before the key is known.
+    /// Like [`LogStore::open`], for a log with MACs. Nothing is written before the key is known.
     pub(crate) fn open_with(
         path: &Path,
         owner: Owner,
@@ -133,15 +138,15 @@ impl LogStore {
         if !path.try_exists().map_err(failed)? {
             create_folder(path, owner).map_err(failed)?;
         }
-        // Even one that was there: whoever made it may have been killed before its name was synced.
+        // Sync an existing directory too: its creator may have been killed before the sync.
         sync_dir(parent(path)).map_err(failed)?;
         let folder = OsFolder::lock(path).map_err(failed)?;
         let folder = folder.ok_or_else(|| OpenError::InUse { path: path.to_owned() })?;
         Self::start(Arc::new(folder), owner, SEGMENT_BYTES, path, mac)
     }
 
-    /// As [`LogStore::open`], in a folder and with a segment size of the caller's: how tests make a
-    /// disk fail. An empty folder is a new log.
+    /// Like [`LogStore::open`], with a custom directory and segment size, so that tests can inject
+    /// faults. An empty directory is a new log.
     pub fn open_on(
         folder: Arc<dyn Folder>,
         owner: Owner,
@@ -208,7 +213,7 @@ impl LogStore {
         Ok(Self { inner: Arc::new(inner) })
     }
 
-    /// The end of the log as it was opened.
+    /// The end of the log at the time of opening.
     pub fn ending(&self) -> Ending {
         self.inner.ending
     }
@@ -225,17 +230,17 @@ impl LogStore {
         }
     }
 
-    /// How far the disk has come, as it grows.
+    /// The shared position of the disk, which advances with each commit.
     pub fn held(&self) -> Arc<Durable> {
         self.inner.durable.clone()
     }
 
-    /// Whether the log has room to grow, as that changes.
+    /// Subscribes to the state of the free disk space.
     pub fn room(&self) -> watch::Receiver<Room> {
         self.inner.supply.room()
     }
 
-    /// For who writes codes, and does not keep the log open.
+    /// The returned handle does not keep the log open.
     pub(crate) fn coder(&self) -> Coder {
         Coder(Arc::downgrade(&self.inner))
     }
@@ -245,7 +250,7 @@ impl LogStore {
         self.memory().bytes()
     }
 
-    /// The bounds: what was purged, and the last log id.
+    /// The last purged log id and the last log id.
     pub fn log_state(&self) -> io::Result<LogState<Types>> {
         let memory = self.memory();
         memory.sound()?;
@@ -261,11 +266,11 @@ impl LogStore {
     }
 
     fn memory(&self) -> MutexGuard<'_, Memory> {
-        // Whoever panicked under this lock left the bounds as they were before or after its step.
+        // A panic under the lock leaves the bounds consistent: a step is either done or not begun.
         self.inner.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The entries of a range that the log holds, of them the first that fit into `bytes_max`.
+    /// Reads the existing entries of `range`, as far as they fit into `bytes_max`.
     async fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
         loop {
             let plan = {
@@ -373,7 +378,8 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
-        // Raft never asks for it, unless some member's disk was altered. Then this one stops.
+        // Raft never truncates committed entries unless a member's disk was altered. The error
+        // stops this node.
         let committed = self.memory().head().committed;
         if let Some(committed) = committed.filter(|id| last.is_none_or(|it| it.index < id.index)) {
             return Err(refused(format!("{committed} was committed and cannot be truncated")));
@@ -392,8 +398,8 @@ impl RaftLogStorage<Types> for LogStore {
         .await
     }
 
-    /// Does not wait for the disk: openraft purges while it starts, when nothing may be written yet. A purge that a
-    /// crash undoes is asked for again.
+    /// Does not wait for the disk, because openraft purges during its start, when writes are not
+    /// allowed yet. If a crash undoes a purge, openraft repeats the purge.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut memory = self.memory();
         memory.sound()?;
@@ -415,17 +421,17 @@ impl RaftLogReader<Types> for LogStore {
         self.vote()
     }
 
-    /// What replication sends: the first entries that fit into one message.
+    /// Reads the entries for one replication message.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let found = self.read(start..end, READ_BYTES_MAX).await?;
-        // openraft puts these after the entry before `start`. If that one was just purged, later
-        // entries in its place would be a hole in the follower's log; none is a heartbeat.
+        // openraft assumes that the result begins at `start`. After a concurrent purge, later
+        // entries would leave a hole in the follower's log. An empty result is sent as a heartbeat.
         let joins = found.first().is_none_or(|first| first.log_id.index == start);
         Ok(if joins { found } else { Vec::new() })
     }
 
-    /// What apply reads: step by step, so that a long backlog is never in memory at once. Ends
-    /// where the log ends, and fails rather than skip an entry that was purged.
+    /// Reads the entries for apply in pages, so that a long backlog is never in memory at once.
+    /// Stops at the end of the log, and fails instead of skipping a purged entry.
     async fn entries_stream<R>(
         &mut self,
         range: R,
@@ -450,7 +456,7 @@ impl RaftLogReader<Types> for LogStore {
     }
 }
 
-/// A log that appears whole or not at all, so that a folder without segments is one that lost them.
+/// Creates a log atomically, so that a directory without segments always means damage.
 fn create_folder(path: &Path, owner: Owner) -> io::Result<()> {
     let unfinished = path.with_added_extension("tmp");
     match fs::remove_dir_all(&unfinished) {

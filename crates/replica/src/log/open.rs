@@ -1,9 +1,12 @@
-//! Reading a log when it is opened: all of it, every sector, and what it adds up to.
+//! Checks every sector and replays every record when a log is opened.
 //!
-//! Three things can be told apart without guessing, because a batch is written only after the one
-//! before it was synced, and each sector only once. What was *never written* is zeros. An *unfinished
-//! batch* is the last thing in the log, and what it lacks is zeros: it was never acknowledged and is
-//! made zeros again. Everything else that is not sound is *damage*, and nothing is changed.
+//! A batch is written only after the sync of the previous batch, and each sector is written only
+//! once. So three cases can be distinguished without guessing:
+//!
+//! - *Unused space* is all zeros.
+//! - A *torn batch* is the last batch of the log, and its missing sectors are zeros. The batch was
+//!   never acknowledged, and is erased.
+//! - Any other invalid content is *damage*. The files stay unchanged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -43,24 +46,24 @@ impl From<Damage> for Fault {
     }
 }
 
-/// A log as found.
+/// The result of a replay.
 pub(super) struct Found {
     pub(super) files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     /// The segments that hold batches, oldest first; never empty.
     pub(super) extents: VecDeque<Extent>,
-    /// Those after them, still blank.
+    /// The blank segments after `extents`.
     pub(super) ready: VecDeque<Ready>,
-    /// The first sector of the last segment with batches that the next batch may take.
+    /// The first free sector in the last segment of `extents`.
     pub(super) next_sector: u32,
-    /// Sectors of that segment.
+    /// The number of sectors in the same segment.
     pub(super) sectors: u32,
     pub(super) next_batch: BatchNumber,
     pub(super) history: History,
-    /// What the last batch ends in.
+    /// The MAC in the last batch.
     pub(super) tag: Option<Tag>,
 }
 
-/// The numbers of the segments that are there.
+/// The sorted numbers of the existing segments.
 pub(super) fn numbers(folder: &dyn Folder) -> io::Result<Vec<SegmentNumber>> {
     let names = folder.names()?;
     let mut numbers: Vec<_> =
@@ -69,9 +72,9 @@ pub(super) fn numbers(folder: &dyn Folder) -> io::Result<Vec<SegmentNumber>> {
     Ok(numbers)
 }
 
-/// Reads and checks everything; what it adds up to is in `memory` then.
+/// Checks all segments, and replays their records into `memory`.
 pub(super) fn open(folder: &dyn Folder, owner: Owner, memory: &mut Memory) -> Result<Found, Fault> {
-    // A killed process may have named segments and not synced their names.
+    // A killed process may have renamed segments without syncing the directory.
     folder.sync()?;
     let numbers = numbers(folder)?;
     let (Some(first), Some(last)) = (numbers.first(), numbers.last()) else {
@@ -93,8 +96,8 @@ pub(super) fn open(folder: &dyn Folder, owner: Owner, memory: &mut Memory) -> Re
     let mut bytes = Vec::new();
     for &number in &numbers {
         let file = folder.open(&number.file_name())?;
-        // What an earlier process wrote and did not sync may be in memory only, and what it failed
-        // to sync may differ there from the disk. From here on only the disk counts.
+        // The page cache may hold unsynced writes of an earlier process, or differ from the disk
+        // after a failed sync. Trust only the disk.
         file.sync()?;
         file.forget()?;
         let header = read(&*file, owner, number, &mut bytes)?;
@@ -109,7 +112,7 @@ pub(super) fn open(folder: &dyn Folder, owner: Owner, memory: &mut Memory) -> Re
     if let Some(torn) = replay.torn {
         torn.blank()?;
     }
-    // Only now, when nothing speaks against this log, is anything else changed.
+    // Change files only after the log has passed all checks.
     match folder.remove(UNFINISHED) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
         _ => {}
@@ -165,7 +168,7 @@ struct Replay<'a> {
     files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     extents: VecDeque<Extent>,
     ready: VecDeque<Ready>,
-    /// Where the last sound batch ends.
+    /// The end of the last valid batch.
     end: Option<End>,
     torn: Option<Torn>,
 }
@@ -179,7 +182,7 @@ struct End {
     sectors: u32,
 }
 
-/// An unfinished batch.
+/// A partly written batch.
 struct Torn {
     file: Arc<dyn SegmentFile>,
     first: u32,
@@ -187,8 +190,8 @@ struct Torn {
 }
 
 impl Torn {
-    /// Makes it zeros, durably, before anything else is written. The power may go meanwhile: less
-    /// of it is then found at the next start.
+    /// Durably overwrites the batch with zeros, before any other write. After a power loss in
+    /// between, the next start finds a smaller part of the batch.
     fn blank(&self) -> io::Result<()> {
         let zeros = vec![0; (self.end - self.first) as usize * SECTOR];
         self.file.write_at(u64::from(self.first) * SECTOR as u64, &zeros)
@@ -277,8 +280,8 @@ impl Replay<'_> {
         }
     }
 
-    /// What a segment says of those before it must be what they add up to, if they are there.
-    /// Answers their history.
+    /// Checks a prologue against the earlier segments, if they still exist. Returns the history
+    /// digest of the earlier segments.
     fn opening(&mut self, segment: u32, opening: Opening) -> Result<History, Damage> {
         match self.end {
             None => self.memory.begin(opening.head),
@@ -304,7 +307,7 @@ struct Batch {
     first: u32,
     end: u32,
     payload: Bytes,
-    /// All of them are there.
+    /// Whether all sectors of the batch were written.
     is_whole: bool,
 }
 
@@ -331,7 +334,8 @@ impl Segment<'_> {
         Ok(())
     }
 
-    /// The batch at sector `at` that follows `after`. None: everything from there on is blank.
+    /// Reads the batch at sector `at`, which must follow the batch `after`. `None` if the rest of
+    /// the segment is blank.
     fn next_batch(&self, at: u32, after: Option<BatchNumber>) -> Result<Option<Batch>, Damage> {
         let mut found = None;
         for number in at..self.sectors() {

@@ -15,12 +15,12 @@ use super::sector::{SECTOR, Salt, span, unseal};
 use super::segment::{Owner, SegmentNumber};
 use crate::types::Entry;
 
-/// Bytes of file that one system call reads at most, unless one entry is larger.
+/// The size limit of one read call. A single entry may be larger.
 const CALL_BYTES_MAX: u32 = 1 << 20;
-/// Bytes between two entries over which it is better to read than to skip.
+/// Up to this size, reading a gap between two entries is cheaper than skipping the gap.
 const GAP_BYTES_MAX: u32 = 16 << 10;
 
-/// The segments that readers may need, open.
+/// The open segment files, shared with the readers.
 #[derive(Debug)]
 pub(super) struct Files {
     owner: Owner,
@@ -40,7 +40,7 @@ impl Files {
         self.open.write().unwrap_or_else(PoisonError::into_inner).remove(&number);
     }
 
-    /// The entries in these slots; the first one has index `start`. Fails if any is not intact.
+    /// Reads the entries in `slots`, beginning with index `start`. Fails if any entry is damaged.
     pub(super) fn read(&self, start: u64, slots: &[Slot]) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::with_capacity(slots.len());
         let mut bytes = Vec::new();
@@ -85,7 +85,7 @@ impl Files {
     }
 }
 
-/// How many of the first slots one system call reads.
+/// The number of leading slots that one system call can read.
 fn run_len(slots: &[Slot]) -> usize {
     let joins = |pair: &[Slot]| {
         let (_, end) = slot_span(&pair[0]);

@@ -1,7 +1,7 @@
-//! What a batch is made of: changes to the log, one after another, each with its own checksum.
+//! The records in a batch. Each record has its own checksum.
 //!
-//! [`Head`] is what they add up to, bar the entries themselves. The writer and the reader of a log
-//! advance it by the same [`Head::apply`], so a log that was written can be read.
+//! The writer and the replay both advance [`LogMeta`] with [`LogMeta::apply`], so the replay always
+//! reaches the writer's state.
 
 use bytes::Bytes;
 use conclave_proto::raft as proto;
@@ -21,11 +21,10 @@ const FRAME: usize = 9;
 
 /// One change to the log.
 pub(super) enum Change {
-    /// An entry after the last one.
     Append(Entry),
-    /// Nothing after this entry is part of the log any more.
+    /// Removes all entries after the given entry.
     Truncate(Option<LogId>),
-    /// Nothing up to this entry, which may lie beyond the end, is needed any more.
+    /// Removes all entries through the given entry, which may be beyond the end.
     Purge(LogId),
     Vote(Vote),
     Committed(Option<LogId>),
@@ -36,14 +35,14 @@ pub(super) enum Change {
 pub(super) struct Bounds {
     /// The last entry that was purged.
     pub(super) purged: Option<LogId>,
-    /// The index of the first entry; without meaning when there is none.
+    /// The index of the first entry. Meaningless in an empty log.
     pub(super) first: u64,
     /// The last entry, or `purged` if there is none.
     pub(super) last: Option<LogId>,
 }
 
 impl Bounds {
-    /// The index after the last entry, or 0 if the log never held one.
+    /// The index after the last entry, or 0 in a new log.
     pub(super) fn end(&self) -> u64 {
         self.last.map_or(0, |last| last.index.saturating_add(1))
     }
@@ -53,13 +52,12 @@ impl Bounds {
         self.last.map(|id| id.index) == self.purged.map(|id| id.index)
     }
 
-    /// Whether an entry leaves no hole and goes not back in terms. A log that never held any entry
-    /// may begin anywhere.
+    /// Whether `id` has the next index and no older leader. A new log may begin at any index.
     pub(super) fn continues_with(&self, id: LogId) -> bool {
         self.last.is_none_or(|last| id.index == self.end() && id.leader_id >= last.leader_id)
     }
 
-    /// Counts in an entry that continues the log.
+    /// The entry must continue the log.
     pub(super) fn append(&mut self, id: LogId) {
         if self.is_empty() {
             self.first = id.index;
@@ -67,7 +65,7 @@ impl Bounds {
         self.last = Some(id);
     }
 
-    /// Removes all after `last`, but nothing purged.
+    /// Removes the entries after `last`. The purged prefix does not change.
     fn truncate_after(&mut self, last: Option<LogId>) {
         let keep_end = last.map_or(0, |last| last.index.saturating_add(1));
         if keep_end < self.end() {
@@ -89,7 +87,7 @@ impl Bounds {
     }
 }
 
-/// The log's state, bar its entries.
+/// The state of the log, except the entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Head {
     pub(super) bounds: Bounds,
@@ -98,7 +96,7 @@ pub(super) struct Head {
 }
 
 impl Head {
-    /// Advances by one change; an entry's place must have been checked.
+    /// The caller must check that an appended entry continues the log.
     pub(super) fn apply(&mut self, change: &Change) {
         match change {
             Change::Append(entry) => self.bounds.append(entry.log_id),
@@ -110,19 +108,19 @@ impl Head {
     }
 }
 
-/// What begins a segment: all that the segments before it say, so that they can go.
+/// The first record of a segment. Summarizes all earlier segments, so that they can be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Opening {
     pub(super) head: Head,
-    /// Of the segments before.
+    /// The digest of the earlier segments.
     pub(super) history: History,
 }
 
-/// One record, as read back.
+/// A decoded record.
 pub(super) enum Record {
     Opening(Opening),
     Change(Change),
-    /// Ends a batch: the code over everything before.
+    /// The last record of a batch: the MAC over the whole log so far.
     Tag(Tag),
 }
 
@@ -135,14 +133,14 @@ const COMMITTED: u8 = 5;
 const OPENING: u8 = 6;
 const TAG: u8 = 7;
 
-/// Bytes that an entry takes in a batch.
+/// The length of an entry's record.
 pub(super) fn framed_len(entry: &Entry) -> usize {
     FRAME + entry_len(entry)
 }
 
-/// The most that any other change, or an opening, takes.
+/// The maximum length of a prologue, or of any change other than an entry.
 pub(super) const SMALL_FRAME_MAX: usize = FRAME + 192;
-/// Bytes that a tag takes.
+/// The length of a MAC record.
 pub(super) const TAG_FRAME: usize = FRAME + TAG_BYTES;
 
 /// Appends a change to a batch.
@@ -156,7 +154,7 @@ pub(super) fn encode_change(change: &Change, out: &mut Vec<u8>) {
     }
 }
 
-/// Appends an opening to a batch.
+/// Appends a prologue to a batch.
 pub(super) fn encode_opening(opening: &Opening, out: &mut Vec<u8>) {
     let Opening { head: Head { bounds, vote, committed }, history } = opening;
     let message = OpeningRecord {
@@ -170,7 +168,7 @@ pub(super) fn encode_opening(opening: &Opening, out: &mut Vec<u8>) {
     frame_message(OPENING, out, &message);
 }
 
-/// Ends a batch.
+/// Appends the MAC that ends a batch.
 pub(super) fn encode_tag(tag: &Tag, out: &mut Vec<u8>) {
     frame(TAG, out, |out| out.extend_from_slice(tag));
 }
@@ -192,8 +190,8 @@ pub(super) fn frame(kind: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)
     out[start + 5..start + FRAME].copy_from_slice(&sum.to_be_bytes());
 }
 
-/// Takes the first record off a batch's payload, with the bytes it takes. None: the batch ends here,
-/// in nothing but zeros.
+/// Decodes the first record of `payload`, and also returns the record's length. `None` if only zero
+/// padding remains.
 pub(super) fn decode(payload: &Bytes) -> Result<Option<(Record, usize)>, RecordFault> {
     if payload.first().is_none_or(|kind| *kind == END) {
         let is_blank = payload.iter().all(|byte| *byte == 0);
@@ -217,7 +215,7 @@ pub(super) fn decode(payload: &Bytes) -> Result<Option<(Record, usize)>, RecordF
     Ok(Some((record, len)))
 }
 
-/// The entry with this index, from the bytes of its record.
+/// Decodes the record of the entry `index`.
 pub(super) fn decode_entry_record(index: u64, record: Bytes) -> Result<Entry, Damage> {
     let (_, body) = unframe(&record).ok_or(Damage::Checksum { index })?;
     decode_entry(body).map_err(|source| Damage::Entry { index, source })
@@ -233,7 +231,7 @@ fn unframe(payload: &Bytes) -> Option<(u8, Bytes)> {
         .then(|| (kind, payload.slice(FRAME..FRAME + length)))
 }
 
-/// What is wrong with a record whose sectors are sound.
+/// Why a record in valid sectors cannot be decoded.
 pub(super) enum RecordFault {
     Checksum,
     Content,

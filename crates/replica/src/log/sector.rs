@@ -1,20 +1,19 @@
-//! A batch as it lies in sectors: each carries its own checksum and says which batch it is part of
-//! and how many sectors that batch has.
+//! The layout of a batch in sectors. Each sector has a checksum, the batch number, and the batch's
+//! sector count.
 //!
-//! Every sector is written once, from all zeros to its final content. So one sector alone tells
-//! whether it was ever written, and any sector of a batch tells where the batch begins and ends.
-//! What a payload means is `record`'s business.
+//! A sector is written once, from all zeros to its final content. So a single sector shows whether
+//! it was written, and where its batch begins and ends. `record` defines the payload.
 
 use super::segment::{Owner, SegmentNumber};
 
-/// What a disk writes whole or not at all; 512 bytes is the least that any promises.
+/// The unit of atomic writes, in bytes. Every disk promises at least 512.
 pub(super) const SECTOR: usize = 512;
 /// Checksum [4], batch [8], position [2], count [2].
 const HEAD: usize = 16;
-/// What a sector has room for.
+/// Payload bytes per sector.
 pub(super) const PAYLOAD: usize = SECTOR - HEAD;
-/// Each batch begins on a page of its own. The kernel writes whole pages, so otherwise each batch
-/// would write the sectors of the one before it again, and those were acknowledged.
+/// Each batch begins on a new page. The kernel writes whole pages, and would otherwise rewrite
+/// acknowledged sectors of the previous batch.
 pub(super) const PAGE_SECTORS: u32 = 8;
 
 /// Numbers the batches of a log, from 1, without gaps.
@@ -29,8 +28,8 @@ impl BatchNumber {
     }
 }
 
-/// What enters each checksum of one segment beside the sector: whose log it is, and which segment.
-/// A sector copied from elsewhere does not fit.
+/// The checksum seed of one segment, derived from the log's owner and the segment number. A sector
+/// copied from elsewhere fails its checksum.
 #[derive(Clone, Copy)]
 pub(super) struct Salt(u32);
 
@@ -41,7 +40,7 @@ impl Salt {
         Self(crc32c::crc32c_append(sum, &segment.0.to_be_bytes()))
     }
 
-    /// The checksum of a sector's bytes after their first four.
+    /// The checksum of a sector. `rest` is the sector without the checksum field.
     pub(super) fn sum(self, sector: u32, rest: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c_append(self.0, &sector.to_be_bytes()), rest)
     }
@@ -57,7 +56,7 @@ pub(super) fn page_from(sector: u32) -> u32 {
     sector.next_multiple_of(PAGE_SECTORS)
 }
 
-/// Where a byte of a batch's payload lies in the file.
+/// Converts an offset in a batch's payload to an offset in the file.
 pub(super) fn file_offset(first_sector: u32, payload_offset: usize) -> u64 {
     let sector = u64::from(first_sector) + (payload_offset / PAYLOAD) as u64;
     sector * SECTOR as u64 + (HEAD + payload_offset % PAYLOAD) as u64
@@ -96,27 +95,25 @@ pub(super) fn seal(
     }
 }
 
-/// What one sector turns out to be.
+/// A decoded sector.
 pub(super) enum Sector<'a> {
     /// All zeros: never written.
     Blank,
-    /// Sound.
     Written(Written<'a>),
-    /// Neither.
     Damaged,
 }
 
-/// A sound sector.
+/// A sector with a valid checksum.
 pub(super) struct Written<'a> {
     pub(super) batch: BatchNumber,
-    /// Which of the batch's sectors it is, from 0.
+    /// The position within the batch, from 0.
     pub(super) position: u32,
     /// How many sectors the batch has.
     pub(super) count: u32,
     pub(super) payload: &'a [u8],
 }
 
-/// Judges the sector with this number in its segment.
+/// Decodes a sector. `number` is the sector's position in the segment.
 pub(super) fn judge(salt: Salt, number: u32, sector: &[u8]) -> Sector<'_> {
     if sector == [0; SECTOR] {
         return Sector::Blank;
@@ -139,8 +136,8 @@ fn written(salt: Salt, number: u32, sector: &[u8]) -> Option<Written<'_>> {
     (position < count).then_some(Written { batch, position, count, payload })
 }
 
-/// Takes `len` bytes of payload that begin at `offset` in the file out of the sectors in `bytes`,
-/// which begin with sector `first`. None: they are not all there, or not sound.
+/// Extracts `len` payload bytes at the file offset `offset`. `bytes` contains whole sectors,
+/// beginning with sector `first`. `None` if a sector is missing or damaged.
 pub(super) fn unseal(
     salt: Salt,
     bytes: &[u8],
@@ -161,8 +158,7 @@ pub(super) fn unseal(
     Some(payload)
 }
 
-/// The sectors of a segment that `len` bytes of payload from `offset` on lie in: first, and the one
-/// after the last.
+/// The half-open range of sectors that contains `len` payload bytes at the file offset `offset`.
 pub(super) fn span(offset: u64, len: usize) -> (u32, u32) {
     let first = offset / SECTOR as u64;
     let within = ((offset % SECTOR as u64) as usize).saturating_sub(HEAD);

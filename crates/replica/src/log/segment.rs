@@ -1,8 +1,8 @@
-//! One file of the log: its name, its header, and how it comes into being.
+//! The header and the creation of a segment file.
 //!
-//! A segment is made ahead of need: written full of zeros, synced, and only then given its name.
-//! Filling it later changes neither its size nor which blocks it has, so making a batch durable
-//! costs no journal commit of the file system, and cannot fail for want of room.
+//! A segment is created in advance: filled with zeros, synced, and then renamed. Later writes
+//! change neither the size nor the allocated blocks. So a commit needs no journal commit of the
+//! file system, and cannot fail on a full disk.
 
 use std::io;
 
@@ -10,29 +10,28 @@ use super::folder::{Folder, SegmentFile};
 use super::sector::{PAGE_SECTORS, SECTOR, Salt};
 use std::sync::Arc;
 
-/// Bytes of a segment.
 pub(super) const SEGMENT_BYTES: u32 = 16 << 20;
-/// The least that a test may ask for: room for a header, a batch that begins it, and one more.
+/// The smallest size for tests: enough for the header, the first batch, and another batch.
 pub(super) const SEGMENT_BYTES_MIN: u32 = 16 << 10;
-/// Zeros of one write while the log waits for the segment.
+/// The size of one write of zeros while the writer waits for the segment.
 pub(super) const FILL_BYTES_MAX: usize = 1 << 20;
 
 const MAGIC: [u8; 8] = *b"ccl-raft";
 /// The format this version writes and reads.
 pub(super) const FORMAT: u32 = 2;
-/// The first sector that a batch may take; the header has a page of its own.
+/// The first sector for batches. The header has a whole page.
 pub(super) const FIRST_SECTOR: u32 = PAGE_SECTORS;
 
-/// Where a segment is written before it has its name.
+/// The name of a segment during its creation.
 pub(super) const UNFINISHED: &str = "next.tmp";
 const SUFFIX: &str = ".seg";
 
-/// Whose log this is. Files of another one are refused.
+/// The replica that a log belongs to. Files of another owner are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Owner {
-    /// The domain.
+    /// The domain's id.
     pub domain: [u8; 16],
-    /// The member of it.
+    /// The node's Raft id in the domain.
     pub raft_id: u64,
 }
 
@@ -66,11 +65,10 @@ pub(super) struct Header {
     pub(super) bytes: u32,
 }
 
-/// What is wrong with a header.
+/// Why a header cannot be decoded.
 pub(super) enum HeaderFault {
-    /// It is no header of this format, or not intact.
     Damaged,
-    /// It is of another format.
+    /// The header is intact, but has another format version.
     Format(u32),
 }
 
@@ -92,7 +90,7 @@ impl Header {
         sector
     }
 
-    /// Reads a header back. A later format need only keep the magic, the format and the checksum.
+    /// Future formats must keep only the magic, the format version and the checksum in place.
     pub(super) fn decode(sector: &[u8]) -> Result<Self, HeaderFault> {
         let fields = Fields::of(sector).ok_or(HeaderFault::Damaged)?;
         if fields.format != FORMAT {
@@ -127,9 +125,9 @@ impl Fields {
     }
 }
 
-/// Makes a segment: header, `begin` as its first batch, zeros to its end; durable under its name
-/// when this returns. After an error nothing of it is left, if the disk allows. `next_step` is called
-/// before each write of zeros, may pause, and returns how many zeros to write.
+/// Durably creates a segment with a header, `first_batch`, and zeros up to the end. After an error,
+/// the file is removed if possible. `next_step` is called before each write of zeros, may pause,
+/// and returns the number of zeros to write.
 pub(super) fn make(
     folder: &dyn Folder,
     header: Header,
@@ -142,7 +140,8 @@ pub(super) fn make(
         Ok(file)
     });
     if made.is_err() {
-        // Its blocks may be what others need now. What cannot be removed is overwritten next time.
+        // Free the space for other writers. If the removal fails, the next attempt overwrites the
+        // file.
         let _ = folder.remove(UNFINISHED);
     }
     made

@@ -1,9 +1,9 @@
-//! The thread that makes the next segment ahead of need and removes those that are no longer needed,
-//! so that the writer does neither.
+//! A thread that creates the next segment in advance and removes purged segments, to keep both jobs
+//! off the writer.
 //!
-//! Here a full disk is met, and only here: a segment that exists takes every batch that fits. When
-//! the next one cannot be made, nothing has been half-written; it is tried again until there is
-//! room, and the writer waits meanwhile if it must. Any other error is for the writer to fail with.
+//! Only the allocator can meet a full disk, because existing segments have all their blocks. A full
+//! disk therefore leaves no partial batch. The allocator retries until there is space, and the
+//! writer waits if necessary. Any other error makes the writer fail.
 
 use std::collections::VecDeque;
 use std::io;
@@ -17,25 +17,25 @@ use super::folder::{Folder, SegmentFile};
 use super::segment::{FILL_BYTES_MAX, Header, Owner, SegmentNumber, make};
 use crate::disk::passes;
 
-/// Between two tries while the disk is full.
+/// Bounds of the backoff while the disk is full.
 const AGAIN_MIN: Duration = Duration::from_millis(50);
 const AGAIN_MAX: Duration = Duration::from_secs(1);
 
-/// While nobody waits for the next segment, its zeros are written in small steps with a pause before
-/// each step. Otherwise the batches of the log would wait for the disk behind megabytes of zeros.
+/// Unless the writer waits for the segment, zeros are written in small steps with pauses. Otherwise
+/// the log's batches would queue behind megabytes of zeros.
 const FILL_BYTES: usize = 64 << 10;
 const FILL_PAUSE: Duration = Duration::from_millis(2);
 
-/// Whether the log has room to grow.
+/// Whether the log has space to grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Room {
-    /// The next segment exists or can be made.
+    /// The next segment exists or can be created.
     #[default]
     Enough,
-    /// The next segment cannot be made; what is left of those that exist is still used. A leader
-    /// should hand over now.
+    /// The next segment cannot be created, but the current segment still has space. A leader should
+    /// transfer leadership now.
     Short,
-    /// Nothing is left. Writes wait, unanswered, until there is room.
+    /// All segments are full. Writes wait, unacknowledged, until there is space.
     Exhausted,
 }
 
@@ -61,21 +61,22 @@ struct Shared {
 #[derive(Debug)]
 struct State {
     ready: VecDeque<Ready>,
-    /// The next one to be made.
+    /// The number of the next segment to create.
     next: SegmentNumber,
-    /// To be removed, oldest first.
+    /// The segments to remove, oldest first.
     waste: VecDeque<SegmentNumber>,
-    /// Why the last try found no room.
+    /// The error of the last attempt, while the disk is full.
     short: Option<String>,
     is_waited_for: bool,
     failure: Option<(io::ErrorKind, String)>,
-    /// The log is closing: do not wait for room.
+    /// A closing log does not wait for space.
     is_closing: bool,
     is_done: bool,
 }
 
 impl Supply {
-    /// Starts with the segments found ready; `next` is the number after the last one.
+    /// Starts the thread. `ready` has the existing blank segments, and `next` is the first unused
+    /// number.
     pub(super) fn start(
         folder: Arc<dyn Folder>,
         owner: Owner,
@@ -107,8 +108,8 @@ impl Supply {
         Ok(Self { shared, thread })
     }
 
-    /// The next segment; waits until there is one. Fails if it can never be made, or if there is no
-    /// room and the log is closing.
+    /// Waits for the next segment. Fails after a permanent error, or if the log is closing while
+    /// the disk is full.
     pub(super) fn take(&self) -> io::Result<Ready> {
         let mut state = self.shared.state();
         loop {
@@ -130,7 +131,7 @@ impl Supply {
         }
     }
 
-    /// Removes a segment, after all older ones, some time.
+    /// Queues a segment for removal, after all older segments.
     pub(super) fn discard(&self, number: SegmentNumber) {
         let mut state = self.shared.state();
         state.waste.push_back(number);
@@ -141,7 +142,7 @@ impl Supply {
         self.shared.room.subscribe()
     }
 
-    /// From now on the writer does not wait for room.
+    /// Stops the writer from waiting for disk space.
     pub(super) fn close(&self) {
         let mut state = self.shared.state();
         state.is_closing = true;
@@ -173,7 +174,7 @@ impl Shared {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Tells whoever waits, and whoever watches.
+    /// Publishes the state of the disk space, and wakes the waiting threads.
     fn changed(&self, state: &State) {
         let room = match (&state.short, state.is_waited_for) {
             (None, _) => Room::Enough,
@@ -186,7 +187,7 @@ impl Shared {
 
     fn run(&self) {
         let mut again = AGAIN_MIN;
-        // Removing comes first, as it may be what makes room, unless it has just failed.
+        // Removals go first because they free space, unless a removal has just failed.
         let mut can_remove = true;
         while let Some(task) = self.next_task(can_remove) {
             let is_done = match task {
@@ -214,8 +215,8 @@ impl Shared {
         }
     }
 
-    /// Waits, but not beyond the end, nor if there is something new to remove. Answers how long to
-    /// wait the next time.
+    /// Sleeps before a retry, and returns the next pause. A stop or a newly discarded segment ends
+    /// the sleep early.
     fn pause(&self, pause: Duration) -> Duration {
         let state = self.state();
         let waste = state.waste.len();
@@ -234,9 +235,9 @@ impl Shared {
         if is_urgent(&state) { FILL_BYTES_MAX } else { FILL_BYTES }
     }
 
-    /// Whether it is gone.
+    /// Returns whether the segment is gone.
     fn remove(&self, number: SegmentNumber) -> bool {
-        // The names of older ones go first and durably: a gap would be taken for damage.
+        // Remove segments durably and in order, because a gap would look like damage.
         let gone = self.folder.remove(&number.file_name()).and_then(|()| self.folder.sync());
         match gone {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -250,7 +251,7 @@ impl Shared {
         }
     }
 
-    /// False: no room.
+    /// Returns false if the disk is full.
     fn make(&self, number: SegmentNumber) -> bool {
         let header = Header { owner: self.owner, number, bytes: self.segment_bytes };
         let made = make(&*self.folder, header, &[], &|| self.next_fill_step());

@@ -1,7 +1,7 @@
-//! Reading a log as it lies there, without changing a byte of it.
+//! Opens a log without changing its files.
 //!
-//! Opening a log puts it in order: it blanks a batch that was torn, and makes segments ahead. Here all
-//! of that happens in memory, above a folder that is only read.
+//! A normal open erases a torn batch and creates segments in advance. Here, all writes go to an
+//! in-memory overlay above the real directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
@@ -16,14 +16,14 @@ use super::{LogStore, OpenError};
 use crate::disk_mac::DiskMac;
 
 impl LogStore {
-    /// Opens the log in this folder to read it. What is appended to it is never written.
+    /// Opens the log in `path` for reading. Appends never reach the disk.
     pub(crate) fn open_unchanged(path: &Path, owner: Owner) -> Result<Self, OpenError> {
         let folder = Above { path: path.to_owned(), files: Mutex::default() };
         Self::start(Arc::new(folder), owner, SEGMENT_BYTES, path, Arc::new(DiskMac::without()))
     }
 }
 
-/// A folder, and above it what was changed.
+/// A read-only directory with changes in memory.
 #[derive(Debug)]
 struct Above {
     path: PathBuf,
@@ -32,9 +32,9 @@ struct Above {
 
 #[derive(Debug, Default)]
 struct Files {
-    /// Those opened or made.
+    /// The opened and the created files.
     here: BTreeMap<String, Arc<Patched>>,
-    /// Those removed or renamed away.
+    /// The old names of removed and renamed files.
     gone: BTreeSet<String>,
 }
 
@@ -99,7 +99,7 @@ impl Folder for Above {
     }
 }
 
-/// A file, if it lies in the folder, and what was written over it, oldest first.
+/// An optional real file, and the writes on top of the file, oldest first.
 #[derive(Debug)]
 struct Patched {
     below: Option<(File, u64)>,

@@ -1,9 +1,9 @@
-//! The one thread that writes the log: it takes queued operations in order, makes one durable
-//! commit of all that gathered while the commit before was written, and then answers each.
+//! The only thread that writes the log. Requests that arrive during one commit form the next group
+//! commit.
 //!
-//! The first commit that fails is the last: it and all after it are answered with an error, for
-//! after a failed fsync nobody knows what the disk holds. A full disk is no failure: the commit
-//! waits for room, and whoever waits for it waits too. The first commit also waits for the key of the disk.
+//! After a failed commit, all later commits fail too, because the content of the disk is unknown
+//! after a failed fsync. A full disk is no failure: the commit and its callers wait for space. The
+//! first commit also waits for the disk key.
 
 use std::any::Any;
 use std::io;
@@ -21,17 +21,17 @@ use crate::disk_mac::DiskMac;
 use crate::held::Durable;
 use crate::types::{Entry, Flushed, LogId, Vote};
 
-/// What one commit takes up at most; the rest waits for the next.
+/// A group is closed at this size. Further requests wait for the next commit.
 const COMMIT_BYTES_MAX: usize = 2 << 20;
 
-/// How a caller learns that its operation is durable.
+/// Tells a caller that its request is durable.
 pub(super) type Done = oneshot::Sender<io::Result<()>>;
 
 /// A queued write.
 pub(super) enum Op {
     Append {
         entries: Vec<Entry>,
-        /// Of their records.
+        /// The total length of the records.
         bytes: usize,
         number: AppendNumber,
         flushed: Flushed,
@@ -48,9 +48,9 @@ pub(super) enum Op {
         vote: Vote,
         done: Done,
     },
-    /// Goes with the next commit: a lost one costs only catching up after a start.
+    /// Written with the next commit. Losing the value only means more catching up after a restart.
     Committed(Option<LogId>),
-    /// Makes a commit, so that the log ends in a code under the present key.
+    /// Forces a commit, so that the log ends with a MAC under the current key.
     Code {
         done: Done,
     },
@@ -92,11 +92,11 @@ pub(super) struct Writer {
     pub(super) backlog: Arc<Backlog>,
     pub(super) ops: Receiver<Op>,
     pub(super) mac: Arc<DiskMac>,
-    /// The committed log id that waits for a commit to go with.
+    /// A new committed log id, to be written with the next commit.
     pub(super) committed: Option<Option<LogId>>,
 }
 
-/// One commit in the making, and whom to tell.
+/// The changes of one group commit, and the waiting callers.
 #[derive(Default)]
 struct Group {
     changes: Vec<Change>,
@@ -111,7 +111,7 @@ enum Answer {
 }
 
 impl Writer {
-    /// Runs until every handle of the log is gone, then writes what still waits.
+    /// Runs until all handles of the log are dropped, then writes the last committed log id.
     pub(super) fn run(mut self) {
         while let Some(group) = self.gather() {
             self.write(group);
@@ -121,7 +121,7 @@ impl Writer {
         }
     }
 
-    /// Waits for an operation and takes along what else is queued. None: no handle is left.
+    /// Waits for a request, and adds the other queued requests. `None` if no handle is left.
     fn gather(&mut self) -> Option<Group> {
         let mut group = Group::default();
         loop {
@@ -195,14 +195,14 @@ impl Writer {
             };
             match answer {
                 Answer::Flushed(flushed) => flushed.io_completed(result),
-                // A caller that went away does not need the answer.
+                // The caller may have gone away.
                 Answer::Done(done) => drop(done.send(result)),
             }
         }
         self.backlog.take(group.bytes);
     }
 
-    /// A panic counts as a failed commit, so that nobody waits for ever.
+    /// Turns a panic into a failed commit, so that no caller waits forever.
     fn commit(&mut self, changes: &[Change]) -> io::Result<()> {
         let closed = |_| io::Error::other("the Raft log closes, and nothing was written");
         let key = self.mac.wait().map_err(closed)?;

@@ -1,12 +1,11 @@
-//! A domain whose quorum is gone, taken out of what one disk or one snapshot still holds.
+//! Recovers a domain that has lost its quorum, from one disk or one snapshot.
 //!
-//! [`read`] says what is there, without changing a byte of it; [`rebuild`] makes the folder of a group
-//! of one from it. Nothing runs meanwhile, neither on the source nor on what is made.
+//! [`read()`] inspects the source without changing it. [`rebuild()`] creates the data directory of
+//! a new Raft group with one member. No replica may run on either directory meanwhile.
 //!
-//! The new group continues the old one's log far ahead of where it ended ([`FAR`]): no entry, revision,
-//! writer or Raft id of it was ever given to anything else, in what is known here of the old group's
-//! log or in what only others know. Its one member has a Raft id of its own, so calls of the old group
-//! reach it no more, and it calls none of them.
+//! The new log begins far beyond the end of the old log ([`INDEX_GAP`]). So the new group reuses no
+//! log index, revision, session id or Raft id, not even from entries that only the lost nodes had.
+//! The member gets a new Raft id, and exchanges no calls with the old group.
 
 mod read;
 mod rebuild;
@@ -28,32 +27,32 @@ use crate::types::{LogId, RaftId};
 pub use read::read;
 pub use rebuild::rebuild;
 
-/// How far ahead of the old log's end the new group begins, at least; it is drawn from twice that. At
-/// 10,000 entries a second a log grows by so much in three and a half years.
+/// The minimum gap between the old log and the new log. The real gap is random, and up to twice as
+/// large. At 10,000 entries per second, a log needs three and a half years to cross the gap.
 pub const FAR: u64 = 1 << 40;
 
 /// Where to recover from.
 #[derive(Clone, Debug)]
 pub enum Source {
-    /// A domain's folder on a disk that survived, and the Raft id it was used under.
+    /// A surviving disk.
     Disk {
-        /// The domain's folder.
+        /// The domain's directory.
         dir: PathBuf,
-        /// The domain.
+        /// The domain's id.
         domain_id: [u8; 16],
-        /// Who used it.
+        /// The Raft id of the disk's node.
         raft_id: RaftId,
     },
-    /// A snapshot file, and the folder of the audit history's segments that it names.
+    /// A snapshot with its audit log.
     Snapshot {
-        /// The file.
+        /// The snapshot file.
         file: PathBuf,
-        /// The folder.
+        /// The directory of the audit segments.
         audit: PathBuf,
     },
 }
 
-/// What a source holds.
+/// A summary of the content of a [`Source`].
 #[derive(Clone, Debug)]
 pub struct Holding {
     /// The domain.
@@ -62,26 +61,26 @@ pub struct Holding {
     pub snapshot_index: Option<u64>,
     /// The last log entry.
     pub last: LogId,
-    /// The highest term that it voted or wrote in.
+    /// The highest term in the vote or the log.
     pub term: u64,
-    /// The last log entry that it knew to be committed. Those after it may be, or not.
+    /// The last log index known to be committed. Later entries may or may not be committed.
     pub committed_index: u64,
     /// Cluster time of the last batch, milliseconds since 1970.
     pub time_ms: u64,
-    /// Entries of the audit log.
+    /// The number of entries in the audit log.
     pub audit_size: u64,
-    /// The audit chain's hash after the last of them.
+    /// The chain hash after the last audit entry.
     pub audit_head: [u8; 32],
-    /// Digest over all records at that point.
+    /// The digest over all records after the last log entry.
     pub state_digest: [u8; 32],
-    /// All records.
+    /// The number of records.
     pub records: usize,
-    /// Those in clear, as of the last log entry.
+    /// The unencrypted records after the last log entry.
     pub public: BTreeMap<RecordId, Arc<[u8]>>,
     codes: Codes,
 }
 
-/// What shows who wrote the source.
+/// The digests and MACs that authenticate a source.
 #[derive(Clone, Debug, PartialEq)]
 struct Codes {
     snapshot: Option<Current>,
@@ -89,7 +88,7 @@ struct Codes {
 }
 
 impl Holding {
-    /// Whether the node with these disk keys wrote all of it.
+    /// Whether the snapshot and the log were each written under one of `keys`.
     pub fn is_under(&self, keys: &[Key]) -> bool {
         let Codes { snapshot, log } = &self.codes;
         let is_own = |snapshot: &Current| keys.iter().any(|key| snapshot.is_under(key));
@@ -97,63 +96,44 @@ impl Holding {
             && log.is_none_or(|log| keys.iter().any(|key| log.is_under(key)))
     }
 
-    /// Log entries that this disk did not know to be committed.
+    /// The number of log entries that are not known to be committed.
     pub fn uncertain(&self) -> u64 {
         self.last.index.saturating_sub(self.committed_index)
     }
 }
 
-/// Why nothing was recovered.
+/// Why a recovery failed.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum RecoveryError {
-    /// There is nothing in it.
     #[error("{}: no log entry and no snapshot are there; recover from another disk", path.display())]
-    Nothing {
-        /// Where.
-        path: PathBuf,
-    },
-    /// The log does not join the snapshot.
+    Nothing { path: PathBuf },
+    /// The log does not continue the snapshot.
     #[error(
         "{}: the log begins after entry {wanted}, where the snapshot ends; recover from another disk",
         path.display()
     )]
-    Gap {
-        /// The log's folder.
-        path: PathBuf,
-        /// The entry that is missing.
-        wanted: u64,
-    },
-    /// What was rebuilt is not what was read.
+    Gap { path: PathBuf, wanted: u64 },
     #[error("the source changed while it was read; stop whatever uses it and begin again")]
     Changed,
-    /// The segments are not in the folder.
     #[error(
         "{}: the audit history that the snapshot names is not there; give its folder with --audit-dir",
         path.display()
     )]
-    NoAudit {
-        /// The folder.
-        path: PathBuf,
-    },
-    /// The disk refused.
+    NoAudit { path: PathBuf },
     #[error(transparent)]
     File(#[from] FileError),
-    /// The log.
     #[error(transparent)]
     Log(#[from] OpenError),
-    /// The log could not be read or written.
     #[error("Raft log: {0}")]
     LogIo(#[from] std::io::Error),
-    /// The snapshot.
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
-    /// The audit history.
     #[error(transparent)]
     Segments(#[from] SegmentsError),
-    /// An entry that this version must not apply.
+    /// The log contains an entry that this version must not apply.
     #[error(transparent)]
     Fatal(#[from] conclave_store::Fatal),
-    /// The log could not be applied.
     #[error(transparent)]
     Apply(#[from] ApplyError),
 }

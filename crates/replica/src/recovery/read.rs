@@ -1,4 +1,4 @@
-//! Reading a source through: its snapshot, and what its log adds.
+//! Reads the snapshot and the log of a recovery source.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -19,10 +19,10 @@ use crate::log::{LogStore, Owner};
 use crate::snapshot::{SnapshotReader, SnapshotStore, index_of};
 use crate::types::{Entry, LogId};
 
-/// Says what a source holds. A log that is damaged, or does not follow the snapshot, is refused.
+/// Replays a source in memory and summarizes the result.
 ///
 /// # Errors
-/// [`RecoveryError`].
+/// If the source is empty or damaged, or the log does not continue the snapshot.
 pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
     let parts = Parts::open(source)?;
     let config = parts.config();
@@ -93,9 +93,9 @@ fn decode(index: u64, command: &Bytes) -> Result<Command, ApplyError> {
     Command::decode(command.clone()).map_err(|source| ApplyError::Command { index, source })
 }
 
-/// A source, taken apart.
+/// The files of a source.
 pub(super) struct Parts {
-    /// For messages.
+    /// The path for error messages.
     pub(super) place: PathBuf,
     pub(super) snapshot: Option<PathBuf>,
     pub(super) audit: PathBuf,
@@ -127,7 +127,7 @@ impl Parts {
         }
     }
 
-    /// A replica's configuration with the domain's facts, and with no folder of its own.
+    /// A configuration with the domain's settings, but without a data directory.
     pub(super) fn config(&self) -> ReplicaConfig {
         ReplicaConfig::new(PathBuf::new(), "", self.domain_id, 0, "")
     }
@@ -138,7 +138,7 @@ impl Parts {
     }
 }
 
-/// The newest snapshot in a folder, by its name.
+/// The newest snapshot in `dir`, judged by the file names.
 fn newest(dir: &Path) -> Result<Option<PathBuf>, RecoveryError> {
     let mut newest = None;
     let entries = match fs::read_dir(dir) {
@@ -154,7 +154,7 @@ fn newest(dir: &Path) -> Result<Option<PathBuf>, RecoveryError> {
     Ok(newest.map(|(_, path)| path))
 }
 
-/// The domain that a snapshot says it is of.
+/// The domain id in a snapshot's header.
 fn domain_of(file: &Path) -> Result<[u8; 16], RecoveryError> {
     let unread = || RecoveryError::Nothing { path: file.to_owned() };
     let mut reader = SnapshotReader::open(file)?;
@@ -167,7 +167,7 @@ fn domain_of(file: &Path) -> Result<[u8; 16], RecoveryError> {
     }
 }
 
-/// A log's entries after a snapshot, as many at once as one message takes.
+/// Reads the log entries after a snapshot, in pages of the size of a replication message.
 pub(super) struct Pages {
     log: LogStore,
     next: u64,

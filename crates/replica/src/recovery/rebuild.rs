@@ -1,4 +1,4 @@
-//! Making the folder of a group of one.
+//! Creates the data directory of a new Raft group with one member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
@@ -24,12 +24,14 @@ use crate::snapshot::SnapshotStore;
 use crate::types::{Leader, LogId, Membership, PeerNode, RaftId, StoredMembership, Vote};
 use crate::witness::Witness;
 
-/// Makes in `dir`, which is empty or absent, the replica of a group of one that continues `holding`,
-/// which [`read`](super::read()) gave for this source. Gives the Raft id of its one member. All of it is
-/// durable then, but for the name of `dir`. The new folder has codes under `disk_key`.
+/// Creates a replica that continues `source`, and returns the new Raft id.
+///
+/// `summary` must come from [`read`](super::read()) on the same source, and `dir` must be empty or
+/// missing. The new files have MACs under `disk_key`. On return, everything is durable except the
+/// name of `dir`.
 ///
 /// # Errors
-/// [`RecoveryError`]; what is in `dir` then is worth nothing.
+/// After an error, the content of `dir` is unusable.
 pub async fn rebuild(
     source: &Source,
     holding: &Holding,
@@ -62,14 +64,14 @@ pub async fn rebuild(
     Ok(raft_id)
 }
 
-/// A log index, and so a Raft id, that nothing was ever given.
+/// A log index that was never used. The index also serves as the new Raft id.
 fn far_after(index: u64) -> u64 {
     let mut drawn = [0; 8];
     SystemEntropy.fill(&mut drawn);
     index + FAR + u64::from_be_bytes(drawn) % FAR
 }
 
-/// The segments as they lie there: whoever opens them checks them against the chain.
+/// Copies the audit segments unverified. The replay verifies the copies against the chain.
 fn copy_segments(from: &Path, to: &Path, holding: &Holding) -> Result<(), RecoveryError> {
     create_dir(to).on(to)?;
     let entries = match fs::read_dir(from) {
@@ -103,7 +105,7 @@ fn copy_segment(from: &Path, to: &Path) -> Result<(), FileError> {
     copy.sync_all().on(to)
 }
 
-/// The state at the end of the source's log, with its records and its audit history in the new folder.
+/// Applies the source's snapshot and log, and writes the audit log into the new directory.
 async fn replay(
     parts: &Parts,
     authenticated: &Codes,
@@ -113,20 +115,20 @@ async fn replay(
     let checked = parts.snapshot.as_ref().map(|file| snapshots.check(file));
     let (restored, snapshot) = checked.transpose()?.unzip();
     let log = parts.log()?;
-    // Somebody may have written to the source since it was authenticated.
+    // An attacker may have changed the source after its authentication.
     if *authenticated != (Codes { snapshot, log: log.as_ref().map(LogStore::ending) }) {
         return Err(RecoveryError::Changed);
     }
     let restored = restored.unwrap_or_else(|| Restored::nothing(config));
     let last = restored.last_applied;
     let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
-    // Nobody proposes here, so nobody is to be told.
+    // No proposer runs during a recovery.
     let (notices, _) = mpsc::unbounded_channel();
     let applied = Applied::open(config, restored, notices, clock, Arc::default())?;
     if let Some(file) = &authenticated.snapshot {
         applied.fill(snapshots.records_of(file)?.map(|record| record.map_err(Into::into)))?;
     }
-    // What opening took on trust, and what a start would check in the background.
+    // Verify the older audit files now. A normal start does so in the background.
     let scrub = applied.segments().scrub();
     scrub.run(|| true)?;
     if let Some(log) = log {
@@ -139,7 +141,7 @@ async fn replay(
     Ok(applied)
 }
 
-/// An empty log that continues after the snapshot.
+/// Creates an empty log that continues after the snapshot.
 async fn begin_log(
     config: &ReplicaConfig,
     begins: LogId,

@@ -1,11 +1,13 @@
-//! The audit history on this node's disk: append-only segment files.
+//! The audit log on this node's disk, in append-only segment files.
 //!
-//! Apply appends each round's steps with plain writes; a thread fsyncs a segment that is full, and all
-//! are durable before a snapshot names them. So after an unclean stop only what the last durable snapshot names
-//! counts: `scan` cuts the files back to there, and replay writes the rest again. A start reads only
-//! the file that is cut; `scrub` checks the older ones after it, so that a long history delays
-//! nothing. How a step looks in a file is `conclave_audit::segment`'s business, and where segments
-//! roll is the store's.
+//! Apply appends chain entries without an fsync. A thread syncs each full segment, and all segments
+//! are durable before a snapshot refers to them. After a crash, only the entries up to the last
+//! durable snapshot count: `scan` truncates the files there, and the replay of the Raft log writes
+//! the rest again.
+//!
+//! A start reads only the truncated file, so a long audit log causes no delay. `scrub` verifies the
+//! older files afterwards. `conclave_audit::segment` defines the file format, and the store decides
+//! where a new segment begins.
 
 mod read;
 mod scan;
@@ -28,25 +30,25 @@ use crate::disk::{FileError, OnFile, create_dir, no_follow, passes};
 pub use read::STEPS_PER_READ_MAX;
 use verify::ANCHOR_EVERY;
 
-/// The offset of every so many steps is kept in memory.
+/// The distance between two chain entries whose file offsets are kept in memory.
 const MARK_EVERY: u64 = 64;
 
 /// The segment files of one domain on one node.
 #[derive(Debug)]
 pub(crate) struct Segments {
     dir: PathBuf,
-    /// `dir`, kept open: a node without a free file descriptor must go on.
+    /// The open handle of `dir`, because a node without a free file descriptor must keep running.
     folder: Arc<File>,
     domain: DomainId,
-    /// Oldest first; the last one is being written.
+    /// Oldest first. The last segment is being written.
     segments: Vec<Segment>,
     tail: Option<Tail>,
-    /// Full files that become durable, since the last [`Segments::unsynced`].
+    /// The syncs of full files that were started since the last [`AuditLog::unsynced`].
     syncing: Vec<Syncing>,
     /// Appended but not yet written, in order.
     pending: VecDeque<Pending>,
     appended: ChainEnd,
-    /// The end of the steps that were handed to the system.
+    /// The end of the chain entries that were written to the files, though perhaps not synced.
     written: ChainEnd,
     /// Trusted chain hashes, oldest first; never empty. Older files have none until the scrub has ended.
     anchors: Vec<ChainEnd>,
@@ -55,32 +57,32 @@ pub(crate) struct Segments {
 /// A thread that syncs a full file.
 type Syncing = JoinHandle<Result<(), FileError>>;
 
-/// The last file there is.
+/// The newest file.
 #[derive(Debug)]
 struct Tail {
     number: u64,
     file: File,
 }
 
-/// Bytes for the end of one file, which begins with them if it is not there yet.
+/// Bytes to append to one file. The file may not exist yet.
 #[derive(Debug)]
 struct Pending {
     number: u64,
     bytes: Vec<u8>,
 }
 
-/// One file, and where in it some of its steps are.
+/// The range and the sparse offset index of one file.
 #[derive(Clone, Debug)]
 struct Segment {
     number: u64,
-    /// Index of its first step.
+    /// The index of the first chain entry.
     first: u64,
-    /// Index after its last step.
+    /// The index after the last chain entry.
     end: u64,
-    /// Bytes of the file, pending ones included.
+    /// The length of the file, including pending bytes.
     bytes: u64,
-    /// (index, offset) of every [`MARK_EVERY`]th step, the first included; none of a file that was
-    /// not read since the start.
+    /// Index and offset of every [`MARK_INTERVAL`]th chain entry, beginning with the first. Empty
+    /// if the file was not read since the start.
     marks: Marks,
 }
 
@@ -92,7 +94,7 @@ impl Segment {
         Self { number, first, end: first, bytes, marks: Vec::new() }
     }
 
-    /// Counts the step at `self.end`, whose frame ends at `end_offset`.
+    /// Adds the next chain entry, whose frame ends at `end_offset`.
     fn count(&mut self, end_offset: u64) {
         if (self.end - self.first).is_multiple_of(MARK_EVERY) {
             self.marks.push((self.end, self.bytes));
@@ -102,7 +104,7 @@ impl Segment {
     }
 }
 
-/// Where a chain of steps ends: how many there are, and the hash after the last.
+/// The length of an audit chain, and the hash after the last entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ChainEnd {
     pub(crate) size: u64,
@@ -110,15 +112,16 @@ pub(crate) struct ChainEnd {
 }
 
 impl ChainEnd {
-    /// The end that `step` claims. Apply and the segment reader give only hashes of the right length.
+    /// The end that `entry` claims. Apply and the segment reader produce only hashes of the right
+    /// length.
     fn after(step: &Step) -> Self {
         Self { size: step.index + 1, hash: step.hash.as_slice().try_into().unwrap_or_default() }
     }
 }
 
 impl Segments {
-    /// Opens the files, cut back to `keep`, which the last durable snapshot names. The last file is
-    /// read and checked against the chain; those before it are for [`Segments::scrub`].
+    /// Opens the files and truncates them to `keep`, the chain end of the last durable snapshot.
+    /// Verifies only the last file, and leaves the older files to [`AuditLog::scrub`].
     pub(crate) fn open(
         dir: &Path,
         domain: DomainId,
@@ -149,13 +152,12 @@ impl Segments {
         })
     }
 
-    /// Index of the step that comes next.
+    /// The index of the next chain entry.
     pub(crate) fn end(&self) -> u64 {
         self.appended.size
     }
 
-    /// Appends the next step, which belongs into segment `number`. Nothing is written before
-    /// [`Segments::write`].
+    /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
     pub(crate) fn append(&mut self, number: u64, step: &Step) -> Result<(), SegmentsError> {
         let (current, end) = (self.segments.last().map_or(0, |last| last.number), self.end());
         if step.index != end || number < current || number > current + 1 {
@@ -185,9 +187,11 @@ impl Segments {
         }
     }
 
-    /// Hands what was appended to the system; readable from then on. On a full disk the rest waits
-    /// in memory for the next time: replay would write it again after any stop, and a log that
-    /// finds no room soon ends the supply.
+    /// Writes the buffered entries, which makes them readable.
+    ///
+    /// On a full disk, the rest stays in memory until the next call. After a crash, the replay
+    /// would write the entries again. The buffer stays bounded, because the Raft log soon stops
+    /// accepting entries.
     pub(crate) fn write(&mut self) -> Result<(), SegmentsError> {
         while let Some(next) = self.pending.front_mut() {
             let path = path_of(&self.dir, next.number);
@@ -216,7 +220,7 @@ impl Segments {
         Ok(())
     }
 
-    /// Bytes appended and not yet handed to the system.
+    /// The number of buffered bytes.
     pub(crate) fn pending_bytes(&self) -> usize {
         self.pending.iter().map(|pending| pending.bytes.len()).sum()
     }
@@ -226,7 +230,7 @@ impl Segments {
         Ok(self.unsynced()?.map_or(Ok(()), |unsynced| unsynced.sync())?)
     }
 
-    /// Hands over what is not durable yet, to be made so without keeping others from appending.
+    /// Returns the files that need a sync, so that the caller can sync without blocking appends.
     pub(crate) fn unsynced(&mut self) -> Result<Option<Unsynced>, SegmentsError> {
         self.write()?;
         if !self.pending.is_empty() {
@@ -239,10 +243,10 @@ impl Segments {
     }
 }
 
-/// Begins the next file, empty; `None` if there is no room or no file descriptor now.
+/// Creates the next file. `None` if disk space or file descriptors are exhausted for now.
 fn begin(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
     let path = path_of(dir, number);
-    // It may be there, begun when the disk was full; a start removes what else might be in it.
+    // An attempt on a full disk may have left an empty file. A start removes any other leftovers.
     let file = match no_follow().append(true).create(true).open(&path) {
         Err(error) if passes(&error) => return Ok(None),
         file => file.on(&path)?,
@@ -253,7 +257,7 @@ fn begin(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
     Ok(Some(Tail { number, file }))
 }
 
-/// Makes a full file durable, and the name of the next file. A thread does so, because apply shares its
+/// Syncs a full file and the name of the next file. Uses a new thread, because apply shares its
 /// thread with heartbeats, which must not wait for the disk.
 fn sync_behind(full: Option<Tail>, dir: &Path, folder: &Arc<File>) -> Result<Syncing, FileError> {
     let (path, folder) = (dir.to_owned(), folder.clone());
@@ -266,7 +270,7 @@ fn sync_behind(full: Option<Tail>, dir: &Path, folder: &Arc<File>) -> Result<Syn
     std::thread::Builder::new().name("audit-sync".to_owned()).spawn(sync).on(dir)
 }
 
-/// Writes as much as there is room for.
+/// Writes until the disk is full. Returns the number of written bytes.
 fn write_some(mut file: &File, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {
@@ -281,7 +285,7 @@ fn write_some(mut file: &File, bytes: &[u8]) -> io::Result<usize> {
     Ok(written)
 }
 
-/// The file being written, and the full files that become durable.
+/// The newest file, and the running syncs of full files.
 pub(crate) struct Unsynced {
     file: File,
     path: PathBuf,
@@ -294,8 +298,8 @@ impl Unsynced {
         for syncing in self.syncing {
             let synced =
                 syncing.join().unwrap_or_else(|_| Err(io::Error::other("panicked")).on(&self.path));
-            // The system reports a failed sync once. So not even a full disk may count as an error that
-            // passes: the next snapshot would name what is not durable.
+            // The kernel reports a failed sync only once. So even a full disk must not count as
+            // transient here: the next snapshot would refer to entries that are not durable.
             synced.map_err(|error| io::Error::other(error.to_string())).on(&self.path)?;
         }
         self.file.sync_all().on(&self.path)
@@ -306,98 +310,47 @@ fn path_of(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.seg"))
 }
 
-/// What is wrong with the audit history on this disk. After damage, the node must be rebuilt under a new Raft id.
+/// An error of the audit log on this disk. After damage, the node must be replaced and gets a new
+/// Raft id.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum SegmentsError {
-    /// The disk refused.
     #[error("audit history: {0}")]
     File(#[from] FileError),
-    /// A file's header cannot be read.
     #[error("audit history: {}: {source}; rebuild this node", file.display())]
-    Header {
-        /// Which file.
-        file: PathBuf,
-        /// What is wrong with it.
-        source: segment::HeaderFault,
-    },
-    /// A file's header names another segment or domain, or another first step.
+    Header { file: PathBuf, source: segment::HeaderFault },
+    /// A file's header has the wrong segment number, domain or first index.
     #[error("audit history: {} is not the segment that belongs here; rebuild this node", file.display())]
-    Misplaced {
-        /// Which file.
-        file: PathBuf,
-    },
-    /// A frame cannot be read. The message names the offset.
+    Misplaced { file: PathBuf },
     #[error("audit history: {}: {source}; rebuild this node", file.display())]
-    Frame {
-        /// Which file.
-        file: PathBuf,
-        /// Where and what.
-        source: segment::Fault,
-    },
-    /// A step is not what the chain says.
+    Frame { file: PathBuf, source: segment::Fault },
     #[error("audit history: {} at byte {offset}: {source}; rebuild this node", file.display())]
-    Chain {
-        /// Which file.
-        file: PathBuf,
-        /// Where its frame begins.
-        offset: u64,
-        /// What the chain says.
-        source: conclave_audit::StepError,
-    },
-    /// Less, or other, than the last durable snapshot names.
+    Chain { file: PathBuf, offset: u64, source: conclave_audit::StepError },
+    /// The files do not end at the chain end of the last durable snapshot.
     #[error(
         "audit history: {} holds {found} steps, but the last snapshot names {named} and their hash; \
          rebuild this node", dir.display()
     )]
-    Differs {
-        /// The folder.
-        dir: PathBuf,
-        /// Steps found.
-        found: u64,
-        /// Steps the snapshot names.
-        named: u64,
-    },
-    /// The steps have valid checksums, but are not the steps that this process knows.
+    Differs { dir: PathBuf, found: u64, named: u64 },
+    /// The entries `first..end` have valid checksums, but differ from the hashes in memory.
     #[error(
         "audit history: steps {first} to {end} changed while the node ran; find out who can write to this disk, and rebuild this node"
     )]
-    Changed {
-        /// The first step that was read.
-        first: u64,
-        /// The index after the last step that was read.
-        end: u64,
-    },
+    Changed { first: u64, end: u64 },
     /// The scrub after the start has not ended.
     #[error("this node still checks its older audit files; ask another node, or try again later")]
     Unchecked,
-    /// A step that does not come next. An error of ours.
+    /// An append is out of order, which is a bug.
     #[error(
         "audit step {index} of segment {number} does not follow step {end} in segment {current}"
     )]
-    OutOfOrder {
-        /// The step given.
-        index: u64,
-        /// Its segment.
-        number: u64,
-        /// The step that comes next.
-        end: u64,
-        /// The segment being written.
-        current: u64,
-    },
-    /// Steps were asked for that are not here.
+    OutOfOrder { index: u64, number: u64, end: u64, current: u64 },
     #[error("audit steps {first} to {end} were asked for, this node has {have}")]
-    Absent {
-        /// First one asked for.
-        first: u64,
-        /// The one after the last asked for.
-        end: u64,
-        /// How many there are.
-        have: u64,
-    },
+    Absent { first: u64, end: u64, have: u64 },
 }
 
 impl SegmentsError {
-    /// Whether the files are not what was written.
+    /// Whether the files differ from the written data.
     pub(crate) fn is_damage(&self) -> bool {
         match self {
             Self::Header { .. } | Self::Misplaced { .. } | Self::Frame { .. } => true,

@@ -1,4 +1,4 @@
-//! Reading steps by index, while others are appended.
+//! Reads chain entries by index, concurrently with appends.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -10,17 +10,17 @@ use conclave_proto::audit::Step;
 use super::{Segments, SegmentsError, path_of};
 use crate::disk::OnFile;
 
-/// Steps given by one reading at most: about 2 MiB as they usually are, 64 MiB at the very worst.
+/// The limit for one read: typically about 2 MiB, and 64 MiB in the worst case.
 pub const STEPS_PER_READ_MAX: u64 = 1024;
 
-/// One reading, planned while the segments were locked and carried out after.
+/// A read that is planned under the audit log's lock and runs without the lock.
 pub(crate) struct Reading {
     parts: Vec<Part>,
     first: u64,
     end: u64,
 }
 
-/// A stretch of one file that begins with the frame of step `index`.
+/// A byte range of one file, beginning with the frame of chain entry `index`.
 struct Part {
     path: PathBuf,
     index: u64,
@@ -29,9 +29,8 @@ struct Part {
 }
 
 impl Segments {
-    /// Plans to read the steps from `first` up to but not including `end`, cut to
-    /// [`STEPS_PER_READ_MAX`]. What a full disk keeps back is not there yet. What is planned stays
-    /// readable, as nothing written ever changes.
+    /// Plans to read the entries `first..end`, at most [`CHAIN_ENTRIES_PER_READ_MAX`]. Entries that
+    /// wait for disk space count as absent. A plan stays valid, because written bytes never change.
     pub(crate) fn plan(&self, first: u64, end: u64) -> Result<Reading, SegmentsError> {
         self.check_written(first, end)?;
         Ok(self.locate(first, end.min(first.saturating_add(STEPS_PER_READ_MAX))))
@@ -65,13 +64,13 @@ impl Segments {
 }
 
 impl Reading {
-    /// Reads the steps; each frame's checksum is checked.
+    /// Reads the entries, and verifies the checksum of each frame.
     pub(crate) fn run(self) -> Result<Vec<Step>, SegmentsError> {
         let mut steps = Vec::new();
         for part in &self.parts {
             let bytes = part.read()?;
             let mut reader = Reader::resume(&bytes, part.offset, part.index);
-            // Not a frame further: on a full disk, only a part of the next one may be written.
+            // Stop exactly at `end`: on a full disk, the next frame may be incomplete.
             while let Some(frame) = reader.next_frame().map_err(|source| part.fault(source))? {
                 let next = frame.step.index + 1;
                 if next > self.first {

@@ -1,5 +1,5 @@
-//! Reading the files at a start: the last durable snapshot names a step that must be there and on
-//! the chain; what lies beyond is cut away, because replay writes it again.
+//! Scans the audit files at a start. The chain must reach the end that the last durable snapshot
+//! names. Later entries are truncated, because the replay writes them again.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -12,8 +12,8 @@ use conclave_audit::{DomainId, Head, check_step};
 use super::{ANCHOR_EVERY, ChainEnd, Segment, SegmentsError, path_of};
 use crate::disk::{FileError, OnFile, no_follow, sync_dir};
 
-/// The segments up to `keep`, after everything beyond it is gone, durably. Of all but the last only
-/// the header was read. Also returns the anchors of the last file.
+/// Durably removes everything after `keep`. Returns the remaining segments, and the anchors of the
+/// last file. Reads only the headers of the older files.
 pub(super) fn cut_back(
     dir: &Path,
     domain: DomainId,
@@ -22,7 +22,7 @@ pub(super) fn cut_back(
     let mut files = files(dir)?;
     let mut segments = by_headers(&mut files, domain, keep)?;
     let genesis = ChainEnd { size: 0, hash: Head::genesis(&domain).hash };
-    // After older files, only the scrub finds the hash before the first step.
+    // If older files exist, only the scrub can find the hash before the last file's first entry.
     let mut anchors = Vec::from_iter((segments.len() <= 1).then_some(genesis));
     if let Some(Segment { number, first, .. }) = segments.pop() {
         let path = path_of(dir, number);
@@ -43,7 +43,7 @@ pub(super) fn cut_back(
     Ok((segments, anchors))
 }
 
-/// Takes out the files that begin before `keep`, as their headers have it.
+/// Takes the segments that begin before `keep` out of `files`, according to their headers.
 fn by_headers(
     files: &mut BTreeMap<u64, PathBuf>,
     domain: DomainId,
@@ -59,7 +59,8 @@ fn by_headers(
         file.take(HEADER_LEN as u64).read_to_end(&mut head).on(path)?;
         let header = match parse_header(&head) {
             Ok(header) => header,
-            // It may have been cut short as it was begun; if it was needed, the end will differ.
+            // A crash may have torn the header of a new file. If the file was needed, the chain end
+            // will differ.
             Err(_) if !segments.is_empty() => return Ok(segments),
             Err(_) if keep.size == 0 => return Ok(segments),
             Err(source) => return Err(SegmentsError::Header { file: path.clone(), source }),
@@ -93,8 +94,9 @@ fn files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, FileError> {
     Ok(files)
 }
 
-/// Reads the steps of one file before number `until`, which must follow the last of `anchors`. Without anchors, the first
-/// step's own hash counts. Afterwards, the last anchor is the end of the chain.
+/// Verifies one file's entries before index `until`, which must follow the last of `anchors`.
+/// Without anchors, the first entry's own hash is trusted. Afterwards, the last anchor is the end
+/// of the chain.
 pub(super) fn scan(
     path: &Path,
     expected: Header,

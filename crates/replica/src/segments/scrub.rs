@@ -1,5 +1,5 @@
-//! Checking the files that a start took on trust: every frame, and the chain from the very first
-//! step to the one at which the start took over.
+//! Verifies the files that the start skipped: every frame, and the chain from its beginning to the
+//! first entry that the start has read.
 
 use std::path::PathBuf;
 
@@ -8,13 +8,13 @@ use conclave_audit::{DomainId, Head};
 
 use super::{ChainEnd, Marks, Segments, SegmentsError, path_of, scan};
 
-/// What is to be checked.
+/// The plan of a scrub.
 pub(crate) struct Scrub {
     dir: PathBuf,
     domain: DomainId,
     /// (number, first, end), oldest first.
     files: Vec<(u64, u64, u64)>,
-    /// The file whose first step must follow.
+    /// The number and the first index of the file after `files`.
     next: Option<(u64, u64)>,
     /// The oldest anchor in memory, which the files must lead to.
     trusted: ChainEnd,
@@ -29,7 +29,7 @@ pub(crate) struct Checked {
 }
 
 impl Segments {
-    /// What is to be checked after a start.
+    /// Plans the verification of all files that were not read yet.
     pub(crate) fn scrub(&self) -> Scrub {
         let is_unread = |segment: &&super::Segment| segment.marks.is_empty();
         let unread = self.segments.iter().take_while(is_unread);
@@ -39,7 +39,7 @@ impl Segments {
         Scrub { dir: self.dir.clone(), domain: self.domain, files, next, trusted: self.anchors[0] }
     }
 
-    /// Takes over the positions and the anchors of the checked files.
+    /// Stores the offsets and the anchors of the verified files.
     pub(crate) fn checked(&mut self, checked: Checked) {
         for (segment, marks) in self.segments.iter_mut().zip(checked.marks) {
             segment.marks = marks;
@@ -49,12 +49,13 @@ impl Segments {
 }
 
 impl Scrub {
-    /// Files to read.
+    /// The number of files to verify.
     pub(crate) fn files(&self) -> usize {
         self.files.len()
     }
 
-    /// Reads all files. The result is empty if `goes_on` returns false between two files.
+    /// Verifies all files. The result is empty if `should_continue` returns false between two
+    /// files.
     pub(crate) fn run(self, goes_on: impl Fn() -> bool) -> Result<Checked, SegmentsError> {
         let mut anchors = vec![ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash }];
         let mut marks = Vec::new();

@@ -1,4 +1,4 @@
-//! Cutting back, rolling, reading, and what must not be cut back.
+//! Tests of truncation, segment changes, reads and damage detection.
 
 use std::fs;
 use std::path::Path;
@@ -10,7 +10,7 @@ use super::*;
 
 const DOMAIN: DomainId = [7; 16];
 
-/// `count` steps of a chain, and where it ends after each number of them.
+/// A chain of `count` entries, and the chain end of each prefix.
 fn chain(count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
     chain_of(1, count)
 }
@@ -34,7 +34,7 @@ fn chain_of(byte: u8, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
     (steps, ends)
 }
 
-/// Ten steps a segment.
+/// Writes ten entries per segment.
 fn write(segments: &mut Segments, steps: &[Step]) {
     for step in steps {
         segments.append(step.index / 10 + 1, step).unwrap();
@@ -54,7 +54,7 @@ fn written(dir: &Path, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
     (steps, ends)
 }
 
-/// A disk was full in the middle of a step.
+/// The disk became full in the middle of an entry.
 #[test]
 fn whole_steps_are_read_before_one_that_is_not_written_yet() {
     let dir = tempfile::tempdir().unwrap();
@@ -99,7 +99,7 @@ fn a_torn_end_beyond_the_snapshot_is_cut() {
     assert_eq!(Segments::open(dir.path(), DOMAIN, ends[14]).unwrap().end(), 14);
 }
 
-/// What a start and the scrubbing after it find.
+/// Runs all checks of a start.
 fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<Segments, SegmentsError> {
     let mut segments = Segments::open(dir, DOMAIN, keep)?;
     segments.checked(segments.scrub().run(|| true)?);
@@ -198,7 +198,7 @@ fn a_history_that_changes_after_the_start_is_refused() {
     }
 }
 
-/// A filesystem in memory that holds so many files.
+/// An in-memory file system with a limited number of files.
 struct SmallDisk(tempfile::TempDir);
 
 impl SmallDisk {

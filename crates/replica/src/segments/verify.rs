@@ -1,4 +1,5 @@
-//! Verifies steps from the disk against chain hashes in memory, because an attacker can recompute a checksum.
+//! Verifies chain entries from the disk against hashes in memory, because an attacker can recompute
+//! a checksum.
 
 use std::ops::Range;
 
@@ -8,7 +9,8 @@ use conclave_proto::audit::Step;
 use super::read::{Reading, STEPS_PER_READ_MAX};
 use super::{ChainEnd, Segments, SegmentsError};
 
-/// Steps between two anchors at most. An anchor is a trusted chain hash, and takes 40 bytes of memory.
+/// The maximum number of chain entries between two anchors. An anchor is a trusted chain hash, and
+/// takes 40 bytes of memory.
 pub(super) const ANCHOR_EVERY: u64 = 256;
 
 /// A read from one anchor to another.
@@ -20,10 +22,10 @@ pub(crate) struct VerifiedReading {
 }
 
 impl Segments {
-    /// Like [`Segments::plan`], for a reader that cannot verify the chain itself.
+    /// Like [`AuditLog::plan`], for a reader that cannot verify the chain itself.
     ///
     /// # Errors
-    /// [`SegmentsError::Unchecked`] for old steps, until the scrub has ended.
+    /// [`AuditLogError::Unchecked`] for old entries, until the scrub has ended.
     pub(crate) fn plan_verified(
         &self,
         first: u64,

@@ -1,4 +1,4 @@
-//! Writing a snapshot of what is applied.
+//! Builds a snapshot of the applied state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ use crate::disk::{OnFile, open_file};
 use crate::standing::Standings;
 use crate::types::{SnapshotMeta, Types};
 
-/// Between two tries on a full disk.
+/// The pause between two attempts on a full disk.
 const AGAIN_WHEN_FULL: Duration = Duration::from_secs(1);
 
 /// Builds one snapshot.
@@ -51,12 +51,12 @@ impl RaftSnapshotBuilder<Types> for Builder {
 }
 
 impl SnapshotStore {
-    /// Writes a snapshot of what is applied, durably.
+    /// Writes a durable snapshot of the applied state.
     pub(crate) fn build(&self, applied: &Applied) -> Result<Snapshot, SnapshotError> {
         let _alone = self.alone();
         let unnamed = self.dir.join(BUILDING);
         self.build_at(&unnamed, applied).inspect_err(|_| {
-            // It takes room that others need, and the next try begins anew.
+            // Free the space for other writers. The next attempt starts from the beginning.
             let _ = std::fs::remove_file(&unnamed);
         })
     }

@@ -1,11 +1,11 @@
-//! How a snapshot lies in its file: frames, then the SHA-256 of all of them.
+//! The format of a snapshot file: frames, followed by their SHA-256.
 //!
 //! ```text
 //! frame   length u32 ‖ crc32c(payload) u32 ‖ payload (conclave.store.v1.SnapshotItem)
 //! ...     header first, trailer last
 //! digest  SHA-256 of every byte before it [32]
 //! ```
-//! Integers are big-endian. What items mean, and their order, is for `conclave_store` to judge.
+//! Integers are big-endian. `conclave_store` defines the meaning and the order of the items.
 
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -17,9 +17,9 @@ use prost::Message;
 
 use crate::disk::{FileError, OnFile, create_file};
 
-/// Largest encoded item: the store keeps its own below 2 MiB.
+/// The limit for an encoded item. The store's items are below 2 MiB.
 const ITEM_BYTES_MAX: usize = 4 << 20;
-/// Items are seldom longer.
+/// The limit for the initial buffer of an item. Few items are longer.
 const USUAL_ITEM_BYTES: usize = 64 << 10;
 /// Bytes of a snapshot in one message to a peer.
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -32,7 +32,7 @@ const FRAME_OVERHEAD: usize = 8;
 pub(crate) struct Fingerprint {
     /// The length of the file.
     pub(crate) bytes: u64,
-    /// Of all frames.
+    /// The digest of all frames.
     pub(crate) sha256: [u8; DIGEST_BYTES],
 }
 
@@ -65,7 +65,7 @@ impl Fingerprint {
     }
 }
 
-/// Writes a snapshot file. Until [`SnapshotWriter::finish`] it is worth nothing.
+/// Writes a snapshot file. The file is invalid until [`SnapshotWriter::finish`].
 pub(crate) struct SnapshotWriter {
     path: PathBuf,
     file: BufWriter<File>,
@@ -102,7 +102,7 @@ impl SnapshotWriter {
     }
 }
 
-/// Reads a snapshot file, and ends well only if every byte was as written.
+/// Reads a snapshot file, and verifies all checksums and the final digest.
 pub(crate) struct SnapshotReader {
     path: PathBuf,
     file: BufReader<File>,
@@ -116,7 +116,7 @@ impl SnapshotReader {
         Ok(Self { path: path.to_owned(), file, digest: Running::new(), ended: false })
     }
 
-    /// The next item; `None` after the trailer, once the digest was found to match.
+    /// The next item. `None` after the trailer, if the digest matches.
     pub(crate) fn next_item(&mut self) -> Result<Option<SnapshotItem>, SnapshotFileError> {
         if self.ended {
             return self.check_end().map(|()| None);
@@ -153,7 +153,7 @@ impl SnapshotReader {
         Ok(())
     }
 
-    /// Takes memory for what is there, not for what a damaged head says.
+    /// Grows the buffer while reading, because `length` may come from a damaged frame.
     fn take_payload(&mut self, length: usize) -> Result<Vec<u8>, SnapshotFileError> {
         let mut payload = Vec::with_capacity(length.min(USUAL_ITEM_BYTES));
         self.file.by_ref().take(length as u64).read_to_end(&mut payload).on(&self.path)?;
@@ -203,18 +203,12 @@ impl Running {
     }
 }
 
-/// Why a file is no snapshot.
+/// Why a snapshot file cannot be read.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum SnapshotFileError {
-    /// The disk refused.
     #[error("snapshot: {0}")]
     File(#[from] FileError),
-    /// Not what was written.
     #[error("snapshot {} is damaged: {what}; rebuild this node", file.display())]
-    Damaged {
-        /// Which file.
-        file: PathBuf,
-        /// What is wrong with it.
-        what: &'static str,
-    },
+    Damaged { file: PathBuf, what: &'static str },
 }

@@ -1,4 +1,4 @@
-//! Receiving a snapshot into a file, checking it, and putting it in place of what is applied.
+//! Writes an incoming snapshot to a file, verifies the file, and replaces the applied state.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -17,21 +17,21 @@ use crate::disk::{OnFile, create_file};
 use crate::segments::ChainEnd;
 use crate::types::SnapshotMeta;
 
-/// A snapshot file that is coming in.
+/// A partly received snapshot file.
 pub(crate) struct Receiving {
     path: PathBuf,
     file: File,
     bytes: u64,
 }
 
-/// A snapshot that came in whole and makes a state.
+/// A completely received and verified snapshot.
 pub(crate) struct Arrived {
     current: Current,
     pub(crate) chain_end: ChainEnd,
 }
 
 impl Receiving {
-    /// How many bytes came so far.
+    /// The number of bytes received so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -52,7 +52,7 @@ impl Arrived {
         self.current.fingerprint.sha256
     }
 
-    /// Makes it something to install, with the audit steps that lead to it.
+    /// Adds the missing chain entries, which makes the snapshot ready to install.
     pub(crate) fn with_steps(self, steps: StagedSteps) -> Result<Snapshot, SnapshotError> {
         let Current { meta, path, fingerprint } = self.current;
         let file = File::open(&path).on(&path)?;
@@ -68,14 +68,15 @@ impl SnapshotStore {
         Ok(Receiving { path, file, bytes: 0 })
     }
 
-    /// Makes the file's content durable and reads it through.
+    /// Syncs and verifies the received file.
     pub(crate) fn arrived(&self, receiving: Receiving) -> Result<Arrived, SnapshotError> {
         receiving.file.sync_all().on(&receiving.path)?;
         let (restored, current) = self.check(&receiving.path)?;
         Ok(Arrived { current, chain_end: restored.chain_end() })
     }
 
-    /// Installs a received snapshot: its steps durable first, then its name, then the state.
+    /// Installs a received snapshot: syncs the chain entries, renames the file, then replaces the
+    /// state.
     pub(crate) fn install(
         &self,
         applied: &Applied,
@@ -114,15 +115,15 @@ fn append_steps(
         Ok(())
     })?;
     segments.sync()?;
-    // What apply counted on the snapshot's maker and what was counted here must agree, or segments
-    // would roll at different steps on different nodes.
+    // The segment position must match the position on the snapshot's creator. Otherwise segments
+    // would begin at different entries on different nodes.
     if (at, position) != end_of(&restored.state) {
         return Err(SnapshotError::Steps);
     }
     Ok(())
 }
 
-/// Fetched steps are handed to the system in pieces of this size.
+/// The size of one write of fetched chain entries.
 const WRITE_BYTES: usize = 1 << 20;
 
 fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
@@ -130,7 +131,8 @@ fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
     (ChainEnd { size: head.size, hash: head.hash }, state.segment())
 }
 
-/// Where the store's apply put this step. Checked against the snapshot once all are placed.
+/// Advances `position` by one chain entry, like the store's apply. The caller checks the result
+/// against the snapshot.
 fn place(position: &mut SegmentPosition, index: u64, frame_bytes: u64) {
     if position.bytes > 0 && position.bytes + frame_bytes > position.bytes_max {
         position.number += 1;

@@ -1,8 +1,9 @@
-//! Snapshots on this node's disk: built, received, installed, and what a start begins from.
+//! Builds, receives, installs and loads the snapshots on this node's disk.
 //!
-//! The order that keeps what was promised: audit segments fsynced, then the snapshot file, its
-//! rename, its folder; only then may openraft purge the log. A snapshot names how far the segments
-//! must reach, so the steps that a received one needs are fetched and fsynced before it counts.
+//! Durability depends on this order: sync the audit segments, sync the snapshot file, rename the
+//! file, sync the directory. Only then may openraft purge the log. A snapshot names the end of its
+//! audit chain, so the missing chain entries are fetched and synced before a received snapshot
+//! becomes current.
 
 mod build;
 mod file;
@@ -33,7 +34,7 @@ pub(crate) use self::file::SnapshotReader;
 pub(crate) use self::install::Arrived;
 pub(crate) use self::steps::{StagedSteps, StepStager};
 
-/// A snapshot as openraft handles it.
+/// openraft's snapshot type.
 pub(crate) type Snapshot = openraft::storage::Snapshot<Leader, RaftId, PeerNode, SnapshotData>;
 
 /// Largest snapshot that a node receives, in bytes.
@@ -47,7 +48,7 @@ const STAGED_STEPS: &str = "steps.tmp";
 pub(crate) struct SnapshotData {
     file: File,
     fingerprint: Fingerprint,
-    /// Of one that was received and is to be installed: where it lies, and the steps it needs.
+    /// `Some` for a received snapshot that waits to be installed.
     received: Option<Received>,
 }
 
@@ -73,14 +74,14 @@ impl SnapshotData {
     }
 }
 
-/// The snapshots of one domain on one node. There is at most one that counts.
+/// The snapshot directory of one replica. At most one snapshot is current.
 pub(crate) struct SnapshotStore {
     dir: PathBuf,
     domain_id: [u8; 16],
     segment_bytes: u64,
     mac: Arc<DiskMac>,
     current: Mutex<Option<Current>>,
-    /// Held while a snapshot is built, and while one is installed.
+    /// Held while a snapshot is built or installed.
     working: Mutex<()>,
 }
 
@@ -97,7 +98,7 @@ impl Current {
         self.meta.last_log_id.map_or(0, |id| id.index)
     }
 
-    /// The name has the message authentication code, so that a file and its code appear together.
+    /// The name contains the MAC, so that the file and its MAC appear atomically.
     fn file_name(&self, key: Option<&Key>) -> String {
         let tag = key.map(|key| hex::encode(snapshot_tag(key, &self.fingerprint.sha256)));
         let tag = tag.map(|tag| format!("-{tag}")).unwrap_or_default();
@@ -117,7 +118,7 @@ impl Current {
 }
 
 impl SnapshotStore {
-    /// Finds the newest snapshot and reads it whole. Unfinished files are removed.
+    /// Loads and verifies the newest snapshot. Removes unfinished files.
     pub(crate) fn open(
         config: &ReplicaConfig,
         mac: Arc<DiskMac>,
@@ -137,7 +138,7 @@ impl SnapshotStore {
             let path = entry.on(&store.dir)?.path();
             match index_of(&path) {
                 Some(index) => newest = newest.max(Some((index, path))),
-                // No other files: an attacker may have replaced the folder with a link.
+                // Remove no other files: an attacker may have replaced the directory with a link.
                 None if path.extension() == Some("tmp".as_ref()) => {
                     fs::remove_file(&path).on(&path)?
                 }
@@ -151,7 +152,7 @@ impl SnapshotStore {
         Ok((store, Some(restored)))
     }
 
-    /// To check and read files that lie elsewhere. It has no folder.
+    /// A store without a directory, for reading snapshot files in other places.
     pub(crate) fn over(config: &ReplicaConfig) -> Self {
         Self {
             dir: PathBuf::new(),
@@ -163,17 +164,17 @@ impl SnapshotStore {
         }
     }
 
-    /// The snapshot that counts, opened.
+    /// Opens the current snapshot.
     pub(crate) fn get(&self) -> Result<Option<Snapshot>, SnapshotError> {
         self.current().as_ref().map(Current::open).transpose()
     }
 
-    /// The last log entry that it contains.
+    /// The last log index in the current snapshot.
     pub(crate) fn index(&self) -> Option<u64> {
         self.current().as_ref().map(Current::index)
     }
 
-    /// The records of the snapshot that counts; none if there is none.
+    /// The records of the current snapshot. Empty without a snapshot.
     pub(crate) fn records(
         &self,
     ) -> Result<impl Iterator<Item = Result<Record, SnapshotError>> + use<>, SnapshotError> {
@@ -181,7 +182,7 @@ impl SnapshotStore {
         Ok(records.transpose()?.into_iter().flatten())
     }
 
-    /// The whole file is as it was written and makes a state.
+    /// Verifies a whole file, and restores the state.
     pub(crate) fn check(&self, path: &Path) -> Result<(Restored, Current), SnapshotError> {
         let mut records = self.read(path, None)?;
         for record in &mut records {
@@ -218,13 +219,13 @@ impl SnapshotStore {
         })
     }
 
-    /// Whether the snapshot that counts was written under `key`. No snapshot was.
+    /// Whether the current snapshot was written under `key`. True without a snapshot.
     pub(crate) fn is_under(&self, key: &Key) -> bool {
         self.current().as_ref().is_none_or(|current| current.is_under(key))
     }
 
-    /// Gives a finished file its name, durably, and removes what is older. An older one than the
-    /// one that counts is dropped.
+    /// Durably renames a finished file, and removes the older snapshots. Discards the file instead
+    /// if the current snapshot is at least as new.
     fn adopt(&self, unnamed: &Path, mut current: Current) -> Result<(), SnapshotError> {
         let mut counting = self.current();
         if counting.as_ref().is_some_and(|counts| counts.index() >= current.index()) {
@@ -238,7 +239,7 @@ impl SnapshotStore {
         self.remove_others()
     }
 
-    /// Gives the snapshot that counts its name under the present key.
+    /// Renames the current snapshot, so that the name has a MAC under the current key.
     pub(crate) fn rename(&self) -> Result<(), FileError> {
         let mut current = self.current();
         let Some(current) = current.as_mut() else { return Ok(()) };
@@ -248,7 +249,7 @@ impl SnapshotStore {
         sync_dir(&self.dir).on(&self.dir)
     }
 
-    /// Keeps the snapshot that counts only.
+    /// Removes all snapshots except the current snapshot.
     fn remove_others(&self) -> Result<(), SnapshotError> {
         let Some(keep) = self.current().as_ref().map(|current| current.path.clone()) else {
             return Ok(());
@@ -277,7 +278,7 @@ pub(crate) fn index_of(path: &Path) -> Option<u64> {
     u64::from_str_radix(name.split_once('-').map_or(name, |(index, _)| index), 16).ok()
 }
 
-/// The records of a snapshot file, checked as they pass.
+/// An iterator that reads and verifies the records of a snapshot file.
 pub(crate) struct Records {
     path: PathBuf,
     reader: SnapshotReader,
@@ -319,60 +320,40 @@ impl Iterator for Records {
 
 /// Why a snapshot could not be written, read or installed.
 #[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum SnapshotError {
-    /// The file.
     #[error(transparent)]
     Snapshot(#[from] SnapshotFileError),
-    /// The disk refused.
     #[error("snapshot: {0}")]
     File(#[from] FileError),
-    /// Raft's part of the header is not what a replica writes.
+    /// Raft's metadata in the header is invalid.
     #[error("snapshot {}: {source}", file.display())]
-    Meta {
-        /// Which file.
-        file: PathBuf,
-        /// What is wrong.
-        source: CodecError,
-    },
-    /// It makes no state.
+    Meta { file: PathBuf, source: CodecError },
+    /// The store cannot restore a state from the items.
     #[error("snapshot {}: {source}", file.display())]
-    Restore {
-        /// Which file.
-        file: PathBuf,
-        /// What the store says.
-        source: Box<conclave_store::RestoreError>,
-    },
-    /// Raft and the store say different things about its last log entry.
+    Restore { file: PathBuf, source: Box<conclave_store::RestoreError> },
+    /// Raft's metadata and the store's state have different last log indexes.
     #[error("snapshot {} contradicts itself about its last log entry", file.display())]
-    OtherIndex {
-        /// Which file.
-        file: PathBuf,
-    },
+    OtherIndex { file: PathBuf },
     /// The file is a valid snapshot, but not the snapshot that this process checked.
     #[error("snapshot {} changed after it was checked; find out who can write to this disk", file.display())]
-    Changed {
-        /// Which file.
-        file: PathBuf,
-    },
-    /// The index could not be read for a snapshot.
+    Changed { file: PathBuf },
+    /// The blob index failed.
     #[error("{0}")]
     Blob(Box<dyn std::error::Error + Send + Sync>),
-    /// Nothing was applied yet.
     #[error("there is nothing to write a snapshot of")]
     Nothing,
-    /// The audit history.
     #[error(transparent)]
     Segments(#[from] crate::segments::SegmentsError),
-    /// The steps fetched for a snapshot do not lead to it.
     #[error("the audit steps fetched for a snapshot do not end where it says")]
     Steps,
-    /// openraft handed back a snapshot to install that was never received. An error of ours.
+    /// openraft tried to install a snapshot that was never received, which is a bug.
     #[error("this snapshot was not received")]
     NotReceived,
 }
 
 impl SnapshotError {
-    /// Whether another attempt may succeed, because there was no room on the disk.
+    /// Whether another attempt may succeed, for example after a full disk.
     fn passes(&self) -> bool {
         use crate::segments::SegmentsError;
         match self {

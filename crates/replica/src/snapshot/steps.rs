@@ -1,7 +1,7 @@
-//! Audit steps fetched for a snapshot that is being received, kept in a file until it is installed.
+//! A temporary file for the chain entries that are fetched for an incoming snapshot.
 //!
-//! Each is checked against the chain as it comes in. The file is a segment's frames without a
-//! header; it never outlives a start.
+//! Each entry is verified against the chain on arrival. The file contains segment frames without a
+//! header, and is removed at the next start.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
@@ -15,7 +15,7 @@ use super::{STAGED_STEPS, SnapshotError, SnapshotStore};
 use crate::disk::{OnFile, create_file};
 use crate::segments::ChainEnd;
 
-/// Takes in steps, from where this node's history ends to where the snapshot's does.
+/// Collects the chain entries between the end of the local audit log and the snapshot's chain end.
 pub(crate) struct StepStager {
     path: PathBuf,
     file: BufWriter<File>,
@@ -24,7 +24,7 @@ pub(crate) struct StepStager {
     target: ChainEnd,
 }
 
-/// Steps that lead to a snapshot.
+/// The complete staging file.
 pub(crate) struct StagedSteps {
     path: PathBuf,
     first: u64,
@@ -42,13 +42,13 @@ impl StepStager {
         Ok(Self { path, file, first: from.size, at: from, target })
     }
 
-    /// The steps still missing: the first, and the one after the last.
+    /// The half-open range of the missing entries.
     pub(crate) fn missing(&self) -> (u64, u64) {
         (self.at.size, self.target.size)
     }
 
-    /// Takes the next step. One that is not on the chain is refused, and nothing is lost: it may be
-    /// had from another member.
+    /// Adds the next entry. An entry that breaks the chain is refused without side effects, so the
+    /// caller can try another member.
     pub(crate) fn take(&mut self, step: &Step) -> Result<(), SnapshotError> {
         let hash =
             check_step(&self.at.hash, self.at.size, step).map_err(|_| SnapshotError::Steps)?;
@@ -61,7 +61,7 @@ impl StepStager {
         Ok(())
     }
 
-    /// All steps, if they end in the snapshot's head.
+    /// Fails unless the entries reach the snapshot's chain end.
     pub(crate) fn finish(mut self) -> Result<StagedSteps, SnapshotError> {
         if self.at != self.target {
             return Err(SnapshotError::Steps);
@@ -72,7 +72,7 @@ impl StepStager {
 }
 
 impl StagedSteps {
-    /// Gives each step from `from` on to `take`, in order.
+    /// Passes the entries to `take` in order, beginning with index `from`.
     pub(super) fn each(
         &self,
         from: u64,

@@ -1,5 +1,5 @@
-//! The stream of AppendEntries, as a member's other end sees it: order, what ends it, and that who
-//! is removed is not heard any more.
+//! The replication stream as a leader sees it: the order of the responses, the end of the stream,
+//! and removed callers.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,7 +16,7 @@ use tonic::service::InterceptorLayer;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Code, Request, Status, Streaming};
 
-/// A replica that nobody leads yet, and a stream to it.
+/// A stream to a replica that has no leader yet.
 struct Stream {
     replica: Replica,
     requests: mpsc::UnboundedSender<AppendEntriesRequest>,
@@ -103,7 +103,7 @@ async fn whoever_is_removed_is_not_heard_in_a_stream_opened_before() {
     stream.admitted.store(false, Ordering::Relaxed);
     stream.send(9, None);
     assert_eq!(stream.next().await.unwrap_err().code(), Code::PermissionDenied);
-    // The status follows the answers, not the other way round.
+    // The status may lag behind the responses.
     let told = async || Some(stream.replica.status().term).filter(|term| *term != 0);
     assert_eq!(eventually("a term to be told", told).await, 3);
     stream.replica.shutdown().await;

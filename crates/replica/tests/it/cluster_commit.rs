@@ -1,4 +1,4 @@
-//! Txns commit, through whichever node, and every replica ends up the same.
+//! Txns commit through any node, and all replicas converge.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,7 @@ async fn a_single_node_commits() {
         assert_eq!((view.count(&siblings), view.scan_guard(&siblings).is_some()), (1, true));
         assert_eq!(view.last_use(&record(7)).map(|last| last.operation), Some(7));
     }
-    // A guard that does not hold is a conflict, and leaves no step.
+    // A failed guard is a conflict, and leaves no chain entry.
     let mut stale = body(7, node.now_ms().unwrap());
     stale.guards.insert(record(7), None);
     let decided = node.propose(stale, soon()).await.unwrap();
@@ -34,7 +34,7 @@ async fn a_single_node_commits() {
     assert!(
         matches!(decided, Decided::Conflict { on: Some(Guarded::Scan(at)), .. } if at == siblings)
     );
-    // A token that was taken answers as the first time.
+    // A repeated idempotency key returns the original response.
     let mut first = body(9, node.now_ms().unwrap());
     (first.token, first.answer) = (Some([1; 32]), b"sealed".to_vec());
     let again = first.clone();
@@ -80,7 +80,7 @@ async fn three_nodes_commit_from_every_node_at_once() {
         let last = node.checkpoints().into_iter().map(|note| note.index).max();
         assert!(last.is_some());
     }
-    // Each has noted the same at the same checkpoint.
+    // All nodes have the same digests at the same checkpoints.
     let notes: Vec<_> = (1..=3).map(|id| cluster.node(id).checkpoints()).collect();
     assert!(notes.windows(2).all(|two| two[0] == two[1]), "{notes:?}");
 }
@@ -124,7 +124,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
     let now_ms = node.now_ms().unwrap();
     let lost = node.propose(body(2, now_ms), deadline).await;
     assert!(lost.is_err(), "{lost:?}");
-    // The others elect a leader and go on; the old one learns of it when it is back.
+    // The other nodes elect a new leader. The old leader catches up after the partition.
     let other = common::eventually("another leads", async || {
         let others = cluster.nodes.iter().filter(|(id, _)| **id != leader);
         others.filter_map(|(_, node)| node.replica.status().leader).find(|id| *id != leader)

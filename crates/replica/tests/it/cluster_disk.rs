@@ -1,4 +1,4 @@
-//! A replica recognizes whether it wrote its disk itself.
+//! A replica authenticates its disk.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,7 +21,7 @@ fn key(byte: u8) -> Key {
     Key::from_array(Box::new([byte; 32]))
 }
 
-/// A domain of one node with a snapshot and a log behind it; the node has stopped.
+/// A stopped single-node domain with a snapshot and a log.
 async fn stopped() -> Cluster {
     let mut cluster = Cluster::empty(SILENT);
     cluster.start(1).await;
@@ -38,7 +38,7 @@ async fn stopped() -> Cluster {
     cluster
 }
 
-/// Starts the replica, asks, and stops the replica.
+/// Starts the replica, calls `question`, and stops the replica.
 async fn ask<T>(cluster: &mut Cluster, question: impl FnOnce(&Replica) -> T) -> T {
     cluster.start(1).await;
     let answer = question(cluster.node(1));
@@ -65,7 +65,7 @@ async fn a_disk_is_recognized_by_its_key_only() {
     let mut cluster = stopped().await;
     assert!(wrote_disk(&mut cluster).await);
     assert!(!is_under(&mut cluster, &[8]).await);
-    // A silent replica has written nothing, so the disk is still recognized.
+    // A sealed replica writes nothing, so the disk is still authentic.
     assert!(wrote_disk(&mut cluster).await);
 }
 
@@ -121,8 +121,8 @@ async fn a_deleted_log_or_memory_of_the_others_is_noticed() {
     }
 }
 
-/// Somebody let a replica of their own run on a copy of the disk. Its snapshot and its audit segments are sound, and
-/// the log that they are put beside is the node's own.
+/// An attacker runs a replica on a copy of the disk, then combines the valid snapshot and audit
+/// segments with the node's real log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_planted_snapshot_is_recognized() {
     let mut cluster = stopped().await;

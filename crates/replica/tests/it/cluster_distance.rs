@@ -7,7 +7,7 @@ use crate::common::{Cluster, eventually};
 /// Longer than any lease. Without writes, only heartbeats keep the leader in office.
 const IDLE: Duration = Duration::from_millis(2_500);
 
-/// Round trips beyond the time between heartbeats.
+/// The round trip is longer than the heartbeat interval.
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_nodes_serve_after_they_were_idle() {
     let cluster = Cluster::founded(3, |_| {}).await;
@@ -30,7 +30,7 @@ async fn distant_nodes_serve_after_they_were_idle() {
     cluster.converge().await;
 }
 
-/// Of four nodes, three are connected, and the old leader reaches one of these.
+/// Three of four nodes are connected, and the old leader reaches only one of the three.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_majority_elects_although_one_of_it_hears_the_old_leader() {
     let cluster = Cluster::founded(4, |_| {}).await;
@@ -47,7 +47,7 @@ async fn a_majority_elects_although_one_of_it_hears_the_old_leader() {
     assert_ne!(cluster.node(others[0]).status().leader, Some(old));
 }
 
-/// All links but those of one drained node are cut, and the old leader still reaches this node.
+/// Only the links of one drained node remain, including the link to the old leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drained_node_leads_if_no_other_node_reaches_a_majority() {
     let cluster = Cluster::founded(5, |_| {}).await;

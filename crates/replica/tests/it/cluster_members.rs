@@ -1,4 +1,4 @@
-//! Members come and go, and the public record changes in Raft's own entry.
+//! Membership changes, whose public records are written in Raft's own entries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -59,19 +59,19 @@ async fn one_to_three_to_five_to_three() {
     assert_eq!(cluster.node(3).status().voters, [1, 2, 3]);
     assert_eq!(record_of(&cluster, 3).as_deref(), Some("three"));
 
-    // Asked of a follower, for 5.
+    // 3 to 5, requested through a follower.
     add_learners(&mut cluster, 2, &[4, 5]).await;
     cluster.commit(5, 200).await;
     let index = change_voters(&cluster, 3, &[1, 2, 3, 4, 5], "five").await;
     cluster.converge().await;
     assert_eq!(cluster.node(5).status().voters, [1, 2, 3, 4, 5]);
     assert_eq!(record_of(&cluster, 5).as_deref(), Some("five"));
-    // An admission counts from the final entry: nothing of the change comes after it.
+    // An admission writes its records in the final entry.
     assert_eq!(cluster.node(5).status().nodes.len(), 5);
     let last_step = all_steps(cluster.node(4)).pop().unwrap();
     assert_eq!((last_step.log_index, last_step.writer), (index, 0));
 
-    // The leader goes, after handing over, and another with it.
+    // The leader transfers the leadership, and is removed together with another node.
     let old = cluster.leader().await;
     let new = (old % 5) + 1;
     cluster.node(old).transfer_leader(new).await.unwrap();
@@ -85,7 +85,7 @@ async fn one_to_three_to_five_to_three() {
     let status = cluster.node(new).status();
     assert_eq!(status.voters, stay);
     assert_eq!(status.nodes.keys().copied().collect::<Vec<_>>(), stay);
-    // A removal counts from the joint entry, so another entry follows.
+    // A removal writes its records in the joint entry, so another entry follows.
     assert!(status.applied_index > index);
     assert_eq!(record_of(&cluster, new).as_deref(), Some("three again"));
     for number in 300..310 {
@@ -149,7 +149,7 @@ async fn a_half_done_admission_is_taken_back() {
     assert_eq!(record_of(&cluster, 2).as_deref(), Some("three"));
 }
 
-/// Neither entries nor heartbeats nor anything else, whether it still runs or is gone.
+/// A removed node gets no entries, heartbeats or other calls, whether or not the node still runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_was_removed_is_sent_nothing_more() {
     let mut cluster = Cluster::founded(5, |_| {}).await;
@@ -184,8 +184,8 @@ async fn who_was_removed_is_sent_nothing_more() {
     assert_eq!(cluster.node(stays).status().voters, [stays]);
 }
 
-/// A node that came in, emptied its data folder and comes in again is there once: nobody answers under its
-/// Raft id from before.
+/// A learner empties its data directory and joins again. The old Raft id is dead and must be
+/// removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_learner_that_begins_anew_takes_the_place_of_its_former_self() {
     let mut cluster = Cluster::founded(1, |_| {}).await;
@@ -198,7 +198,7 @@ async fn a_learner_that_begins_anew_takes_the_place_of_its_former_self() {
         cluster.node(1).status().nodes.keys().copied().collect()
     };
     assert_eq!(nodes(&cluster), [1, 3, 4]);
-    // Whoever goes on with the admission from before does not bring it back.
+    // A late request of the first admission does not restore the old id.
     let late = cluster.node(1).add_learner(2, cluster.peer(2), soon()).await;
     assert!(matches!(late, Err(MembersError::Refused(_))), "{late:?}");
     change_voters(&cluster, 1, &[1, 3, 4], "three").await;

@@ -1,4 +1,4 @@
-//! What was acknowledged survives the loss of a leader, restarts, and a kill at any moment.
+//! Acknowledged txns survive the loss of a leader, restarts, and a kill at any moment.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -14,8 +14,8 @@ use conclave_store::Revision;
 
 type Acknowledged = Arc<Mutex<BTreeMap<u64, Revision>>>;
 
-/// Commits numbers from `first` on, one after another, until told to stop, and notes what was
-/// acknowledged. A number whose outcome is unknown is not tried again.
+/// Commits consecutive numbers until `stop` is set, and records the acknowledgements. A number with
+/// an unknown outcome is not retried.
 async fn load(node: Replica, first: u64, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
     let mut number = first;
     while !stop.load(Ordering::Relaxed) {
@@ -28,7 +28,8 @@ async fn load(node: Replica, first: u64, acknowledged: Acknowledged, stop: Arc<A
     }
 }
 
-/// Each acknowledged number stands in exactly one step, at its revision; no txn id stands twice.
+/// Each acknowledged number must be in exactly one chain entry, at its revision. No txn id may
+/// appear twice.
 fn check_exactly_once(steps: &[Step], acknowledged: &BTreeMap<u64, Revision>) {
     let mut by_number = BTreeMap::<u64, Vec<&Step>>::new();
     for step in steps {
@@ -123,7 +124,7 @@ fn small(config: &mut ReplicaConfig) {
     config.segment_bytes = 3_000;
 }
 
-/// A node alone in this process, with its Raft group.
+/// Starts a single-node Raft group in this process.
 async fn alone(dir: &std::path::Path) -> Replica {
     let cluster = Cluster::empty(small);
     let config = cluster.config(1, dir);
@@ -134,7 +135,7 @@ async fn alone(dir: &std::path::Path) -> Replica {
     node
 }
 
-/// Not a test of its own: what [`a_node_killed_at_any_moment_opens_again`] kills.
+/// The child process of [`a_node_killed_at_any_moment_opens_again`]; not a test by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn child() {
     let Some(dir) = std::env::var_os(CHILD) else { return };
@@ -193,7 +194,7 @@ async fn a_node_killed_at_any_moment_opens_again() {
         }
         child.wait().unwrap();
         assert!(count > 0, "the child did nothing in round {round}");
-        // What the system had not written may be lost, or be anything.
+        // Unsynced bytes may be lost or arbitrary.
         let newest =
             std::fs::read_dir(dir.join("audit")).unwrap().map(|e| e.unwrap().path()).max().unwrap();
         let mut file = std::fs::OpenOptions::new().append(true).open(newest).unwrap();

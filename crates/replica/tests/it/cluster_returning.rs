@@ -1,4 +1,4 @@
-//! A node that returns with less, or something else, than it left with is caught before it serves.
+//! A node that restarts with a rolled-back disk or a different state is stopped before it serves.
 
 use std::fs;
 use std::path::Path;
@@ -8,7 +8,7 @@ use crate::common::{self, Cluster, Tweak, eventually};
 use conclave_replica::Standing;
 
 const PLAIN: Tweak = |_| {};
-/// For tests in which a witness stays silent.
+/// For tests in which a voter does not respond to the disk check.
 const HASTY: Tweak = |config| config.witness_wait = Duration::from_millis(300);
 
 fn copy(from: &Path, to: &Path) {
@@ -27,7 +27,7 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Puts a node's folder back to an earlier copy.
+/// Restores a node's data directory from a copy.
 fn put_back(cluster: &Cluster, id: u64, image: &Path) {
     fs::remove_dir_all(cluster.data_dir(id)).unwrap();
     copy(image, &cluster.data_dir(id));
@@ -81,7 +81,7 @@ async fn a_disk_that_went_back_neither_votes_nor_acknowledges() {
         cluster.start(back).await;
         stops(&cluster, back, "went back").await;
         assert!(cluster.node(back).status().stopped.is_some());
-        // The others go on, and what it had is still what it can return with.
+        // The other nodes continue, and the node can return with its newest disk.
         commit_from(&cluster, via, 40..60).await;
         cluster.stop(back).await;
         put_back(&cluster, back, &newest);
@@ -130,7 +130,7 @@ async fn a_silent_witness_is_heard_when_it_returns() {
     cluster.stop(back).await;
     copy(&cluster.data_dir(back), images.path());
     cluster.start(back).await;
-    // What only the leader saw of it: nobody else is told.
+    // Only the leader learns the node's new disk position.
     cluster.links.cut(back, other, true);
     cluster.links.cut(other, back, true);
     // The commits need this node, so the leader has its acknowledgements.
@@ -207,8 +207,8 @@ async fn a_node_serves_only_with_a_majority_of_its_state() {
     cluster.commit(1, 3).await;
 }
 
-/// The same members under the same addresses, twice: two histories that Raft, which compares only
-/// terms and indexes, cannot tell apart.
+/// Initializes the same cluster twice. Raft compares only terms and indexes, and cannot distinguish
+/// the two histories.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_of_another_state_is_stopped_by_the_majority() {
     let mut cluster = Cluster::founded(3, HASTY).await;
@@ -217,7 +217,7 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         cluster.converge().await;
         let first = cluster.node(1).status();
         let images = tempfile::tempdir().unwrap();
-        // Node 3 first: it shall not come to lead a later term.
+        // Stop node 3 first, so that it cannot win a later term.
         for id in [3, 1, 2] {
             cluster.stop(id).await;
         }
@@ -236,12 +236,13 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         let second = cluster.node(1).status();
         let same = |a: &conclave_replica::ReplicaStatus| (a.term, a.leader);
         if same(&first) != same(&second) || second.last_log_index <= first.last_log_index {
-            // Another leader, or term: Raft would see it. Again.
+            // Raft would notice a different leader or term. Try again.
             cluster.start(3).await;
             continue;
         }
         put_back(&cluster, 3, images.path());
-        // One against one: the sound node cannot know that it is right, and stops serving until the third node is back.
+        // One against one: the intact node cannot know that it is right, and stops serving until
+        // the third node is back.
         let leader = cluster.leader().await;
         let third = 3 - leader;
         cluster.stop(third).await;

@@ -1,4 +1,4 @@
-//! A node that was away catches up, by log or by snapshot, with the whole audit history.
+//! A lagging node catches up by log or by snapshot, and gets the whole audit log.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ const SMALL: Tweak = |config| {
     config.segment_bytes = 10_000;
 };
 
-/// Commits `count` numbers over many lanes through two nodes.
+/// Commits `count` numbers concurrently through two nodes.
 async fn commit_many(cluster: &Cluster, via: [u64; 2], first: u64, count: u64) {
     let lanes = 20;
     let mut tasks = Vec::new();
@@ -55,18 +55,18 @@ async fn a_laggard_catches_up_by_snapshot_and_audit_steps() {
     cluster.links.isolate(laggard, false);
     let (size, _) = cluster.converge().await;
     assert_eq!(size, 2_001);
-    // Counted after its content can be seen.
+    // The counter grows only after the content is visible.
     eventually("a snapshot to count", async || {
         cluster.node(laggard).counters().snapshots_installed.get().checked_sub(1)
     })
     .await;
     let steps = all_steps(cluster.node(laggard));
     assert_eq!(steps, all_steps(cluster.node(leader)));
-    // The very same files, rolled at the same steps.
+    // The segment files are identical.
     let files = segment_files(&cluster.data_dir(laggard));
     assert!(files.len() > 10);
     assert!(files == segment_files(&cluster.data_dir(leader)));
-    // And its disk is good for a start.
+    // The laggard can restart from its disk.
     cluster.stop(laggard).await;
     cluster.start(laggard).await;
     cluster.commit(laggard, 5_000).await;
@@ -94,7 +94,8 @@ async fn a_damaged_history_or_snapshot_stops_the_node() {
     eventually("a snapshot is there", async || cluster.node(1).status().snapshot_index).await;
     cluster.stop(1).await;
     let dir = cluster.data_dir(1);
-    // Looked for when it is its turn: as the node stopped, it may have been taking another.
+    // Find each file just before its use, because the stopping node may have been building another
+    // snapshot.
     let segment: fn(&Path) -> PathBuf = |dir| dir.join("audit/0000000000000001.seg");
     for find in [segment, |dir| newest_snapshot(&dir.join("snapshot"))] {
         let file = find(&dir);
@@ -124,7 +125,7 @@ async fn a_damaged_history_or_snapshot_stops_the_node() {
     cluster.commit(1, 1_000).await;
 }
 
-/// The snapshot that counts. A stop may leave an older or an unfinished one beside it.
+/// The current snapshot. A stop may also leave an older or an unfinished file.
 fn newest_snapshot(dir: &Path) -> std::path::PathBuf {
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     files.filter(|path| path.extension().is_some_and(|kind| kind == "snap")).max().unwrap()

@@ -1,4 +1,4 @@
-//! Raft's types as bytes: what goes in comes out, what is wrong is refused, and the form is fixed.
+//! The encoding of Raft's types: round trips, invalid input, and golden bytes.
 
 use crate::log_support::{entry, id, member_entry, vote};
 use bytes::Bytes;
@@ -44,7 +44,7 @@ fn everything_round_trips() {
     }
 }
 
-// Entries lie on disk and cross between versions: these bytes may never change their meaning.
+// Entries are stored on disk and exchanged between versions, so the encoding must never change.
 #[test]
 fn golden_entry() {
     let mut golden = member_entry(3);
@@ -92,7 +92,7 @@ fn what_is_wrong_is_refused() {
     assert!(decode_entry(cut[..cut.len() - 1].to_vec().into()).is_err());
 }
 
-// A command's bytes never show, whatever prints the entry.
+// Neither `Debug` nor `Display` shows the bytes of a command.
 #[test]
 fn debug_shows_only_lengths() {
     let mut entry = entry(1);

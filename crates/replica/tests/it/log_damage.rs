@@ -1,5 +1,5 @@
-//! A disk that gives back something else than was written: the log refuses to open, or holds exactly
-//! what was written. It never opens with something else, nor with less, but where a test says so.
+//! A damaged log either refuses to open or contains exactly the written data. The tests name the
+//! exceptions, in which the log opens with a prefix of the data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,8 +19,8 @@ type Files = BTreeMap<String, Vec<u8>>;
 const ENTRIES: u64 = 16;
 const SECTOR: usize = 512;
 
-/// The files of a small log after each step of its history, as a crash would leave them: full
-/// segments, one in use, maybe a blank one.
+/// The files of a small log after each write: full segments, the active segment, and perhaps a
+/// blank segment.
 fn history() -> Vec<Files> {
     let disk = SimFolder::new(0);
     let mut log = open_small(&disk).unwrap();
@@ -53,7 +53,7 @@ fn history() -> Vec<Files> {
     images
 }
 
-/// The last of them, with a blank segment.
+/// The last image of [`history`], which has a blank segment.
 fn image() -> Files {
     history().pop().unwrap()
 }
@@ -63,7 +63,7 @@ fn is_blank(file: &[u8]) -> bool {
     file[SECTOR..].iter().all(|byte| *byte == 0)
 }
 
-/// True: refused. Panics if it opens with anything but what was written.
+/// Whether the log refuses to open. Panics if the log opens with wrong content.
 fn refused(files: &Files) -> bool {
     let Ok(mut log) = open_small(&SimFolder::with(0, files)) else { return true };
     runtime().block_on(async {
@@ -81,7 +81,7 @@ fn changed(files: &Files, name: &str, change: impl FnOnce(&mut Vec<u8>)) -> File
     files
 }
 
-/// The file that these bytes lie in, and where.
+/// The file name and the offset of `needle`.
 fn find(files: &Files, needle: &[u8]) -> (String, usize) {
     let found = files.iter().find_map(|(name, file)| {
         let at = file.windows(needle.len()).position(|window| window == needle)?;
@@ -90,7 +90,7 @@ fn find(files: &Files, needle: &[u8]) -> (String, usize) {
     found.expect("these bytes are on disk")
 }
 
-// Each of them: of the first entry, one in the middle and the last one, of a vote, of a header.
+// Flips every bit of the first, a middle and the last entry, of a vote, and of a header.
 #[test]
 fn any_flipped_bit_of_an_entry_a_vote_or_a_header_is_refused() {
     let files = image();
@@ -118,7 +118,7 @@ fn any_flipped_bit_of_an_entry_a_vote_or_a_header_is_refused() {
     }
 }
 
-// Anywhere in any file, what was never written included.
+// Includes the unused space.
 #[test]
 fn a_flipped_bit_anywhere_is_refused() {
     let files = image();
@@ -130,8 +130,8 @@ fn a_flipped_bit_anywhere_is_refused() {
     }
 }
 
-// A sector that the disk lost reads as zeros, or as one of another segment. The last batch alone
-// cannot be told from one that was never finished: only other voters can witness it.
+// A lost sector reads as zeros, or as a sector of another segment. A lost last batch looks like a
+// torn batch, and only the other voters can detect the loss.
 #[test]
 fn a_lost_or_exchanged_sector_is_refused() {
     let files = image();
@@ -185,8 +185,8 @@ fn files_cut_short_missing_renamed_or_exchanged_are_refused() {
     assert!(refused(&more));
 }
 
-// An older image of a segment that others follow is a hole. Of the one in use it is a log that went
-// back: a sound prefix, which only the other voters can witness.
+// An older image of a full segment leaves a hole. An older image of the active segment is a valid
+// prefix, and only the other voters can detect the rollback.
 #[test]
 fn one_segment_put_back_to_an_older_image_is_refused() {
     let mut images = history();
@@ -208,7 +208,7 @@ fn one_segment_put_back_to_an_older_image_is_refused() {
     assert!(refusals >= 8 && back > 0);
 }
 
-// A segment of the same member and the same place, sound in itself, from before its disk went back.
+// A valid segment with the same owner and number, from before a rollback.
 #[test]
 fn a_segment_of_another_history_is_refused() {
     let files = image();
@@ -253,7 +253,7 @@ fn a_folder_that_lost_its_segments_is_not_a_new_log() {
     }
     let error = LogStore::open(&path, OWNER).err().unwrap();
     assert!(matches!(error, OpenError::Damaged { damage: Damage::NoSegment, .. }), "{error}");
-    // A log of an earlier build beside it is not overlooked either.
+    // The log file of an earlier build is detected too.
     std::fs::remove_dir(&path).unwrap();
     std::fs::write(folder.path().join("raft.redb"), "").unwrap();
     assert!(matches!(LogStore::open(&path, OWNER), Err(OpenError::Earlier { .. })));

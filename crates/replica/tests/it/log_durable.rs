@@ -1,4 +1,4 @@
-//! What the suite does not ask: content, reopening, bounds on disk, and a disk that fails.
+//! Cases beyond openraft's suite: content, reopening, limits, and a failing disk.
 
 use std::sync::Arc;
 
@@ -70,11 +70,11 @@ async fn truncation_and_purge_survive_reopening() {
     assert_eq!(state.last_purged_log_id, Some(id(1500)));
     assert_eq!(state.last_log_id, Some(id(1900)));
     assert_eq!(all(&mut log).await, (1501..=1900).map(entry).collect::<Vec<_>>());
-    // Nobody is given later entries in the place of purged ones.
+    // A read never returns later entries in place of purged entries.
     assert!(log.limited_get_log_entries(1500, 1600).await.unwrap().is_empty());
     assert!(log.entries_stream(1500..1600).await.next().await.unwrap().is_err());
 
-    // A snapshot from far ahead leaves nothing but its position, and the log goes on after it.
+    // A snapshot from far ahead empties the log, and the log continues after the snapshot.
     log.purge(id(5000)).await.unwrap();
     assert!(append(&mut log, vec![entry(1901)]).await.is_err(), "a hole");
     append(&mut log, vec![entry(5001)]).await.unwrap();
@@ -141,7 +141,7 @@ async fn a_failed_fsync_is_the_end() {
         let disk = SimFolder::new(syncs);
         let mut log = LogStore::open_on(Arc::new(disk.clone()), OWNER, 1 << 20).unwrap();
         append(&mut log, vec![entry(1)]).await.unwrap();
-        // The next segment is being made meanwhile, with syncs of its own.
+        // Wait for the allocator, whose syncs would count too.
         while !disk.files().contains_key("00000002.seg") {
             tokio::task::yield_now().await;
         }
@@ -169,7 +169,8 @@ async fn a_failed_fsync_is_the_end() {
     }
 }
 
-// The kernel keeps what it could not write, and calls it clean: the next start must not believe it.
+// After a failed fsync, the kernel keeps the pages and marks them clean. The next start must not
+// trust the cache.
 #[tokio::test]
 async fn what_a_failed_fsync_left_in_the_cache_is_not_durable() {
     let disk = SimFolder::new(0);
@@ -186,8 +187,8 @@ async fn what_a_failed_fsync_left_in_the_cache_is_not_durable() {
     append(&mut log, vec![entry(2)]).await.unwrap();
 }
 
-// A killed process may have written a batch and not synced it. Whoever finds it after the kill may
-// acknowledge it, so it must survive a power loss from then on.
+// A killed process may leave an unsynced batch. The next process may acknowledge the batch, so
+// opening must make the batch durable.
 #[tokio::test]
 async fn what_a_start_finds_is_durable() {
     for steps in 1..60 {
@@ -205,7 +206,7 @@ async fn what_a_start_finds_is_durable() {
         let mut lost = open_small(&SimFolder::with(0, &image)).unwrap();
         assert_eq!(all(&mut lost).await, found, "killed at step {steps}");
 
-        // Nor may what is written next rest on a name that was not synced.
+        // Later writes must not depend on an unsynced file name either.
         let next = found.len() as u64 + 1;
         for index in next..next + 9 {
             append(&mut log, vec![entry(index)]).await.unwrap();

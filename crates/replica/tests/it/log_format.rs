@@ -1,4 +1,4 @@
-//! The log's bytes on disk: these may never change their meaning. docs/formats.md describes them.
+//! Golden bytes of the log's format, which must never change. See docs/formats.md.
 
 use crate::log_support::disk::SimFolder;
 use crate::log_support::{append, id, member_entry, open_small, runtime, vote};
@@ -18,10 +18,10 @@ fn golden_segments() {
         append(&mut log, vec![golden]).await.unwrap();
         log.save_committed(Some(id(2))).await.unwrap();
         log.save_vote(&vote(4)).await.unwrap();
-        // These begin the second segment, behind what the first one says.
+        // The truncation goes into the second segment, after the prologue.
         log.truncate_after(Some(id(2))).await.unwrap();
         let first = disk.files()["00000001.seg"].clone();
-        // Now the first one is no longer needed.
+        // The purge discards the first segment.
         log.purge(id(7)).await.unwrap();
         first
     });
@@ -33,7 +33,7 @@ fn golden_segments() {
         .flat_map(|name| files[*name].chunks(SECTOR).enumerate().map(move |at| (name, at)))
         .filter(|(_, (_, sector))| sector.iter().any(|byte| *byte != 0))
         .map(|(name, (number, sector))| {
-            // All but the last four bytes of a header is zeros from here on.
+            // Omit the trailing zeros, but keep the checksum at the end of a header.
             let end = sector[..SECTOR - 4].iter().rposition(|byte| *byte != 0).unwrap() + 1;
             let tail = if number == 0 { hex::encode(&sector[SECTOR - 4..]) } else { String::new() };
             format!("{name} {number}: {} {tail}", hex::encode(&sector[..end])).trim_end().to_owned()

@@ -1,5 +1,5 @@
-//! A process that writes the log as fast as it can is killed at random moments: what it was told
-//! is durable is there when the log opens again.
+//! Kills a busy writer process at random moments. All acknowledged writes must be in the reopened
+//! log.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -64,7 +64,7 @@ fn check(path: &Path, acked: u64, voted: u64) {
     });
 }
 
-// Not a test of its own: returns at once unless the test above started it.
+// The child process of the test above. Returns at once in a normal test run.
 #[test]
 fn child_writes_until_killed() {
     let Some(path) = std::env::var_os(CHILD_LOG) else { return };
@@ -91,7 +91,7 @@ fn child_writes_until_killed() {
             term += 1;
             log.save_committed(Some(id(next - 1))).await.unwrap();
             if next.is_multiple_of(64) {
-                // What is truncated was never acknowledged to anyone.
+                // The truncated entries were never acknowledged.
                 let entries = (next..next + 3).map(entry).collect();
                 drop(begin_append(&mut log, entries).await.unwrap());
                 log.truncate_after(Some(id(next - 1))).await.unwrap();

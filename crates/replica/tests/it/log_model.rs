@@ -10,10 +10,10 @@ use proptest::prelude::*;
 #[derive(Clone, Debug)]
 enum Op {
     Append(u64),
-    /// Keep so many per cent.
+    /// The percentage of entries to keep.
     Truncate(u64),
     Purge(u64),
-    /// Purge so far beyond the end: a snapshot came.
+    /// Purges this far beyond the end, as after a snapshot install.
     Skip(u64),
     Vote,
     Committed(u64),
@@ -49,7 +49,7 @@ impl Model {
         self.last().map_or(1, |last| last.index + 1)
     }
 
-    /// The entry so many per cent into the log, or what was purged.
+    /// The log id at `percent` of the log, or else the last purged id.
     fn at(&self, percent: u64) -> Option<LogId> {
         let kept = self.entries.len() * percent as usize / 100;
         self.entries[..kept].last().map(|entry| entry.log_id).or(self.purged)

@@ -1,6 +1,6 @@
-//! The power goes at every single step of the disk: of what was written since the sync before, any
-//! sectors may have reached the disk and any may not, and so may names. What was acknowledged is
-//! there, the log opens, goes on, and opens again.
+//! Injects a power loss at every disk operation. Any subset of the unsynced sectors and file names
+//! may survive. The log must keep all acknowledged writes, open, accept new entries, and open
+//! again.
 
 use crate::log_support::disk::SimFolder;
 use crate::log_support::{all, append, begin_append, entry, id, open_small, vote};
@@ -15,9 +15,9 @@ struct Told {
     purged: u64,
 }
 
-/// Steps of the disk, one after another, at which the power goes.
+/// The number of consecutive disk operations at which the power fails.
 const STEPS: u64 = 120;
-/// Each with so many outcomes for what was not synced.
+/// The number of random outcomes for each power loss.
 const SEEDS: u64 = 6;
 
 #[tokio::test]
@@ -31,7 +31,7 @@ async fn acknowledged_entries_survive_a_power_loss_at_every_step() {
             write_until_power_fails(log, &mut told).await;
         }
         assert!(!disk.has_power());
-        // The power goes again while the log is opened, and again.
+        // The power fails repeatedly while the log is opened.
         let mut files = disk.after_power_loss();
         for steps in 1..4 {
             let disk = SimFolder::with(run + steps, &files);
@@ -80,7 +80,7 @@ async fn write_until_power_fails(mut log: LogStore, told: &mut Told) {
         }
         let Ok(()) = log.save_vote(&vote(told.voted + 1)).await else { return };
         told.voted += 1;
-        // A purge is durable with the next operation that is.
+        // A purge becomes durable with the next durable operation.
         told.purged = purged;
         if told.appended > 20 {
             purged = told.appended - 15;

@@ -1,5 +1,5 @@
-//! A disk that is full: nothing is acknowledged that is not durable, nothing fails, and the log goes
-//! on by itself when there is room.
+//! On a full disk, writes wait without an acknowledgement or an error. The log continues when there
+//! is space.
 
 use std::pin::pin;
 use std::time::Duration;
@@ -20,7 +20,7 @@ async fn reach(log: &LogStore, room: Room) {
     tokio::time::timeout(PATIENCE, reached).await.expect("the room changes").unwrap();
 }
 
-/// Appends one by one until the log takes no more; how many were acknowledged.
+/// Appends entries until the disk is full. Returns the number of acknowledged entries.
 async fn fill(log: &mut LogStore) -> u64 {
     for index in 1.. {
         let mut flushed = pin!(begin_append(log, vec![entry(index)]).await.unwrap());
@@ -66,19 +66,19 @@ async fn a_full_disk_only_delays() {
     assert_eq!(log.read_vote().await.unwrap(), Some(vote(7)));
 }
 
-// Said before it hurts: while there is still a segment to write to.
+// The warning comes while the active segment still has space.
 #[tokio::test]
 async fn room_is_short_before_it_is_gone() {
     let disk = SimFolder::new(2);
     disk.set_room(Some(2 * 16384));
     let mut log = open_small(&disk).unwrap();
-    // The first segment takes two batches after its own, the second one three.
+    // The first segment has space for two batches after the prologue, and the second for three.
     for index in 1..4 {
         append(&mut log, vec![entry(index)]).await.unwrap();
     }
     reach(&log, Room::Short).await;
     append(&mut log, vec![entry(4)]).await.unwrap();
-    // A purge gives back what the first segment holds, and that is room enough.
+    // A purge frees the first segment, which is enough space.
     log.purge(id(3)).await.unwrap();
     reach(&log, Room::Enough).await;
     for index in 5..8 {
@@ -86,7 +86,7 @@ async fn room_is_short_before_it_is_gone() {
     }
 }
 
-// Closing does not wait for room: what was not acknowledged is given up.
+// Closing does not wait for space, and drops the unacknowledged writes.
 #[tokio::test]
 async fn a_full_log_can_be_closed_and_opened() {
     let disk = SimFolder::new(3);

@@ -1,5 +1,4 @@
-//! The Raft log on simulated and real disks (`log_*`), and the replicas of a cluster in one process
-//! (`cluster_*`, `append_stream`, `recovery`).
+//! Integration tests of the Raft log and of whole replicas.
 
 #![allow(unreachable_pub, clippy::unwrap_used, reason = "a failed helper fails its test")]
 

@@ -1,4 +1,4 @@
-//! A group of one made from what one replica's folder holds, which is only read.
+//! Recovery of a single-node group from one replica's data directory, which must stay unchanged.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -66,13 +66,13 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     let raft_id = rebuild(&source, &holding, &made, lone(), key()).await.unwrap();
     assert!(raft_id > holding.last.index + FAR && raft_id < holding.last.index + 2 * FAR);
     assert!(content(&cluster.data_dir(2)) == as_it_was, "the source was changed");
-    // Another one from the same disk is another group.
+    // A second recovery from the same disk creates a different group.
     let twin = cluster.data_dir(1 << 51);
     assert_ne!(rebuild(&source, &holding, &twin, lone(), key()).await.unwrap(), raft_id);
 
     fs::rename(&made, cluster.data_dir(raft_id)).unwrap();
     cluster.start(raft_id).await;
-    // Serving means that it has proven itself, as any other.
+    // A commit shows that the replica has passed the normal startup checks.
     let revision = cluster.commit(raft_id, count).await;
     assert!(revision.log_index.0 > raft_id);
     let node = cluster.node(raft_id);
@@ -84,7 +84,7 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
         let blob = node.view().blob(&record(number)).unwrap().unwrap();
         assert_eq!(blob[..8], number.to_be_bytes());
     }
-    // And its disk is good for another start.
+    // The replica can restart from its disk.
     cluster.stop(raft_id).await;
     cluster.start(raft_id).await;
     cluster.commit(raft_id, count + 1).await;
@@ -119,7 +119,7 @@ async fn damage_is_refused_and_what_is_left_can_be_used_by_itself() {
     fs::write(log, &bytes).unwrap();
     assert!(matches!(read(&source(&cluster, 3)).await, Err(RecoveryError::Log(_))));
 
-    // The snapshot and the history that it names, without the log.
+    // Recover from the snapshot and the audit log, without the Raft log.
     let snapshot = Source::Snapshot { file: one("snapshot"), audit: dir.join("audit") };
     let older = read(&snapshot).await.unwrap();
     assert_eq!(Some(older.last.index), holding.snapshot_index);

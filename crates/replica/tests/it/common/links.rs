@@ -1,4 +1,4 @@
-//! Connections between nodes that can be cut and mended, each direction by itself.
+//! Connections between nodes. Each direction can be cut and restored separately.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -16,14 +16,14 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-/// Which links are cut.
+/// The state of all links.
 #[derive(Default)]
 pub struct Links {
     isolated: Mutex<BTreeSet<u64>>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
-    /// How long each byte of a new connection is on its way.
+    /// The one-way latency of new connections.
     delay: Mutex<Duration>,
-    /// Bytes written and connections tried, by who did and to whom.
+    /// Written bytes plus connection attempts, by sender and receiver.
     sent: Mutex<BTreeMap<(u64, u64), u64>>,
 }
 
@@ -36,7 +36,7 @@ impl Links {
         set(&self.cut, (from, to), cut);
     }
 
-    /// Makes all links as long as this, one way. Connections that are open break.
+    /// Sets the one-way latency of all links, and breaks the open connections.
     pub async fn delay(&self, nodes: impl Iterator<Item = u64>, one_way: Duration) {
         *self.delay.lock().unwrap() = one_way;
         let nodes: Vec<u64> = nodes.collect();
@@ -52,7 +52,7 @@ impl Links {
             || self.cut.lock().unwrap().contains(&(from, to))
     }
 
-    /// How much one node has sent to another in calls of its own; a connection that it tried counts too.
+    /// The bytes that `from` has sent in its own calls to `to`, plus the connection attempts.
     pub fn sent(&self, from: u64, to: u64) -> u64 {
         self.sent.lock().unwrap().get(&(from, to)).copied().unwrap_or_default()
     }
@@ -114,7 +114,7 @@ const POLL: Duration = Duration::from_millis(20);
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-/// The near end of a long way to `far`.
+/// Adds latency to both directions of `far`.
 fn delayed(far: TcpStream, one_way: Duration) -> DuplexStream {
     let (near, middle) = tokio::io::duplex(1 << 20);
     let ((from_near, to_near), (from_far, to_far)) = (tokio::io::split(middle), far.into_split());
@@ -154,7 +154,7 @@ struct Link {
 }
 
 impl Link {
-    /// An error once the link is cut; else sees to it that it is looked at again.
+    /// Fails if the link is cut. Otherwise schedules the next check.
     fn check(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         if self.links.is_cut(self.from, self.to) {
             return Err(io::Error::from(io::ErrorKind::ConnectionReset));

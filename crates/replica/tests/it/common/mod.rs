@@ -63,7 +63,7 @@ impl Cluster {
         self.dir.path().join(format!("node-{id}"))
     }
 
-    /// Starts a node, new or as its disk has it.
+    /// Starts a new node, or restarts a node from its disk.
     pub async fn start(&mut self, id: u64) {
         let address = self.addresses.get(&id).copied();
         let address = address.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
@@ -137,7 +137,8 @@ impl Cluster {
         commit(self.node(via), number).await
     }
 
-    /// Waits until all running nodes have applied the same, and checks that it is the same.
+    /// Waits until all running nodes have applied the whole log, and checks that their states are
+    /// equal.
     pub async fn converge(&self) -> (u64, [u8; 32]) {
         eventually("all nodes have applied the same", async || {
             let statuses: Vec<_> = self.nodes.values().map(|node| node.replica.status()).collect();
@@ -158,7 +159,7 @@ impl Cluster {
     }
 }
 
-/// Tries until there is a value; panics when patience ends.
+/// Repeats `attempt` until there is a value. Panics after [`TIMEOUT`].
 pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -186,8 +187,8 @@ pub fn sealed(number: u64) -> SealedEntry {
 }
 
 pub fn body(number: u64, now_ms: u64) -> TxnBody {
-    // Under one of three parents, now this and now that, and used: all of it has to survive snapshots
-    // and starts, and to be the same on every node, as checkpoints will tell.
+    // Changing parents and recorded uses must survive snapshots and restarts too. The checkpoints
+    // compare both across the nodes.
     let (record, parent) = (record(number % 500), RecordId::numbered(Kind::Alias, number % 3));
     let write = Write::put(record, number.to_be_bytes().repeat(16)).under(parent);
     let touches = vec![Touch { record, operation: number as u32 }];
@@ -205,13 +206,13 @@ pub async fn commit(node: &Replica, number: u64) -> Revision {
     }
 }
 
-/// Once, with the time that the node knows; a first txn brings the first stamp.
+/// Proposes once. Uses the node's own clock before the first cluster timestamp.
 pub async fn try_commit(node: &Replica, number: u64) -> Result<Decided, ProposeError> {
     let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
     node.propose(body(number, now_ms), soon()).await
 }
 
-/// All audit steps of a node, read from its disk.
+/// Reads and verifies all chain entries of a node.
 pub fn all_steps(node: &Replica) -> Vec<Step> {
     let size = node.status().audit_size;
     let mut steps = Vec::new();
@@ -226,7 +227,7 @@ pub fn all_steps(node: &Replica) -> Vec<Step> {
     steps
 }
 
-/// The number that the step's entry names.
+/// The number in the entry's commitment.
 pub fn number_of(step: &Step) -> u64 {
     let commitment = &step.entry.as_ref().unwrap().commitment;
     u64::from_be_bytes(commitment[..8].try_into().unwrap())

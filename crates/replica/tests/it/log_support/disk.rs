@@ -1,4 +1,4 @@
-//! A disk in memory that loses power, fails or fills up when told to.
+//! An in-memory disk with injected power losses, I/O errors and space limits.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +9,7 @@ use conclave_replica::log::{Folder, SegmentFile};
 
 const SECTOR: usize = 512;
 
-/// A folder on such a disk. Clones share it.
+/// A directory on the simulated disk. Clones share the state.
 #[derive(Clone)]
 pub(crate) struct SimFolder(Arc<Mutex<State>>);
 
@@ -22,14 +22,14 @@ impl fmt::Debug for SimFolder {
 #[derive(Default)]
 struct State {
     files: Vec<Inode>,
-    /// What the process sees.
+    /// The names that the process sees.
     names: BTreeMap<String, usize>,
-    /// What survives for certain.
+    /// The durable names.
     kept_names: BTreeMap<String, usize>,
     pending_names: Vec<Rename>,
-    /// Steps until the power goes; every step after that fails.
+    /// Operations until the power fails. All later operations fail.
     power: Option<u64>,
-    /// Syncs of files until one fails, once.
+    /// Successful file syncs before a single failure.
     good_syncs: Option<u64>,
     /// Bytes left on the disk.
     room: Option<u64>,
@@ -75,7 +75,7 @@ impl State {
         (z ^ (z >> 27)) >> 7
     }
 
-    /// One step; false: the power goes in the middle of it.
+    /// Counts an operation. Returns false if the power fails during the operation.
     fn step(&mut self) -> io::Result<bool> {
         match &mut self.power {
             None => Ok(true),
@@ -100,7 +100,7 @@ impl SimFolder {
         Self(Arc::new(Mutex::new(State { chance: seed, ..State::default() })))
     }
 
-    /// A sound disk with these files.
+    /// A healthy disk with the given files.
     pub(crate) fn with(seed: u64, files: &BTreeMap<String, Vec<u8>>) -> Self {
         let folder = Self::new(seed);
         {
@@ -120,7 +120,7 @@ impl SimFolder {
         self.0.lock().unwrap().power = Some(steps);
     }
 
-    /// A process was killed, not the machine: what it wrote is still in the cache.
+    /// Turns the power loss into a process kill, so unsynced writes stay in the cache.
     pub(crate) fn only_killed(&self) {
         self.0.lock().unwrap().power = None;
     }
@@ -129,7 +129,7 @@ impl SimFolder {
         self.0.lock().unwrap().power != Some(0)
     }
 
-    /// The sync after so many good ones fails; later ones report success again.
+    /// Fails one sync after `syncs` successes. Later syncs succeed again.
     pub(crate) fn fail_sync_after(&self, syncs: u64) {
         self.0.lock().unwrap().good_syncs = Some(syncs);
     }
@@ -138,7 +138,7 @@ impl SimFolder {
         self.0.lock().unwrap().good_syncs.is_none()
     }
 
-    /// Leaves this much room for new bytes.
+    /// Sets the free space. `None` is unlimited.
     pub(crate) fn set_room(&self, bytes: Option<u64>) {
         self.0.lock().unwrap().room = bytes;
     }
@@ -148,12 +148,12 @@ impl SimFolder {
         self.0.lock().unwrap().syncs
     }
 
-    /// A disk that hangs until the answer is dropped.
+    /// Blocks the disk until the returned guard is dropped.
     pub(crate) fn hold(&self) -> impl Sized + '_ {
         self.0.lock().unwrap()
     }
 
-    /// What a process reads.
+    /// The files as the process sees them.
     pub(crate) fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.lock().unwrap();
         let read =
@@ -161,8 +161,7 @@ impl SimFolder {
         state.names.iter().map(read).collect()
     }
 
-    /// The files after the power came back: of the sectors and names that were not synced, any may
-    /// be there and any may not.
+    /// The files after a power loss, with a random subset of the unsynced sectors and names.
     pub(crate) fn after_power_loss(&self) -> BTreeMap<String, Vec<u8>> {
         let mut state = self.0.lock().unwrap();
         let mut names = state.kept_names.clone();
@@ -290,7 +289,7 @@ impl SegmentFile for SimFile {
         Ok(())
     }
 
-    /// Two steps, so that the power can go between the write and its end on the disk.
+    /// Counts as two operations, so that the power can fail between the write and the sync.
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         self.write(at, bytes)?;
         self.sync()
@@ -309,8 +308,7 @@ impl SegmentFile for SimFile {
         match state.good_syncs {
             None => {}
             Some(0) => {
-                // Only once: as with a real fsync, the next one reports success, and what was not
-                // written is still in the cache.
+                // Like a real fsync, fail only once, and keep the unwritten data in the cache.
                 state.good_syncs = None;
                 state.files[self.inode].pending.clear();
                 return Err(io::Error::from_raw_os_error(5));
@@ -329,7 +327,7 @@ impl SegmentFile for SimFile {
     fn forget(&self) -> io::Result<()> {
         let mut state = self.folder.0.lock().unwrap();
         let file = &mut state.files[self.inode];
-        // What waits to be written cannot be forgotten.
+        // Dirty pages cannot be dropped.
         if file.pending.is_empty() {
             file.seen = file.kept.clone();
         }

@@ -1,5 +1,4 @@
-//! What the log's tests share: entries whose content follows from their index, and appends that
-//! wait until they are durable.
+//! Helpers for the log tests: deterministic entries, and appends that wait for durability.
 
 pub(crate) mod disk;
 
@@ -15,15 +14,14 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::TypeConfigExt;
 
-/// Whose log the tests write.
 pub(crate) const OWNER: Owner = Owner { domain: [0xd0; 16], raft_id: 1 };
 
-/// Opens or creates the log in a folder of the system's.
+/// Opens or creates a log on the real file system.
 pub(crate) fn open(folder: &Path) -> LogStore {
     LogStore::open(&folder.join("raft"), OWNER).expect("a sound log")
 }
 
-/// Segments as small as they can be, so that there are many: each has room for three batches.
+/// The smallest segment size, to get many segments. Each segment holds three batches.
 pub(crate) const SMALL: u32 = 16 << 10;
 
 /// Opens or creates the log on a simulated disk, in [`SMALL`] segments.
@@ -36,7 +34,7 @@ pub(crate) fn id(index: u64) -> LogId {
     LogId::new(Leader { term: 1, node_id: 1 }, index)
 }
 
-/// An entry whose command follows from its index: 40 to 440 bytes, none like another.
+/// An entry with a unique command of 40 to 440 bytes, derived from the index.
 pub(crate) fn entry(index: u64) -> Entry {
     let seed = index.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let bytes = 40 + (seed >> 32) % 400;
@@ -67,7 +65,7 @@ pub(crate) fn runtime() -> tokio::runtime::Runtime {
     tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime")
 }
 
-/// Appends; the future it answers waits until the entries are durable.
+/// Starts an append. The returned future waits until the entries are durable.
 pub(crate) async fn begin_append(
     log: &mut LogStore,
     entries: Vec<Entry>,
@@ -82,7 +80,7 @@ pub(crate) async fn append(log: &mut LogStore, entries: Vec<Entry>) -> std::io::
     begin_append(log, entries).await?.await
 }
 
-/// Everything the log holds.
+/// Reads all entries.
 pub(crate) async fn all(log: &mut LogStore) -> Vec<Entry> {
     log.try_get_log_entries(0..).await.expect("a readable log")
 }
