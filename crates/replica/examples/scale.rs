@@ -58,7 +58,9 @@ async fn commit(node: &Replica, record: Option<u64>, number: u64) -> Result<(), 
         match node.propose(body(record, number, now_ms), Instant::now() + PATIENCE).await? {
             Decided::Committed(_) => return Ok(()),
             Decided::Conflict { .. } => {}
-            Decided::Known { .. } => return Err("a txn without a token was known".into()),
+            Decided::Known { .. } => {
+                return Err("a txn without an idempotency key was already applied".into());
+            }
         }
     }
 }

@@ -256,7 +256,9 @@ fn result_of(
 ) -> Appended {
     match (answer, before) {
         (AppendEntriesResponse::Conflict, None) => {
-            let nonsense = Status::internal("a conflict with an append that follows nothing");
+            let nonsense = Status::internal(
+                "the follower reported a conflict for an append without a previous entry",
+            );
             Err(Unreachable::new(&nonsense).into())
         }
         (answer, before) => Ok(answer.into_stream_result(before, last)),

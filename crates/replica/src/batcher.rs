@@ -182,7 +182,9 @@ impl<T> Batcher<T> {
         for outcome in outcomes {
             match Outcome::from_proto(outcome) {
                 Ok((id, outcome)) => self.resolve((id.writer, id.sequence), outcome),
-                Err(error) => tracing::error!(%error, "an outcome cannot be read"),
+                Err(error) => {
+                    tracing::error!(%error, "cannot decode the outcome of a txn: check the versions of the nodes")
+                }
             }
         }
     }
@@ -304,7 +306,10 @@ impl<T> Batcher<T> {
                 Err(ProposeError::OutcomeUnknown)
             }
             Outcome::Rejected(rejection) => {
-                tracing::error!(?rejection, "a txn was rejected");
+                tracing::error!(
+                    ?rejection,
+                    "the state machine rejected a txn; its caller gets an unknown outcome"
+                );
                 Err(ProposeError::OutcomeUnknown)
             }
         };
@@ -353,7 +358,7 @@ mod tests {
     fn who_was_answered_is_waited_for_but_not_long() {
         let began = Instant::now();
         let mut company = Company::new(began);
-        assert!(company.is_there(1, began), "nobody is expected at first");
+        assert!(company.is_there(1, began), "no txn is expected at first");
         let after = |micros| began + Duration::from_micros(micros);
 
         company.see(3);
@@ -366,7 +371,7 @@ mod tests {
 
         company.see(1);
         company.answered(after(2_000), after(90_000));
-        assert!(company.is_there(1, after(90_000)), "one by himself waits for nobody");
+        assert!(company.is_there(1, after(90_000)), "a single client never waits");
 
         company.see(9);
         company.answered(after(2_000), after(90_000));

@@ -148,7 +148,10 @@ pub(crate) async fn keep_time(core: Arc<Core>) {
         if due && found.votes && !found.leads && core.standing.may_vote() {
             // One line for each silence: a partition may last for days.
             if logged.replace(heard) != Some(heard) {
-                tracing::info!(?silent, "no heartbeat from a leader; starting an election");
+                tracing::info!(
+                    ?silent,
+                    "election timeout: no heartbeat from a leader; starting an election"
+                );
             }
             if core.raft.trigger().elect(true).await.is_err() {
                 return;
@@ -204,7 +207,7 @@ async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
             }
             End::Unclear(why) => {
                 connected = false;
-                tracing::debug!(leader, %why, "the leader cannot be attended");
+                tracing::debug!(leader, %why, "cannot watch the leader, trying again");
                 (pause * 2).clamp(LOOK_AGAIN_MIN, LOOK_AGAIN_MAX)
             }
             End::Gone => {
@@ -239,7 +242,7 @@ enum End {
 
 async fn attend_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bool) -> End {
     let Some(node) = core.node(leader) else {
-        return End::Unclear(Status::not_found("it is no member"));
+        return End::Unclear(Status::not_found("the leader is not a member"));
     };
     let mut client = match core.peers.client(leader, &node) {
         Ok(client) => client,
@@ -255,14 +258,14 @@ async fn attend_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bo
         Ok(Ok(answer)) => answer,
         Ok(Err(status)) if is_refused(&status) => return End::Gone,
         Ok(Err(status)) => return End::Unclear(status),
-        Err(_) => return End::Unclear(Status::deadline_exceeded("it does not answer")),
+        Err(_) => return End::Unclear(Status::deadline_exceeded("the leader does not answer")),
     };
     match first {
         Some(answer) if answer.leads && answer.term == vote.leader_id.term => {
             record_report(core, &answer)
         }
         Some(answer) if answer.term >= vote.leader_id.term => return End::Gone,
-        _ => return End::Unclear(Status::unavailable("it is stopping")),
+        _ => return End::Unclear(Status::unavailable("the leader is stopping")),
     }
     if connected {
         core.hearing.measure(asked.elapsed());

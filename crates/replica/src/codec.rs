@@ -205,7 +205,7 @@ pub fn decode_entry(bytes: Bytes) -> Result<Entry, CodecError> {
         .map_err(|source| CodecError::Malformed { what: "Entry", source })?;
     if !entry.has_command && !entry.command.is_empty() {
         return Err(CodecError::Contradiction {
-            what: "an entry has a command and says it has none",
+            what: "an entry has command bytes, but has_command is false",
         });
     }
     let log_id = entry.log_id.as_ref().ok_or(CodecError::Missing { what: "Entry.log_id" })?;

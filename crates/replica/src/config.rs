@@ -159,14 +159,14 @@ impl ReplicaConfig {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum ConfigError {
-    #[error("the Raft id is 0, which means none; found or join a domain first")]
+    #[error("the Raft id is 0, which means none; initialize or join a domain first")]
     NoRaftId,
     #[error("snapshot_every is 0; set the number of log entries between two snapshots")]
     SnapshotEvery,
     #[error(
-        "the Raft times do not fit: 3 × heartbeat ({heartbeat} ms) must be at most the shortest election time ({shortest} ms), and that below the longest ({longest} ms)"
+        "invalid Raft timing: the shortest election timeout ({shortest} ms) must be at least 3 × the heartbeat interval ({heartbeat} ms), and below the longest election timeout ({longest} ms)"
     )]
     Timing { heartbeat: u64, shortest: u64, longest: u64 },
-    #[error("Raft's configuration is unusable: {0}")]
+    #[error("invalid Raft configuration: {0}")]
     Refused(String),
 }

@@ -110,7 +110,7 @@ pub(crate) enum Unanswered {
     LeaderChanged,
     #[error("the leader did not answer in time")]
     TimedOut,
-    #[error("the leader could not be asked: {0}")]
+    #[error("the call to the leader failed: {0}")]
     Failed(Status),
     #[error("this node's Raft has stopped")]
     Stopped,

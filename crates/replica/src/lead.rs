@@ -60,7 +60,9 @@ impl Core {
         let configs = metrics.membership_config.get_joint_config();
         let Some(time_ms) = self.clock.stamp(self.own_id(), configs, Instant::now()) else {
             self.counters.clock_refusals.one();
-            return Err(Refusal::Unavailable("a majority's clocks were not heard lately".into()));
+            return Err(Refusal::Unavailable(
+                "the leader has no recent clock readings from a majority of the voters".into(),
+            ));
         };
         let feature_level = self.applied.read(|content| content.state.feature_level());
         let command = proto::Command { feature_level, time_ms, op: Some(op) };

@@ -33,7 +33,7 @@ impl Machine {
         }
         let (entries, responders): (Vec<_>, Vec<_>) = round.drain(..).unzip();
         let replies = self.applied.apply(&entries).map_err(|error| {
-            tracing::error!(%error, "this replica cannot apply the log and stops");
+            tracing::error!(%error, "cannot apply the Raft log: this node stops replicating");
             io::Error::other(error)
         })?;
         for (responder, reply) in responders.into_iter().zip(replies) {
@@ -87,7 +87,7 @@ impl RaftStateMachine<Types> for Machine {
         let (store, applied) = (self.snapshots.clone(), self.applied.clone());
         let install = tokio::task::spawn_blocking(move || store.install(&applied, snapshot));
         install.await.map_err(io::Error::other)?.inspect_err(|error| {
-            tracing::error!(%error, "a snapshot cannot be installed and this replica stops");
+            tracing::error!(%error, "cannot install a snapshot: this node stops replicating");
         })?;
         self.counters.snapshots_installed.one();
         tracing::info!(last_log_id = ?meta.last_log_id, "a snapshot was installed");

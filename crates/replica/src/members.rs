@@ -87,19 +87,16 @@ impl Core {
         let former = former_selves(known.membership(), id, &node.name);
         match known.membership().get_node(&id) {
             Some(there) if *there == node => {}
-            Some(there) => return refused(format!("Raft id {id} is {there} already")),
+            Some(there) => return refused(format!("Raft id {id} already belongs to {there}")),
             None if known.membership().nodes().any(|(it, at)| *it > id && at.name == node.name) => {
-                return refused(format!(
-                    "{} has come in anew since, under another Raft id",
-                    node.name
-                ));
+                return refused(format!("{} has joined again with a newer Raft id", node.name));
             }
             None if known.membership().nodes().count() - former.len() >= NODES_MAX => {
                 return refused(format!("a domain has at most {NODES_MAX} members"));
             }
             None => {
                 if !former.is_empty() {
-                    tracing::info!(?former, name = node.name, "left out: it begins anew");
+                    tracing::info!(raft_ids = ?former, node = node.name, "removing an earlier membership before the node joins again");
                     let left_out = ChangeMembers::RemoveNodes(former);
                     self.raft.change_membership(left_out, true).await.map_err(stopped)?;
                 }
@@ -189,7 +186,7 @@ impl Core {
         if let Err(error) =
             self.raft.change_membership(ChangeMembers::RemoveNodes(learners), true).await
         {
-            tracing::warn!(%error, "learners stay after a removal");
+            tracing::warn!(%error, "cannot remove the learners after the removal of a member");
         }
     }
 
@@ -214,23 +211,23 @@ impl Core {
         });
         match change.await {
             Ok(outcome) => outcome.map_err(stopped),
-            Err(_) => refused("the change of members was interrupted; look at the status"),
+            Err(_) => refused("the membership change was interrupted; check `conclave status`"),
         }
     }
 
     /// Checks that the new voters have caught up, and that a majority is reachable.
     fn check_voters(&self, metrics: &RaftMetrics, change: &Change) -> Result<(), Stopped> {
         if !is_settled(metrics) {
-            return refused("another change of members is under way; try again");
+            return refused("another membership change is under way; try again");
         }
         let membership = metrics.membership_config.membership();
         let current: BTreeSet<RaftId> = membership.voter_ids().collect();
         if current == change.voters {
-            return refused("these are the voters already");
+            return refused("the requested nodes are already the voters");
         }
         for id in change.voters.difference(&current) {
             if membership.get_node(id).is_none() {
-                return refused(format!("Raft id {id} is no learner; add it first"));
+                return refused(format!("Raft id {id} is not a learner; add the node first"));
             }
             let lag = lag(metrics, *id).unwrap_or(u64::MAX);
             if lag > VOTER_LAG_MAX {
@@ -285,10 +282,14 @@ impl Core {
         };
         let take_back = new.is_superset(old);
         let voters = if take_back { old.clone() } else { new.clone() };
-        tracing::info!(?voters, take_back, "ending a change of members that was left half done");
+        tracing::info!(
+            ?voters,
+            take_back,
+            "resolving a membership change that an earlier leader left unfinished"
+        );
         let change = ChangeMembers::ReplaceAllVoters(voters);
         if let Err(error) = self.raft.change_membership(change, take_back).await {
-            tracing::warn!(%error, "a joint configuration could not be ended yet");
+            tracing::warn!(%error, "cannot leave the joint configuration yet, trying again");
         }
     }
 }
@@ -323,7 +324,7 @@ impl Change {
             let (Ok(record), Ok(digest), None) =
                 (RecordId::parse(&guard.record), digest, &guard.family)
             else {
-                return refused("a guard names no record, or no digest");
+                return refused("a guard has an invalid record id or digest");
             };
             guards.push((record, digest));
         }

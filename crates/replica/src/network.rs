@@ -85,7 +85,7 @@ impl PeerNetwork {
     /// its votes and acknowledgements must not count.
     fn hear(&self, held: Option<&proto::Held>) -> Result<(), Unreachable<Types>> {
         self.witness.hear(self.target, held).map_err(|went_back| {
-            tracing::error!(peer = self.node.name, error = %went_back, "a peer is not heard");
+            tracing::error!(node = self.node.name, error = %went_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
             Unreachable::new(&went_back)
         })
     }
@@ -126,7 +126,7 @@ impl PeerNetwork {
     fn check_term(&self, vote: &Vote) -> Result<(), Unreachable<Types>> {
         match is_possible(vote.leader_id.term, self.clock.own_ms()) {
             true => Ok(()),
-            false => Err(Unreachable::new(&Status::out_of_range("its term is impossible"))),
+            false => Err(Unreachable::new(&Status::out_of_range("the peer's term is impossible"))),
         }
     }
 
@@ -245,7 +245,8 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         if !self.standing.is_proven() {
-            let unproven = Status::unavailable("this node has yet to prove its own state");
+            let unproven =
+                Status::unavailable("this node sends no snapshot before its state check");
             return Err(Unreachable::new(&unproven).into());
         }
         let mut client = self.client()?;

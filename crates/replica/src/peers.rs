@@ -70,9 +70,11 @@ impl Peers {
         let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         match failure {
             Some(why) if silent.insert(id) => {
-                tracing::warn!(node = node.name, %why, "this node does not reach another node, and tries again");
+                tracing::warn!(node = node.name, %why, "cannot reach a peer, trying again");
             }
-            None if silent.remove(&id) => tracing::info!(node = node.name, "reached again"),
+            None if silent.remove(&id) => {
+                tracing::info!(node = node.name, "the peer is reachable again")
+            }
             _ => {}
         }
     }

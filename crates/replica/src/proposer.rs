@@ -24,8 +24,7 @@ pub const QUEUE_MAX: usize = 16_384;
 /// How often deadlines are checked.
 const TICK: Duration = Duration::from_millis(20);
 
-const _: () =
-    assert!(QUEUE_MAX < WRITER_WINDOW, "no txn in flight falls out of the writer's window");
+const _: () = assert!(QUEUE_MAX < WRITER_WINDOW, "no txn in flight falls out of the session table");
 
 /// A handle for submitting txns.
 #[derive(Clone)]
@@ -155,12 +154,12 @@ async fn ask(core: &Arc<Core>, op: propose_request::Op) -> Option<peer::Applied>
             Some(propose_response::Result::Applied(applied)) => Some(applied),
             Some(propose_response::Result::NotLeader(_)) | None => None,
             Some(propose_response::Result::Unavailable(why)) => {
-                tracing::debug!(%why, "the leader did not take a proposal");
+                tracing::debug!(%why, "the leader did not confirm a proposal, trying again");
                 None
             }
         },
         Err(error) => {
-            tracing::debug!(%error, "a proposal went unanswered");
+            tracing::debug!(%error, "no response to a proposal, trying again");
             None
         }
     }

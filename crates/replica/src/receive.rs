@@ -33,7 +33,9 @@ pub(crate) async fn snapshot(
     };
     let start = match chunks.next().await? {
         Some(SnapshotChunk { part: Some(Part::Start(start)) }) => start,
-        _ => return Err(Status::invalid_argument("a snapshot begins with its description")),
+        _ => {
+            return Err(Status::invalid_argument("a snapshot stream must begin with SnapshotStart"));
+        }
     };
     let vote = codec::require_vote(start.vote.as_ref(), "SnapshotStart.vote").map_err(malformed)?;
     start.vote.as_ref().map_or(Ok(false), |vote| core.check_vote(caller.as_ref(), vote))?;
@@ -62,7 +64,7 @@ struct Chunks<'a> {
 
 impl Chunks<'_> {
     async fn next(&mut self) -> Result<Option<SnapshotChunk>, Status> {
-        let late = |_| Status::deadline_exceeded("the next part of the snapshot did not come");
+        let late = |_| Status::deadline_exceeded("timeout while waiting for a snapshot chunk");
         let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.message()).await;
         let chunk = chunk.map_err(late)??;
         check(self.caller)?;
@@ -84,7 +86,7 @@ async fn file(
     let mut receiving = core.snapshots.receive().map_err(failed)?;
     while let Some(chunk) = chunks.next().await? {
         let Some(Part::Data(data)) = chunk.part else {
-            return Err(Status::invalid_argument("a snapshot has one description, then data"));
+            return Err(Status::invalid_argument("only data chunks may follow SnapshotStart"));
         };
         if receiving.bytes() + data.len() as u64 > start.bytes {
             return Err(Status::invalid_argument("the snapshot is longer than announced"));
@@ -92,19 +94,24 @@ async fn file(
         receiving.write(&data).map_err(failed)?;
     }
     if receiving.bytes() != start.bytes {
-        return Err(Status::aborted("the snapshot was cut short"));
+        return Err(Status::aborted("the snapshot is shorter than announced"));
     }
     let store = core.snapshots.clone();
     let arrived = tokio::task::spawn_blocking(move || store.arrived(receiving)).await;
     let arrived = arrived.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
-    let meta = start.meta.as_ref().ok_or_else(|| Status::invalid_argument("no metadata"))?;
+    let meta = start
+        .meta
+        .as_ref()
+        .ok_or_else(|| Status::invalid_argument("SnapshotStart.meta is missing"))?;
     let meta = codec::snapshot_meta_from_proto(meta).map_err(malformed)?;
     let index = meta.last_log_id.map_or(0, |last| last.index);
     if !is_possible(index, core.clock.own_ms()) {
         return Err(Status::invalid_argument(format!("log index {index} is impossible")));
     }
     if arrived.sha256().as_slice() != start.sha256.as_ref() || *arrived.meta() != meta {
-        return Err(Status::invalid_argument("the snapshot is not the one announced"));
+        return Err(Status::invalid_argument(
+            "the snapshot's digest or metadata differs from SnapshotStart",
+        ));
     }
     Ok(arrived)
 }
@@ -128,13 +135,13 @@ async fn steps(
     let members = snapshot.meta().last_membership.membership();
     let (first, others): (Vec<_>, Vec<_>) =
         members.nodes().filter(|(id, _)| **id != core.own_id()).partition(|(id, _)| **id == sender);
-    let mut last = Status::unavailable("nobody has the audit steps that this snapshot needs");
+    let mut last = Status::unavailable("no member has the audit entries that this snapshot needs");
     for (member, node) in first.into_iter().chain(others) {
         if stager.missing().0 == stager.missing().1 {
             break;
         }
         if let Err(status) = fetch(core, *member, node, &mut stager).await {
-            tracing::warn!(member, %status, "audit steps could not be fetched");
+            tracing::warn!(node = node.name, %status, "cannot fetch the audit entries for a snapshot");
             last = status;
         }
     }
@@ -162,6 +169,6 @@ async fn fetch(
 }
 
 fn failed(error: SnapshotError) -> Status {
-    tracing::error!(%error, "a snapshot cannot be received");
+    tracing::error!(%error, "cannot receive a snapshot; the leader will try again");
     Status::internal(error.to_string())
 }

@@ -468,7 +468,7 @@ impl Replica {
                 return Ok(());
             }
             if !metrics.membership_config.voter_ids().any(|id| id == to) {
-                return Err(MembersError::Refused(format!("Raft id {to} does not vote")));
+                return Err(MembersError::Refused(format!("Raft id {to} is not a voter")));
             }
             let trigger = self.core.raft.trigger();
             trigger.transfer_leader(to).await.map_err(|_| MembersError::Unavailable)?;
@@ -548,10 +548,10 @@ impl Replica {
             }
         }
         if let Err(error) = self.core.witness.save() {
-            tracing::warn!(%error, "what was seen of the other disks could not be written");
+            tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
         }
         if let Err(error) = self.core.applied.segments().sync() {
-            tracing::error!(%error, "the audit history was not flushed; the next start rewrites it");
+            tracing::error!(%error, "cannot sync the audit log; the next start restores the missing entries");
         }
         }.boxed()
     }
@@ -586,7 +586,7 @@ fn remaining(deadline: Instant) -> Result<Duration, Unavailable> {
 pub enum StartError {
     #[error(transparent)]
     Config(#[from] ConfigError),
-    #[error("data folder: {0}")]
+    #[error("data directory: {0}")]
     File(#[from] FileError),
     #[error(transparent)]
     Log(#[from] crate::log::OpenError),
@@ -611,12 +611,12 @@ pub enum MembersError {
     #[error("{0}")]
     Refused(String),
     /// A guarded record has changed. The request had no effect.
-    #[error("a record has changed since this was planned; plan again")]
+    #[error("a record has changed since the membership change was planned; try again")]
     Overtaken,
     #[error("this node is not the leader")]
     NotLeader(Option<RaftId>),
     /// The change may have taken effect, or may take effect later.
-    #[error("whether the members were changed is not known ({0}); look at the status")]
+    #[error("the outcome of the membership change is not known ({0}); check `conclave status`")]
     OutcomeUnknown(String),
     #[error("no leader answered in time, or this node is stopping; nothing was changed")]
     Unavailable,

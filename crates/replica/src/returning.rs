@@ -80,7 +80,7 @@ async fn compare_disk(core: &Arc<Core>, held: Held, mut silent: Others) -> Optio
         let wait = core.config.witness_wait / if all_refuse { REFUSED_WAIT_DIVISOR } else { 1 };
         if began.elapsed() >= wait {
             let names: Vec<_> = silent.values().map(|node| node.name.as_str()).collect();
-            tracing::warn!(silent = ?names, "taking part before these voters said what they saw of this node's disk");
+            tracing::warn!(nodes = ?names, "rollback check is incomplete: these nodes did not answer and will be asked again");
             return Some(silent);
         }
         tokio::time::sleep(ASK_AGAIN).await;
@@ -128,9 +128,10 @@ async fn ask_witnesses(core: &Arc<Core>, held: Held, silent: &mut Others) -> Opt
             give_up(
                 core,
                 format!(
-                    "the disk of this node went back: it holds {held}, and {witness} saw it hold {seen}. \
-                 Nothing that it lacks may be voted away, so it must not take part again. Keep the disk until the other \
-                 nodes serve. Then start this node with an empty data folder, and bring it back with `conclave node replace`"
+                    "this node's disk was rolled back to {held}, but {witness} has seen {seen}. \
+                 The node must not vote again, or acknowledged writes could be lost. Keep the disk \
+                 until the other nodes serve. Then start this node with an empty data directory, \
+                 and run `conclave node replace`"
                 ),
             );
             return None;
@@ -172,9 +173,9 @@ async fn compare_states(core: &Arc<Core>, floor: u64) {
                 give_up(
                     core,
                     format!(
-                        "a majority of the voters has another state at log entry {} than this node: its \
-                     disk or memory was altered. Stop it, start it with an empty data folder, and \
-                     bring it back with `conclave node replace`",
+                        "a majority of the voters has a different state at log entry {}: this \
+                         node's disk or memory was altered. Stop this node, start it with an empty \
+                         data directory, and run `conclave node replace`",
                         note.index.0
                     ),
                 );
@@ -191,7 +192,7 @@ async fn compare_states(core: &Arc<Core>, floor: u64) {
                     tracing::error!(
                         %standing,
                         log_index = note.index.0,
-                        "replicas differ, and no majority decides: this node stops serving; keep all disks, and start the missing voters"
+                        "replicas differ and no majority agrees: this node stops serving; keep all disks, and start the missing voters"
                     );
                 }
                 if has_diverged || !core.standing.is_proven() {
@@ -210,7 +211,7 @@ pub(crate) async fn propose_checkpoint(core: &Arc<Core>) -> bool {
     match core.ask_leader(request, ANSWER_TIMEOUT).await {
         Ok(answer) => matches!(answer.result, Some(propose_response::Result::Applied(_))),
         Err(error) => {
-            tracing::debug!(%error, "no checkpoint yet");
+            tracing::debug!(%error, "the leader did not confirm a checkpoint");
             false
         }
     }
@@ -298,7 +299,7 @@ pub(crate) fn scrub(core: &Arc<Core>) {
         Ok(_) if files == 0 || core.is_stopped() => {}
         Ok(checked) => {
             core.applied.segments().checked(checked);
-            tracing::info!(files, "the audit history was checked");
+            tracing::info!(files, "audit log verified");
         }
         Err(error) => give_up(core, error.to_string()),
     }
@@ -313,7 +314,7 @@ pub(crate) fn found(core: &Arc<Core>, error: &SegmentsError) {
 
 /// Stops Raft on this node until the process is restarted.
 pub(crate) fn give_up(core: &Arc<Core>, reason: String) {
-    tracing::error!(reason, "this replica stops");
+    tracing::error!(reason, "this node has stopped replicating and serving");
     core.standing.give_up(reason);
     let core = core.clone();
     tokio::spawn(async move {
@@ -329,7 +330,7 @@ async fn save_sightings(core: &Arc<Core>) {
         let witness = core.witness.clone();
         let saved = tokio::task::spawn_blocking(move || witness.save()).await;
         if let Ok(Err(error)) = saved {
-            tracing::warn!(%error, "what was seen of the other disks could not be written");
+            tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
         }
     }
 }

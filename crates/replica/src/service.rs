@@ -81,7 +81,7 @@ fn hear(
         return Ok(());
     }
     core.witness.hear(vote.leader, held).map_err(|went_back| {
-        tracing::error!(error = %went_back, "a peer is not heard");
+        tracing::error!(error = %went_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
         Status::failed_precondition(went_back.to_string())
     })
 }
@@ -298,8 +298,8 @@ fn read_steps(
                     SegmentsError::Absent { .. } => Status::out_of_range(error.to_string()),
                     error => {
                         returning::found(core, &error);
-                        tracing::error!(%error, "audit steps cannot be read");
-                        Status::internal("this node cannot read its audit history")
+                        tracing::error!(%error, "cannot read audit entries for a peer: check this node's disk");
+                        Status::internal("this node cannot read its audit log")
                     }
                 };
                 let _ = answers.blocking_send(Err(status));

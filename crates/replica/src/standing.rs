@@ -32,21 +32,21 @@ pub enum Standing {
 impl std::fmt::Display for Standing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Silent => f.write_str("taking no part, because its node is sealed"),
+            Self::Silent => f.write_str("not participating in Raft, because the node is sealed"),
             Self::Returning => {
-                f.write_str("comparing its disk with what the other voters saw of it")
+                f.write_str("asking the other voters whether its disk was rolled back")
             }
             Self::Unproven { missing, unlike } => {
                 f.write_str("waiting for a majority of voters to have the same state")?;
                 if !missing.is_empty() {
-                    write!(f, "; not heard: {}", missing.join(", "))?;
+                    write!(f, "; no response from: {}", missing.join(", "))?;
                 }
                 if !unlike.is_empty() {
-                    write!(f, "; of another state: {}", unlike.join(", "))?;
+                    write!(f, "; different state on: {}", unlike.join(", "))?;
                 }
                 Ok(())
             }
-            Self::Proven => f.write_str("of one state with a majority of voters"),
+            Self::Proven => f.write_str("in the same state as a majority of voters"),
         }
     }
 }
@@ -141,7 +141,9 @@ impl Standings {
     pub(crate) fn check_returned(&self) -> Result<(), Status> {
         match self.may_vote() {
             true => Ok(()),
-            false => Err(Status::unavailable("this node has yet to compare its disk; try again")),
+            false => Err(Status::unavailable(
+                "this node is sealed or has not finished its rollback check; try again",
+            )),
         }
     }
 

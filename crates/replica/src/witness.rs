@@ -68,7 +68,7 @@ impl Sighting {
 
 /// A member has reported a lower disk position than in an earlier run.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
-#[error("the disk of Raft id {raft_id} went back: it holds {now}, and held {before}")]
+#[error("the disk of Raft id {raft_id} was rolled back from {before} to {now}")]
 pub(crate) struct WentBack {
     raft_id: RaftId,
     now: Held,
@@ -91,7 +91,7 @@ impl Witness {
                 }
                 None => tracing::warn!(
                     file = %path.display(),
-                    "what was seen of the other disks is unreadable and starts anew"
+                    "the rollback detector's file is damaged: starting without peer positions"
                 ),
             }
         }

@@ -93,7 +93,7 @@ impl Index {
             Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, RESERVED_BYTES)?)
         });
         if let Err(error) = reserved {
-            tracing::debug!(%error, "no room could be reserved for the index");
+            tracing::debug!(%error, "cannot reserve disk space for the blob index");
         }
     }
 
@@ -148,10 +148,10 @@ fn blob_of(value: &[u8]) -> Option<&[u8]> {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum IndexError {
-    #[error("index: {0}")]
+    #[error("blob index: {0}")]
     File(#[from] FileError),
-    #[error("index: {0}")]
+    #[error("blob index: {0}")]
     Sled(#[from] sled::Error),
-    #[error("index: {0}")]
+    #[error("blob index: {0}")]
     Value(String),
 }

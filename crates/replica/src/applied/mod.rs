@@ -284,7 +284,8 @@ pub(crate) type Record = (conclave_store::RecordId, Vec<u8>);
 /// An error from the source of the records.
 pub(crate) type RecordError = Box<dyn std::error::Error + Send + Sync>;
 
-const UNPOISONED: &str = "apply panicked, so its state is not whole and must not be read";
+const UNPOISONED: &str =
+    "apply panicked, so the applied state is inconsistent and must not be read";
 
 impl Content {
     fn fill(
@@ -364,7 +365,9 @@ pub enum ApplyError {
     /// The log contains an entry that this version must not apply.
     #[error(transparent)]
     Fatal(#[from] Fatal),
-    #[error("log entry {index} holds no command: {source}; rebuild this node")]
+    #[error(
+        "log entry {index} contains an invalid command: {source}; replace this node with `conclave node replace`"
+    )]
     Command { index: u64, source: prost::DecodeError },
     #[error(transparent)]
     Segments(#[from] SegmentsError),

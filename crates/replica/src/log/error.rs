@@ -10,12 +10,14 @@ use crate::types::LogId;
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum OpenError {
-    #[error("{path:?} is in use: another process runs on this data folder; stop it first")]
+    #[error(
+        "{path:?} is in use: another process runs on this data directory; stop that process first"
+    )]
     InUse { path: PathBuf },
     #[error("cannot open the Raft log {path:?}: {source}; check the disk and the permissions")]
     Io { path: PathBuf, source: io::Error },
     #[error(
-        "{path:?} is a Raft log of an unreleased build and cannot be read; move the data folder \
+        "{path:?} is a Raft log of an unreleased build and cannot be read; move the data directory \
          aside and let the node join under a new Raft id"
     )]
     Earlier { path: PathBuf },
@@ -27,14 +29,15 @@ pub enum OpenError {
     Format { path: PathBuf, found: u32, known: u32 },
 }
 
-const REMEDY: &str = "Nothing was cut away. Do not start this node with an emptied folder under \
-     the same Raft id: move the data folder aside and let the node rejoin under a new Raft id";
+const REMEDY: &str = "The files are unchanged. Do not delete the log and restart under the same \
+    Raft id. Move the whole data directory aside, and let the node rejoin under a new Raft id with \
+    `conclave node replace`";
 
 /// The kind and the place of damage in the log.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum Damage {
-    #[error("its folder holds no segment")]
+    #[error("the directory contains no segment")]
     NoSegment,
     #[error("segment {segment:08x} is missing")]
     NoFile { segment: u32 },
@@ -43,17 +46,17 @@ pub enum Damage {
     #[error("the header of segment {segment:08x} is damaged")]
     Header { segment: u32 },
     /// A valid segment has the wrong number, or belongs to another log.
-    #[error("segment {segment:08x} belongs elsewhere: {found}")]
+    #[error("segment {segment:08x} has the header of another file: {found}")]
     Foreign { segment: u32, found: String },
     #[error("sector {sector} of segment {segment:08x} fails its checksum")]
     Sector { segment: u32, sector: u32 },
     /// A valid sector is in an impossible place.
-    #[error("sector {sector} of segment {segment:08x} is not what belongs after batch {after}")]
+    #[error("sector {sector} of segment {segment:08x} is out of sequence after batch {after}")]
     Misfit { segment: u32, sector: u32, after: u64 },
-    #[error("segment {segment:08x} does not continue the one before it")]
+    #[error("segment {segment:08x} does not continue the previous segment")]
     Break { segment: u32 },
     /// Valid sectors contain an invalid record.
-    #[error("batch {batch} in segment {segment:08x} holds a record that is not sound")]
+    #[error("batch {batch} in segment {segment:08x} contains an invalid record")]
     Record { segment: u32, batch: u64 },
     #[error("an entry in batch {batch} of segment {segment:08x} cannot be read: {source}")]
     EntryRecord { segment: u32, batch: u64, source: CodecError },

@@ -12,7 +12,7 @@ pub(crate) fn record(kind: u8, body: &[u8]) -> bool {
     assert!(len >= body.len());
     let written = encode(&record);
     let Ok(Some((again, _))) = decode(&Bytes::from(written.clone())) else {
-        panic!("what was written is not read")
+        panic!("an encoded record cannot be decoded")
     };
     assert_eq!(encode(&again), written);
     true

@@ -150,7 +150,7 @@ impl Memory {
         match &self.failure {
             None => Ok(()),
             Some(reason) => Err(io::Error::other(format!(
-                "the Raft log failed and takes nothing more until the node restarts: {reason}"
+                "the Raft log failed and refuses all operations until the node restarts: {reason}"
             ))),
         }
     }

@@ -122,7 +122,7 @@ impl Supply {
                 return Err(io::Error::new(*kind, reason.clone()));
             }
             if let Some(reason) = state.short.as_ref().filter(|_| state.is_closing) {
-                let reason = format!("closed while there was no room for a segment: {reason}");
+                let reason = format!("the Raft log was closed while the disk was full: {reason}");
                 return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
             }
             state.is_waited_for = true;
@@ -241,7 +241,7 @@ impl Shared {
         let gone = self.folder.remove(&number.file_name()).and_then(|()| self.folder.sync());
         match gone {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
-                tracing::warn!(%error, segment = number.0, "an old segment of the Raft log stays");
+                tracing::warn!(%error, segment = number.0, "cannot remove an old Raft log segment, trying again");
                 false
             }
             _ => {
@@ -259,18 +259,18 @@ impl Shared {
         match made {
             Ok(file) => {
                 if state.short.take().is_some() {
-                    tracing::info!("the Raft log has room again");
+                    tracing::info!("the disk has space for the Raft log again");
                 }
                 state.ready.push_back((number, file));
                 state.next = number.next();
             }
             Err(error) if passes(&error) => {
                 if state.short.replace(error.to_string()).is_none() {
-                    tracing::error!(%error, "no room for the Raft log's next segment");
+                    tracing::error!(%error, "disk full or resources exhausted: cannot create the next Raft log segment; free some space, or writes will wait");
                 }
             }
             Err(error) => {
-                tracing::error!(%error, "the Raft log's next segment cannot be made");
+                tracing::error!(%error, "cannot create the next Raft log segment: check the disk, then restart this node");
                 state.failure = Some((error.kind(), error.to_string()));
             }
         }

@@ -204,7 +204,11 @@ impl Writer {
 
     /// Turns a panic into a failed commit, so that no caller waits forever.
     fn commit(&mut self, changes: &[Change]) -> io::Result<()> {
-        let closed = |_| io::Error::other("the Raft log closes, and nothing was written");
+        let closed = |_| {
+            io::Error::other(
+                "the Raft log was closed before its key was known; nothing was written",
+            )
+        };
         let key = self.mac.wait().map_err(closed)?;
         self.memory.lock().unwrap_or_else(PoisonError::into_inner).sound()?;
         let journal = &mut self.journal;

@@ -106,7 +106,7 @@ impl Holding {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum RecoveryError {
-    #[error("{}: no log entry and no snapshot are there; recover from another disk", path.display())]
+    #[error("{}: found no log entry and no snapshot; recover from another disk", path.display())]
     Nothing { path: PathBuf },
     /// The log does not continue the snapshot.
     #[error(
@@ -114,10 +114,12 @@ pub enum RecoveryError {
         path.display()
     )]
     Gap { path: PathBuf, wanted: u64 },
-    #[error("the source changed while it was read; stop whatever uses it and begin again")]
+    #[error(
+        "the source changed while it was read; stop all processes that use the source, then try again"
+    )]
     Changed,
     #[error(
-        "{}: the audit history that the snapshot names is not there; give its folder with --audit-dir",
+        "{}: the snapshot's audit log is missing; pass its directory with --audit-dir",
         path.display()
     )]
     NoAudit { path: PathBuf },

@@ -315,26 +315,25 @@ fn path_of(dir: &Path, number: u64) -> PathBuf {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum SegmentsError {
-    #[error("audit history: {0}")]
+    #[error("audit log: {0}")]
     File(#[from] FileError),
-    #[error("audit history: {}: {source}; rebuild this node", file.display())]
+    #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
     Header { file: PathBuf, source: segment::HeaderFault },
     /// A file's header has the wrong segment number, domain or first index.
-    #[error("audit history: {} is not the segment that belongs here; rebuild this node", file.display())]
+    #[error("audit log: {} is not the expected segment; replace this node with `conclave node replace`", file.display())]
     Misplaced { file: PathBuf },
-    #[error("audit history: {}: {source}; rebuild this node", file.display())]
+    #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
     Frame { file: PathBuf, source: segment::Fault },
-    #[error("audit history: {} at byte {offset}: {source}; rebuild this node", file.display())]
+    #[error("audit log: {} at byte {offset}: {source}; replace this node with `conclave node replace`", file.display())]
     Chain { file: PathBuf, offset: u64, source: conclave_audit::StepError },
     /// The files do not end at the chain end of the last durable snapshot.
     #[error(
-        "audit history: {} holds {found} steps, but the last snapshot names {named} and their hash; \
-         rebuild this node", dir.display()
+        "audit log: {} has {found} entries and does not match the chain of {named} entries in the last snapshot; replace this node with `conclave node replace`", dir.display()
     )]
     Differs { dir: PathBuf, found: u64, named: u64 },
     /// The entries `first..end` have valid checksums, but differ from the hashes in memory.
     #[error(
-        "audit history: steps {first} to {end} changed while the node ran; find out who can write to this disk, and rebuild this node"
+        "audit log: entries {first} to {end} changed while the node ran; find out who can write to this disk, and replace this node with `conclave node replace`"
     )]
     Changed { first: u64, end: u64 },
     /// The scrub after the start has not ended.
@@ -342,10 +341,10 @@ pub enum SegmentsError {
     Unchecked,
     /// An append is out of order, which is a bug.
     #[error(
-        "audit step {index} of segment {number} does not follow step {end} in segment {current}"
+        "audit entry {index} of segment {number} is out of order: the log ends at {end} in segment {current}"
     )]
     OutOfOrder { index: u64, number: u64, end: u64, current: u64 },
-    #[error("audit steps {first} to {end} were asked for, this node has {have}")]
+    #[error("audit entries {first} to {end} were requested, but this node has only {have}")]
     Absent { first: u64, end: u64, have: u64 },
 }
 

@@ -41,7 +41,7 @@ impl RaftSnapshotBuilder<Types> for Builder {
                     return Ok(snapshot);
                 }
                 Err(error) if error.passes() => {
-                    tracing::warn!(%error, "no room for a snapshot; trying again");
+                    tracing::warn!(%error, "disk full or resources exhausted: cannot write a snapshot, trying again");
                     tokio::time::sleep(AGAIN_WHEN_FULL).await;
                 }
                 Err(error) => return Err(error.into()),

@@ -57,7 +57,7 @@ impl Fingerprint {
         }
         if digest.fingerprint() != self {
             return Err(io::Error::other(
-                "the snapshot changed after it was checked; rebuild this node",
+                "the snapshot changed after it was checked; replace this node with `conclave node replace`",
             ));
         }
         take(self.sha256.to_vec());
@@ -209,6 +209,6 @@ impl Running {
 pub enum SnapshotFileError {
     #[error("snapshot: {0}")]
     File(#[from] FileError),
-    #[error("snapshot {} is damaged: {what}; rebuild this node", file.display())]
+    #[error("snapshot {} is damaged: {what}; replace this node with `conclave node replace`", file.display())]
     Damaged { file: PathBuf, what: &'static str },
 }

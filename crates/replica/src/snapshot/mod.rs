@@ -341,11 +341,11 @@ pub enum SnapshotError {
     /// The blob index failed.
     #[error("{0}")]
     Blob(Box<dyn std::error::Error + Send + Sync>),
-    #[error("there is nothing to write a snapshot of")]
+    #[error("cannot write a snapshot before the first log entry is applied")]
     Nothing,
     #[error(transparent)]
     Segments(#[from] crate::segments::SegmentsError),
-    #[error("the audit steps fetched for a snapshot do not end where it says")]
+    #[error("the fetched audit entries do not lead to the snapshot's chain head")]
     Steps,
     /// openraft tried to install a snapshot that was never received, which is a bug.
     #[error("this snapshot was not received")]

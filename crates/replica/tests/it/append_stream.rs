@@ -31,7 +31,7 @@ impl Stream {
         let config = cluster.config(1, &cluster.data_dir(1));
         let replica = Replica::start(config, cluster.links.dialer(1)).await.unwrap();
         let returned = async || (replica.standing() != Standing::Returning).then_some(());
-        eventually("its disk to be compared", returned).await;
+        eventually("the disk check ends", returned).await;
         let admitted = Arc::new(AtomicBool::new(true));
         let asked = Arc::clone(&admitted);
         let guarded = InterceptorLayer::new(move |mut request: Request<()>| {
@@ -105,7 +105,7 @@ async fn whoever_is_removed_is_not_heard_in_a_stream_opened_before() {
     assert_eq!(stream.next().await.unwrap_err().code(), Code::PermissionDenied);
     // The status may lag behind the responses.
     let told = async || Some(stream.replica.status().term).filter(|term| *term != 0);
-    assert_eq!(eventually("a term to be told", told).await, 3);
+    assert_eq!(eventually("the status shows a term", told).await, 3);
     stream.replica.shutdown().await;
 }
 

@@ -44,7 +44,7 @@ async fn a_single_node_commits() {
 
     assert_eq!(all_steps(node).iter().map(number_of).collect::<Vec<_>>(), [7, 9]);
     assert!(node.read_index(soon()).await.unwrap() >= at.log_index.0);
-    common::eventually("a checkpoint was noted", async || node.checkpoints().pop()).await;
+    common::eventually("a checkpoint is applied", async || node.checkpoints().pop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -111,7 +111,7 @@ async fn what_was_not_planned_on_this_state_is_refused() {
     };
     let overtaken = asked(&[1, 2], Some(GuardDigest([1; 16]))).await;
     assert!(matches!(overtaken, Err(MembersError::Overtaken)), "{overtaken:?}");
-    assert!(refused(&[1, 3], None).await.contains("no learner"));
+    assert!(refused(&[1, 3], None).await.contains("not a learner"));
     assert!(refused(&[1], None).await.contains("already"));
     assert_eq!(node.status().voters, [1]);
     assert!(record_of(&cluster, 1).is_none());

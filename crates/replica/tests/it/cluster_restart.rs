@@ -37,7 +37,7 @@ fn check_exactly_once(steps: &[Step], acknowledged: &BTreeMap<u64, Revision>) {
     }
     for (number, revision) in acknowledged {
         let found = by_number.get(number).map(Vec::as_slice).unwrap_or_default();
-        assert_eq!(found.len(), 1, "number {number} stands in {} steps", found.len());
+        assert_eq!(found.len(), 1, "number {number} is in {} chain entries", found.len());
         assert_eq!(
             (found[0].log_index, found[0].position),
             (revision.log_index.0, revision.position)

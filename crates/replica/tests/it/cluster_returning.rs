@@ -41,7 +41,7 @@ async fn commit_from(cluster: &Cluster, via: u64, numbers: std::ops::Range<u64>)
 
 async fn proven(cluster: &Cluster) {
     for (id, node) in &cluster.nodes {
-        eventually("every node is proven", async || {
+        eventually("every node is ready", async || {
             let standing = node.replica.standing();
             tracing::debug!(id, ?standing);
             (standing == Standing::Proven).then_some(())
@@ -79,7 +79,7 @@ async fn a_disk_that_went_back_neither_votes_nor_acknowledges() {
 
         put_back(&cluster, back, &image);
         cluster.start(back).await;
-        stops(&cluster, back, "went back").await;
+        stops(&cluster, back, "rolled back").await;
         assert!(cluster.node(back).status().stopped.is_some());
         // The other nodes continue, and the node can return with its newest disk.
         commit_from(&cluster, via, 40..60).await;
@@ -111,7 +111,7 @@ async fn a_disk_that_went_back_while_all_were_down_is_caught() {
     for id in [3, 1, 2] {
         cluster.start(id).await;
     }
-    stops(&cluster, 3, "went back").await;
+    stops(&cluster, 3, "rolled back").await;
     cluster.stop(3).await;
     cluster.commit(1, 100).await;
     eventually("node 1 has applied all of it", async || {
@@ -144,12 +144,12 @@ async fn a_silent_witness_is_heard_when_it_returns() {
     cluster.links.cut(other, back, false);
     put_back(&cluster, back, images.path());
     cluster.start(back).await;
-    eventually("it takes part", async || {
+    eventually("the disk check ends", async || {
         (cluster.node(back).standing() != Standing::Returning).then_some(())
     })
     .await;
     cluster.links.isolate(leader, false);
-    stops(&cluster, back, "went back").await;
+    stops(&cluster, back, "rolled back").await;
 }
 
 /// An attacker rolls one disk back while the only other holder of a write is cut off. Two histories must not both serve.
@@ -194,7 +194,7 @@ async fn a_node_serves_only_with_a_majority_of_its_state() {
         cluster.stop(id).await;
     }
     cluster.start(1).await;
-    eventually("it took part alone", async || {
+    eventually("the disk check times out", async || {
         matches!(cluster.node(1).standing(), Standing::Unproven { .. }).then_some(())
     })
     .await;
@@ -252,7 +252,7 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         })
         .await;
         cluster.start(third).await;
-        stops(&cluster, 3, "another state").await;
+        stops(&cluster, 3, "different state").await;
         cluster.commit(2, 2_000).await;
         return;
     }

@@ -204,7 +204,7 @@ fn one_segment_put_back_to_an_older_image_is_refused() {
         let found = runtime().block_on(all(&mut log));
         assert_eq!(found, (1..).map(entry).take(found.len()).collect::<Vec<_>>());
     }
-    println!("{refusals} refused, {back} went back");
+    println!("{refusals} refused, {back} rolled back");
     assert!(refusals >= 8 && back > 0);
 }
 

@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 async fn reach(log: &LogStore, room: Room) {
     let mut watch = log.room();
     let reached = watch.wait_for(|now| *now == room);
-    tokio::time::timeout(PATIENCE, reached).await.expect("the room changes").unwrap();
+    tokio::time::timeout(PATIENCE, reached).await.expect("the disk space changes").unwrap();
 }
 
 /// Appends entries until the disk is full. Returns the number of acknowledged entries.

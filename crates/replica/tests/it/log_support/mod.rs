@@ -18,7 +18,7 @@ pub(crate) const OWNER: Owner = Owner { domain: [0xd0; 16], raft_id: 1 };
 
 /// Opens or creates a log on the real file system.
 pub(crate) fn open(folder: &Path) -> LogStore {
-    LogStore::open(&folder.join("raft"), OWNER).expect("a sound log")
+    LogStore::open(&folder.join("raft"), OWNER).expect("an intact log")
 }
 
 /// The smallest segment size, to get many segments. Each segment holds three batches.
