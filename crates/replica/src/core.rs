@@ -1,34 +1,26 @@
 //! The state that the tasks and services of one running replica share.
 
-use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
-use conclave_proto::peer::{
-    AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse,
-    ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse,
-};
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
-use openraft::metrics::RaftServerMetrics;
 use tokio::sync::{Mutex, RwLock, watch};
-use tonic::{Response, Status};
 
-use crate::applied::Applied;
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
-use crate::disk_mac::DiskMac;
-use crate::hearing::Hearing;
+use crate::disk::DiskMac;
+use crate::liveness::{Hearing, QuorumMonitor};
 use crate::log::{Coder, Ending, Room};
-use crate::machine::Machine;
-use crate::peers::{Identity, PeerClient, Peers};
-use crate::quorum::QuorumMonitor;
+use crate::network::{Identity, Peers};
+use crate::raft_adapter::Machine;
+use crate::readiness::Standings;
+use crate::rollback::Witness;
 use crate::snapshot::SnapshotStore;
-use crate::standing::Standings;
+use crate::state_machine::Applied;
 use crate::types::{PeerNode, RaftId, Types};
-use crate::witness::Witness;
 
 pub(crate) type Raft = openraft::Raft<Types, Machine>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<Types>;
@@ -62,58 +54,6 @@ pub(crate) struct Core {
     pub(crate) members: Arc<Mutex<()>>,
     /// Allows one incoming snapshot at a time.
     pub(crate) receiving: Arc<Mutex<()>>,
-}
-
-/// A request that only the leader can handle.
-pub(crate) trait AskLeader: Send + 'static {
-    type Answer: Send;
-
-    /// Handles the request on this node, which believes that it leads.
-    fn here(self, core: &Arc<Core>) -> impl Future<Output = Self::Answer> + Send;
-
-    /// Sends the request to the leader on another node.
-    fn there(
-        self,
-        client: PeerClient,
-    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
-}
-
-macro_rules! ask_leader {
-    ($($request:ty => $answer:ty, $here:ident, $there:ident;)*) => {$(
-        impl AskLeader for $request {
-            type Answer = $answer;
-
-            async fn here(self, core: &Arc<Core>) -> $answer {
-                core.$here(self, None).await
-            }
-
-            async fn there(self, mut client: PeerClient) -> Result<Response<$answer>, Status> {
-                client.$there(self).await
-            }
-        }
-    )*};
-}
-
-ask_leader! {
-    ProposeRequest => ProposeResponse, answer_propose, propose;
-    ReadIndexRequest => ReadIndexResponse, answer_read_index, read_index;
-    AddLearnerRequest => AddLearnerResponse, answer_add_learner, add_learner;
-    ChangeMembersRequest => ChangeMembersResponse, answer_change_members, change_members;
-}
-
-/// Why the leader did not respond. Except after `NoLeader`, the outcome of a proposal is unknown.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum Unanswered {
-    #[error("no leader is known")]
-    NoLeader,
-    #[error("the leader changed meanwhile")]
-    LeaderChanged,
-    #[error("the leader did not answer in time")]
-    TimedOut,
-    #[error("the call to the leader failed: {0}")]
-    Failed(Status),
-    #[error("this node's Raft has stopped")]
-    Stopped,
 }
 
 impl Core {
@@ -159,52 +99,16 @@ impl Core {
         let membership = self.raft.server_metrics().borrow_watched().membership_config.clone();
         membership.membership().get_node(&id).cloned()
     }
+}
 
-    /// Sends a request to the leader. Waits until the response arrives, the leader changes, or
-    /// `timeout` passes.
-    pub(crate) async fn ask_leader<R: AskLeader>(
-        self: &Arc<Self>,
-        request: R,
-        timeout: Duration,
-    ) -> Result<R::Answer, Unanswered> {
-        if self.is_stopped() {
-            return Err(Unanswered::Stopped);
+/// Stops Raft on this node until the process is restarted.
+pub(crate) fn give_up(core: &Arc<Core>, reason: String) {
+    tracing::error!(reason, "this node has stopped replicating and serving");
+    core.standing.give_up(reason);
+    let core = core.clone();
+    tokio::spawn(async move {
+        if let Err(error) = core.raft.shutdown().await {
+            tracing::error!(%error, "Raft did not stop cleanly");
         }
-        if !self.standing.takes_part() {
-            return Err(Unanswered::NoLeader);
-        }
-        let leader = self.leader_id();
-        let answer = async {
-            if leader == self.own_id() {
-                return Ok(request.here(self).await);
-            }
-            let node = self.node(leader).ok_or(Unanswered::NoLeader)?;
-            let client = self.peers.client(leader, &node).map_err(Unanswered::Failed)?;
-            let answer = request.there(client).await.map_err(Unanswered::Failed)?;
-            Ok(answer.into_inner())
-        };
-        tokio::select! {
-            answer = answer => answer,
-            () = self.leader_is_not(leader) => Err(Unanswered::LeaderChanged),
-            () = tokio::time::sleep(timeout) => Err(Unanswered::TimedOut),
-        }
-    }
-
-    /// The pause before a retry: waits for a leader change, but at most for `longest`.
-    pub(crate) async fn another_leader(&self, longest: Duration) {
-        let leader = self.leader_id();
-        // After the timeout, the same leader may be able to respond.
-        let _ = tokio::time::timeout(longest, self.leader_is_not(leader)).await;
-    }
-
-    /// Waits until `leader` is no longer the known leader.
-    async fn leader_is_not(&self, leader: RaftId) {
-        let mut metrics = self.raft.server_metrics();
-        let leads = |metrics: &RaftServerMetrics<Types>| metrics.current_leader.unwrap_or(0);
-        while leads(&metrics.borrow_watched()) == leader {
-            if metrics.changed().await.is_err() {
-                return;
-            }
-        }
-    }
+    });
 }

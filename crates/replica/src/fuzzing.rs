@@ -17,7 +17,7 @@ pub fn append_entries(request: AppendEntriesRequest) -> bool {
 
 /// Parses a membership change like the leader.
 pub fn change_members(request: ChangeMembersRequest) -> bool {
-    crate::members::is_well_formed(request)
+    crate::leader::is_well_formed(request)
 }
 
 /// Parses one log record, framed with a valid checksum.

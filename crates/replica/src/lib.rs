@@ -23,61 +23,46 @@
 //! **Architecture invariant:** this crate never reads the content of a record. The store validates
 //! commands, and the audit crate validates chain entries.
 
-mod append_stream;
-mod applied;
-pub mod batcher;
-mod caller;
-mod campaign;
+mod audit_log;
 pub mod clock;
 pub mod codec;
 mod config;
 mod core;
 mod counters;
-mod decided;
 mod disk;
-mod disk_mac;
-mod duties;
+mod election;
 #[doc(hidden)]
 pub mod fuzzing;
-mod hearing;
-mod held;
-mod lead;
+mod leader;
+mod liveness;
 pub mod log;
-mod machine;
-mod malformed;
-mod members;
 mod network;
-mod peers;
 mod proposer;
-mod quorum;
-mod receive;
+mod raft_adapter;
+mod readiness;
 pub mod recovery;
 mod replica;
-mod returning;
-mod segments;
+mod rollback;
 mod service;
 mod snapshot;
-mod standing;
-mod status;
+mod startup_check;
+mod state_machine;
 pub mod types;
-mod witness;
 
-pub use applied::{AppliedView, ApplyError, IndexError};
-pub use caller::PeerCaller;
+pub use audit_log::{STEPS_PER_READ_MAX, SegmentsError};
 pub use clock::{SystemClock, WallClock};
 pub use config::{
     ConfigError, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, ReplicaConfig, SNAPSHOT_EVERY,
 };
 pub use counters::{Counter, Counters};
-pub use decided::{Decided, ProposeError};
 pub use disk::FileError;
-pub use held::{Durable, Held};
-pub use peers::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerDialer};
-pub use proposer::QUEUE_MAX;
-pub use replica::{MembersError, Replica, StartError, Unavailable};
-pub use segments::{STEPS_PER_READ_MAX, SegmentsError};
+pub use leader::{MembersError, Unavailable};
+pub use network::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer};
+pub use proposer::{Decided, ProposeError, QUEUE_MAX, batcher};
+pub use readiness::Standing;
+pub use replica::{Replica, ReplicaStatus, StartError};
+pub use rollback::{Durable, Held};
 pub use service::ReplicationService;
 pub use snapshot::{SnapshotError, SnapshotFileError};
-pub use standing::Standing;
-pub use status::ReplicaStatus;
+pub use state_machine::{AppliedView, ApplyError, IndexError};
 pub use types::{PeerNode, RaftId};

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::record::{Record, decode, encode_change, encode_opening, encode_tag, frame};
+use super::format::record::{Record, decode, encode_change, encode_opening, encode_tag, frame};
 
 /// Decodes `body` inside a frame with a valid checksum.
 pub(crate) fn record(kind: u8, body: &[u8]) -> bool {

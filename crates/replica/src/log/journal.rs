@@ -11,33 +11,27 @@ use std::sync::Arc;
 use conclave_crypto::Key;
 use conclave_planted_bugs::Bug;
 
+use super::allocator::Supply;
+use super::dir::{Folder, SegmentFile};
 use super::error::Damage;
-use super::folder::{Folder, SegmentFile};
-use super::history::{Ending, History};
-use super::memory::{Memory, Slot};
-use super::open::{Fault, open};
-use super::read::Files;
-use super::record::{
+use super::format::history::{Ending, History};
+use super::format::ids::{Owner, SegmentNumber};
+use super::format::record::{
     Change, Head, Opening, SMALL_FRAME_MAX, TAG_FRAME, encode_change, encode_opening, encode_tag,
     framed_len,
 };
-use super::sector::{
+use super::format::sector::{
     BatchNumber, PAYLOAD, SECTOR, Salt, file_offset, page_from, seal, sectors_for,
 };
-use super::segment::{FILL_BYTES_MAX, FIRST_SECTOR, Header, Owner, SegmentNumber, make};
-use super::supply::Supply;
-use crate::disk_mac::log_tag;
+use super::format::segment::{FIRST_SECTOR, Header};
+use super::memory::{Memory, Slot};
+use super::new_segment::{FILL_BYTES_MAX, make};
+use super::read::Files;
+use super::replay::{Extent, Fault, open};
+use crate::disk::log_tag;
 
 /// Limits the payload of a batch, and thus the duration of a sync. A single entry may be larger.
 const BATCH_BYTES_MAX: usize = 2 << 20;
-
-/// A segment that holds batches.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Extent {
-    pub(super) segment: SegmentNumber,
-    /// The highest entry index in the segment, including truncated entries.
-    pub(super) last_index: Option<u64>,
-}
 
 /// The writing end of a log.
 pub(super) struct Journal {

@@ -10,8 +10,8 @@ use std::ops::Range;
 
 use conclave_crypto::sha256;
 
-use super::record::{Bounds, Change, Head};
-use super::segment::SegmentNumber;
+use super::format::ids::SegmentNumber;
+use super::format::record::{Bounds, Change, Head};
 use crate::types::{Entry, LogId, Vote};
 
 /// The size of the cache of decoded entries, which keeps apply and the replication to healthy

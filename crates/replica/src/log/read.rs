@@ -7,12 +7,12 @@ use std::sync::{Arc, PoisonError, RwLock};
 use bytes::Bytes;
 use conclave_crypto::sha256;
 
+use super::dir::SegmentFile;
 use super::error::Damage;
-use super::folder::SegmentFile;
+use super::format::ids::{Owner, SegmentNumber};
+use super::format::record::decode_entry_record;
+use super::format::sector::{SECTOR, Salt, span, unseal};
 use super::memory::Slot;
-use super::record::decode_entry_record;
-use super::sector::{SECTOR, Salt, span, unseal};
-use super::segment::{Owner, SegmentNumber};
 use crate::types::Entry;
 
 /// The size limit of one read call. A single entry may be larger.

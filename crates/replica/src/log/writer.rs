@@ -14,11 +14,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{Notify, oneshot};
 
+use super::format::record::Change;
 use super::journal::Journal;
 use super::memory::{AppendNumber, Memory};
-use super::record::Change;
-use crate::disk_mac::DiskMac;
-use crate::held::Durable;
+use crate::disk::DiskMac;
+use crate::rollback::Durable;
 use crate::types::{Entry, Flushed, LogId, Vote};
 
 /// A group is closed at this size. Further requests wait for the next commit.

@@ -11,12 +11,13 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use prost::Message;
 
-use super::{Codes, Holding, RecoveryError, Source};
-use crate::applied::{ApplyError, Restored};
+use super::error::RecoveryError;
+use super::source::{Codes, Holding, Source};
 use crate::config::ReplicaConfig;
 use crate::disk::OnFile;
 use crate::log::{LogStore, Owner};
 use crate::snapshot::{SnapshotReader, SnapshotStore, index_of};
+use crate::state_machine::{ApplyError, Restored};
 use crate::types::{Entry, LogId};
 
 /// Replays a source in memory and summarizes the result.

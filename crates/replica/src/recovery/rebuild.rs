@@ -12,17 +12,21 @@ use conclave_crypto::{Entropy, Key, SystemEntropy};
 use openraft::storage::RaftLogStorage;
 use tokio::sync::mpsc;
 
+use super::error::RecoveryError;
 use super::read::{Pages, Parts};
-use super::{Codes, FAR, Holding, RecoveryError, Source};
-use crate::applied::{Applied, Restored};
+use super::source::{Codes, Holding, Source};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
-use crate::disk::{FileError, OnFile, create_dir, sync_dir};
-use crate::disk_mac::DiskMac;
+use crate::disk::{DiskMac, FileError, OnFile, create_dir, sync_dir};
 use crate::log::{LogStore, Owner};
+use crate::rollback::Witness;
 use crate::snapshot::SnapshotStore;
+use crate::state_machine::{Applied, Restored};
 use crate::types::{Leader, LogId, Membership, PeerNode, RaftId, StoredMembership, Vote};
-use crate::witness::Witness;
+
+/// The minimum gap between the old log and the new log. The real gap is random, and up to twice as
+/// large. At 10,000 entries per second, a log needs three and a half years to cross the gap.
+pub const FAR: u64 = 1 << 40;
 
 /// Creates a replica that continues `source`, and returns the new Raft id.
 ///

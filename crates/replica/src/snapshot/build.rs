@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use openraft::RaftSnapshotBuilder;
 
+use super::error::SnapshotError;
 use super::file::SnapshotWriter;
-use super::{BUILDING, Current, Snapshot, SnapshotData, SnapshotError, SnapshotStore};
-use crate::applied::{Applied, Frozen};
+use super::store::{BUILDING, Current, Snapshot, SnapshotData, SnapshotStore};
 use crate::codec;
 use crate::counters::Counters;
 use crate::disk::{OnFile, open_file};
-use crate::standing::Standings;
+use crate::readiness::Standings;
+use crate::state_machine::{Applied, Frozen};
 use crate::types::{SnapshotMeta, Types};
 
 /// The pause between two attempts on a full disk.
@@ -65,7 +66,9 @@ impl SnapshotStore {
         let mut writer = SnapshotWriter::create(unnamed)?;
         let meta = write_items(&applied.freeze(), &mut writer)?;
         let unsynced = applied.segments().unsynced()?;
-        unsynced.map_or(Ok(()), |unsynced| unsynced.sync())?;
+        if let Some(unsynced) = unsynced {
+            unsynced.sync()?;
+        }
         let fingerprint = writer.finish()?;
         let file = open_file(unnamed).on(unnamed)?;
         let current = Current { meta: meta.clone(), path: unnamed.to_owned(), fingerprint };

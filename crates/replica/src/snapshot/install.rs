@@ -9,12 +9,12 @@ use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_store::{SegmentPosition, State};
 use prost::Message;
 
-use super::{
-    Current, RECEIVING, Received, Snapshot, SnapshotData, SnapshotError, SnapshotStore, StagedSteps,
-};
-use crate::applied::{Applied, Restored};
+use super::error::SnapshotError;
+use super::staging::{STAGED_STEPS, StagedSteps, StepStager};
+use super::store::{Current, RECEIVING, Received, Snapshot, SnapshotData, SnapshotStore};
+use crate::audit_log::ChainEnd;
 use crate::disk::{OnFile, create_file};
-use crate::segments::ChainEnd;
+use crate::state_machine::{Applied, Restored};
 use crate::types::SnapshotMeta;
 
 /// A partly received snapshot file.
@@ -68,6 +68,15 @@ impl SnapshotStore {
         Ok(Receiving { path, file, bytes: 0 })
     }
 
+    /// Starts to collect the chain entries that an incoming snapshot needs.
+    pub(crate) fn stage_entries(
+        &self,
+        from: ChainEnd,
+        target: ChainEnd,
+    ) -> Result<StepStager, SnapshotError> {
+        StepStager::create(&self.dir, from, target)
+    }
+
     /// Syncs and verifies the received file.
     pub(crate) fn arrived(&self, receiving: Receiving) -> Result<Arrived, SnapshotError> {
         receiving.file.sync_all().on(&receiving.path)?;
@@ -92,7 +101,7 @@ impl SnapshotStore {
         self.adopt(&received.path, current)?;
         let records = self.records()?.map(|record| record.map_err(Into::into));
         applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))?;
-        let steps = self.dir.join(super::STAGED_STEPS);
+        let steps = self.dir.join(STAGED_STEPS);
         Ok(fs::remove_file(&steps).on(&steps)?)
     }
 }

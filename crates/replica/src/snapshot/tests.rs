@@ -1,7 +1,12 @@
 //! An attacker replaces a snapshot file between two reads.
 
-use super::*;
-use crate::applied::tests::Bench;
+use std::fs;
+use std::sync::Arc;
+
+use super::error::SnapshotError;
+use super::store::{BUILDING, RECEIVING, SnapshotStore};
+use crate::disk::DiskMac;
+use crate::state_machine::tests::Bench;
 
 /// A store with one snapshot, and the bytes of this snapshot. The only record has this value.
 fn store_with(value: &str) -> (Bench, SnapshotStore, Vec<u8>) {
@@ -27,7 +32,7 @@ fn only_the_received_file_is_installed() {
     let mut receiving = store.receive().unwrap();
     receiving.write(&sent).unwrap();
     let arrived = store.arrived(receiving).unwrap();
-    let steps = StepStager::create(&store, arrived.chain_end, arrived.chain_end).unwrap();
+    let steps = store.stage_entries(arrived.chain_end, arrived.chain_end).unwrap();
     let received = arrived.with_steps(steps.finish().unwrap()).unwrap();
     fs::write(store.dir.join(RECEIVING), forged).unwrap();
     let installed = store.install(&bench.applied, received.snapshot);

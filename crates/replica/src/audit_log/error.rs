@@ -1,0 +1,58 @@
+//! The errors of the audit log.
+
+use std::path::PathBuf;
+
+use conclave_audit::segment;
+
+use crate::disk::FileError;
+
+/// An error of the audit log on this disk. After damage, the node must be replaced and gets a new
+/// Raft id.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum SegmentsError {
+    #[error("audit log: {0}")]
+    File(#[from] FileError),
+    #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
+    Header { file: PathBuf, source: segment::HeaderFault },
+    /// A file's header has the wrong segment number, domain or first index.
+    #[error("audit log: {} is not the expected segment; replace this node with `conclave node replace`", file.display())]
+    Misplaced { file: PathBuf },
+    #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
+    Frame { file: PathBuf, source: segment::Fault },
+    #[error("audit log: {} at byte {offset}: {source}; replace this node with `conclave node replace`", file.display())]
+    Chain { file: PathBuf, offset: u64, source: conclave_audit::StepError },
+    /// The files do not end at the chain end of the last durable snapshot.
+    #[error(
+        "audit log: {} has {found} entries and does not match the chain of {named} entries in the last snapshot; replace this node with `conclave node replace`", dir.display()
+    )]
+    Differs { dir: PathBuf, found: u64, named: u64 },
+    /// The entries `first..end` have valid checksums, but differ from the hashes in memory.
+    #[error(
+        "audit log: entries {first} to {end} changed while the node ran; find out who can write to this disk, and replace this node with `conclave node replace`"
+    )]
+    Changed { first: u64, end: u64 },
+    /// The scrub after the start has not ended.
+    #[error("this node still checks its older audit files; ask another node, or try again later")]
+    Unchecked,
+    /// An append is out of order, which is a bug.
+    #[error(
+        "audit entry {index} of segment {number} is out of order: the log ends at {end} in segment {current}"
+    )]
+    OutOfOrder { index: u64, number: u64, end: u64, current: u64 },
+    #[error("audit entries {first} to {end} were requested, but this node has only {have}")]
+    Absent { first: u64, end: u64, have: u64 },
+}
+
+impl SegmentsError {
+    /// Whether the files differ from the written data.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Header { .. } | Self::Misplaced { .. } | Self::Frame { .. } => true,
+            Self::Chain { .. } | Self::Differs { .. } | Self::Changed { .. } => true,
+            Self::File(_) | Self::OutOfOrder { .. } | Self::Absent { .. } | Self::Unchecked => {
+                false
+            }
+        }
+    }
+}

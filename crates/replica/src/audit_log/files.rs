@@ -1,0 +1,245 @@
+//! Opens, appends to and syncs the segment files of the audit log.
+
+use std::collections::VecDeque;
+use std::fs::File;
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::thread::JoinHandle;
+
+use conclave_audit::DomainId;
+use conclave_audit::segment::{self, Header};
+use conclave_proto::audit::Step;
+
+use super::error::SegmentsError;
+use super::layout::{ANCHOR_EVERY, ChainEnd, Segment, path_of};
+use super::scan::cut_back;
+use crate::disk::{FileError, OnFile, create_dir, no_follow, passes};
+
+/// The segment files of one domain on one node.
+#[derive(Debug)]
+pub(crate) struct Segments {
+    pub(super) dir: PathBuf,
+    /// The open handle of `dir`, because a node without a free file descriptor must keep running.
+    folder: Arc<File>,
+    pub(super) domain: DomainId,
+    /// Oldest first. The last segment is being written.
+    pub(super) segments: Vec<Segment>,
+    tail: Option<Tail>,
+    /// The syncs of full files that were started since the last [`AuditLog::unsynced`].
+    syncing: Vec<Syncing>,
+    /// Appended but not yet written, in order.
+    pending: VecDeque<Pending>,
+    appended: ChainEnd,
+    /// The end of the chain entries that were written to the files, though perhaps not synced.
+    pub(super) written: ChainEnd,
+    /// Trusted chain hashes, oldest first; never empty. Older files have none until the scrub has ended.
+    pub(super) anchors: Vec<ChainEnd>,
+}
+
+/// A thread that syncs a full file.
+type Syncing = JoinHandle<Result<(), FileError>>;
+
+/// The newest file.
+#[derive(Debug)]
+struct Tail {
+    number: u64,
+    file: File,
+}
+
+/// Bytes to append to one file. The file may not exist yet.
+#[derive(Debug)]
+struct Pending {
+    number: u64,
+    bytes: Vec<u8>,
+}
+
+impl Segments {
+    /// Opens the files and truncates them to `keep`, the chain end of the last durable snapshot.
+    /// Verifies only the last file, and leaves the older files to [`AuditLog::scrub`].
+    pub(crate) fn open(
+        dir: &Path,
+        domain: DomainId,
+        keep: ChainEnd,
+    ) -> Result<Self, SegmentsError> {
+        create_dir(dir).on(dir)?;
+        let (segments, anchors) = cut_back(dir, domain, keep)?;
+        let mut tail = None;
+        if let Some(last) = segments.last() {
+            let path = path_of(dir, last.number);
+            let file = no_follow().append(true).open(&path).on(&path)?;
+            tail = Some(Tail { number: last.number, file });
+        }
+        let folder = Arc::new(File::open(dir).on(dir)?);
+        let (dir, syncing, pending) = (dir.to_owned(), Vec::new(), VecDeque::new());
+        let (appended, written) = (keep, keep);
+        Ok(Self {
+            dir,
+            folder,
+            domain,
+            segments,
+            tail,
+            syncing,
+            pending,
+            appended,
+            written,
+            anchors,
+        })
+    }
+
+    /// The index of the next chain entry.
+    pub(crate) fn end(&self) -> u64 {
+        self.appended.size
+    }
+
+    /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
+    pub(crate) fn append(&mut self, number: u64, step: &Step) -> Result<(), SegmentsError> {
+        let (current, end) = (self.segments.last().map_or(0, |last| last.number), self.end());
+        if step.index != end || number < current || number > current + 1 {
+            return Err(SegmentsError::OutOfOrder { index: step.index, number, end, current });
+        }
+        if number != current {
+            let header = Header { number, first_index: end, domain: self.domain };
+            self.segments.push(Segment::new(number, end));
+            self.pend(number, &segment::encode_header(&header));
+        }
+        let frame = segment::encode_frame(step);
+        self.pend(number, &frame);
+        if let Some(last) = self.segments.last_mut() {
+            last.count(last.bytes + frame.len() as u64);
+        }
+        self.appended = ChainEnd::after(step);
+        if self.appended.size.is_multiple_of(ANCHOR_EVERY) {
+            self.anchors.push(self.appended);
+        }
+        Ok(())
+    }
+
+    fn pend(&mut self, number: u64, bytes: &[u8]) {
+        match self.pending.back_mut() {
+            Some(last) if last.number == number => last.bytes.extend_from_slice(bytes),
+            _ => self.pending.push_back(Pending { number, bytes: bytes.to_vec() }),
+        }
+    }
+
+    /// Writes the buffered entries, which makes them readable.
+    ///
+    /// On a full disk, the rest stays in memory until the next call. After a crash, the replay
+    /// would write the entries again. The buffer stays bounded, because the Raft log soon stops
+    /// accepting entries.
+    pub(crate) fn write(&mut self) -> Result<(), SegmentsError> {
+        while let Some(next) = self.pending.front_mut() {
+            let path = path_of(&self.dir, next.number);
+            let tail = match self.tail.take() {
+                Some(tail) if tail.number == next.number => tail,
+                before => match begin(next.number, &self.dir)? {
+                    Some(tail) => {
+                        self.syncing.push(sync_behind(before, &self.dir, &self.folder)?);
+                        tail
+                    }
+                    None => {
+                        self.tail = before;
+                        return Ok(());
+                    }
+                },
+            };
+            let written = write_some(&tail.file, &next.bytes).on(&path)?;
+            self.tail = Some(tail);
+            next.bytes.drain(..written);
+            if !next.bytes.is_empty() {
+                return Ok(());
+            }
+            self.pending.pop_front();
+        }
+        self.written = self.appended;
+        Ok(())
+    }
+
+    /// The number of buffered bytes.
+    pub(crate) fn pending_bytes(&self) -> usize {
+        self.pending.iter().map(|pending| pending.bytes.len()).sum()
+    }
+
+    /// Makes everything appended durable.
+    pub(crate) fn sync(&mut self) -> Result<(), SegmentsError> {
+        if let Some(unsynced) = self.unsynced()? {
+            unsynced.sync()?;
+        }
+        Ok(())
+    }
+
+    /// Returns the files that need a sync, so that the caller can sync without blocking appends.
+    pub(crate) fn unsynced(&mut self) -> Result<Option<Unsynced>, SegmentsError> {
+        self.write()?;
+        if !self.pending.is_empty() {
+            return Err(io::Error::from(ErrorKind::StorageFull)).on(&self.dir)?;
+        }
+        let Some(tail) = &self.tail else { return Ok(None) };
+        let path = path_of(&self.dir, tail.number);
+        let file = tail.file.try_clone().on(&path)?;
+        Ok(Some(Unsynced { file, path, syncing: std::mem::take(&mut self.syncing) }))
+    }
+}
+
+/// Creates the next file. `None` if disk space or file descriptors are exhausted for now.
+fn begin(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
+    let path = path_of(dir, number);
+    // An attempt on a full disk may have left an empty file. A start removes any other leftovers.
+    let file = match no_follow().append(true).create(true).open(&path) {
+        Err(error) if passes(&error) => return Ok(None),
+        file => file.on(&path)?,
+    };
+    if file.metadata().on(&path)?.len() != 0 {
+        return Err(SegmentsError::Misplaced { file: path });
+    }
+    Ok(Some(Tail { number, file }))
+}
+
+/// Syncs a full file and the name of the next file. Uses a new thread, because apply shares its
+/// thread with heartbeats, which must not wait for the disk.
+fn sync_behind(full: Option<Tail>, dir: &Path, folder: &Arc<File>) -> Result<Syncing, FileError> {
+    let (path, folder) = (dir.to_owned(), folder.clone());
+    let sync = move || {
+        if let Some(Tail { number, file }) = full {
+            file.sync_all().on(&path_of(&path, number))?;
+        }
+        folder.sync_all().on(&path)
+    };
+    std::thread::Builder::new().name("audit-sync".to_owned()).spawn(sync).on(dir)
+}
+
+/// Writes until the disk is full. Returns the number of written bytes.
+fn write_some(mut file: &File, bytes: &[u8]) -> io::Result<usize> {
+    let mut written = 0;
+    while written < bytes.len() {
+        match file.write(&bytes[written..]) {
+            Ok(0) => break,
+            Ok(more) => written += more,
+            Err(error) if error.kind() == ErrorKind::Interrupted => {}
+            Err(error) if passes(&error) => break,
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(written)
+}
+
+/// The newest file, and the running syncs of full files.
+pub(crate) struct Unsynced {
+    file: File,
+    path: PathBuf,
+    syncing: Vec<Syncing>,
+}
+
+impl Unsynced {
+    /// Waits until all files are durable.
+    pub(crate) fn sync(self) -> Result<(), FileError> {
+        for syncing in self.syncing {
+            let synced =
+                syncing.join().unwrap_or_else(|_| Err(io::Error::other("panicked")).on(&self.path));
+            // The kernel reports a failed sync only once. So even a full disk must not count as
+            // transient here: the next snapshot would refer to entries that are not durable.
+            synced.map_err(|error| io::Error::other(error.to_string())).on(&self.path)?;
+        }
+        self.file.sync_all().on(&self.path)
+    }
+}

@@ -1,0 +1,26 @@
+//! The audit log on this node's disk, in append-only segment files.
+//!
+//! Apply appends chain entries without an fsync. A thread syncs each full segment, and all segments
+//! are durable before a snapshot refers to them. After a crash, only the entries up to the last
+//! durable snapshot count: `scan` truncates the files there, and the replay of the Raft log writes
+//! the rest again.
+//!
+//! A start reads only the truncated file, so a long audit log causes no delay. `scrub` verifies the
+//! older files afterwards. `conclave_audit::segment` defines the file format, and the store decides
+//! where a new segment begins.
+
+mod error;
+mod files;
+mod layout;
+mod read;
+mod scan;
+mod scrub;
+#[cfg(test)]
+mod tests;
+mod verify;
+
+pub use self::error::SegmentsError;
+pub use self::read::STEPS_PER_READ_MAX;
+
+pub(crate) use self::files::Segments;
+pub(crate) use self::layout::ChainEnd;

@@ -1,0 +1,85 @@
+//! Verifies the files that the start skipped: every frame, and the chain from its beginning to the
+//! first entry that the start has read.
+
+use std::path::PathBuf;
+
+use conclave_audit::segment::Header;
+use conclave_audit::{DomainId, Head};
+
+use super::error::SegmentsError;
+use super::files::Segments;
+use super::layout::{ChainEnd, Marks, Segment, path_of};
+use super::scan::scan;
+
+/// The plan of a scrub.
+pub(crate) struct Scrub {
+    dir: PathBuf,
+    domain: DomainId,
+    /// (number, first, end), oldest first.
+    files: Vec<(u64, u64, u64)>,
+    /// The number and the first index of the file after `files`.
+    next: Option<(u64, u64)>,
+    /// The oldest anchor in memory, which the files must lead to.
+    trusted: ChainEnd,
+}
+
+/// The result of a scrub.
+#[derive(Default)]
+pub(crate) struct Checked {
+    /// For each file, oldest first.
+    marks: Vec<Marks>,
+    anchors: Vec<ChainEnd>,
+}
+
+impl Segments {
+    /// Plans the verification of all files that were not read yet.
+    pub(crate) fn scrub(&self) -> Scrub {
+        let is_unread = |segment: &&Segment| segment.marks.is_empty();
+        let unread = self.segments.iter().take_while(is_unread);
+        let files: Vec<_> = unread.map(|s| (s.number, s.first, s.end)).collect();
+        let next = self.segments.get(files.len()).filter(|_| !files.is_empty());
+        let next = next.map(|segment| (segment.number, segment.first));
+        Scrub { dir: self.dir.clone(), domain: self.domain, files, next, trusted: self.anchors[0] }
+    }
+
+    /// Stores the offsets and the anchors of the verified files.
+    pub(crate) fn checked(&mut self, checked: Checked) {
+        for (segment, marks) in self.segments.iter_mut().zip(checked.marks) {
+            segment.marks = marks;
+        }
+        self.anchors.splice(..0, checked.anchors);
+    }
+}
+
+impl Scrub {
+    /// The number of files to verify.
+    pub(crate) fn files(&self) -> usize {
+        self.files.len()
+    }
+
+    /// Verifies all files. The result is empty if `should_continue` returns false between two
+    /// files.
+    pub(crate) fn run(self, goes_on: impl Fn() -> bool) -> Result<Checked, SegmentsError> {
+        let mut anchors = vec![ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash }];
+        let mut marks = Vec::new();
+        let header = |number, first_index| Header { number, first_index, domain: self.domain };
+        for (number, first, named) in self.files {
+            if !goes_on() {
+                return Ok(Checked::default());
+            }
+            let path = path_of(&self.dir, number);
+            let segment = scan(&path, header(number, first), &mut anchors, u64::MAX)?;
+            if segment.end != named {
+                return Err(SegmentsError::Differs { dir: path, found: segment.end, named });
+            }
+            marks.push(segment.marks);
+        }
+        if let Some((number, first)) = self.next {
+            scan(&path_of(&self.dir, number), header(number, first), &mut anchors, first + 1)?;
+        }
+        if anchors.pop() != Some(self.trusted) {
+            return Err(SegmentsError::Changed { first: 0, end: self.trusted.size });
+        }
+        Ok(Checked { marks, anchors })
+    }
+}

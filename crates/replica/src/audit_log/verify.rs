@@ -1,0 +1,59 @@
+//! Verifies chain entries from the disk against hashes in memory, because an attacker can recompute
+//! a checksum.
+
+use std::ops::Range;
+
+use conclave_audit::check_step;
+use conclave_proto::audit::Step;
+
+use super::error::SegmentsError;
+use super::files::Segments;
+use super::layout::ChainEnd;
+use super::read::{Reading, STEPS_PER_READ_MAX};
+
+/// A read from one anchor to another.
+pub(crate) struct VerifiedReading {
+    reading: Reading,
+    from: ChainEnd,
+    to: ChainEnd,
+    wanted: Range<u64>,
+}
+
+impl Segments {
+    /// Like [`AuditLog::plan`], for a reader that cannot verify the chain itself.
+    ///
+    /// # Errors
+    /// [`AuditLogError::Unchecked`] for old entries, until the scrub has ended.
+    pub(crate) fn plan_verified(
+        &self,
+        first: u64,
+        end: u64,
+    ) -> Result<VerifiedReading, SegmentsError> {
+        self.check_written(first, end)?;
+        let end = end.min(first.saturating_add(STEPS_PER_READ_MAX));
+        let before = &self.anchors[..self.anchors.partition_point(|it| it.size <= first)];
+        let from = *before.last().ok_or(SegmentsError::Unchecked)?;
+        let after = self.anchors.get(self.anchors.partition_point(|it| it.size < end));
+        let to = *after.filter(|it| it.size <= self.written.size).unwrap_or(&self.written);
+        Ok(VerifiedReading {
+            reading: self.locate(from.size, to.size),
+            from,
+            to,
+            wanted: first..end,
+        })
+    }
+}
+
+impl VerifiedReading {
+    pub(crate) fn run(self) -> Result<Vec<Step>, SegmentsError> {
+        let mut steps = self.reading.run()?;
+        let mut numbered = (self.from.size..).zip(&steps);
+        let hash =
+            numbered.try_fold(self.from.hash, |hash, (index, step)| check_step(&hash, index, step));
+        if hash.ok() != Some(self.to.hash) {
+            return Err(SegmentsError::Changed { first: self.from.size, end: self.to.size });
+        }
+        steps.retain(|step| self.wanted.contains(&step.index));
+        Ok(steps)
+    }
+}

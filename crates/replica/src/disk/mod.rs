@@ -1,0 +1,74 @@
+//! File system helpers for durability and against symbolic links, and the MAC key of the disk.
+
+mod mac;
+
+use std::fs::{File, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::OFlags;
+
+pub(crate) use self::mac::{DiskMac, TAG_BYTES, Tag, log_tag, snapshot_tag, witness_tag};
+
+/// Options that refuse a symbolic link. An attacker who writes to the data directory could link to
+/// a file with a secret.
+pub(crate) fn no_follow() -> OpenOptions {
+    let mut options = OpenOptions::new();
+    options.custom_flags(OFlags::NOFOLLOW.bits() as i32);
+    options
+}
+
+/// Like [`File::open`], but refuses a symbolic link.
+pub(crate) fn open_file(path: &Path) -> io::Result<File> {
+    no_follow().read(true).open(path)
+}
+
+/// Like [`File::create`], but refuses a symbolic link.
+pub(crate) fn create_file(path: &Path) -> io::Result<File> {
+    no_follow().write(true).create(true).truncate(true).open(path)
+}
+
+/// Makes names created, renamed or removed in `dir` durable.
+pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
+    File::open(dir)?.sync_all()
+}
+
+/// Creates a directory, and makes its name durable.
+pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
+    std::fs::create_dir_all(dir)?;
+    match dir.parent() {
+        Some(parent) => sync_dir(parent),
+        None => Ok(()),
+    }
+}
+
+/// Whether an error may go away without repair, such as a lack of disk space, file descriptors or
+/// memory.
+pub(crate) fn passes(error: &io::Error) -> bool {
+    use io::ErrorKind::{Interrupted, OutOfMemory, QuotaExceeded, StorageFull};
+    const TOO_MANY_FILES: [i32; 2] = [23, 24];
+    matches!(error.kind(), StorageFull | QuotaExceeded | OutOfMemory | Interrupted)
+        || error.raw_os_error().is_some_and(|code| TOO_MANY_FILES.contains(&code))
+}
+
+/// An I/O error with its path.
+#[derive(Debug, thiserror::Error)]
+#[error("{}: {source}", path.display())]
+pub struct FileError {
+    /// The file or directory.
+    pub path: PathBuf,
+    /// The error from the operating system.
+    pub source: io::Error,
+}
+
+pub(crate) trait OnFile<T> {
+    /// Adds the path to the error.
+    fn on(self, path: &Path) -> Result<T, FileError>;
+}
+
+impl<T> OnFile<T> for io::Result<T> {
+    fn on(self, path: &Path) -> Result<T, FileError> {
+        self.map_err(|source| FileError { path: path.to_owned(), source })
+    }
+}

@@ -1,0 +1,63 @@
+//! Helpers for both ways to start an election.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conclave_crypto::{Entropy, SystemEntropy};
+use openraft::async_runtime::WatchReceiver;
+use openraft::raft::TransferLeaderRequest;
+
+use crate::core::Core;
+use crate::types::Vote;
+
+/// The current vote, and this node's role.
+#[derive(Clone, PartialEq)]
+pub(super) struct Known {
+    pub(super) vote: Vote,
+    pub(super) leads: bool,
+    pub(super) votes: bool,
+    pub(super) alone: bool,
+}
+
+impl Core {
+    pub(super) fn known(&self) -> Known {
+        let metrics = self.raft.server_metrics();
+        let metrics = metrics.borrow_watched();
+        let membership = metrics.membership_config.membership();
+        let votes = membership.voter_ids().any(|id| id == self.own_id());
+        Known {
+            vote: metrics.vote,
+            leads: metrics.state.is_leader(),
+            votes,
+            alone: votes && membership.voter_ids().count() == 1,
+        }
+    }
+
+    /// An additional delay that lets other nodes go first, if this node yields leadership or is not
+    /// ready.
+    ///
+    /// There is no delay before the first heartbeat, because nodes that start together are all in
+    /// the same state. There is also no delay without a quorum, because no other node may be able
+    /// to reach a majority.
+    pub(super) fn reluctance(&self) -> Duration {
+        let unfit = self.reluctant.load(Ordering::Relaxed) || !self.standing.is_proven();
+        match unfit && self.hearing.has_heard() && self.quorum.has_quorum() {
+            true => Duration::from_millis(2 * self.config.election_max_ms),
+            false => Duration::ZERO,
+        }
+    }
+}
+
+/// Ends the lease of the leader of `vote`, so that this node can vote for another candidate. Uses a
+/// leadership transfer request, because openraft ends the lease on a transfer.
+pub(super) async fn release_vote(core: &Core, vote: Vote) -> Result<(), ()> {
+    let released = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
+    core.raft.handle_transfer_leader(released).await.map(drop).map_err(drop)
+}
+
+/// A random number from 0 to 1.
+pub(super) fn luck() -> f64 {
+    let mut bytes = [0; 4];
+    SystemEntropy.fill(&mut bytes);
+    f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX)
+}

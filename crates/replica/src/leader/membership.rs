@@ -1,0 +1,369 @@
+//! Membership changes on the leader: new learners, new voters, and leftover joint configurations.
+//!
+//! A change of voters carries its public records in Raft's own membership entry. A removal uses the
+//! joint entry, because the removal takes effect there. An admission uses the final entry. Apply
+//! checks no guards for these records, so the leader checks the guards while no other command can
+//! enter the log.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_proto::peer::{
+    AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse, NotLeader,
+    add_learner_response, change_members_response,
+};
+use conclave_proto::store::{MemberChange, command};
+use conclave_store::{GuardDigest, MAX_GUARDS_PER_TXN, RecordId, View};
+use openraft::entry::RaftPayload;
+use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::raft::{ChangeMembershipOutcome, ChangeMembershipRequest, Precondition};
+use openraft::{ChangeMembers, LogIdOptionExt};
+use tokio::sync::{OwnedMutexGuard, OwnedRwLockWriteGuard};
+use tonic::Status;
+
+use super::error::MembersError;
+use super::write::Refusal;
+use crate::codec::{NODE_TEXT_BYTES_MAX, NODES_MAX};
+use crate::core::{Core, RaftMetrics};
+use crate::network::{PeerCaller, check};
+use crate::types::{Membership, Payload, PeerNode, RaftId, Types};
+
+/// The number of entries that a new voter may lag. A busy leader has as many entries in flight.
+const VOTER_LAG_MAX: u64 = 64;
+/// How long one request waits for a learner to catch up. The requester may then try again.
+const CATCH_UP_MAX: Duration = Duration::from_secs(20);
+/// How long a membership change waits until the whole log is applied.
+const SETTLE_MAX: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(20);
+
+/// Why the leader did not change the membership.
+enum Stopped {
+    NotLeader(RaftId),
+    Refused(String),
+    /// A guarded record has changed.
+    Overtaken,
+}
+
+fn refused<T>(why: impl Into<String>) -> Result<T, Stopped> {
+    Err(Stopped::Refused(why.into()))
+}
+
+fn removed(status: Status) -> Stopped {
+    Stopped::Refused(status.message().to_owned())
+}
+
+impl Core {
+    pub(crate) async fn answer_add_learner(
+        self: &Arc<Self>,
+        request: AddLearnerRequest,
+        caller: Option<PeerCaller>,
+    ) -> AddLearnerResponse {
+        use add_learner_response::Result;
+        let result = match self.add_learner(request, caller).await {
+            Ok(log_index) => Result::LogIndex(log_index),
+            Err(Stopped::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(Stopped::Refused(why)) => Result::Refused(why),
+            Err(Stopped::Overtaken) => Result::Refused(MembersError::Overtaken.to_string()),
+        };
+        AddLearnerResponse { result: Some(result) }
+    }
+
+    async fn add_learner(
+        self: &Arc<Self>,
+        request: AddLearnerRequest,
+        caller: Option<PeerCaller>,
+    ) -> Result<u64, Stopped> {
+        let id = request.raft_id;
+        let Some(node) = request.node else { return refused("the learner's address is missing") };
+        if id == 0 || node.name.len().max(node.peer.len()) > NODE_TEXT_BYTES_MAX {
+            return refused("the learner's Raft id is 0, or its name or address is too long");
+        }
+        let node = PeerNode { name: node.name, peer: node.peer };
+        let one_at_a_time = self.members.lock().await;
+        check(caller.as_ref()).map_err(removed)?;
+        let known = self.leading()?.membership_config;
+        let former = former_selves(known.membership(), id, &node.name);
+        match known.membership().get_node(&id) {
+            Some(there) if *there == node => {}
+            Some(there) => return refused(format!("Raft id {id} already belongs to {there}")),
+            None if known.membership().nodes().any(|(it, at)| *it > id && at.name == node.name) => {
+                return refused(format!("{} has joined again with a newer Raft id", node.name));
+            }
+            None if known.membership().nodes().count() - former.len() >= NODES_MAX => {
+                return refused(format!("a domain has at most {NODES_MAX} members"));
+            }
+            None => {
+                if !former.is_empty() {
+                    tracing::info!(raft_ids = ?former, node = node.name, "removing an earlier membership before the node joins again");
+                    let left_out = ChangeMembers::RemoveNodes(former);
+                    self.raft.change_membership(left_out, true).await.map_err(stopped)?;
+                }
+                self.raft.add_learner(id, node, false).await.map_err(stopped)?;
+            }
+        }
+        drop(one_at_a_time);
+        let deadline = Instant::now() + CATCH_UP_MAX;
+        loop {
+            let metrics = self.leading()?;
+            if lag(&metrics, id).is_some_and(|lag| lag <= VOTER_LAG_MAX) {
+                let log_id = metrics.membership_config.log_id();
+                return Ok(log_id.map_or(0, |id| id.index));
+            }
+            if Instant::now() >= deadline {
+                // `NotLeader` makes the requester retry until its own deadline.
+                return Err(Stopped::NotLeader(self.own_id()));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub(crate) async fn answer_change_members(
+        self: &Arc<Self>,
+        request: ChangeMembersRequest,
+        caller: Option<PeerCaller>,
+    ) -> ChangeMembersResponse {
+        use change_members_response::Result;
+        let changed = self.change_members(request, caller).await;
+        let overtaken = matches!(changed, Err(Stopped::Overtaken));
+        let result = match changed {
+            Ok(log_index) => Result::LogIndex(log_index),
+            Err(Stopped::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(Stopped::Refused(why)) => Result::Refused(why),
+            Err(Stopped::Overtaken) => Result::Refused(MembersError::Overtaken.to_string()),
+        };
+        ChangeMembersResponse { result: Some(result), overtaken }
+    }
+
+    async fn change_members(
+        self: &Arc<Self>,
+        request: ChangeMembersRequest,
+        caller: Option<PeerCaller>,
+    ) -> Result<u64, Stopped> {
+        let change = Change::parse(request)?;
+        let alone = self.members.clone().lock_owned().await;
+        self.check_voters(&self.leading()?, &change)?;
+        // From here on, no other command enters the log.
+        let gate = self.gate.clone().write_owned().await;
+        let metrics = self.settled().await?;
+        check(caller.as_ref()).map_err(removed)?;
+        self.check_voters(&metrics, &change)?;
+        if !self.holds(&change.guards) {
+            return Err(Stopped::Overtaken);
+        }
+        let removes = metrics.membership_config.voter_ids().any(|id| !change.voters.contains(&id));
+        let command = self.stamped(command::Op::MemberChange(change.change)).map_err(
+            |refusal| match refusal {
+                Refusal::NotLeader(leader) => Stopped::NotLeader(leader),
+                Refusal::Unavailable(why) => Stopped::Refused(why),
+            },
+        )?;
+        let (with_records, blank) = (Payload::normal(command), Payload::blank());
+        let (joint, last) = if removes { (with_records, blank) } else { (blank, with_records) };
+        let request = ChangeMembershipRequest::new(change.voters, false)
+            .with_payload(joint, last)
+            .with_preconditions([Precondition::LastMembershipLogId {
+                last_membership_log_id: *metrics.membership_config.log_id(),
+            }]);
+        let outcome = self.carry_out(request, alone, gate).await?;
+        if removes {
+            self.drop_learners().await;
+        }
+        let records_in = if removes { outcome.joint.as_ref() } else { None };
+        Ok(records_in.unwrap_or(&outcome.uniform).log_id.index)
+    }
+
+    /// Removes all learners. A removed member may have added learners without approval, which would
+    /// block new nodes. A node that is joining at the same time must be added again.
+    async fn drop_learners(&self) {
+        let membership = self.metrics().membership_config;
+        let learners: BTreeSet<RaftId> = membership.membership().learner_ids().collect();
+        if learners.is_empty() {
+            return;
+        }
+        let _one_at_a_time = self.members.lock().await;
+        if let Err(error) =
+            self.raft.change_membership(ChangeMembers::RemoveNodes(learners), true).await
+        {
+            tracing::warn!(%error, "cannot remove the learners after the removal of a member");
+        }
+    }
+
+    fn holds(&self, guards: &[(RecordId, Option<GuardDigest>)]) -> bool {
+        let view = self.applied.view();
+        guards.iter().all(|(record, digest)| view.guard(record) == *digest)
+    }
+
+    /// Runs the change in a separate task, so that a cancelled request cannot release the locks
+    /// halfway.
+    async fn carry_out(
+        self: &Arc<Self>,
+        request: ChangeMembershipRequest<Types>,
+        alone: OwnedMutexGuard<()>,
+        gate: OwnedRwLockWriteGuard<()>,
+    ) -> Result<ChangeMembershipOutcome<Types>, Stopped> {
+        let core = self.clone();
+        let change = tokio::spawn(async move {
+            let outcome = core.raft.change_membership_with_payload(request).await;
+            drop((alone, gate));
+            outcome
+        });
+        match change.await {
+            Ok(outcome) => outcome.map_err(stopped),
+            Err(_) => refused("the membership change was interrupted; check `conclave status`"),
+        }
+    }
+
+    /// Checks that the new voters have caught up, and that a majority is reachable.
+    fn check_voters(&self, metrics: &RaftMetrics, change: &Change) -> Result<(), Stopped> {
+        if !is_settled(metrics) {
+            return refused("another membership change is under way; try again");
+        }
+        let membership = metrics.membership_config.membership();
+        let current: BTreeSet<RaftId> = membership.voter_ids().collect();
+        if current == change.voters {
+            return refused("the requested nodes are already the voters");
+        }
+        for id in change.voters.difference(&current) {
+            if membership.get_node(id).is_none() {
+                return refused(format!("Raft id {id} is not a learner; add the node first"));
+            }
+            let lag = lag(metrics, *id).unwrap_or(u64::MAX);
+            if lag > VOTER_LAG_MAX {
+                return refused(format!("Raft id {id} has not caught up; wait and try again"));
+            }
+        }
+        let now = Instant::now();
+        let answers = |id: &&RaftId| **id == self.own_id() || self.clock.hears(**id, now);
+        let answering = change.voters.iter().filter(answers).count();
+        if answering * 2 <= change.voters.len() {
+            return refused("a majority of the new voters does not answer");
+        }
+        Ok(())
+    }
+
+    /// Waits until the whole log is applied, including the last membership change.
+    async fn settled(&self) -> Result<RaftMetrics, Stopped> {
+        let deadline = Instant::now() + SETTLE_MAX;
+        loop {
+            let metrics = self.leading()?;
+            let applied = self.applied.read(|content| content.last_applied.index());
+            if is_settled(&metrics) && applied >= metrics.last_log_index {
+                return Ok(metrics);
+            }
+            if Instant::now() >= deadline {
+                return refused("the log could not be applied in time; try again");
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    fn leading(&self) -> Result<RaftMetrics, Stopped> {
+        let metrics = self.metrics();
+        match metrics.state.is_leader() {
+            true => Ok(metrics),
+            false => Err(Stopped::NotLeader(metrics.current_leader.unwrap_or(0))),
+        }
+    }
+
+    /// Ends a joint configuration that an earlier leader left behind.
+    ///
+    /// A removal is completed, because its records are in the log already. A pure admission is
+    /// rolled back, because its records were lost with the final entry. The new nodes then stay
+    /// learners, and the change can be requested again.
+    pub(crate) async fn finish_joint(&self) {
+        let Ok(_alone) = self.members.try_lock() else { return };
+        let membership = self.metrics().membership_config;
+        let (Some(old), Some(new)) =
+            (membership.get_joint_config().first(), membership.get_joint_config().get(1))
+        else {
+            return;
+        };
+        let take_back = new.is_superset(old);
+        let voters = if take_back { old.clone() } else { new.clone() };
+        tracing::info!(
+            ?voters,
+            take_back,
+            "resolving a membership change that an earlier leader left unfinished"
+        );
+        let change = ChangeMembers::ReplaceAllVoters(voters);
+        if let Err(error) = self.raft.change_membership(change, take_back).await {
+            tracing::warn!(%error, "cannot leave the joint configuration yet, trying again");
+        }
+    }
+}
+
+/// Whether the request passes the parser. For fuzzing.
+pub(crate) fn is_well_formed(request: ChangeMembersRequest) -> bool {
+    Change::parse(request).is_ok()
+}
+
+struct Change {
+    voters: BTreeSet<RaftId>,
+    change: MemberChange,
+    guards: Vec<(RecordId, Option<GuardDigest>)>,
+}
+
+impl Change {
+    fn parse(request: ChangeMembersRequest) -> Result<Self, Stopped> {
+        let voters: BTreeSet<RaftId> = request.voters.iter().copied().collect();
+        if voters.is_empty() || voters.len() > NODES_MAX || voters.contains(&0) {
+            return refused("the new voters must be 1 to 64 Raft ids other than 0");
+        }
+        let Some(change) = request.change else { return refused("the public records are missing") };
+        if request.guards.len() > MAX_GUARDS_PER_TXN {
+            return refused(format!("at most {MAX_GUARDS_PER_TXN} records can be guarded"));
+        }
+        let mut guards = Vec::with_capacity(request.guards.len());
+        for guard in &request.guards {
+            let digest = match guard.digest.as_slice() {
+                [] => Ok(None),
+                digest => GuardDigest::parse(digest).map(Some),
+            };
+            let (Ok(record), Ok(digest), None) =
+                (RecordId::parse(&guard.record), digest, &guard.family)
+            else {
+                return refused("a guard has an invalid record id or digest");
+            };
+            guards.push((record, digest));
+        }
+        Ok(Self { voters, change, guards })
+    }
+}
+
+/// The earlier Raft ids under which the node `name` joined without becoming a voter. Raft ids only
+/// grow. The node has emptied its data directory since, so the leader would replicate to the old
+/// ids forever without a response.
+fn former_selves(known: &Membership, id: RaftId, name: &str) -> BTreeSet<RaftId> {
+    let voters: BTreeSet<RaftId> = known.voter_ids().collect();
+    let others = known.nodes().filter(|(other, node)| **other < id && node.name == name);
+    others.map(|(other, _)| *other).filter(|other| !voters.contains(other)).collect()
+}
+
+/// Whether no change of Raft's configuration is under way.
+fn is_settled(metrics: &RaftMetrics) -> bool {
+    let effective = &metrics.membership_config;
+    effective.get_joint_config().len() == 1
+        && effective.log_id() == metrics.committed_membership_config.log_id()
+}
+
+/// The number of entries that a member lags behind the leader. `None` before the member's first
+/// response.
+fn lag(metrics: &RaftMetrics, id: RaftId) -> Option<u64> {
+    if id == metrics.id {
+        return Some(0);
+    }
+    let matched: &BTreeMap<_, _> = metrics.replication.as_ref()?;
+    let matched = (*matched.get(&id)?)?.index;
+    Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
+}
+
+fn stopped(error: RaftError<Types, ClientWriteError<Types>>) -> Stopped {
+    match error {
+        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
+            Stopped::NotLeader(forward.leader_id.unwrap_or(0))
+        }
+        RaftError::Fatal(Fatal::Stopped) => Stopped::Refused("this node is stopping".into()),
+        error => Stopped::Refused(error.to_string()),
+    }
+}

@@ -1,0 +1,14 @@
+//! The leader's work: writes, membership changes and periodic tasks. `forward` brings a request
+//! from any node to the leader.
+
+mod error;
+mod forward;
+mod membership;
+mod tasks;
+mod write;
+
+pub use self::error::{MembersError, Unavailable};
+
+pub(crate) use self::forward::Unanswered;
+pub(crate) use self::membership::is_well_formed;
+pub(crate) use self::tasks::{run_periodic_tasks, send_heartbeats};

@@ -1,0 +1,82 @@
+//! Periodic background tasks.
+//!
+//! The leader sends heartbeats, resolves a leftover joint configuration, and proposes the
+//! checkpoints that [`crate::startup_check`] compares. In addition, every replica takes a snapshot
+//! when its log has grown by many bytes, because openraft counts only entries.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_proto::store::{Checkpoint, command};
+use openraft::async_runtime::WatchReceiver;
+
+use crate::core::Core;
+
+pub(crate) const CHECKPOINT_EVERY: Duration = Duration::from_secs(60);
+const CHECKPOINT_AGAIN: Duration = Duration::from_millis(250);
+/// The pause between two rounds, unless the vote or the membership changes. No task needs a round
+/// for each log entry.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
+
+/// Bytes of commands that trigger a snapshot. Limits the replay after a restart.
+const LOG_BYTES_MAX: u64 = 256 << 20;
+
+/// Runs until Raft stops.
+pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
+    let metrics = core.raft.metrics();
+    let mut roles = core.raft.server_metrics();
+    let mut term = 0;
+    let mut led_term = None;
+    let mut due = Instant::now();
+    loop {
+        let (now_term, leads, is_joint, stopped) = {
+            let metrics = metrics.borrow_watched();
+            let is_joint = metrics.committed_membership_config.get_joint_config().len() > 1;
+            let leads = metrics.state.is_leader();
+            (metrics.current_term, leads, is_joint, metrics.running_state.is_err())
+        };
+        if stopped {
+            return;
+        }
+        if now_term != term {
+            term = now_term;
+            core.counters.term_changes.one();
+        }
+        if leads && led_term != Some(term) {
+            led_term = Some(term);
+            core.counters.elections_won.one();
+            due = Instant::now();
+        }
+        if core.applied.unsnapshotted_bytes() > LOG_BYTES_MAX
+            && core.raft.trigger().snapshot().await.is_err()
+        {
+            return;
+        }
+        if leads && is_joint {
+            core.finish_joint().await;
+        }
+        if leads && Instant::now() >= due {
+            let raft_id = core.own_id();
+            let checkpoint = core.lead(command::Op::Checkpoint(Checkpoint { raft_id }), None).await;
+            let pause = if checkpoint.is_ok() { CHECKPOINT_EVERY } else { CHECKPOINT_AGAIN };
+            due = Instant::now() + pause;
+        }
+        tokio::select! {
+            changed = roles.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(LOOK_EVERY) => {}
+        }
+    }
+}
+
+/// Sends heartbeats while this node leads, and keeps the quorum monitor up to date. Runs until Raft stops.
+pub(crate) async fn send_heartbeats(core: Arc<Core>) {
+    let every = Duration::from_millis(core.config.heartbeat_ms);
+    while !core.is_stopped() {
+        core.quorum.update(core.quorum_acked(), Instant::now());
+        let leads = core.raft.server_metrics().borrow_watched().state.is_leader();
+        if leads && core.raft.trigger().heartbeat().await.is_err() {
+            return;
+        }
+        tokio::time::sleep(every).await;
+    }
+}

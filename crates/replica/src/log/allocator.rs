@@ -1,0 +1,282 @@
+//! A thread that creates the next segment in advance and removes purged segments, to keep both jobs
+//! off the writer.
+//!
+//! Only the allocator can meet a full disk, because existing segments have all their blocks. A full
+//! disk therefore leaves no partial batch. The allocator retries until there is space, and the
+//! writer waits if necessary. Any other error makes the writer fail.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use tokio::sync::watch;
+
+use super::dir::{Folder, SegmentFile};
+use super::format::ids::{Owner, SegmentNumber};
+use super::format::segment::Header;
+use super::new_segment::{FILL_BYTES_MAX, make};
+use crate::disk::passes;
+
+/// Bounds of the backoff while the disk is full.
+const AGAIN_MIN: Duration = Duration::from_millis(50);
+const AGAIN_MAX: Duration = Duration::from_secs(1);
+
+/// Unless the writer waits for the segment, zeros are written in small steps with pauses. Otherwise
+/// the log's batches would queue behind megabytes of zeros.
+const FILL_BYTES: usize = 64 << 10;
+const FILL_PAUSE: Duration = Duration::from_millis(2);
+
+/// Whether the log has space to grow.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Room {
+    /// The next segment exists or can be created.
+    #[default]
+    Enough,
+    /// The next segment cannot be created, but the current segment still has space. A leader should
+    /// transfer leadership now.
+    Short,
+    /// All segments are full. Writes wait, unacknowledged, until there is space.
+    Exhausted,
+}
+
+/// A segment ready to be filled.
+pub(super) type Ready = (SegmentNumber, Arc<dyn SegmentFile>);
+
+#[derive(Debug)]
+pub(super) struct Supply {
+    shared: Arc<Shared>,
+    thread: Mutex<Option<JoinHandle<()>>>,
+}
+
+#[derive(Debug)]
+struct Shared {
+    folder: Arc<dyn Folder>,
+    owner: Owner,
+    segment_bytes: u32,
+    state: Mutex<State>,
+    changed: Condvar,
+    room: watch::Sender<Room>,
+}
+
+#[derive(Debug)]
+struct State {
+    ready: VecDeque<Ready>,
+    /// The number of the next segment to create.
+    next: SegmentNumber,
+    /// The segments to remove, oldest first.
+    waste: VecDeque<SegmentNumber>,
+    /// The error of the last attempt, while the disk is full.
+    short: Option<String>,
+    is_waited_for: bool,
+    failure: Option<(io::ErrorKind, String)>,
+    /// A closing log does not wait for space.
+    is_closing: bool,
+    is_done: bool,
+}
+
+impl Supply {
+    /// Starts the thread. `ready` has the existing blank segments, and `next` is the first unused
+    /// number.
+    pub(super) fn start(
+        folder: Arc<dyn Folder>,
+        owner: Owner,
+        segment_bytes: u32,
+        ready: VecDeque<Ready>,
+        next: SegmentNumber,
+    ) -> io::Result<Self> {
+        let state = State {
+            ready,
+            next,
+            waste: VecDeque::new(),
+            short: None,
+            is_waited_for: false,
+            failure: None,
+            is_closing: false,
+            is_done: false,
+        };
+        let shared = Arc::new(Shared {
+            folder,
+            owner,
+            segment_bytes,
+            state: Mutex::new(state),
+            changed: Condvar::new(),
+            room: watch::Sender::new(Room::Enough),
+        });
+        let thread = std::thread::Builder::new().name("raft-log-supply".to_owned());
+        let runs = shared.clone();
+        let thread = Mutex::new(Some(thread.spawn(move || runs.run())?));
+        Ok(Self { shared, thread })
+    }
+
+    /// Waits for the next segment. Fails after a permanent error, or if the log is closing while
+    /// the disk is full.
+    pub(super) fn take(&self) -> io::Result<Ready> {
+        let mut state = self.shared.state();
+        loop {
+            if let Some(ready) = state.ready.pop_front() {
+                state.is_waited_for = false;
+                self.shared.changed(&state);
+                return Ok(ready);
+            }
+            if let Some((kind, reason)) = &state.failure {
+                return Err(io::Error::new(*kind, reason.clone()));
+            }
+            if let Some(reason) = state.short.as_ref().filter(|_| state.is_closing) {
+                let reason = format!("the Raft log was closed while the disk was full: {reason}");
+                return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
+            }
+            state.is_waited_for = true;
+            self.shared.changed(&state);
+            state = self.shared.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Queues a segment for removal, after all older segments.
+    pub(super) fn discard(&self, number: SegmentNumber) {
+        let mut state = self.shared.state();
+        state.waste.push_back(number);
+        self.shared.changed(&state);
+    }
+
+    pub(super) fn room(&self) -> watch::Receiver<Room> {
+        self.shared.room.subscribe()
+    }
+
+    /// Stops the writer from waiting for disk space.
+    pub(super) fn close(&self) {
+        let mut state = self.shared.state();
+        state.is_closing = true;
+        self.shared.changed(&state);
+    }
+
+    /// Ends the thread.
+    pub(super) fn stop(&self) {
+        {
+            let mut state = self.shared.state();
+            state.is_done = true;
+            self.shared.changed(&state);
+        }
+        let thread = self.thread.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(thread) = thread {
+            // A panic was reported when it happened; the writer has ended already.
+            drop(thread.join());
+        }
+    }
+}
+
+enum Task {
+    Remove(SegmentNumber),
+    Make(SegmentNumber),
+}
+
+impl Shared {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Publishes the state of the disk space, and wakes the waiting threads.
+    fn changed(&self, state: &State) {
+        let room = match (&state.short, state.is_waited_for) {
+            (None, _) => Room::Enough,
+            (Some(_), false) => Room::Short,
+            (Some(_), true) => Room::Exhausted,
+        };
+        self.room.send_if_modified(|known| std::mem::replace(known, room) != room);
+        self.changed.notify_all();
+    }
+
+    fn run(&self) {
+        let mut again = AGAIN_MIN;
+        // Removals go first because they free space, unless a removal has just failed.
+        let mut can_remove = true;
+        while let Some(task) = self.next_task(can_remove) {
+            let is_done = match task {
+                Task::Remove(number) => self.remove(number),
+                Task::Make(number) => self.make(number),
+            };
+            can_remove = is_done || matches!(task, Task::Make(_));
+            again = if is_done { AGAIN_MIN } else { self.pause(again) };
+        }
+    }
+
+    fn next_task(&self, can_remove: bool) -> Option<Task> {
+        let mut state = self.state();
+        loop {
+            if state.is_done {
+                return None;
+            }
+            let is_needed = state.ready.is_empty() && state.failure.is_none();
+            match state.waste.front() {
+                Some(number) if can_remove || !is_needed => return Some(Task::Remove(*number)),
+                _ if is_needed => return Some(Task::Make(state.next)),
+                _ => {}
+            }
+            state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+    }
+
+    /// Sleeps before a retry, and returns the next pause. A stop or a newly discarded segment ends
+    /// the sleep early.
+    fn pause(&self, pause: Duration) -> Duration {
+        let state = self.state();
+        let waste = state.waste.len();
+        let goes_on = |state: &mut State| !state.is_done && state.waste.len() <= waste;
+        let waited = self.changed.wait_timeout_while(state, pause, goes_on);
+        drop(waited.unwrap_or_else(PoisonError::into_inner));
+        (pause * 2).min(AGAIN_MAX)
+    }
+
+    /// Pauses before a write of zeros, unless the log waits for the segment. Returns the bytes to write.
+    fn next_fill_step(&self) -> usize {
+        let is_urgent = |state: &State| state.is_waited_for || state.is_done;
+        let may_pause = |state: &mut State| !is_urgent(state);
+        let waited = self.changed.wait_timeout_while(self.state(), FILL_PAUSE, may_pause);
+        let (state, _) = waited.unwrap_or_else(PoisonError::into_inner);
+        if is_urgent(&state) { FILL_BYTES_MAX } else { FILL_BYTES }
+    }
+
+    /// Returns whether the segment is gone.
+    fn remove(&self, number: SegmentNumber) -> bool {
+        // Remove segments durably and in order, because a gap would look like damage.
+        let gone = self.folder.remove(&number.file_name()).and_then(|()| self.folder.sync());
+        match gone {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                tracing::warn!(%error, segment = number.0, "cannot remove an old Raft log segment, trying again");
+                false
+            }
+            _ => {
+                self.state().waste.pop_front();
+                true
+            }
+        }
+    }
+
+    /// Returns false if the disk is full.
+    fn make(&self, number: SegmentNumber) -> bool {
+        let header = Header { owner: self.owner, number, bytes: self.segment_bytes };
+        let made = make(&*self.folder, header, &[], &|| self.next_fill_step());
+        let mut state = self.state();
+        match made {
+            Ok(file) => {
+                if state.short.take().is_some() {
+                    tracing::info!("the disk has space for the Raft log again");
+                }
+                state.ready.push_back((number, file));
+                state.next = number.next();
+            }
+            Err(error) if passes(&error) => {
+                if state.short.replace(error.to_string()).is_none() {
+                    tracing::error!(%error, "disk full or resources exhausted: cannot create the next Raft log segment; free some space, or writes will wait");
+                }
+            }
+            Err(error) => {
+                tracing::error!(%error, "cannot create the next Raft log segment: check the disk, then restart this node");
+                state.failure = Some((error.kind(), error.to_string()));
+            }
+        }
+        self.changed(&state);
+        state.short.is_none()
+    }
+}

@@ -1,0 +1,53 @@
+//! Checks on the sender of a peer message: current membership, and plausible terms and log indexes.
+
+use std::sync::Arc;
+
+use tonic::{Request, Status};
+
+/// An upper bound for the growth of terms and log indexes per millisecond. The bound keeps a
+/// compromised member from exhausting the numbers, and gives all nodes the same limit.
+const PER_MS_MAX: u64 = 1 << 20;
+/// How far the clocks of two nodes may differ.
+const CLOCK_SKEW_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// The node that sent a request. The server adds a `PeerCaller` to the extensions of each request.
+#[derive(Clone)]
+pub struct PeerCaller {
+    pub(crate) name: String,
+    check: Arc<dyn Fn() -> Result<(), Status> + Send + Sync>,
+}
+
+impl PeerCaller {
+    /// `name` comes from the caller's certificate. `check` tells whether the caller is still
+    /// admitted.
+    pub fn new(
+        name: String,
+        check: impl Fn() -> Result<(), Status> + Send + Sync + 'static,
+    ) -> Self {
+        Self { name, check: Arc::new(check) }
+    }
+
+    /// Refuses a node that was removed after the call began.
+    ///
+    /// # Errors
+    /// Permission denied.
+    pub fn check(&self) -> Result<(), Status> {
+        (self.check)()
+    }
+
+    /// The sender of a request. `None` if the server does not check its callers, as in tests.
+    pub(crate) fn of<T>(request: &Request<T>) -> Option<Self> {
+        request.extensions().get().cloned()
+    }
+}
+
+/// Refuses a node that was removed after the call began. Calls may last long, and messages may
+/// arrive late.
+pub(crate) fn check(caller: Option<&PeerCaller>) -> Result<(), Status> {
+    caller.map_or(Ok(()), PeerCaller::check)
+}
+
+/// Whether a term or a log index is possible at the Unix time `now_ms`.
+pub(crate) fn is_possible(number: u64, now_ms: u64) -> bool {
+    number <= now_ms.saturating_add(CLOCK_SKEW_MS).saturating_mul(PER_MS_MAX)
+}

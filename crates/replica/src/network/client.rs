@@ -1,0 +1,267 @@
+//! Sends Raft requests to one member, and checks the responses.
+//!
+//! Responses carry the member's disk position for the [`RollbackDetector`], and the member's wall
+//! clock for the [`ClusterClock`].
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+use conclave_planted_bugs::Bug;
+use conclave_proto::raft as proto;
+use openraft::errors::{RPCError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use tonic::Status;
+
+use super::caller::is_possible;
+use super::peers::{PeerClient, Peers};
+use crate::clock::{ClusterClock, HEARD_MAX};
+use crate::codec;
+use crate::readiness::Standings;
+use crate::rollback::Witness;
+use crate::types::{LogId, PeerNode, RaftId, Types, Vote};
+
+/// An AppendEntries message is closed at this size. The remaining entries go into the next message.
+pub(crate) const APPEND_BYTES: usize = 2 << 20;
+/// For requests with entries. Includes the follower's fsync.
+const APPEND_TIMEOUT: Duration = Duration::from_secs(3);
+/// Includes the voter's fsync.
+pub(super) const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// The Raft client for one member.
+#[derive(Clone)]
+pub(crate) struct PeerNetwork {
+    pub(super) peers: Arc<Peers>,
+    pub(super) clock: Arc<ClusterClock>,
+    pub(super) witness: Arc<Witness>,
+    pub(super) standing: Arc<Standings>,
+    pub(super) target: RaftId,
+    pub(super) node: PeerNode,
+}
+
+impl PeerNetwork {
+    pub(crate) fn client(&self) -> Result<PeerClient, Unreachable<Types>> {
+        self.peers.client(self.target, &self.node).map_err(|status| Unreachable::new(&status))
+    }
+
+    /// Records the target's disk position. A rolled-back node is treated as unreachable, because
+    /// its votes and acknowledgements must not count.
+    fn hear(&self, held: Option<&proto::Held>) -> Result<(), Unreachable<Types>> {
+        self.witness.hear(self.target, held).map_err(|went_back| {
+            tracing::error!(node = self.node.name, error = %went_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
+            Unreachable::new(&went_back)
+        })
+    }
+
+    /// Builds the message for `rpc` with the given encoded entries.
+    pub(crate) fn append_message(
+        &self,
+        rpc: &AppendEntriesRequest<Types>,
+        entries: Vec<Bytes>,
+    ) -> proto::AppendEntriesRequest {
+        proto::AppendEntriesRequest {
+            vote: Some(codec::vote_to_proto(&rpc.vote)),
+            prev: rpc.prev_log_id.as_ref().map(codec::log_id_to_proto),
+            entries,
+            committed: rpc.leader_commit.as_ref().map(codec::log_id_to_proto),
+            held: Some(self.witness.own()),
+        }
+    }
+
+    /// Records the sender's disk position and clock, and decodes the result.
+    pub(crate) fn hear_append(
+        &self,
+        answer: proto::AppendEntriesResponse,
+    ) -> Result<AppendEntriesResponse<Types>, Unreachable<Types>> {
+        self.hear(answer.held.as_ref())?;
+        if answer.clock_ms != 0 {
+            self.clock.hear(self.target, answer.clock_ms, Instant::now());
+        }
+        let answer =
+            append_response_from_proto(answer).map_err(|error| Unreachable::new(&error))?;
+        if let AppendEntriesResponse::HigherVote(vote) = &answer {
+            self.check_term(vote)?;
+        }
+        Ok(answer)
+    }
+
+    /// Keeps a compromised member from exhausting the terms.
+    pub(super) fn check_term(&self, vote: &Vote) -> Result<(), Unreachable<Types>> {
+        match is_possible(vote.leader_id.term, self.clock.own_ms()) {
+            true => Ok(()),
+            false => Err(Unreachable::new(&Status::out_of_range("the peer's term is impossible"))),
+        }
+    }
+
+    /// Passes `result` through, and logs when the target becomes unreachable or reachable.
+    fn noted<T>(&self, answered: Result<T, Unreachable<Types>>) -> Result<T, Unreachable<Types>> {
+        let failure = answered.as_ref().err().map(|error| error as &dyn std::error::Error);
+        self.peers.note_answer(self.target, &self.node, failure);
+        answered
+    }
+
+    /// Sends an AppendEntries request as a unary call.
+    pub(super) async fn send_append(
+        &self,
+        rpc: AppendEntriesRequest<Types>,
+        option: RPCOption,
+    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+        let mut client = self.client()?;
+        let (entries, sent_to) = encode_within(&rpc, APPEND_BYTES);
+        let heartbeat = entries.is_empty();
+        let timeout =
+            if heartbeat { option.hard_ttl() } else { option.hard_ttl().max(APPEND_TIMEOUT) };
+        let request = self.append_message(&rpc, entries);
+        let (clock, target) = (self.clock.clone(), self.target);
+        let call = async move {
+            let answered = client.append_entries(request).await;
+            if let Ok(answer) = &answered
+                && answer.get_ref().clock_ms != 0
+            {
+                clock.hear(target, answer.get_ref().clock_ms, Instant::now());
+            }
+            answered
+        };
+        let answered = if heartbeat {
+            // On a slow link, openraft may abandon a heartbeat before the response arrives. A
+            // separate task still records the clock sample.
+            let call = tokio::spawn(tokio::time::timeout(HEARD_MAX, call));
+            within(timeout, async { flat(call.await) }).await
+        } else {
+            within(timeout, call).await
+        };
+        if answered.is_err() && Bug::AppendNotStored.is_active() {
+            return Ok(AppendEntriesResponse::Success);
+        }
+        let answer = self.noted(answered)?;
+        Ok(match (self.hear_append(answer)?, sent_to) {
+            (AppendEntriesResponse::Success, Some(sent_to)) => {
+                AppendEntriesResponse::PartialSuccess(Some(sent_to))
+            }
+            (answer, _) => answer,
+        })
+    }
+
+    pub(super) async fn vote_or_pre_vote(
+        &self,
+        rpc: VoteRequest<Types>,
+        pre_vote: bool,
+        option: RPCOption,
+    ) -> Result<VoteResponse<Types>, RPCError<Types>> {
+        let mut client = self.client()?;
+        let request = proto::VoteRequest {
+            vote: Some(codec::vote_to_proto(&rpc.vote)),
+            last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
+            pre_vote,
+            leader_transfer: rpc.leadership_transfer,
+            held: Some(self.witness.own()),
+        };
+        let timeout = option.hard_ttl().max(VOTE_TIMEOUT);
+        let answer = self.noted(within(timeout, client.vote(request)).await)?;
+        self.hear(answer.held.as_ref())?;
+        let vote = codec::require_vote(answer.vote.as_ref(), "VoteResponse.vote");
+        let vote = vote.map_err(|error| Unreachable::new(&error))?;
+        self.check_term(&vote)?;
+        if answer.clock_ms != 0 {
+            self.clock.hear(self.target, answer.clock_ms, Instant::now());
+        }
+        let last_log_id = answer.last_log_id.as_ref().map(codec::log_id_from_proto);
+        Ok(VoteResponse::new(vote, last_log_id, answer.vote_granted))
+    }
+}
+
+/// Flattens the result of a call that was spawned with a timeout.
+fn flat<T>(
+    ended: Result<Result<Result<T, Status>, tokio::time::error::Elapsed>, tokio::task::JoinError>,
+) -> Result<T, Status> {
+    match ended {
+        Ok(Ok(answered)) => answered,
+        Ok(Err(elapsed)) => Err(Status::deadline_exceeded(elapsed.to_string())),
+        Err(error) => Err(Status::internal(error.to_string())),
+    }
+}
+
+/// Awaits a call. Every failure counts as unreachable so that openraft backs off, because a peer
+/// that refuses one call will refuse the next call too.
+pub(super) async fn within<T>(
+    timeout: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, Unreachable<Types>> {
+    match tokio::time::timeout(timeout, call).await {
+        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Err(status)) => Err(Unreachable::new(&status)),
+        Err(elapsed) => Err(Unreachable::new(&elapsed)),
+    }
+}
+
+/// Encodes entries until `bytes_max` is reached, but at least one entry. If entries remain, also
+/// returns the id of the last encoded entry.
+pub(crate) fn encode_within(
+    rpc: &AppendEntriesRequest<Types>,
+    bytes_max: usize,
+) -> (Vec<Bytes>, Option<LogId>) {
+    let mut encoded = Vec::with_capacity(rpc.entries.len());
+    let mut bytes = 0;
+    for entry in &rpc.entries {
+        if bytes >= bytes_max {
+            break;
+        }
+        let one = Bytes::from(codec::encode_entry(entry));
+        bytes += one.len();
+        encoded.push(one);
+    }
+    let cut = encoded.len() < rpc.entries.len();
+    let last = rpc.entries.get(encoded.len().wrapping_sub(1)).map(|entry| entry.log_id);
+    (encoded, last.filter(|_| cut))
+}
+
+fn append_response_from_proto(
+    answer: proto::AppendEntriesResponse,
+) -> Result<AppendEntriesResponse<Types>, codec::CodecError> {
+    use proto::append_entries_response::Result;
+    match answer.result {
+        Some(Result::Success(_)) => Ok(AppendEntriesResponse::Success),
+        Some(Result::PartialSuccess(id)) => {
+            Ok(AppendEntriesResponse::PartialSuccess(Some(codec::log_id_from_proto(&id))))
+        }
+        Some(Result::Conflict(_)) => Ok(AppendEntriesResponse::Conflict),
+        Some(Result::HigherVote(vote)) => {
+            Ok(AppendEntriesResponse::HigherVote(codec::vote_from_proto(&vote)))
+        }
+        None => Err(codec::CodecError::Missing { what: "AppendEntriesResponse.result" }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{Command, Entry, Leader, Payload};
+
+    #[test]
+    fn a_long_append_is_cut_and_says_where() {
+        let entry = |index| Entry {
+            log_id: LogId::new(Leader { term: 1, node_id: 1 }, index),
+            payload: Payload {
+                command: Some(Command::from_bytes(vec![0; 1000].into())),
+                membership: None,
+            },
+        };
+        let request = AppendEntriesRequest {
+            vote: Vote { leader_id: Leader { term: 1, node_id: 1 }, committed: true },
+            prev_log_id: None,
+            entries: (0..5).map(entry).collect(),
+            leader_commit: None,
+        };
+        let cut_at = |bytes_max| {
+            let (encoded, last) = encode_within(&request, bytes_max);
+            (encoded.len(), last.map(|id| id.index))
+        };
+        assert_eq!(cut_at(1), (1, Some(0)));
+        assert_eq!(cut_at(2_500), (3, Some(2)));
+        assert_eq!(cut_at(10_000), (5, None));
+        let heartbeat = AppendEntriesRequest { entries: Vec::new(), ..request.clone() };
+        assert_eq!(encode_within(&heartbeat, 10), (Vec::new(), None));
+    }
+}

@@ -1,0 +1,15 @@
+//! Connections and outgoing calls to the other members, and the identity of a peer.
+//! [`crate::service`] handles the incoming calls.
+
+mod caller;
+mod client;
+mod peers;
+mod raft_network;
+mod replication_stream;
+
+pub use self::caller::PeerCaller;
+pub use self::peers::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerDialer};
+
+pub(crate) use self::caller::{check, is_possible};
+pub(crate) use self::peers::{PeerClient, Peers, is_refused};
+pub(crate) use self::raft_network::Network;

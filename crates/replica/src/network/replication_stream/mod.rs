@@ -1,0 +1,318 @@
+//! The sending side of a replication stream: pipelined AppendEntries requests to one follower.
+//!
+//! Each new commit index travels in a separate request. If every request waited for the previous
+//! response, a commit would take twice as long on a slow link.
+//!
+//! A replication session of openraft begins with a unary call, which is enough for a heartbeat or a
+//! probe. Later requests go through one stream, and the responses arrive in the same order.
+
+#[cfg(test)]
+mod session_tests;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use conclave_proto::raft as proto;
+use futures::stream::{BoxStream, StreamExt, iter, unfold};
+use futures::{Stream, TryStreamExt};
+use openraft::errors::{RPCError, Unreachable};
+use openraft::network::RPCOption;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
+use tokio::time::{Instant, timeout_at};
+use tonic::{Status, Streaming};
+
+use super::client::{APPEND_BYTES, PeerNetwork, encode_within};
+use crate::types::{LogId, Types};
+
+/// The number of requests in flight. A larger window would only split the entries into smaller
+/// requests.
+const WINDOW: usize = 4;
+/// After this wait, a request leaves although the window is full. A distant follower would
+/// otherwise cost each commit another round trip. [`RESPONSE_TIMEOUT`] bounds the number of such
+/// requests.
+const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
+/// How long a commit notice waits for the next entries, which carry the same commit index. Sent at
+/// once, the notice wakes both followers before the client gets its response. With more than 2 ms,
+/// followers lag so much that their requests read outdated records.
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
+/// Includes the follower's fsync.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+
+type Request = AppendEntriesRequest<Types>;
+pub(crate) type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+
+/// Runs one replication session: sends the requests of `input` until the input ends or an append
+/// fails.
+pub(crate) fn send_pipelined<S>(
+    network: PeerNetwork,
+    input: S,
+    option: RPCOption,
+) -> impl Stream<Item = Appended> + Send
+where
+    S: Stream<Item = Request> + Send + Unpin + 'static,
+{
+    unfold(Stage::First(input), move |stage| {
+        let (network, option) = (network.clone(), option.clone());
+        async move { stage.step(network, option).await }
+    })
+}
+
+enum Stage<S> {
+    First(S),
+    More(S),
+    Open(Box<Open>),
+    Ended,
+}
+
+impl<S> Stage<S>
+where
+    S: Stream<Item = Request> + Send + Unpin + 'static,
+{
+    async fn step(self, network: PeerNetwork, option: RPCOption) -> Option<(Appended, Self)> {
+        let mut open = match self {
+            Stage::First(mut input) => {
+                let request = input.next().await?;
+                let (before, last) = (request.prev_log_id, last_of(&request));
+                let appended = match network.send_append(request, option).await {
+                    Ok(answer) => result_of(answer, before, last),
+                    Err(error) => Err(error),
+                };
+                // If only some of the entries were sent, openraft sends the rest in a new session.
+                let goes_on = matches!(&appended, Ok(Ok(reached)) if *reached == last);
+                return Some((appended, if goes_on { Stage::More(input) } else { Stage::Ended }));
+            }
+            Stage::More(mut input) => {
+                let next = input.next().await?;
+                let input = join_commit_notices(iter([next]).chain(input));
+                match Open::open(network, input.boxed()).await {
+                    Ok(open) => Box::new(open),
+                    Err(error) => return Some((Err(error.into()), Stage::Ended)),
+                }
+            }
+            Stage::Open(open) => open,
+            Stage::Ended => return None,
+        };
+        let appended = open.next().await?;
+        let goes_on = matches!(appended, Ok(Ok(_)));
+        Some((appended, if goes_on { Stage::Open(open) } else { Stage::Ended }))
+    }
+}
+
+/// An open stream to one follower, with the requests in flight.
+struct Open {
+    network: PeerNetwork,
+    answers: Streaming<proto::AppendEntriesResponse>,
+    unanswered: mpsc::UnboundedReceiver<Sent>,
+}
+
+/// A request that waits for its response.
+struct Sent {
+    before: Option<LogId>,
+    last: Option<LogId>,
+    until: Instant,
+    /// The request's place in the window.
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+impl Open {
+    async fn open(
+        network: PeerNetwork,
+        input: BoxStream<'static, Request>,
+    ) -> Result<Self, Unreachable<Types>> {
+        let mut client = network.client()?;
+        let (sent, unanswered) = mpsc::unbounded_channel();
+        let sending = Sending {
+            network: network.clone(),
+            input,
+            rest: None,
+            window: Arc::new(Semaphore::new(WINDOW)),
+            sent,
+        };
+        let requests = unfold(sending, |mut sending| async move {
+            let request = sending.next().await?;
+            Some((request, sending))
+        });
+        let opening = client.append_stream(requests);
+        let answers = match tokio::time::timeout(ANSWER_TIMEOUT, opening).await {
+            Ok(opened) => opened.map_err(|status| Unreachable::new(&status))?.into_inner(),
+            Err(elapsed) => return Err(Unreachable::new(&elapsed)),
+        };
+        Ok(Self { network, answers, unanswered })
+    }
+
+    /// The result of the oldest request in flight. `None` at the normal end of the session.
+    async fn next(&mut self) -> Option<Appended> {
+        let Some(sent) = self.unanswered.recv().await else {
+            // Either openraft has nothing more to send, or the connection has failed.
+            let end = self.answers.try_next().await.err()?;
+            return Some(Err(Unreachable::new(&end).into()));
+        };
+        let answer = match timeout_at(sent.until, self.answers.message()).await {
+            Ok(Ok(Some(answer))) => answer,
+            Ok(Ok(None)) => {
+                let closed = Status::unavailable("the peer closed the stream");
+                return Some(Err(Unreachable::new(&closed).into()));
+            }
+            Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
+            Err(elapsed) => return Some(Err(Unreachable::new(&elapsed).into())),
+        };
+        let answer = self.network.hear_append(answer);
+        Some(match answer {
+            Ok(answer) => result_of(answer, sent.before, sent.last),
+            Err(error) => Err(error.into()),
+        })
+    }
+}
+
+/// Produces the messages of the stream.
+struct Sending {
+    network: PeerNetwork,
+    input: BoxStream<'static, Request>,
+    /// The entries that did not fit into the previous message.
+    rest: Option<Request>,
+    window: Arc<Semaphore>,
+    sent: mpsc::UnboundedSender<Sent>,
+}
+
+impl Sending {
+    async fn next(&mut self) -> Option<proto::AppendEntriesRequest> {
+        // End the request body together with the session. The transport keeps an unfinished body
+        // alive, and openraft's next session waits until `input` is dropped.
+        let (permit, request) = tokio::select! {
+            () = self.sent.closed() => return None,
+            next = Self::take(&self.window, &mut self.rest, &mut self.input) => next?,
+        };
+        let before = request.prev_log_id;
+        let (request, entries, rest) = fitting(request, APPEND_BYTES);
+        let last = last_of(&request);
+        let message = self.network.append_message(&request, entries);
+        self.rest = rest;
+        let until = Instant::now() + ANSWER_TIMEOUT;
+        self.sent.send(Sent { before, last, until, _permit: permit }).ok()?;
+        Some(message)
+    }
+
+    /// Waits for a place in the window, then for the next request.
+    async fn take(
+        window: &Arc<Semaphore>,
+        rest: &mut Option<Request>,
+        input: &mut BoxStream<'static, Request>,
+    ) -> Option<(Option<OwnedSemaphorePermit>, Request)> {
+        let permit = tokio::time::timeout(WINDOW_WAIT_MAX, Arc::clone(window).acquire_owned());
+        let permit = permit.await.ok().and_then(Result::ok);
+        let request = match rest.take() {
+            Some(rest) => rest,
+            None => input.next().await?,
+        };
+        Some((permit, request))
+    }
+}
+
+/// Drops a request without entries if another request follows within [`COMMIT_NOTICE_DELAY`]. The
+/// later request begins after the same entry and has the same or a higher commit index, so openraft
+/// accepts its response for both requests.
+fn join_commit_notices(
+    input: impl Stream<Item = Request> + Send + Unpin + 'static,
+) -> impl Stream<Item = Request> + Send {
+    unfold(input.fuse(), |mut input| async move {
+        let mut request = input.next().await?;
+        let until = Instant::now() + COMMIT_NOTICE_DELAY;
+        while request.entries.is_empty()
+            && let Ok(Some(next)) = timeout_at(until, input.next()).await
+        {
+            request = next;
+        }
+        Some((request, input))
+    })
+}
+
+/// Splits a request at `bytes_max`. Returns the first part, the encoded entries of the first part,
+/// and the remainder.
+fn fitting(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>, Option<Request>) {
+    let (encoded, cut) = encode_within(&request, bytes_max);
+    let rest = cut.map(|last| AppendEntriesRequest {
+        entries: request.entries.split_off(encoded.len()),
+        prev_log_id: Some(last),
+        vote: request.vote,
+        leader_commit: request.leader_commit,
+    });
+    (request, encoded, rest)
+}
+
+/// The log id up to which the follower matches the leader after a successful `request`.
+fn last_of(request: &Request) -> Option<LogId> {
+    request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
+}
+
+fn result_of(
+    answer: AppendEntriesResponse<Types>,
+    before: Option<LogId>,
+    last: Option<LogId>,
+) -> Appended {
+    match (answer, before) {
+        (AppendEntriesResponse::Conflict, None) => {
+            let nonsense = Status::internal(
+                "the follower reported a conflict for an append without a previous entry",
+            );
+            Err(Unreachable::new(&nonsense).into())
+        }
+        (answer, before) => Ok(answer.into_stream_result(before, last)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::{Command, Entry, Leader, Payload, Vote};
+
+    const LEADER: Leader = Leader { term: 1, node_id: 1 };
+
+    /// Appends the entries `from..end`, and says that the log is committed up to `commit`.
+    fn request(from: u64, end: u64, commit: u64) -> Request {
+        let entry = |index| Entry {
+            log_id: LogId::new(LEADER, index),
+            payload: Payload {
+                command: Some(Command::from_bytes(vec![0; 1000].into())),
+                membership: None,
+            },
+        };
+        AppendEntriesRequest {
+            vote: Vote { leader_id: LEADER, committed: true },
+            prev_log_id: Some(LogId::new(LEADER, from - 1)),
+            entries: (from..end).map(entry).collect(),
+            leader_commit: Some(LogId::new(LEADER, commit)),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_commit_notice_travels_with_the_next_entries_and_alone_if_there_are_none() {
+        let given = [
+            request(5, 7, 4),
+            request(7, 7, 5),
+            request(7, 7, 6),
+            request(7, 9, 6),
+            request(9, 9, 8),
+        ];
+        let sent =
+            join_commit_notices(iter(given).chain(futures::stream::pending()).boxed()).take(3);
+        let commit = |request: &Request| request.leader_commit.map(|id| id.index);
+        let sent: Vec<_> = sent.map(|it| (it.entries.len(), commit(&it))).collect().await;
+        assert_eq!(sent, [(2, Some(4)), (2, Some(6)), (0, Some(8))]);
+    }
+
+    #[test]
+    fn what_does_not_fit_follows_whole_and_in_order() {
+        let mut left = Some(request(7, 12, 6));
+        let mut sent = Vec::new();
+        while let Some(request) = left {
+            let (cut, encoded, rest) = fitting(request, 1_500);
+            assert_eq!(cut.entries.len(), encoded.len());
+            let before = cut.prev_log_id.map(|id| id.index);
+            sent.push((before, last_of(&cut).map(|id| id.index)));
+            left = rest;
+        }
+        assert_eq!(sent, [(Some(6), Some(8)), (Some(8), Some(10)), (Some(10), Some(11))]);
+    }
+}

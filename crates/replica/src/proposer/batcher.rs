@@ -1,0 +1,381 @@
+//! Collects this node's txns into batches, and tracks each txn until its outcome is known. The
+//! caller does the I/O and passes the time.
+//!
+//! The next batch grows while earlier batches are in flight, so the batch size follows the load. A
+//! txn keeps its number until the outcome is known. If a leader fails, the txn is proposed again,
+//! and the store applies each number once. An outcome comes from the leader's response or from this
+//! node's own apply, whichever is first.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::{Duration, Instant};
+
+use conclave_proto::peer::{self, propose_request};
+use conclave_proto::store as proto;
+use conclave_store::{BatchBuilder, Outcome, PushError, Registered, Rejection, TxnBody, TxnId};
+
+use super::outcome::{Decided, ProposeError};
+use crate::types::RaftId;
+
+/// With one batch per [`BATCH_DELAY_MAX`], no txn waits for an earlier response as long as a commit
+/// takes at most two round trips of 400 ms.
+const BATCHES_IN_FLIGHT_MAX: usize = 80;
+/// A batch with this many txns is sent without delay, even while other batches are in flight.
+const WORTH_A_BATCH: usize = 64;
+/// The longest pause between two batches while a batch is in flight. Many small batches are
+/// expensive for all nodes, but on a slow link, waiting for the response costs more.
+const GATHER_MAX: Duration = Duration::from_millis(10);
+/// The longest wait of [`AdaptiveBatching`].
+const COMPANY_MAX: Duration = Duration::from_millis(4);
+/// A batch without a response is proposed again after this time. Most leader failures are detected
+/// sooner.
+pub const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause after a failed proposal. A leader change ends the pause early.
+const RETRY_AFTER: Duration = Duration::from_millis(25);
+
+/// The result of one txn.
+pub type TxnResult = Result<Decided, ProposeError>;
+
+/// The state of a node's proposer. A *ticket* of type `T` identifies the caller of a txn.
+pub struct Batcher<T> {
+    raft_id: RaftId,
+    /// Identifies the current run of this node.
+    nonce: [u8; 16],
+    writer: Option<u64>,
+    /// The highest session id so far. A delayed registration must not bring back an older session.
+    newest_writer: u64,
+    registering: bool,
+    next_sequence: u64,
+    waiting: VecDeque<Waiting<T>>,
+    sent: BTreeMap<Number, Sent<T>>,
+    /// The sent txns that are in no batch now and must be proposed again.
+    again: BTreeSet<Number>,
+    in_flight: usize,
+    last_sent: Instant,
+    company: Company,
+    not_before: Instant,
+    results: Vec<(T, TxnResult)>,
+}
+
+/// Identifies a proposal until [`Batcher::finish`].
+pub enum InFlight {
+    /// The session id and the sequence number of each txn.
+    Batch(Vec<Number>),
+    /// The registration of this node's client session.
+    Registration,
+}
+
+struct Waiting<T> {
+    body: TxnBody,
+    deadline: Instant,
+    ticket: T,
+}
+
+/// A txn that was proposed at least once.
+struct Sent<T> {
+    waiting: Waiting<T>,
+    proposals: u32,
+}
+
+/// Session id and sequence number.
+type Number = (u64, u64);
+
+impl<T> Batcher<T> {
+    /// `nonce` must be new at each start of the node.
+    pub fn new(raft_id: RaftId, nonce: [u8; 16], now: Instant) -> Self {
+        Self {
+            raft_id,
+            nonce,
+            writer: None,
+            newest_writer: 0,
+            registering: false,
+            next_sequence: 1,
+            waiting: VecDeque::new(),
+            sent: BTreeMap::new(),
+            again: BTreeSet::new(),
+            in_flight: 0,
+            last_sent: now,
+            company: Company::new(now),
+            not_before: now,
+            results: Vec::new(),
+        }
+    }
+
+    /// Queues a txn. [`Batcher::take_results`] returns each ticket exactly once.
+    pub fn submit(&mut self, body: TxnBody, deadline: Instant, ticket: T) {
+        self.waiting.push_back(Waiting { body, deadline, ticket });
+    }
+
+    /// The next proposal for the leader, if one is due. `applied` returns this node's applied index and audit head.
+    pub fn next_proposal(
+        &mut self,
+        now: Instant,
+        applied: impl FnOnce() -> (u64, [u8; 32]),
+    ) -> Option<(propose_request::Op, InFlight)> {
+        self.company.see(self.sent.len() + self.waiting.len());
+        if now < self.not_before {
+            return None;
+        }
+        let Some(writer) = self.writer else {
+            let register =
+                proto::RegisterWriter { raft_id: self.raft_id, nonce: self.nonce.to_vec() };
+            let is_first = !std::mem::replace(&mut self.registering, true);
+            return is_first.then_some((
+                propose_request::Op::RegisterWriter(register),
+                InFlight::Registration,
+            ));
+        };
+        if !self.may_send(now) {
+            return None;
+        }
+        let (batch, txns) = self.gather(writer);
+        if batch.is_empty() {
+            return None;
+        }
+        self.in_flight += 1;
+        self.last_sent = now;
+        let (index, head) = applied();
+        Some((propose_request::Op::Batch(batch.finish(index, head)), InFlight::Batch(txns)))
+    }
+
+    /// When the queued txns become due without another event.
+    pub fn due_at(&self) -> Option<Instant> {
+        let has_room = self.writer.is_some() && self.in_flight < BATCHES_IN_FLIGHT_MAX;
+        (has_room && !self.waiting.is_empty()).then(|| self.gathered_at())
+    }
+
+    /// Ends a proposal. Without a response from the leader, the content is proposed again.
+    pub fn finish(&mut self, proposal: InFlight, answer: Option<peer::Applied>, now: Instant) {
+        if answer.is_none() {
+            self.not_before = now + RETRY_AFTER;
+        }
+        match proposal {
+            InFlight::Registration => {
+                self.registering = false;
+                if let Some(applied) = answer {
+                    self.adopt(applied.log_index);
+                }
+            }
+            InFlight::Batch(txns) => {
+                self.in_flight -= 1;
+                self.company.see(self.sent.len() + self.waiting.len());
+                self.company.answered(self.last_sent, now);
+                self.record_outcomes(&answer.unwrap_or_default().outcomes);
+                self.again.extend(txns.into_iter().filter(|number| self.sent.contains_key(number)));
+            }
+        }
+    }
+
+    /// Ends the pause before a retry.
+    pub fn record_leader_change(&mut self, now: Instant) {
+        self.not_before = now;
+    }
+
+    /// Handles an applied session registration of any node.
+    pub fn record_registration(&mut self, registered: Registered) {
+        if (registered.raft_id, registered.nonce) == (self.raft_id, self.nonce) {
+            self.adopt(registered.writer);
+        }
+    }
+
+    /// Handles the outcomes of applied txns of any node.
+    pub fn record_outcomes(&mut self, outcomes: &[proto::Outcome]) {
+        for outcome in outcomes {
+            match Outcome::from_proto(outcome) {
+                Ok((id, outcome)) => self.resolve((id.writer, id.sequence), outcome),
+                Err(error) => {
+                    tracing::error!(%error, "cannot decode the outcome of a txn: check the versions of the nodes")
+                }
+            }
+        }
+    }
+
+    /// Fails the txns whose deadlines have passed.
+    pub fn expire(&mut self, now: Instant) {
+        if self.waiting.iter().any(|waiting| waiting.deadline <= now) {
+            let late: VecDeque<_>;
+            (late, self.waiting) = self.waiting.drain(..).partition(|it| it.deadline <= now);
+            self.results
+                .extend(late.into_iter().map(|it| (it.ticket, Err(ProposeError::Unavailable))));
+        }
+        for (_, sent) in self.sent.extract_if(.., |_, sent| sent.waiting.deadline <= now) {
+            self.results.push((sent.waiting.ticket, Err(ProposeError::OutcomeUnknown)));
+        }
+    }
+
+    /// Fails all txns, because the node stops.
+    pub fn abort_all(&mut self) {
+        self.results
+            .extend(self.waiting.drain(..).map(|it| (it.ticket, Err(ProposeError::Stopped))));
+        for sent in std::mem::take(&mut self.sent).into_values() {
+            self.results.push((sent.waiting.ticket, Err(ProposeError::OutcomeUnknown)));
+        }
+    }
+
+    /// The txns that have ended since the last call.
+    pub fn take_results(&mut self) -> impl Iterator<Item = (T, TxnResult)> {
+        self.results.drain(..)
+    }
+
+    /// The log index of this node's newest registration. 0 before the first registration.
+    pub fn writer(&self) -> u64 {
+        self.newest_writer
+    }
+
+    fn may_send(&self, now: Instant) -> bool {
+        let worth_it = self.waiting.len() >= WORTH_A_BATCH || !self.again.is_empty();
+        match self.in_flight {
+            0 => worth_it || self.company.is_there(self.waiting.len(), now),
+            BATCHES_IN_FLIGHT_MAX.. => false,
+            _ => worth_it || self.gathered_at() <= now,
+        }
+    }
+
+    fn gathered_at(&self) -> Instant {
+        let gathered = match self.in_flight {
+            0 => self.company.until,
+            _ => self.last_sent + GATHER_MAX,
+        };
+        gathered.max(self.not_before)
+    }
+
+    /// Fills a batch, first with retries and then with new txns.
+    fn gather(&mut self, writer: u64) -> (BatchBuilder, Vec<Number>) {
+        let mut batch = BatchBuilder::new();
+        let mut txns = Vec::new();
+        while let Some(number) = self.again.first().copied() {
+            let Some(sent) = self.sent.get_mut(&number) else {
+                self.again.remove(&number);
+                continue;
+            };
+            let id = TxnId { writer: number.0, sequence: number.1 };
+            if batch.push(id, &sent.waiting.body).is_err() {
+                return (batch, txns); // The txn was valid before, so the batch is full.
+            }
+            sent.proposals += 1;
+            self.again.remove(&number);
+            txns.push(number);
+        }
+        while let Some(waiting) = self.waiting.pop_front() {
+            let number = (writer, self.next_sequence);
+            match batch.push(TxnId { writer, sequence: number.1 }, &waiting.body) {
+                Ok(()) => {
+                    self.next_sequence += 1;
+                    self.sent.insert(number, Sent { waiting, proposals: 1 });
+                    txns.push(number);
+                }
+                Err(PushError::Full) => {
+                    self.waiting.push_front(waiting);
+                    break;
+                }
+                Err(PushError::Invalid(error)) => {
+                    self.results.push((waiting.ticket, Err(error.into())))
+                }
+            }
+        }
+        (batch, txns)
+    }
+
+    /// Switches to `session` unless a newer session is known. A registration that was proposed
+    /// twice creates two sessions, and the replicas keep only the newer session.
+    fn adopt(&mut self, writer: u64) {
+        if self.newest_writer < writer {
+            self.newest_writer = writer;
+            self.writer = Some(writer);
+            self.next_sequence = 1;
+        }
+    }
+
+    fn resolve(&mut self, number: Number, outcome: Outcome) {
+        let Some(Sent { waiting, proposals }) = self.sent.remove(&number) else { return };
+        let answer = match outcome {
+            Outcome::Committed(revision) => Ok(Decided::Committed(revision)),
+            Outcome::Conflict { log_index, on } => Ok(Decided::Conflict { log_index, on }),
+            Outcome::Known { revision, answer } => {
+                Ok(Decided::Known { revision, answer: answer.to_vec() })
+            }
+            Outcome::Rejected(Rejection::UnknownWriter | Rejection::BelowWindow) => {
+                if self.writer == Some(number.0) {
+                    self.writer = None;
+                }
+                if proposals == 1 {
+                    // The only attempt had no effect, and its number can never be applied. So the
+                    // txn may be proposed under a new number.
+                    self.waiting.push_front(waiting);
+                    return;
+                }
+                Err(ProposeError::OutcomeUnknown)
+            }
+            Outcome::Rejected(rejection) => {
+                tracing::error!(
+                    ?rejection,
+                    "the state machine rejected a txn; its caller gets an unknown outcome"
+                );
+                Err(ProposeError::OutcomeUnknown)
+            }
+        };
+        self.results.push((waiting.ticket, answer));
+    }
+}
+
+/// Decides how many txns to wait for while no batch is in flight.
+///
+/// A client that gets a response usually sends its next request at once. So the next batch waits
+/// for as many txns as were outstanding before. The wait ends after twice the latency of the last
+/// batch, or after [`ADAPTIVE_WAIT_MAX`].
+struct Company {
+    expected: usize,
+    /// The highest number of outstanding txns since the last response.
+    most: usize,
+    until: Instant,
+}
+
+impl Company {
+    fn new(now: Instant) -> Self {
+        Self { expected: 0, most: 0, until: now }
+    }
+
+    /// Records the number of txns that are queued or in flight.
+    fn see(&mut self, open: usize) {
+        self.most = self.most.max(open);
+    }
+
+    fn answered(&mut self, sent: Instant, now: Instant) {
+        self.expected = std::mem::take(&mut self.most);
+        self.until = now + COMPANY_MAX.min(now.saturating_duration_since(sent) * 2);
+    }
+
+    /// Whether the expected txns have arrived, or the wait is over.
+    fn is_there(&self, waiting: usize, now: Instant) -> bool {
+        self.expected <= waiting || self.until <= now
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_was_answered_is_waited_for_but_not_long() {
+        let began = Instant::now();
+        let mut company = Company::new(began);
+        assert!(company.is_there(1, began), "no txn is expected at first");
+        let after = |micros| began + Duration::from_micros(micros);
+
+        company.see(3);
+        company.see(8);
+        company.see(5);
+        company.answered(began, after(500));
+        assert!(!company.is_there(7, after(500)));
+        assert!(company.is_there(8, after(500)), "all are back");
+        assert!(company.is_there(1, after(1_500)), "twice as long as the batch took");
+
+        company.see(1);
+        company.answered(after(2_000), after(90_000));
+        assert!(company.is_there(1, after(90_000)), "a single client never waits");
+
+        company.see(9);
+        company.answered(after(2_000), after(90_000));
+        assert!(!company.is_there(8, after(93_000)));
+        assert!(company.is_there(1, after(94_000)), "however long the batch took");
+    }
+}

@@ -1,0 +1,170 @@
+//! The proposer brings this node's txns to the leader and returns their outcomes.
+//!
+//! [`Batcher`] is the logic without I/O. The task in this file connects the batcher with the
+//! callers, the leader and the clock.
+
+pub mod batcher;
+mod outcome;
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_proto::peer::{self, ProposeRequest, propose_request, propose_response};
+use conclave_store::TxnBody;
+use conclave_store::limits::WRITER_WINDOW;
+use openraft::async_runtime::WatchReceiver;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::task::JoinHandle;
+use tokio::time::sleep_until;
+
+use self::batcher::{BATCH_TIMEOUT, Batcher, InFlight, TxnResult};
+use crate::core::Core;
+use crate::state_machine::Notice;
+
+pub use self::outcome::{Decided, ProposeError};
+
+/// The limit for queued and in-flight txns. Further txns fail with [`ProposeError::Overloaded`].
+pub const QUEUE_MAX: usize = 16_384;
+/// How often deadlines are checked.
+const TICK: Duration = Duration::from_millis(20);
+
+const _: () = assert!(QUEUE_MAX < WRITER_WINDOW, "no txn in flight falls out of the session table");
+
+/// A handle for submitting txns.
+#[derive(Clone)]
+pub(crate) struct Proposer {
+    room: Arc<Semaphore>,
+    submissions: mpsc::UnboundedSender<Submission>,
+    core: Arc<Core>,
+}
+
+impl Proposer {
+    /// Starts the task, which runs until all handles are dropped or Raft stops.
+    pub(crate) fn start(
+        core: Arc<Core>,
+        notices: mpsc::UnboundedReceiver<Notice>,
+        nonce: [u8; 16],
+    ) -> (Proposer, JoinHandle<()>) {
+        let (submissions, submitted) = mpsc::unbounded_channel();
+        let handle = tokio::spawn(run(core.clone(), nonce, submitted, notices));
+        (Proposer { room: Arc::new(Semaphore::new(QUEUE_MAX)), submissions, core }, handle)
+    }
+
+    pub(crate) async fn propose(&self, body: TxnBody, deadline: Instant) -> TxnResult {
+        body.validate()?;
+        let Ok(permit) = self.room.clone().try_acquire_owned() else {
+            self.core.counters.overloads.one();
+            return Err(ProposeError::Overloaded);
+        };
+        let (reply, answer) = oneshot::channel();
+        let submission = (body, deadline, Ticket { reply, _permit: permit });
+        self.submissions.send(submission).map_err(|_| ProposeError::Stopped)?;
+        answer.await.unwrap_or(Err(ProposeError::OutcomeUnknown))
+    }
+}
+
+/// A txn with its deadline.
+type Submission = (TxnBody, Instant, Ticket);
+
+struct Ticket {
+    reply: oneshot::Sender<TxnResult>,
+    _permit: OwnedSemaphorePermit,
+}
+
+async fn run(
+    core: Arc<Core>,
+    nonce: [u8; 16],
+    mut submitted: mpsc::UnboundedReceiver<Submission>,
+    mut notices: mpsc::UnboundedReceiver<Notice>,
+) {
+    let mut batcher = Batcher::new(core.own_id(), nonce, Instant::now());
+    let (answers, mut answered) = mpsc::unbounded_channel();
+    let mut ticks = tokio::time::interval(TICK);
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut metrics = core.raft.server_metrics();
+    let mut leader = core.leader_id();
+    loop {
+        let due_at = batcher.due_at();
+        tokio::select! {
+            Some(notice) = notices.recv() => match notice {
+                Notice::Outcomes(outcomes) => batcher.record_outcomes(&outcomes),
+                Notice::Registered(registered) => batcher.record_registration(registered),
+                Notice::Stop => break,
+            },
+            Some((proposal, answer)) = answered.recv() => {
+                // The batcher learns here how many callers to expect.
+                submit_queued(&mut submitted, &mut batcher);
+                batcher.finish(proposal, answer, Instant::now());
+            }
+            submission = submitted.recv() => match submission {
+                Some((body, deadline, ticket)) => batcher.submit(body, deadline, ticket),
+                None => break,
+            },
+            changed = metrics.changed() => match changed.map(|()| core.leader_id()) {
+                Ok(current) if current == leader => {}
+                Ok(current) => {
+                    leader = current;
+                    batcher.record_leader_change(Instant::now());
+                }
+                Err(_) => break,
+            },
+            () = sleep_until(due_at.unwrap_or_else(Instant::now).into()), if due_at.is_some() => {}
+            _ = ticks.tick() => batcher.expire(Instant::now()),
+        }
+        submit_queued(&mut submitted, &mut batcher);
+        core.applied.set_own_writer(batcher.writer());
+        let applied = || core.applied.read(|it| (it.state.applied().0, it.state.head().hash));
+        while let Some((op, proposal)) = batcher.next_proposal(Instant::now(), applied) {
+            let (core, answers) = (core.clone(), answers.clone());
+            tokio::spawn(async move {
+                let answer = ask(&core, op).await;
+                if let (InFlight::Batch(_), None) = (&proposal, &answer) {
+                    core.counters.propose_retries.one();
+                }
+                // The proposer may have stopped.
+                let _ = answers.send((proposal, answer));
+            });
+        }
+        reply(&core, &mut batcher);
+    }
+    submitted.close();
+    submit_queued(&mut submitted, &mut batcher);
+    batcher.abort_all();
+    reply(&core, &mut batcher);
+}
+
+fn submit_queued(queue: &mut mpsc::UnboundedReceiver<Submission>, batcher: &mut Batcher<Ticket>) {
+    while let Ok((body, deadline, ticket)) = queue.try_recv() {
+        batcher.submit(body, deadline, ticket);
+    }
+}
+
+fn reply(core: &Core, batcher: &mut Batcher<Ticket>) {
+    for (ticket, result) in batcher.take_results() {
+        if result == Err(ProposeError::OutcomeUnknown) {
+            core.counters.outcomes_unknown.one();
+        }
+        // The caller may have gone away.
+        let _ = ticket.reply.send(result);
+    }
+}
+
+/// Sends a proposal to the leader, without retries.
+async fn ask(core: &Arc<Core>, op: propose_request::Op) -> Option<peer::Applied> {
+    let feature_level = core.applied.read(|content| content.state.feature_level());
+    let request = ProposeRequest { feature_level, op: Some(op) };
+    match core.ask_leader(request, BATCH_TIMEOUT).await {
+        Ok(answer) => match answer.result {
+            Some(propose_response::Result::Applied(applied)) => Some(applied),
+            Some(propose_response::Result::NotLeader(_)) | None => None,
+            Some(propose_response::Result::Unavailable(why)) => {
+                tracing::debug!(%why, "the leader did not confirm a proposal, trying again");
+                None
+            }
+        },
+        Err(error) => {
+            tracing::debug!(%error, "no response to a proposal, trying again");
+            None
+        }
+    }
+}

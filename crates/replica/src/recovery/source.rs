@@ -1,0 +1,83 @@
+//! The source of a recovery, and the summary of its content.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use conclave_crypto::Key;
+use conclave_store::RecordId;
+
+use crate::log::Ending;
+use crate::snapshot::Current;
+use crate::types::{LogId, RaftId};
+
+/// Where to recover from.
+#[derive(Clone, Debug)]
+pub enum Source {
+    /// A surviving disk.
+    Disk {
+        /// The domain's directory.
+        dir: PathBuf,
+        /// The domain's id.
+        domain_id: [u8; 16],
+        /// The Raft id of the disk's node.
+        raft_id: RaftId,
+    },
+    /// A snapshot with its audit log.
+    Snapshot {
+        /// The snapshot file.
+        file: PathBuf,
+        /// The directory of the audit segments.
+        audit: PathBuf,
+    },
+}
+
+/// A summary of the content of a [`Source`].
+#[derive(Clone, Debug)]
+pub struct Holding {
+    /// The domain.
+    pub domain_id: [u8; 16],
+    /// Log index of the snapshot, if there is one.
+    pub snapshot_index: Option<u64>,
+    /// The last log entry.
+    pub last: LogId,
+    /// The highest term in the vote or the log.
+    pub term: u64,
+    /// The last log index known to be committed. Later entries may or may not be committed.
+    pub committed_index: u64,
+    /// Cluster time of the last batch, milliseconds since 1970.
+    pub time_ms: u64,
+    /// The number of entries in the audit log.
+    pub audit_size: u64,
+    /// The chain hash after the last audit entry.
+    pub audit_head: [u8; 32],
+    /// The digest over all records after the last log entry.
+    pub state_digest: [u8; 32],
+    /// The number of records.
+    pub records: usize,
+    /// The unencrypted records after the last log entry.
+    pub public: BTreeMap<RecordId, Arc<[u8]>>,
+    pub(super) codes: Codes,
+}
+
+/// The digests and MACs that authenticate a source.
+#[derive(Clone, Debug, PartialEq)]
+pub(super) struct Codes {
+    pub(super) snapshot: Option<Current>,
+    pub(super) log: Option<Ending>,
+}
+
+impl Holding {
+    /// Whether the snapshot and the log were each written under one of `keys`.
+    pub fn is_under(&self, keys: &[Key]) -> bool {
+        let Codes { snapshot, log } = &self.codes;
+        let is_own = |snapshot: &Current| keys.iter().any(|key| snapshot.is_under(key));
+        snapshot.as_ref().is_none_or(is_own)
+            && log.is_none_or(|log| keys.iter().any(|key| log.is_under(key)))
+    }
+
+    /// The number of log entries that are not known to be committed.
+    pub fn uncertain(&self) -> u64 {
+        self.last.index.saturating_sub(self.committed_index)
+    }
+}

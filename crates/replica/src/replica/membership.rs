@@ -1,0 +1,142 @@
+//! The methods of [`Replica`] that change the members or the leader.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use conclave_proto::peer::{
+    AddLearnerRequest, ChangeMembersRequest, add_learner_response, change_members_response,
+};
+use conclave_proto::raft::Node;
+use conclave_proto::store::{Guard, MemberChange};
+use conclave_store::{GuardDigest, RecordId};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use openraft::errors::RaftError;
+use tonic::Code;
+
+use super::{RETRY_AFTER, Replica, remaining};
+use crate::leader::{MembersError, Unanswered};
+use crate::types::{PeerNode, RaftId};
+
+impl Replica {
+    /// Forms the Raft group. Every initial member may make the call with the same `members`, and
+    /// the group is formed once.
+    pub fn initialize(
+        &self,
+        members: BTreeMap<RaftId, PeerNode>,
+    ) -> BoxFuture<'_, Result<(), MembersError>> {
+        async move {
+            match self.core.raft.initialize(members).await {
+                Ok(()) => Ok(()),
+                Err(RaftError::Fatal(_)) => Err(MembersError::Unavailable),
+                Err(error) => Err(MembersError::Refused(error.to_string())),
+            }
+        }
+        .boxed()
+    }
+
+    /// Adds a learner, and waits until the learner has caught up, including the audit log.
+    pub fn add_learner(
+        &self,
+        raft_id: RaftId,
+        node: PeerNode,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<u64, MembersError>> {
+        async move {
+            use add_learner_response::Result;
+            loop {
+                let node = Node { name: node.name.clone(), peer: node.peer.clone() };
+                let request = AddLearnerRequest { raft_id, node: Some(node) };
+                match self.core.ask_leader(request, remaining(deadline)?).await {
+                    Ok(answer) => match answer.result {
+                        Some(Result::LogIndex(index)) => return Ok(index),
+                        Some(Result::Refused(why)) => return Err(MembersError::Refused(why)),
+                        Some(Result::NotLeader(_)) | None => {}
+                    },
+                    Err(Unanswered::Stopped) => return Err(MembersError::Unavailable),
+                    Err(error) => tracing::debug!(%error, "no learner added yet"),
+                }
+                self.core.another_leader(RETRY_AFTER).await;
+            }
+        }
+        .boxed()
+    }
+
+    /// Changes the voters, and writes the public records of `change` in Raft's own membership
+    /// entry. Returns the index of the entry with the records. The leader refuses the change if a
+    /// record in `guards` has changed.
+    ///
+    /// The request is not repeated if the leader fails midway. [`Replica::status`] then shows
+    /// whether the change took effect.
+    pub fn change_members<'a>(
+        &'a self,
+        voters: &'a [RaftId],
+        change: MemberChange,
+        guards: &'a BTreeMap<RecordId, Option<GuardDigest>>,
+        deadline: Instant,
+    ) -> BoxFuture<'a, Result<u64, MembersError>> {
+        async move {
+            use change_members_response::Result;
+            let voters: BTreeSet<RaftId> = voters.iter().copied().collect();
+            let guard = |(record, digest): (&RecordId, &Option<GuardDigest>)| Guard {
+                record: record.to_bytes().to_vec(),
+                digest: digest.map(|digest| digest.0.to_vec()).unwrap_or_default(),
+                family: None,
+            };
+            let guards: Vec<Guard> = guards.iter().map(guard).collect();
+            loop {
+                let request = ChangeMembersRequest {
+                    voters: voters.iter().copied().collect(),
+                    change: Some(change.clone()),
+                    guards: guards.clone(),
+                };
+                match self.core.ask_leader(request, remaining(deadline)?).await {
+                    Ok(answer) => match answer.result {
+                        Some(Result::LogIndex(index)) => return Ok(index),
+                        Some(Result::Refused(_)) if answer.overtaken => {
+                            return Err(MembersError::Overtaken);
+                        }
+                        Some(Result::Refused(why)) => return Err(MembersError::Refused(why)),
+                        Some(Result::NotLeader(_)) | None => {}
+                    },
+                    Err(Unanswered::NoLeader) => {}
+                    // The leader does not know yet that this node is open.
+                    Err(Unanswered::Failed(status)) if status.code() == Code::PermissionDenied => {}
+                    Err(Unanswered::Stopped) => return Err(MembersError::Unavailable),
+                    Err(error) => return Err(MembersError::OutcomeUnknown(error.to_string())),
+                }
+                self.core.another_leader(RETRY_AFTER).await;
+            }
+        }
+        .boxed()
+    }
+
+    /// Transfers the leadership from this node to the voter `to`, and waits until another node
+    /// leads.
+    pub fn transfer_leader(&self, to: RaftId) -> BoxFuture<'_, Result<(), MembersError>> {
+        async move {
+            let metrics = self.core.metrics();
+            if !metrics.state.is_leader() {
+                return Err(MembersError::NotLeader(metrics.current_leader));
+            }
+            if to == self.core.own_id() {
+                return Ok(());
+            }
+            if !metrics.membership_config.voter_ids().any(|id| id == to) {
+                return Err(MembersError::Refused(format!("Raft id {to} is not a voter")));
+            }
+            let trigger = self.core.raft.trigger();
+            trigger.transfer_leader(to).await.map_err(|_| MembersError::Unavailable)?;
+            let patience = Duration::from_millis(2 * self.core.config.election_max_ms);
+            let wait = self.core.raft.wait(Some(patience));
+            let own = self.core.own_id();
+            let gone = |metrics: &crate::core::RaftMetrics| {
+                metrics.current_leader.is_some_and(|leader| leader != own)
+            };
+            wait.metrics(gone, "leadership moves").await.map(drop).map_err(|_| {
+                MembersError::Refused(format!("Raft id {to} did not take over in time"))
+            })
+        }
+        .boxed()
+    }
+}

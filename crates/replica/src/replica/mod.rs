@@ -1,0 +1,323 @@
+//! [`Replica`], the interface of this crate for the server.
+//!
+//! Methods that reach openraft return boxed futures. The body of an `async fn` is compiled again in
+//! every crate that awaits the function, and with the body most of openraft.
+
+mod membership;
+mod start;
+mod status;
+
+use std::io;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex as StdMutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::Key;
+use conclave_proto::audit::Step;
+use conclave_proto::peer::replication_server::ReplicationServer;
+use conclave_proto::peer::{ReadIndexRequest, read_index_response};
+use conclave_store::{CheckpointNote, TxnBody};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+use crate::audit_log::SegmentsError;
+use crate::core::{Core, give_up};
+use crate::counters::Counters;
+use crate::disk::FileError;
+use crate::leader::{Unanswered, Unavailable};
+use crate::proposer::{Decided, ProposeError, Proposer};
+use crate::readiness::Standing;
+use crate::service::ReplicationService;
+use crate::startup_check::{propose_checkpoint, stop_if_damaged};
+use crate::state_machine::AppliedView;
+
+pub use self::start::StartError;
+pub use self::status::ReplicaStatus;
+
+/// The pause between two attempts to reach a leader. A leader change ends the pause early.
+const RETRY_AFTER: Duration = Duration::from_millis(25);
+/// The timeout of one attempt to get a read index.
+const READ_INDEX_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A handle of a running replica. Clones share the replica.
+#[derive(Clone)]
+pub struct Replica {
+    core: Arc<Core>,
+    proposer: Proposer,
+    tasks: Arc<StdMutex<Option<Tasks>>>,
+}
+
+struct Tasks {
+    /// The tasks that end when Raft stops.
+    ending: Vec<JoinHandle<()>>,
+    /// Aborted at shutdown, because the task waits for other nodes and needs no cleanup.
+    returning: JoinHandle<()>,
+}
+
+impl Replica {
+    /// Proposes a txn, and waits for the outcome until `deadline`. The txn is held back until the
+    /// replica is ready.
+    pub fn propose(
+        &self,
+        body: TxnBody,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<Decided, ProposeError>> {
+        async move {
+            if !self.core.standing.proven(deadline).await {
+                return Err(ProposeError::Unavailable);
+            }
+            self.proposer.propose(body, deadline).await
+        }
+        .boxed()
+    }
+
+    /// The key for the MACs on this replica's disk, once the key is known.
+    pub fn disk_key(&self) -> Option<Arc<Key>> {
+        self.core.mac.key()
+    }
+
+    /// Whether the disk had no log entry, no vote, no snapshot and no peer position at the start.
+    pub fn was_blank(&self) -> bool {
+        let Core { ending, snapshots, witness, .. } = &*self.core;
+        ending.is_blank() && snapshots.index().is_none() && witness.is_empty()
+    }
+
+    /// Authenticates the disk, and returns the key of the log.
+    ///
+    /// `None` if the log, the snapshot or the rollback detector's file matches none of `keys`.
+    /// During a key change, the three files may have different keys.
+    pub fn wrote_disk(&self, keys: Vec<Key>) -> Option<Key> {
+        let Core { ending, snapshots, witness, .. } = &*self.core;
+        let is_own = keys.iter().any(|key| snapshots.is_under(key))
+            && keys.iter().any(|key| witness.is_under(key));
+        keys.into_iter().find(|key| is_own && ending.is_under(key))
+    }
+
+    /// Sets the MAC key for all later writes. A replica that starts sealed writes nothing before
+    /// the first call. The log gets a new MAC with the next entry, or from [`Replica::write_mac`].
+    ///
+    /// # Errors
+    /// If a disk write fails.
+    pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
+        self.core.mac.set(key);
+        self.core.snapshots.rename()?;
+        self.core.witness.save_all()
+    }
+
+    /// Waits until the log has a durable MAC under the current key. Store a new key only
+    /// afterwards, because a log without a MAC counts as forged.
+    ///
+    /// # Errors
+    /// If a disk write fails, or the replica has stopped.
+    pub async fn write_code(&self) -> io::Result<()> {
+        self.core.coder.write_code().await
+    }
+
+    /// Stops Raft until the process restarts. [`Replica::status`] shows the reason.
+    pub fn give_up(&self, reason: String) {
+        give_up(&self.core, reason);
+    }
+
+    /// Starts or suspends the participation in Raft. The replica of a sealed node does not vote,
+    /// acknowledge or propose, but its state stays readable.
+    pub fn take_part(&self, takes_part: bool) {
+        self.core.standing.take_part(takes_part);
+    }
+
+    /// The progress of the startup checks. Proposals wait for [`Readiness::Ready`].
+    pub fn standing(&self) -> Standing {
+        self.core.standing.get()
+    }
+
+    /// Whether this node reached a leader with a majority within twice the longest election timeout, and has the state of a
+    /// majority.
+    pub fn has_quorum(&self) -> bool {
+        self.core.quorum.has_quorum() && self.core.standing.is_proven()
+    }
+
+    /// Waits until the last contact with a majority is too old for [`Replica::has_quorum`].
+    pub async fn quorum_lost(&self) {
+        self.core.quorum.lost().await;
+    }
+
+    /// The read index for a linearizable read. The state at this index includes every write that
+    /// was acknowledged before the call.
+    pub fn read_index(&self, deadline: Instant) -> BoxFuture<'_, Result<u64, Unavailable>> {
+        async move {
+            loop {
+                let timeout = remaining(deadline)?.min(READ_INDEX_TIMEOUT);
+                match self.core.ask_leader(ReadIndexRequest {}, timeout).await {
+                    Ok(answer) => {
+                        if let Some(read_index_response::Result::LogIndex(index)) = answer.result {
+                            return Ok(index);
+                        }
+                    }
+                    Err(Unanswered::Stopped) => return Err(Unavailable),
+                    Err(error) => tracing::debug!(%error, "no read index yet"),
+                }
+                self.core.another_leader(RETRY_AFTER).await;
+            }
+        }
+        .boxed()
+    }
+
+    /// Waits until this replica has applied `index`.
+    pub async fn wait_applied(&self, index: u64, deadline: Instant) -> Result<(), Unavailable> {
+        let mut applied = self.core.applied.watch();
+        let reached = applied.wait_for(|applied| *applied >= index);
+        match tokio::time::timeout_at(deadline.into(), reached).await {
+            Ok(Ok(_)) => Ok(()),
+            _ => Err(Unavailable),
+        }
+    }
+
+    /// Subscribes to the applied index.
+    pub fn applied_watch(&self) -> watch::Receiver<u64> {
+        self.core.applied.watch()
+    }
+
+    /// A consistent view of the applied state. The view blocks apply: see [`AppliedView`].
+    pub fn view(&self) -> AppliedView<'_> {
+        self.core.applied.view()
+    }
+
+    /// The estimated cluster time in milliseconds since 1970. `None` before the first applied
+    /// timestamp.
+    pub fn now_ms(&self) -> Option<u64> {
+        self.core.clock.now_ms()
+    }
+
+    /// The latest time that the clocks of a majority of the voters had passed at every call in the
+    /// last seconds, in milliseconds since 1970. Must be called regularly.
+    ///
+    /// `None` on a follower, and while too few voters respond.
+    pub fn passed_ms(&self) -> Option<u64> {
+        let metrics = self.core.metrics();
+        let configs = metrics.membership_config.get_joint_config();
+        let (clock, now) = (&self.core.clock, Instant::now());
+        let is_leader = metrics.state.is_leader();
+        let passed = is_leader.then(|| clock.passed(self.core.own_id(), configs, now)).flatten();
+        clock.steady(passed, now)
+    }
+
+    /// The local wall clock in milliseconds since 1970.
+    pub fn own_clock_ms(&self) -> u64 {
+        self.core.clock.own_ms()
+    }
+
+    /// The current status of this replica.
+    pub fn status(&self) -> ReplicaStatus {
+        ReplicaStatus::of(&self.core)
+    }
+
+    /// Digest over all records applied so far.
+    pub fn state_digest(&self) -> [u8; 32] {
+        self.core.applied.state_digest()
+    }
+
+    /// The digests at the most recent checkpoints, oldest first.
+    pub fn checkpoints(&self) -> Vec<CheckpointNote> {
+        self.core.applied.checkpoints()
+    }
+
+    /// The counters for the server's metrics.
+    pub fn counters(&self) -> &Counters {
+        &self.core.counters
+    }
+
+    /// Reads the chain entries `first..end` of the audit log, at most
+    /// [`CHAIN_ENTRIES_PER_READ_MAX`](crate::CHAIN_ENTRIES_PER_READ_MAX). Verifies the entries from
+    /// the disk against hashes in memory.
+    pub fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
+        self.core.applied.steps(first, end).inspect_err(|error| stop_if_damaged(&self.core, error))
+    }
+
+    /// Lets other nodes go first in elections, for example because this node is sealed or about to
+    /// stop. The node still votes, and leads if no other node does.
+    pub fn set_reluctant(&self, reluctant: bool) {
+        self.core.reluctant.store(reluctant, Ordering::Relaxed);
+    }
+
+    /// Uses new connections to the other members for all later calls. Running calls continue.
+    pub fn reconnect(&self) {
+        self.core.peers.reconnect();
+    }
+
+    /// Forgets the recorded disk positions of the other nodes.
+    pub fn forget_disks(&self) {
+        self.core.witness.forget();
+    }
+
+    /// Waits until a majority of the voters has saved a commit index that covers all writes
+    /// acknowledged before the call. A node saves a commit index only together with later entries,
+    /// so two more entries are proposed.
+    pub fn settle(&self, deadline: Instant) -> BoxFuture<'_, Result<(), Unavailable>> {
+        async move {
+            let mut left = 2;
+            while left > 0 {
+                remaining(deadline)?;
+                match propose_checkpoint(&self.core).await {
+                    true => left -= 1,
+                    false => self.core.another_leader(RETRY_AFTER).await,
+                }
+            }
+            Ok(())
+        }
+        .boxed()
+    }
+
+    /// Waits until Raft stops, after [`Replica::shutdown`] or a fatal error. Returns the reason.
+    pub async fn stopped(&self) -> String {
+        self.core.until_stopped().await;
+        self.status().stopped.unwrap_or_else(|| "Raft has stopped".to_owned())
+    }
+
+    /// Starts a snapshot in the background, regardless of the log's length.
+    pub fn trigger_snapshot(&self) -> BoxFuture<'_, Result<(), Unavailable>> {
+        async move { self.core.raft.trigger().snapshot().await.map_err(|_| Unavailable) }.boxed()
+    }
+
+    /// Purges the log through `upto` in the background, as far as the snapshot covers the entries.
+    /// Keeps no entries for lagging followers.
+    pub fn purge_log(&self, upto: u64) -> BoxFuture<'_, Result<(), Unavailable>> {
+        async move { self.core.raft.trigger().purge_log(upto).await.map_err(|_| Unavailable) }
+            .boxed()
+    }
+
+    /// The gRPC service for the peer listener. The listener must admit only members.
+    pub fn services(&self) -> ReplicationServer<ReplicationService> {
+        ReplicationService::server(self.core.clone())
+    }
+
+    /// Stops the replica, and fails the waiting txns. Acknowledged writes are durable with or
+    /// without a shutdown.
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        async move {
+        self.core.applied.stop_proposer();
+        if let Err(error) = self.core.raft.shutdown().await {
+            tracing::error!(%error, "Raft did not stop cleanly");
+        }
+        let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).take();
+        if let Some(Tasks { ending, returning }) = tasks {
+            returning.abort();
+            for task in ending.into_iter().chain([returning]) {
+                // A panic of the task was reported already.
+                let _ = task.await;
+            }
+        }
+        if let Err(error) = self.core.witness.save() {
+            tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
+        }
+        if let Err(error) = self.core.applied.segments().sync() {
+            tracing::error!(%error, "cannot sync the audit log; the next start restores the missing entries");
+        }
+        }.boxed()
+    }
+}
+
+fn remaining(deadline: Instant) -> Result<Duration, Unavailable> {
+    let remaining = deadline.saturating_duration_since(Instant::now());
+    if remaining.is_zero() { Err(Unavailable) } else { Ok(remaining) }
+}

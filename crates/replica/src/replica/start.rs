@@ -1,0 +1,181 @@
+//! Opens the files of a replica, starts Raft, and spawns the background tasks.
+
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex as StdMutex};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::{Entropy, SystemEntropy};
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::sync::{Mutex, RwLock, mpsc};
+
+use super::{Replica, Tasks};
+use crate::clock::ClusterClock;
+use crate::config::{ConfigError, ReplicaConfig};
+use crate::core::Core;
+use crate::counters::Counters;
+use crate::disk::{DiskMac, FileError, OnFile, create_dir};
+use crate::election::{run_election_timer, watch_leaders};
+use crate::leader::{run_periodic_tasks, send_heartbeats};
+use crate::liveness::{Hearing, QuorumMonitor};
+use crate::log::{LogStore, Owner};
+use crate::network::{Identity, Network, PeerDialer, Peers};
+use crate::proposer::Proposer;
+use crate::raft_adapter::Machine;
+use crate::readiness::Standings;
+use crate::rollback::{Held, Witness};
+use crate::snapshot::{SnapshotError, SnapshotStore};
+use crate::startup_check::{run_startup_checks, verify_audit_files};
+use crate::state_machine::{Applied, ApplyError, Notice, Restored};
+
+impl Replica {
+    /// Opens the data directory and starts Raft. The applied state is rebuilt from the last
+    /// snapshot and the log, so a long log slows the start.
+    pub fn start(
+        config: ReplicaConfig,
+        dialer: Arc<dyn PeerDialer>,
+    ) -> BoxFuture<'static, Result<Self, StartError>> {
+        Self::open_and_spawn(config, dialer).boxed()
+    }
+
+    async fn open_and_spawn(
+        config: ReplicaConfig,
+        dialer: Arc<dyn PeerDialer>,
+    ) -> Result<Self, StartError> {
+        let raft_config = Arc::new(config.raft_config()?);
+        create_dir(&config.data_dir).on(&config.data_dir)?;
+        let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
+        let counters = Arc::new(Counters::default());
+        let (notices, noticed) = mpsc::unbounded_channel();
+        let mac = match config.starts_silent {
+            true => DiskMac::awaited(),
+            false => DiskMac::without(),
+        };
+        let mac = Arc::new(mac);
+
+        let opening = {
+            let (config, clock, counters) = (config.clone(), clock.clone(), counters.clone());
+            let mac = mac.clone();
+            tokio::task::spawn_blocking(move || open(&config, &mac, notices, clock, counters))
+        };
+        let (applied, snapshots, log) =
+            opening.await.map_err(|error| StartError::Raft(error.to_string()))??;
+        log.check_snapshot(applied.read(|content| content.last_applied))
+            .await
+            .on(&config.data_dir)?;
+
+        let peers = Arc::new(Peers::new(&config, dialer));
+        let start = {
+            let mut start = [0; 8];
+            SystemEntropy.fill(&mut start);
+            u64::from_be_bytes(start)
+        };
+        let held = log.held();
+        let held_at_start = held.get();
+        let floor = log.log_state().on(&config.data_dir)?.last_log_id.map_or(0, |last| last.index);
+        let witness = Arc::new(Witness::open(&config.data_dir, start, held, mac.clone()));
+        let standing = Arc::new(Standings::new(config.starts_silent));
+        let network = Network {
+            peers: peers.clone(),
+            clock: clock.clone(),
+            witness: witness.clone(),
+            standing: standing.clone(),
+        };
+        let machine = Machine {
+            applied: applied.clone(),
+            snapshots: snapshots.clone(),
+            counters: counters.clone(),
+            standing: standing.clone(),
+        };
+        let ending = log.ending();
+        let (room, coder) = (log.room(), log.coder());
+        let raft = openraft::Raft::new(config.raft_id, raft_config, network, log, machine).await;
+        let raft = raft.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
+        let shortest = Duration::from_millis(config.election_min_ms);
+        let longest = Duration::from_millis(config.election_max_ms);
+        let hearing = Hearing::new(shortest, longest, Instant::now());
+        let core = Arc::new(Core {
+            identity: Identity::new(&config.cluster, config.domain_id),
+            config,
+            raft,
+            applied,
+            snapshots,
+            room,
+            coder,
+            mac,
+            ending,
+            clock,
+            hearing,
+            quorum: QuorumMonitor::new(2 * longest),
+            reluctant: AtomicBool::new(false),
+            peers,
+            counters,
+            witness,
+            standing,
+            gate: Arc::new(RwLock::new(())),
+            members: Arc::new(Mutex::new(())),
+            receiving: Arc::new(Mutex::new(())),
+        });
+        Ok(Self::spawn_tasks(core, noticed, held_at_start, floor))
+    }
+
+    fn spawn_tasks(
+        core: Arc<Core>,
+        noticed: mpsc::UnboundedReceiver<Notice>,
+        held_at_start: Held,
+        floor: u64,
+    ) -> Self {
+        let mut nonce = [0; 16];
+        SystemEntropy.fill(&mut nonce);
+        let (proposer, proposing) = Proposer::start(core.clone(), noticed, nonce);
+        let scrubbed = core.clone();
+        tokio::task::spawn_blocking(move || verify_audit_files(&scrubbed));
+        let ending = vec![
+            proposing,
+            tokio::spawn(run_periodic_tasks(core.clone())),
+            tokio::spawn(send_heartbeats(core.clone())),
+            tokio::spawn(run_election_timer(core.clone())),
+            tokio::spawn(watch_leaders(core.clone())),
+        ];
+        let returning = tokio::spawn(run_startup_checks(core.clone(), held_at_start, floor));
+        let tasks = Tasks { ending, returning };
+        Self { core, proposer, tasks: Arc::new(StdMutex::new(Some(tasks))) }
+    }
+}
+
+type Opened = (Arc<Applied>, Arc<SnapshotStore>, LogStore);
+
+fn open(
+    config: &ReplicaConfig,
+    mac: &Arc<DiskMac>,
+    notices: mpsc::UnboundedSender<Notice>,
+    clock: Arc<ClusterClock>,
+    counters: Arc<Counters>,
+) -> Result<Opened, StartError> {
+    let owner = Owner { domain: config.domain_id, raft_id: config.raft_id };
+    let log = LogStore::open_with(&config.log_dir(), owner, mac.clone())?;
+    let (snapshots, restored) = SnapshotStore::open(config, mac.clone())?;
+    let restored = restored.unwrap_or_else(|| Restored::nothing(config));
+    let applied = Applied::open(config, restored, notices, clock, counters)?;
+    applied.fill(snapshots.records()?.map(|record| record.map_err(Into::into)))?;
+    Ok((Arc::new(applied), Arc::new(snapshots), log))
+}
+
+/// Why a replica did not start.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum StartError {
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    #[error("data directory: {0}")]
+    File(#[from] FileError),
+    #[error(transparent)]
+    Log(#[from] crate::log::OpenError),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
+    /// The audit log or the blob index cannot be opened.
+    #[error(transparent)]
+    Apply(#[from] ApplyError),
+    #[error("Raft did not start: {0}")]
+    Raft(String),
+}

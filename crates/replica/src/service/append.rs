@@ -1,0 +1,144 @@
+//! Handles AppendEntries requests, as unary calls and in a replication stream.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use conclave_proto::raft as proto;
+use futures::Stream;
+use futures::stream::{StreamExt, unfold};
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendError};
+use tokio::sync::oneshot;
+use tonic::{Status, Streaming};
+
+use super::sender::{hear, malformed};
+use crate::codec::{self, CodecError};
+use crate::core::Core;
+use crate::network::{PeerCaller, check};
+use crate::types::{Entry, Types};
+
+/// The limit for entries in one AppendEntries request. A leader sends far fewer.
+const ENTRIES_MAX: usize = 4096;
+
+/// Checks and decodes an AppendEntries request, and records the request as a heartbeat.
+pub(crate) fn append_from_proto(
+    core: &Core,
+    request: proto::AppendEntriesRequest,
+    caller: Option<&PeerCaller>,
+) -> Result<AppendEntriesRequest<Types>, Status> {
+    core.standing.check_returned()?;
+    hear(core, request.vote.as_ref(), request.held.as_ref(), caller)?;
+    let request = parse_append(request).map_err(malformed)?;
+    check_commands(&request.entries)?;
+    let leader = request.vote.leader_id;
+    core.hearing.hear(leader.term, leader.node_id, Instant::now());
+    Ok(request)
+}
+
+/// Refuses entries that no replica can apply. In the log, such an entry would stop this node at each start.
+fn check_commands(entries: &[Entry]) -> Result<(), Status> {
+    for command in entries.iter().filter_map(|entry| entry.payload.command.as_ref()) {
+        let message = command.take_decoded();
+        let message = message.map_err(|error| Status::invalid_argument(error.to_string()))?;
+        conclave_store::check_command(&message)
+            .map_err(|fatal| Status::failed_precondition(fatal.to_string()))?;
+        command.keep_decoded(message);
+    }
+    Ok(())
+}
+
+pub(crate) fn parse_append(
+    request: proto::AppendEntriesRequest,
+) -> Result<AppendEntriesRequest<Types>, CodecError> {
+    let count = request.entries.len();
+    if count > ENTRIES_MAX {
+        return Err(CodecError::TooMany {
+            what: "entries in one message",
+            count,
+            max: ENTRIES_MAX,
+        });
+    }
+    Ok(AppendEntriesRequest {
+        vote: codec::require_vote(request.vote.as_ref(), "AppendEntriesRequest.vote")?,
+        prev_log_id: request.prev.as_ref().map(codec::log_id_from_proto),
+        entries: request.entries.into_iter().map(codec::decode_entry).collect::<Result<_, _>>()?,
+        leader_commit: request.committed.as_ref().map(codec::log_id_from_proto),
+    })
+}
+
+pub(crate) fn append_to_proto(
+    core: &Core,
+    answer: AppendEntriesResponse<Types>,
+) -> proto::AppendEntriesResponse {
+    proto::AppendEntriesResponse {
+        result: Some(append_result_to_proto(answer)),
+        clock_ms: core.clock.own_ms(),
+        held: Some(core.witness.own()),
+    }
+}
+
+fn append_result_to_proto(
+    answer: AppendEntriesResponse<Types>,
+) -> proto::append_entries_response::Result {
+    use proto::append_entries_response::Result;
+    match answer {
+        AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(None) => {
+            Result::Success(true)
+        }
+        AppendEntriesResponse::PartialSuccess(Some(id)) => {
+            Result::PartialSuccess(codec::log_id_to_proto(&id))
+        }
+        AppendEntriesResponse::Conflict => Result::Conflict(true),
+        AppendEntriesResponse::HigherVote(vote) => Result::HigherVote(codec::vote_to_proto(&vote)),
+    }
+}
+
+/// Serves a replication stream in order, until the stream ends or a request is refused.
+pub(crate) fn serve_stream(
+    core: Arc<Core>,
+    caller: Option<PeerCaller>,
+    requests: Streaming<proto::AppendEntriesRequest>,
+) -> impl Stream<Item = Result<proto::AppendEntriesResponse, Status>> + Send {
+    let (refuse, refused) = oneshot::channel();
+    let reading = Reading { core: core.clone(), caller, requests };
+    let input = unfold((reading, Some(refuse)), |(mut reading, mut refuse)| async move {
+        match reading.next().await {
+            Ok(request) => request.map(|request| (request, (reading, refuse))),
+            Err(status) => {
+                // The error is sent after the responses to the earlier requests.
+                let _ = refuse.take().map(|refuse| refuse.send(status));
+                None
+            }
+        }
+    });
+    let results = core.raft.stream_append(input).boxed();
+    unfold(Some((results, refused, core)), |state| async move {
+        let (mut results, refused, core) = state?;
+        let answer = match results.next().await {
+            Some(Ok(Ok(_))) => AppendEntriesResponse::Success,
+            Some(Ok(Err(StreamAppendError::Conflict(_)))) => AppendEntriesResponse::Conflict,
+            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
+                AppendEntriesResponse::HigherVote(vote)
+            }
+            Some(Err(fatal)) => return Some((Err(Status::unavailable(fatal.to_string())), None)),
+            None => return refused.await.ok().map(|status| (Err(status), None)),
+        };
+        let goes_on = answer.is_success();
+        let message = append_to_proto(&core, answer);
+        Some((Ok(message), goes_on.then_some((results, refused, core))))
+    })
+}
+
+/// Reads and checks the requests of a replication stream.
+struct Reading {
+    core: Arc<Core>,
+    caller: Option<PeerCaller>,
+    requests: Streaming<proto::AppendEntriesRequest>,
+}
+
+impl Reading {
+    async fn next(&mut self) -> Result<Option<AppendEntriesRequest<Types>>, Status> {
+        let Some(request) = self.requests.message().await? else { return Ok(None) };
+        check(self.caller.as_ref())?;
+        append_from_proto(&self.core, request, self.caller.as_ref()).map(Some)
+    }
+}

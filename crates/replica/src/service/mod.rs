@@ -1,0 +1,261 @@
+//! The gRPC service for incoming calls from other members. [`crate::network`] is the calling side.
+//!
+//! Each call must name this cluster, domain and Raft id. The server authenticates the caller's
+//! certificate before a call gets here.
+
+mod append;
+mod chain_entries;
+mod sender;
+mod snapshot;
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_proto::peer::replication_server::{Replication, ReplicationServer};
+use conclave_proto::peer::{
+    AddLearnerRequest, AddLearnerResponse, AttendRequest, AttendResponse, ChangeMembersRequest,
+    ChangeMembersResponse, FetchStepsRequest, FetchStepsResponse, NotedRequest, NotedResponse,
+    ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, TransferLeaderResponse,
+    WitnessRequest, WitnessResponse,
+};
+use conclave_proto::raft as proto;
+use futures::StreamExt;
+use openraft::errors::RaftError;
+use openraft::raft::{TransferLeaderError, TransferLeaderRequest, VoteRequest};
+use tokio::sync::mpsc;
+use tokio::time::MissedTickBehavior;
+use tokio_stream::wrappers::{IntervalStream, ReceiverStream};
+use tonic::{Request, Response, Status, Streaming};
+
+use self::append::{append_from_proto, append_to_proto, serve_stream};
+use self::chain_entries::read_steps;
+use self::sender::{hear, malformed};
+use self::snapshot::receive_snapshot;
+use crate::codec;
+use crate::core::Core;
+use crate::network::{MESSAGE_BYTES_MAX, PeerCaller, check};
+use crate::types::{Types, Vote};
+
+pub(crate) use self::append::parse_append;
+
+/// Responses read ahead of the network.
+const ANSWERS_AHEAD: usize = 2;
+
+/// The replication service of one replica, for the server's peer listener.
+pub struct ReplicationService {
+    core: Arc<Core>,
+}
+
+impl ReplicationService {
+    pub(crate) fn server(core: Arc<Core>) -> ReplicationServer<ReplicationService> {
+        ReplicationServer::new(ReplicationService { core })
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+    }
+
+    /// Returns the message if it is addressed to this replica and the sender is still admitted. The
+    /// message may arrive long after the headers.
+    fn open<T>(&self, request: Request<T>) -> Result<T, Status> {
+        self.core.identity.check(self.core.own_id(), request.metadata())?;
+        check(PeerCaller::of(&request).as_ref())?;
+        Ok(request.into_inner())
+    }
+}
+
+#[tonic::async_trait]
+impl Replication for ReplicationService {
+    async fn append_entries(
+        &self,
+        request: Request<proto::AppendEntriesRequest>,
+    ) -> Result<Response<proto::AppendEntriesResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = append_from_proto(&self.core, self.open(request)?, caller.as_ref())?;
+        let answer = self.core.raft.append_entries(request).await.map_err(stopped)?;
+        Ok(Response::new(append_to_proto(&self.core, answer)))
+    }
+
+    type AppendStreamStream =
+        Pin<Box<dyn futures::Stream<Item = Result<proto::AppendEntriesResponse, Status>> + Send>>;
+
+    async fn append_stream(
+        &self,
+        request: Request<Streaming<proto::AppendEntriesRequest>>,
+    ) -> Result<Response<Self::AppendStreamStream>, Status> {
+        let caller = PeerCaller::of(&request);
+        let requests = self.open(request)?;
+        Ok(Response::new(serve_stream(self.core.clone(), caller, requests).boxed()))
+    }
+
+    async fn vote(
+        &self,
+        request: Request<proto::VoteRequest>,
+    ) -> Result<Response<proto::VoteResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = self.open(request)?;
+        self.core.standing.check_returned()?;
+        hear(&self.core, request.vote.as_ref(), request.held.as_ref(), caller.as_ref())?;
+        let vote = require_vote(request.vote.as_ref(), "VoteRequest.vote")?;
+        let last_log_id = request.last_log_id.as_ref().map(codec::log_id_from_proto);
+        let mut rpc = VoteRequest::new(vote, last_log_id);
+        rpc.leadership_transfer = request.leader_transfer;
+        let raft = &self.core.raft;
+        let answer = match request.pre_vote {
+            true => raft.pre_vote(rpc).await,
+            false => raft.vote(rpc).await,
+        };
+        let answer = answer.map_err(stopped)?;
+        // openraft never renews a lease that `election` has released, although the leader may be
+        // back.
+        let keeps_leader = request.pre_vote && self.core.hearing.has_live_leader(Instant::now());
+        Ok(Response::new(proto::VoteResponse {
+            vote: Some(codec::vote_to_proto(&answer.vote)),
+            vote_granted: answer.vote_granted && !keeps_leader,
+            last_log_id: answer.last_log_id.as_ref().map(codec::log_id_to_proto),
+            clock_ms: self.core.clock.own_ms(),
+            held: Some(self.core.witness.own()),
+        }))
+    }
+
+    async fn install_snapshot(
+        &self,
+        request: Request<Streaming<proto::SnapshotChunk>>,
+    ) -> Result<Response<proto::SnapshotResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let chunks = self.open(request)?;
+        self.core.standing.check_returned()?;
+        receive_snapshot(&self.core, chunks, caller).await.map(Response::new)
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<proto::TransferLeaderRequest>,
+    ) -> Result<Response<TransferLeaderResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = self.open(request)?;
+        self.core.standing.check_returned()?;
+        hear(&self.core, request.from.as_ref(), None, caller.as_ref())?;
+        let from = require_vote(request.from.as_ref(), "TransferLeaderRequest.from")?;
+        let last_log_id = request.last_log_id.as_ref().map(codec::log_id_from_proto);
+        let rpc = TransferLeaderRequest::new(from, request.to, last_log_id);
+        let answer = self.core.raft.handle_transfer_leader(rpc).await;
+        let higher_vote = match answer.map_err(|fatal| Status::unavailable(fatal.to_string()))? {
+            Ok(()) => None,
+            Err(TransferLeaderError::VoteChanged { actual, .. }) => {
+                Some(codec::vote_to_proto(&actual))
+            }
+            Err(error) => return Err(Status::failed_precondition(error.to_string())),
+        };
+        Ok(Response::new(TransferLeaderResponse { higher_vote }))
+    }
+
+    type AttendStream = Pin<Box<dyn futures::Stream<Item = Result<AttendResponse, Status>> + Send>>;
+
+    async fn attend(
+        &self,
+        request: Request<AttendRequest>,
+    ) -> Result<Response<Self::AttendStream>, Status> {
+        self.open(request)?;
+        let core = self.core.clone();
+        if core.is_stopped() {
+            return Err(Status::unavailable("this node is stopping"));
+        }
+        let stopped = async move { core.until_stopped().await };
+        let core = self.core.clone();
+        let mut ticks = tokio::time::interval(Duration::from_millis(core.config.heartbeat_ms));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let reports = IntervalStream::new(ticks).map(move |_| Ok(leader_report(&core)));
+        Ok(Response::new(Box::pin(reports.take_until(stopped))))
+    }
+
+    async fn propose(
+        &self,
+        request: Request<ProposeRequest>,
+    ) -> Result<Response<ProposeResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = self.open(request)?;
+        Ok(Response::new(self.core.answer_propose(request, caller).await))
+    }
+
+    async fn read_index(
+        &self,
+        request: Request<ReadIndexRequest>,
+    ) -> Result<Response<ReadIndexResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = self.open(request)?;
+        Ok(Response::new(self.core.answer_read_index(request, caller).await))
+    }
+
+    async fn add_learner(
+        &self,
+        request: Request<AddLearnerRequest>,
+    ) -> Result<Response<AddLearnerResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = self.open(request)?;
+        Ok(Response::new(self.core.answer_add_learner(request, caller).await))
+    }
+
+    async fn change_members(
+        &self,
+        request: Request<ChangeMembersRequest>,
+    ) -> Result<Response<ChangeMembersResponse>, Status> {
+        let caller = PeerCaller::of(&request);
+        let request = self.open(request)?;
+        Ok(Response::new(self.core.answer_change_members(request, caller).await))
+    }
+
+    async fn witness(
+        &self,
+        request: Request<WitnessRequest>,
+    ) -> Result<Response<WitnessResponse>, Status> {
+        let WitnessRequest { raft_id, start } = self.open(request)?;
+        let held = self.core.witness.before(raft_id, start).map(|held| held.to_proto(0));
+        Ok(Response::new(WitnessResponse { held }))
+    }
+
+    async fn noted(
+        &self,
+        request: Request<NotedRequest>,
+    ) -> Result<Response<NotedResponse>, Status> {
+        let NotedRequest { log_index } = self.open(request)?;
+        let notes = self.core.applied.checkpoints();
+        let note = notes.into_iter().find(|note| note.index.0 == log_index);
+        Ok(Response::new(note.map_or_else(NotedResponse::default, |note| NotedResponse {
+            noted: true,
+            state_digest: note.state_digest.to_vec(),
+            audit_head: note.head.to_vec(),
+        })))
+    }
+
+    type FetchStepsStream =
+        Pin<Box<dyn futures::Stream<Item = Result<FetchStepsResponse, Status>> + Send>>;
+
+    async fn fetch_steps(
+        &self,
+        request: Request<FetchStepsRequest>,
+    ) -> Result<Response<Self::FetchStepsStream>, Status> {
+        let FetchStepsRequest { first, end } = self.open(request)?;
+        let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
+        let core = self.core.clone();
+        tokio::task::spawn_blocking(move || read_steps(&core, first, end, &answers));
+        Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
+    }
+}
+
+fn leader_report(core: &Core) -> AttendResponse {
+    let metrics = core.metrics();
+    let age_ms = |at: Instant| u32::try_from(at.elapsed().as_millis()).ok();
+    AttendResponse {
+        leads: metrics.state.is_leader(),
+        term: metrics.current_term,
+        quorum_age_ms: core.quorum_acked().and_then(age_ms),
+    }
+}
+
+fn require_vote(vote: Option<&proto::Vote>, what: &'static str) -> Result<Vote, Status> {
+    codec::require_vote(vote, what).map_err(malformed)
+}
+
+fn stopped(error: RaftError<Types>) -> Status {
+    Status::unavailable(error.to_string())
+}

@@ -1,0 +1,55 @@
+//! Checks that several RPCs apply to the sender and to its message.
+
+use conclave_proto::raft as proto;
+use tonic::Status;
+
+use crate::codec::CodecError;
+use crate::core::Core;
+use crate::network::{PeerCaller, is_possible};
+
+/// Checks the vote of a leader or candidate, and records the sender's disk position. A rolled-back
+/// sender is refused, because it may have lost acknowledged entries.
+pub(super) fn hear(
+    core: &Core,
+    vote: Option<&proto::Vote>,
+    held: Option<&proto::Held>,
+    caller: Option<&PeerCaller>,
+) -> Result<(), Status> {
+    let Some(vote) = vote else { return Ok(()) };
+    // A Raft id that is not known yet may belong to another node later.
+    if !core.check_vote(caller, vote)? {
+        return Ok(());
+    }
+    core.witness.hear(vote.leader, held).map_err(|went_back| {
+        tracing::error!(error = %went_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
+        Status::failed_precondition(went_back.to_string())
+    })
+}
+
+impl Core {
+    /// Checks that the caller uses its own Raft id and a possible term. Returns false if this node
+    /// does not know the Raft id.
+    pub(crate) fn check_vote(
+        &self,
+        caller: Option<&PeerCaller>,
+        vote: &proto::Vote,
+    ) -> Result<bool, Status> {
+        if !is_possible(vote.term, self.clock.own_ms()) {
+            return Err(Status::invalid_argument(format!("term {} is impossible", vote.term)));
+        }
+        let Some(caller) = caller else { return Ok(true) };
+        match self.node(vote.leader) {
+            Some(node) if node.name != caller.name => Err(Status::permission_denied(format!(
+                "{} does not have the Raft id {}",
+                caller.name, vote.leader
+            ))),
+            known => Ok(known.is_some()),
+        }
+    }
+}
+
+/// The status for a message that cannot be decoded. A retry would fail too, so the code is not
+/// retryable.
+pub(crate) fn malformed(error: CodecError) -> Status {
+    Status::invalid_argument(error.to_string())
+}

@@ -1,0 +1,179 @@
+//! Receives a snapshot from the leader: first the file, then the missing chain entries of the audit
+//! log.
+//!
+//! openraft learns of the snapshot only after all network transfers. So a leader that fails midway
+//! causes a retry, and does not stop this node.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_proto::peer::FetchStepsRequest;
+use conclave_proto::raft::snapshot_chunk::Part;
+use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
+use tonic::{Status, Streaming};
+
+use super::sender::malformed;
+use crate::audit_log::ChainEnd;
+use crate::codec;
+use crate::core::Core;
+use crate::network::{PeerCaller, check, is_possible};
+use crate::snapshot::{Arrived, SNAPSHOT_BYTES_MAX, SnapshotError, StagedSteps, StepStager};
+use crate::types::{PeerNode, RaftId};
+
+/// The timeout for each chunk, because a stalled sender blocks all other snapshots.
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(crate) async fn receive_snapshot(
+    core: &Arc<Core>,
+    chunks: Streaming<SnapshotChunk>,
+    caller: Option<PeerCaller>,
+) -> Result<SnapshotResponse, Status> {
+    let mut chunks = Chunks { chunks, caller: caller.as_ref() };
+    let Ok(one_at_a_time) = core.receiving.clone().try_lock_owned() else {
+        return Err(Status::unavailable("this node is receiving a snapshot already"));
+    };
+    let start = match chunks.next().await? {
+        Some(SnapshotChunk { part: Some(Part::Start(start)) }) => start,
+        _ => {
+            return Err(Status::invalid_argument(
+                "a snapshot stream must begin with SnapshotStart",
+            ));
+        }
+    };
+    let vote = codec::require_vote(start.vote.as_ref(), "SnapshotStart.vote").map_err(malformed)?;
+    if let Some(vote) = &start.vote {
+        core.check_vote(caller.as_ref(), vote)?;
+    }
+    let arrived = file(core, &start, chunks).await?;
+    let steps = steps(core, vote.leader_id.node_id, &arrived).await?;
+    let snapshot = arrived.with_steps(steps).map_err(failed)?;
+    check(caller.as_ref())?;
+    // The install continues if the sender disconnects. The task keeps the lock, so that no other
+    // transfer can overwrite the file.
+    let raft = core.raft.clone();
+    let installing = tokio::spawn(async move {
+        let answer = raft.install_full_snapshot(vote, snapshot).await;
+        drop(one_at_a_time);
+        answer
+    });
+    let answer = installing.await.map_err(|error| Status::internal(error.to_string()))?;
+    let answer = answer.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    Ok(SnapshotResponse { vote: Some(codec::vote_to_proto(&answer.vote)) })
+}
+
+/// The incoming stream. Checks the sender's membership at each chunk.
+struct Chunks<'a> {
+    chunks: Streaming<SnapshotChunk>,
+    caller: Option<&'a PeerCaller>,
+}
+
+impl Chunks<'_> {
+    async fn next(&mut self) -> Result<Option<SnapshotChunk>, Status> {
+        let late = |_| Status::deadline_exceeded("timeout while waiting for a snapshot chunk");
+        let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.message()).await;
+        let chunk = chunk.map_err(late)??;
+        check(self.caller)?;
+        Ok(chunk)
+    }
+}
+
+async fn file(
+    core: &Core,
+    start: &SnapshotStart,
+    mut chunks: Chunks<'_>,
+) -> Result<Arrived, Status> {
+    if start.bytes > SNAPSHOT_BYTES_MAX {
+        return Err(Status::resource_exhausted(format!(
+            "a snapshot of {} bytes is larger than {SNAPSHOT_BYTES_MAX}",
+            start.bytes
+        )));
+    }
+    let mut receiving = core.snapshots.receive().map_err(failed)?;
+    while let Some(chunk) = chunks.next().await? {
+        let Some(Part::Data(data)) = chunk.part else {
+            return Err(Status::invalid_argument("only data chunks may follow SnapshotStart"));
+        };
+        if receiving.bytes() + data.len() as u64 > start.bytes {
+            return Err(Status::invalid_argument("the snapshot is longer than announced"));
+        }
+        receiving.write(&data).map_err(failed)?;
+    }
+    if receiving.bytes() != start.bytes {
+        return Err(Status::aborted("the snapshot is shorter than announced"));
+    }
+    let store = core.snapshots.clone();
+    let arrived = tokio::task::spawn_blocking(move || store.arrived(receiving)).await;
+    let arrived = arrived.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
+    let meta = start
+        .meta
+        .as_ref()
+        .ok_or_else(|| Status::invalid_argument("SnapshotStart.meta is missing"))?;
+    let meta = codec::snapshot_meta_from_proto(meta).map_err(malformed)?;
+    let index = meta.last_log_id.map_or(0, |last| last.index);
+    if !is_possible(index, core.clock.own_ms()) {
+        return Err(Status::invalid_argument(format!("log index {index} is impossible")));
+    }
+    if arrived.sha256().as_slice() != start.sha256.as_ref() || *arrived.meta() != meta {
+        return Err(Status::invalid_argument(
+            "the snapshot's digest or metadata differs from SnapshotStart",
+        ));
+    }
+    Ok(arrived)
+}
+
+/// Fetches the missing chain entries from the sender, or else from the other members.
+async fn steps(
+    core: &Arc<Core>,
+    sender: RaftId,
+    snapshot: &Arrived,
+) -> Result<StagedSteps, Status> {
+    let target = snapshot.chain_end;
+    let from = core.applied.read(|content| ChainEnd {
+        size: content.state.head().size,
+        hash: content.state.head().hash,
+    });
+    if from.size > target.size {
+        return Err(Status::failed_precondition("this node has applied more than the snapshot"));
+    }
+    let mut stager = core.snapshots.stage_entries(from, target).map_err(failed)?;
+    // Use the snapshot's membership, because a new learner knows no other nodes.
+    let members = snapshot.meta().last_membership.membership();
+    let (first, others): (Vec<_>, Vec<_>) =
+        members.nodes().filter(|(id, _)| **id != core.own_id()).partition(|(id, _)| **id == sender);
+    let mut last = Status::unavailable("no member has the audit entries that this snapshot needs");
+    for (member, node) in first.into_iter().chain(others) {
+        if stager.missing().0 == stager.missing().1 {
+            break;
+        }
+        if let Err(status) = fetch(core, *member, node, &mut stager).await {
+            tracing::warn!(node = node.name, %status, "cannot fetch the audit entries for a snapshot");
+            last = status;
+        }
+    }
+    if stager.missing().0 < stager.missing().1 {
+        return Err(last);
+    }
+    stager.finish().map_err(failed)
+}
+
+async fn fetch(
+    core: &Core,
+    member: RaftId,
+    node: &PeerNode,
+    stager: &mut StepStager,
+) -> Result<(), Status> {
+    let mut client = core.peers.client(member, node)?;
+    let (first, end) = stager.missing();
+    let mut answers = client.fetch_steps(FetchStepsRequest { first, end }).await?.into_inner();
+    while let Some(answer) = answers.message().await? {
+        for step in &answer.steps {
+            stager.take(step).map_err(failed)?;
+        }
+    }
+    Ok(())
+}
+
+fn failed(error: SnapshotError) -> Status {
+    tracing::error!(%error, "cannot receive a snapshot; the leader will try again");
+    Status::internal(error.to_string())
+}

@@ -1,0 +1,103 @@
+//! A temporary file for the chain entries that are fetched for an incoming snapshot.
+//!
+//! Each entry is verified against the chain on arrival. The file contains segment frames without a
+//! header, and is removed at the next start.
+
+use std::fs::File;
+use std::io::{BufReader, BufWriter, Read, Write};
+use std::path::{Path, PathBuf};
+
+use conclave_audit::check_step;
+use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD, Reader, encode_frame};
+use conclave_proto::audit::Step;
+
+use super::error::SnapshotError;
+use crate::audit_log::ChainEnd;
+use crate::disk::{OnFile, create_file};
+
+pub(super) const STAGED_STEPS: &str = "steps.tmp";
+
+/// Collects the chain entries between the end of the local audit log and the snapshot's chain end.
+pub(crate) struct StepStager {
+    path: PathBuf,
+    file: BufWriter<File>,
+    first: u64,
+    at: ChainEnd,
+    target: ChainEnd,
+}
+
+/// The complete staging file.
+pub(crate) struct StagedSteps {
+    path: PathBuf,
+    first: u64,
+    end: u64,
+}
+
+impl StepStager {
+    pub(super) fn create(
+        dir: &Path,
+        from: ChainEnd,
+        target: ChainEnd,
+    ) -> Result<Self, SnapshotError> {
+        let path = dir.join(STAGED_STEPS);
+        let file = BufWriter::new(create_file(&path).on(&path)?);
+        Ok(Self { path, file, first: from.size, at: from, target })
+    }
+
+    /// The half-open range of the missing entries.
+    pub(crate) fn missing(&self) -> (u64, u64) {
+        (self.at.size, self.target.size)
+    }
+
+    /// Adds the next entry. An entry that breaks the chain is refused without side effects, so the
+    /// caller can try another member.
+    pub(crate) fn take(&mut self, step: &Step) -> Result<(), SnapshotError> {
+        let hash =
+            check_step(&self.at.hash, self.at.size, step).map_err(|_| SnapshotError::Steps)?;
+        let next = ChainEnd { size: self.at.size + 1, hash };
+        if next.size > self.target.size || (next.size == self.target.size && next != self.target) {
+            return Err(SnapshotError::Steps);
+        }
+        self.file.write_all(&encode_frame(step)).on(&self.path)?;
+        self.at = next;
+        Ok(())
+    }
+
+    /// Fails unless the entries reach the snapshot's chain end.
+    pub(crate) fn finish(mut self) -> Result<StagedSteps, SnapshotError> {
+        if self.at != self.target {
+            return Err(SnapshotError::Steps);
+        }
+        self.file.flush().on(&self.path)?;
+        Ok(StagedSteps { path: self.path, first: self.first, end: self.at.size })
+    }
+}
+
+impl StagedSteps {
+    /// Passes the entries to `take` in order, beginning with index `from`.
+    pub(super) fn each(
+        &self,
+        from: u64,
+        mut take: impl FnMut(Step) -> Result<(), SnapshotError>,
+    ) -> Result<(), SnapshotError> {
+        if from < self.first {
+            return Err(SnapshotError::Steps);
+        }
+        let mut file = BufReader::new(File::open(&self.path).on(&self.path)?);
+        let mut offset = 0;
+        for index in self.first..self.end {
+            let mut frame = vec![0; FRAME_OVERHEAD];
+            file.read_exact(&mut frame).on(&self.path)?;
+            let length = frame[..4].iter().fold(0, |n, byte| n << 8 | usize::from(*byte));
+            frame.resize(FRAME_OVERHEAD + length.min(MAX_PAYLOAD), 0);
+            file.read_exact(&mut frame[FRAME_OVERHEAD..]).on(&self.path)?;
+            let read = Reader::resume(&frame, offset, index).next_frame();
+            let read = read.ok().flatten().ok_or(SnapshotError::Steps)?;
+            offset = read.end;
+            if index >= from {
+                take(read.step)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,301 @@
+//! Finds, verifies and replaces the current snapshot.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use conclave_crypto::Key;
+use conclave_store::Restorer;
+
+use super::error::SnapshotError;
+use super::file::{Fingerprint, SnapshotReader};
+use super::staging::StagedSteps;
+use crate::codec;
+use crate::config::ReplicaConfig;
+use crate::disk::{DiskMac, FileError, OnFile, create_dir, open_file, snapshot_tag, sync_dir};
+use crate::state_machine::{Record, Restored};
+use crate::types::{Leader, PeerNode, RaftId, SnapshotMeta};
+
+/// openraft's snapshot type.
+pub(crate) type Snapshot = openraft::storage::Snapshot<Leader, RaftId, PeerNode, SnapshotData>;
+
+/// Largest snapshot that a node receives, in bytes.
+pub(crate) const SNAPSHOT_BYTES_MAX: u64 = 16 << 30;
+
+pub(super) const BUILDING: &str = "building.tmp";
+pub(super) const RECEIVING: &str = "receiving.tmp";
+
+/// An open snapshot file.
+pub(crate) struct SnapshotData {
+    pub(super) file: File,
+    pub(super) fingerprint: Fingerprint,
+    /// `Some` for a received snapshot that waits to be installed.
+    pub(super) received: Option<Received>,
+}
+
+pub(super) struct Received {
+    pub(super) path: PathBuf,
+    pub(super) steps: StagedSteps,
+}
+
+impl SnapshotData {
+    /// Length of the file.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.fingerprint.bytes
+    }
+
+    /// The digest that the file ends in.
+    pub(crate) fn sha256(&self) -> [u8; 32] {
+        self.fingerprint.sha256
+    }
+
+    /// Gives the bytes of the file to `take`, until `take` returns false. Fails if the file has changed.
+    pub(crate) fn read_chunks(self, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
+        self.fingerprint.read_chunks(&self.file, take)
+    }
+}
+
+/// The snapshot directory of one replica. At most one snapshot is current.
+pub(crate) struct SnapshotStore {
+    pub(super) dir: PathBuf,
+    domain_id: [u8; 16],
+    segment_bytes: u64,
+    mac: Arc<DiskMac>,
+    current: Mutex<Option<Current>>,
+    /// Held while a snapshot is built or installed.
+    working: Mutex<()>,
+}
+
+/// A snapshot file that was checked.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Current {
+    pub(super) meta: SnapshotMeta,
+    pub(super) path: PathBuf,
+    pub(super) fingerprint: Fingerprint,
+}
+
+impl Current {
+    fn index(&self) -> u64 {
+        self.meta.last_log_id.map_or(0, |id| id.index)
+    }
+
+    /// The name contains the MAC, so that the file and its MAC appear atomically.
+    fn file_name(&self, key: Option<&Key>) -> String {
+        let tag = key.map(|key| hex::encode(snapshot_tag(key, &self.fingerprint.sha256)));
+        let tag = tag.map(|tag| format!("-{tag}")).unwrap_or_default();
+        format!("{:016x}{tag}.snap", self.index())
+    }
+
+    /// Whether the file was written under `key`.
+    pub(crate) fn is_under(&self, key: &Key) -> bool {
+        self.path.file_name().is_some_and(|name| name == self.file_name(Some(key)).as_str())
+    }
+
+    fn open(&self) -> Result<Snapshot, SnapshotError> {
+        let file = open_file(&self.path).on(&self.path)?;
+        let Current { meta, fingerprint, .. } = self.clone();
+        Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
+    }
+}
+
+impl SnapshotStore {
+    /// Loads and verifies the newest snapshot. Removes unfinished files.
+    pub(crate) fn open(
+        config: &ReplicaConfig,
+        mac: Arc<DiskMac>,
+    ) -> Result<(SnapshotStore, Option<Restored>), SnapshotError> {
+        let dir = config.snapshot_dir();
+        create_dir(&dir).on(&dir)?;
+        let store = SnapshotStore {
+            dir,
+            domain_id: config.domain_id,
+            segment_bytes: config.segment_bytes,
+            mac,
+            current: Mutex::default(),
+            working: Mutex::default(),
+        };
+        let mut newest: Option<(u64, PathBuf)> = None;
+        for entry in fs::read_dir(&store.dir).on(&store.dir)? {
+            let path = entry.on(&store.dir)?.path();
+            match index_of(&path) {
+                Some(index) => newest = newest.max(Some((index, path))),
+                // Remove no other files: an attacker may have replaced the directory with a link.
+                None if path.extension() == Some("tmp".as_ref()) => {
+                    fs::remove_file(&path).on(&path)?
+                }
+                None => {}
+            }
+        }
+        let Some((_, path)) = newest else { return Ok((store, None)) };
+        let (restored, current) = store.check(&path)?;
+        *store.current() = Some(current);
+        store.remove_others()?;
+        Ok((store, Some(restored)))
+    }
+
+    /// A store without a directory, for reading snapshot files in other places.
+    pub(crate) fn over(config: &ReplicaConfig) -> Self {
+        Self {
+            dir: PathBuf::new(),
+            domain_id: config.domain_id,
+            segment_bytes: config.segment_bytes,
+            mac: Arc::new(DiskMac::without()),
+            current: Mutex::default(),
+            working: Mutex::default(),
+        }
+    }
+
+    /// Opens the current snapshot.
+    pub(crate) fn get(&self) -> Result<Option<Snapshot>, SnapshotError> {
+        self.current().as_ref().map(Current::open).transpose()
+    }
+
+    /// The last log index in the current snapshot.
+    pub(crate) fn index(&self) -> Option<u64> {
+        self.current().as_ref().map(Current::index)
+    }
+
+    /// The records of the current snapshot. Empty without a snapshot.
+    pub(crate) fn records(
+        &self,
+    ) -> Result<impl Iterator<Item = Result<Record, SnapshotError>> + use<>, SnapshotError> {
+        let records = self.current().as_ref().map(|current| self.records_of(current));
+        Ok(records.transpose()?.into_iter().flatten())
+    }
+
+    /// Verifies a whole file, and restores the state.
+    pub(crate) fn check(&self, path: &Path) -> Result<(Restored, Current), SnapshotError> {
+        let mut records = self.read(path, None)?;
+        for record in &mut records {
+            record?;
+        }
+        let raft = records.restorer.raft().unwrap_or_default();
+        let meta = codec::decode_snapshot_meta(raft)
+            .map_err(|source| SnapshotError::Meta { file: path.to_owned(), source })?;
+        let state = records.restorer.finish().map_err(|source| SnapshotError::Restore {
+            file: path.to_owned(),
+            source: Box::new(source),
+        })?;
+        if meta.last_log_id.is_none_or(|id| id.index != state.applied().0) {
+            return Err(SnapshotError::OtherIndex { file: path.to_owned() });
+        }
+        let fingerprint = records.reader.fingerprint();
+        let current = Current { meta: meta.clone(), path: path.to_owned(), fingerprint };
+        let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
+        Ok((Restored { state, last_applied, membership }, current))
+    }
+
+    /// Reads a checked file again. If the file has changed, the last item is an error.
+    pub(crate) fn records_of(&self, checked: &Current) -> Result<Records, SnapshotError> {
+        self.read(&checked.path, Some(checked.fingerprint))
+    }
+
+    fn read(&self, path: &Path, expected: Option<Fingerprint>) -> Result<Records, SnapshotError> {
+        Ok(Records {
+            path: path.to_owned(),
+            reader: SnapshotReader::open(path)?,
+            expected,
+            has_ended: false,
+            restorer: Restorer::with_segment_bytes(self.domain_id, self.segment_bytes),
+        })
+    }
+
+    /// Whether the current snapshot was written under `key`. True without a snapshot.
+    pub(crate) fn is_under(&self, key: &Key) -> bool {
+        self.current().as_ref().is_none_or(|current| current.is_under(key))
+    }
+
+    /// Durably renames a finished file, and removes the older snapshots. Discards the file instead
+    /// if the current snapshot is at least as new.
+    pub(super) fn adopt(&self, unnamed: &Path, mut current: Current) -> Result<(), SnapshotError> {
+        let mut counting = self.current();
+        if counting.as_ref().is_some_and(|counts| counts.index() >= current.index()) {
+            return Ok(fs::remove_file(unnamed).on(unnamed)?);
+        }
+        current.path = self.dir.join(current.file_name(self.mac.key().as_deref()));
+        fs::rename(unnamed, &current.path).on(&current.path)?;
+        sync_dir(&self.dir).on(&self.dir)?;
+        *counting = Some(current);
+        drop(counting);
+        self.remove_others()
+    }
+
+    /// Renames the current snapshot, so that the name has a MAC under the current key.
+    pub(crate) fn rename(&self) -> Result<(), FileError> {
+        let mut current = self.current();
+        let Some(current) = current.as_mut() else { return Ok(()) };
+        let path = self.dir.join(current.file_name(self.mac.key().as_deref()));
+        fs::rename(&current.path, &path).on(&path)?;
+        current.path = path;
+        sync_dir(&self.dir).on(&self.dir)
+    }
+
+    /// Removes all snapshots except the current snapshot.
+    fn remove_others(&self) -> Result<(), SnapshotError> {
+        let Some(keep) = self.current().as_ref().map(|current| current.path.clone()) else {
+            return Ok(());
+        };
+        for entry in fs::read_dir(&self.dir).on(&self.dir)? {
+            let path = entry.on(&self.dir)?.path();
+            if index_of(&path).is_some() && path != keep {
+                fs::remove_file(&path).on(&path)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn alone(&self) -> MutexGuard<'_, ()> {
+        self.working.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn current(&self) -> MutexGuard<'_, Option<Current>> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(crate) fn index_of(path: &Path) -> Option<u64> {
+    let name = path.file_name()?.to_str()?;
+    let name = name.strip_suffix(".snap")?;
+    u64::from_str_radix(name.split_once('-').map_or(name, |(index, _)| index), 16).ok()
+}
+
+/// An iterator that reads and verifies the records of a snapshot file.
+pub(crate) struct Records {
+    path: PathBuf,
+    reader: SnapshotReader,
+    expected: Option<Fingerprint>,
+    has_ended: bool,
+    restorer: Restorer,
+}
+
+impl Records {
+    fn next_record(&mut self) -> Result<Option<Record>, SnapshotError> {
+        while let Some(item) = self.reader.next_item()? {
+            let record = self.restorer.push(item).map_err(|source| SnapshotError::Restore {
+                file: self.path.clone(),
+                source: Box::new(source),
+            })?;
+            if record.is_some() {
+                return Ok(record);
+            }
+        }
+        if self.expected.is_some_and(|expected| expected != self.reader.fingerprint()) {
+            return Err(SnapshotError::Changed { file: self.path.clone() });
+        }
+        Ok(None)
+    }
+}
+
+impl Iterator for Records {
+    type Item = Result<Record, SnapshotError>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        if self.has_ended {
+            return None;
+        }
+        let next = self.next_record().transpose();
+        self.has_ended = !matches!(next, Some(Ok(_)));
+        next
+    }
+}

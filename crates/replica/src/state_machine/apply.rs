@@ -1,0 +1,293 @@
+//! Applies committed log entries to the store's state, the blob index and the audit log.
+//!
+//! Apply holds the write lock for a round of entries, from the first change to the last write call.
+//! Then apply publishes the applied index, reports outcomes to this node's proposer, and returns
+//! the replies for the leader's callers. Every error is fatal, because the replica would diverge.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+
+use conclave_proto::audit::Step;
+use conclave_proto::store::{self as proto, outcome};
+use conclave_store::{CheckpointNote, Registered};
+use tokio::sync::{mpsc, watch};
+
+use super::content::{Content, Record, Restored};
+use super::error::{ApplyError, RecordError};
+use super::index::{Index, IndexBatch};
+use super::view::AppliedView;
+use crate::audit_log::{Segments, SegmentsError};
+use crate::clock::ClusterClock;
+use crate::config::ReplicaConfig;
+use crate::counters::Counters;
+use crate::types::{ApplyReply, Entry, LogId, StoredMembership};
+
+/// About one hour of checkpoints.
+pub(crate) const CHECKPOINTS_KEPT: usize = 64;
+
+/// The applied state, shared by apply, readers and the snapshot builder.
+pub(crate) struct Applied {
+    pub(super) content: RwLock<Content>,
+    segments: Mutex<Segments>,
+    applied_index: watch::Sender<u64>,
+    checkpoints: Mutex<VecDeque<CheckpointNote>>,
+    /// The id of the proposer's client session. The proposer gets only the outcomes of this
+    /// session.
+    own_writer: AtomicU64,
+    notices: mpsc::UnboundedSender<Notice>,
+    /// Bytes of commands applied since the last snapshot began.
+    pub(super) unsnapshotted_bytes: AtomicU64,
+    clock: Arc<ClusterClock>,
+    counters: Arc<Counters>,
+}
+
+/// A message from apply to this node's proposer.
+#[derive(Debug)]
+pub(crate) enum Notice {
+    /// A client session was registered.
+    Registered(Registered),
+    /// Txns of the proposer's session were applied.
+    Outcomes(Vec<proto::Outcome>),
+    /// The replica is shutting down.
+    Stop,
+}
+
+impl Applied {
+    /// Starts from a restored state. The index is empty until [`AppliedState::fill`].
+    pub(crate) fn open(
+        config: &ReplicaConfig,
+        restored: Restored,
+        notices: mpsc::UnboundedSender<Notice>,
+        clock: Arc<ClusterClock>,
+        counters: Arc<Counters>,
+    ) -> Result<Self, ApplyError> {
+        let end = restored.chain_end();
+        let segments = Segments::open(&config.audit_dir(), config.domain_id, end)?;
+        let Restored { state, last_applied, membership } = restored;
+        let applied_index = watch::Sender::new(state.applied().0);
+        let index = Index::create(&config.index_dir)?;
+        Ok(Self {
+            content: RwLock::new(Content {
+                state,
+                last_applied,
+                membership,
+                index,
+                pre_images: None,
+            }),
+            segments: Mutex::new(segments),
+            applied_index,
+            checkpoints: Mutex::default(),
+            own_writer: AtomicU64::new(0),
+            notices,
+            unsnapshotted_bytes: AtomicU64::new(0),
+            clock,
+            counters,
+        })
+    }
+
+    pub(crate) fn view(&self) -> AppliedView<'_> {
+        AppliedView { content: self.content.read().expect(UNPOISONED) }
+    }
+
+    /// Subscribes to the applied index.
+    pub(crate) fn watch(&self) -> watch::Receiver<u64> {
+        self.applied_index.subscribe()
+    }
+
+    /// Reads verified chain entries from the disk. Entries beyond the applied head belong to an
+    /// unfinished snapshot install, and are not trusted.
+    pub(crate) fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
+        let have = self.read(|content| content.state.head().size);
+        if end > have {
+            return Err(SegmentsError::Absent { first, end, have });
+        }
+        let reading = self.segments().plan_verified(first, end)?;
+        reading.run()
+    }
+
+    pub(crate) fn segments(&self) -> MutexGuard<'_, Segments> {
+        // A poisoned lock is harmless: a half-appended round is beyond the range of every reader,
+        // and the node stops.
+        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn checkpoints(&self) -> Vec<CheckpointNote> {
+        self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
+    }
+
+    pub(crate) fn set_own_writer(&self, writer: u64) {
+        self.own_writer.store(writer, Ordering::Relaxed);
+    }
+
+    /// Bytes of commands that a restart would have to replay.
+    pub(crate) fn unsnapshotted_bytes(&self) -> u64 {
+        self.unsnapshotted_bytes.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn stop_proposer(&self) {
+        // The proposer may have stopped already.
+        let _ = self.notices.send(Notice::Stop);
+    }
+
+    /// Calls `read` under the read lock.
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&Content) -> T) -> T {
+        read(&self.content.read().expect(UNPOISONED))
+    }
+
+    pub(crate) fn state_digest(&self) -> [u8; 32] {
+        self.content.write().expect(UNPOISONED).state.state_digest()
+    }
+
+    /// Applies a round of entries in order. Returns one reply for each entry.
+    pub(crate) fn apply(&self, entries: &[Entry]) -> Result<Vec<ApplyReply>, ApplyError> {
+        let mut round = Round::default();
+        {
+            let mut content = self.content.write().expect(UNPOISONED);
+            let mut segments = self.segments();
+            let mut batch = IndexBatch::new();
+            for entry in entries {
+                round.apply(&mut content, entry, &mut batch)?;
+            }
+            for (segment, step) in &round.steps {
+                segments.append(*segment, step)?;
+            }
+            segments.write()?;
+            content.index.apply(batch)?;
+            round.applied_index = content.state.applied().0;
+        }
+        Ok(self.publish(round, entries.len()))
+    }
+
+    fn publish(&self, round: Round, entries: usize) -> Vec<ApplyReply> {
+        if let Some(time_ms) = round.time_ms {
+            self.clock.applied(time_ms);
+        }
+        self.counters.applied_entries.add(entries as u64);
+        self.unsnapshotted_bytes.fetch_add(round.bytes, Ordering::Relaxed);
+        let outcomes = round.replies.iter().flat_map(|reply| &reply.outcomes);
+        outcomes.clone().for_each(|outcome| self.count(outcome));
+        let own = self.own_writer.load(Ordering::Relaxed);
+        let own: Vec<_> = outcomes.filter(|outcome| outcome.writer == own).cloned().collect();
+        self.applied_index.send_replace(round.applied_index);
+        {
+            let mut kept = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
+            kept.extend(round.checkpoints);
+            let surplus = kept.len().saturating_sub(CHECKPOINTS_KEPT);
+            kept.drain(..surplus);
+        }
+        // Sending fails only if the proposer has stopped.
+        for registered in round.registered {
+            let _ = self.notices.send(Notice::Registered(registered));
+        }
+        if !own.is_empty() {
+            let _ = self.notices.send(Notice::Outcomes(own));
+        }
+        round.replies
+    }
+
+    fn count(&self, outcome: &proto::Outcome) {
+        match outcome.result {
+            Some(outcome::Result::Committed(_)) => self.counters.committed_txns.one(),
+            Some(outcome::Result::Conflict(_)) => self.counters.conflicts.one(),
+            Some(outcome::Result::Known(_)) => self.counters.known.one(),
+            Some(outcome::Result::Rejected(_)) | None => self.counters.rejections.one(),
+        }
+    }
+
+    /// Continues as a new Raft group whose log begins after `at`. See [`State::skip_to`].
+    pub(crate) fn continue_at(
+        &self,
+        at: LogId,
+        membership: StoredMembership,
+    ) -> Result<(), ApplyError> {
+        let mut content = self.content.write().expect(UNPOISONED);
+        content.state.skip_to(at.index)?;
+        content.last_applied = Some(at);
+        content.membership = membership;
+        Ok(())
+    }
+
+    /// Fills the index with a snapshot's records. Must run before the first read.
+    pub(crate) fn fill(
+        &self,
+        records: impl Iterator<Item = Result<Record, RecordError>>,
+    ) -> Result<(), ApplyError> {
+        self.content.write().expect(UNPOISONED).fill(records)
+    }
+
+    /// Replaces the applied state with a received snapshot. The snapshot's chain entries must be on
+    /// the disk already.
+    pub(crate) fn replace(
+        &self,
+        restored: Restored,
+        records: impl Iterator<Item = Result<Record, RecordError>>,
+    ) -> Result<(), ApplyError> {
+        let applied_index = restored.state.applied().0;
+        let time_ms = restored.state.time().0;
+        {
+            let mut content = self.content.write().expect(UNPOISONED);
+            content.index.clear()?;
+            content.state = restored.state;
+            content.last_applied = restored.last_applied;
+            content.membership = restored.membership;
+            content.fill(records)?;
+        }
+        self.clock.applied(time_ms);
+        self.applied_index.send_replace(applied_index);
+        Ok(())
+    }
+}
+
+pub(super) const UNPOISONED: &str =
+    "apply panicked, so the applied state is inconsistent and must not be read";
+
+/// The accumulated results of one round of entries.
+#[derive(Default)]
+struct Round {
+    replies: Vec<ApplyReply>,
+    steps: Vec<(u64, Step)>,
+    checkpoints: Vec<CheckpointNote>,
+    registered: Vec<Registered>,
+    time_ms: Option<u64>,
+    applied_index: u64,
+    bytes: u64,
+}
+
+impl Round {
+    fn apply(
+        &mut self,
+        content: &mut Content,
+        entry: &Entry,
+        batch: &mut IndexBatch,
+    ) -> Result<(), ApplyError> {
+        let index = entry.log_id.index;
+        let mut reply = ApplyReply::default();
+        match &entry.payload.command {
+            None => content.state.apply_blank(index)?,
+            Some(command) => {
+                self.bytes += command.bytes().len() as u64;
+                let command = command
+                    .take_decoded()
+                    .map_err(|source| ApplyError::Command { index, source })?;
+                let applied = content.state.apply(index, &command)?;
+                for (record, blob) in &applied.writes {
+                    content.keep_pre_image(record)?;
+                    batch.set(record, blob.as_deref(), index)?;
+                }
+                self.steps.extend(applied.steps);
+                self.checkpoints.extend(applied.checkpoint);
+                self.registered.extend(applied.registered);
+                let time_ms = content.state.time().0;
+                self.time_ms = Some(time_ms);
+                reply = ApplyReply { time_ms, outcomes: applied.outcomes };
+            }
+        }
+        content.last_applied = Some(entry.log_id);
+        if let Some(membership) = &entry.payload.membership {
+            content.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
+        }
+        self.replies.push(reply);
+        Ok(())
+    }
+}

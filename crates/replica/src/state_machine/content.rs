@@ -1,0 +1,88 @@
+//! The data of the state machine.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use conclave_planted_bugs::Bug;
+use conclave_store::{RecordId, State};
+
+use super::error::{ApplyError, RecordError};
+use super::index::{Index, IndexBatch, IndexError};
+use crate::audit_log::ChainEnd;
+use crate::config::ReplicaConfig;
+use crate::types::{LogId, StoredMembership};
+
+/// Records in one write while the index is rebuilt.
+const REBUILD_BATCH: usize = 256;
+
+/// The old blobs of the records that were replaced or deleted since the state was frozen.
+pub(super) type PreImages = BTreeMap<RecordId, Arc<[u8]>>;
+
+/// The parts of the applied state that change together under one lock.
+pub(crate) struct Content {
+    pub(crate) state: State,
+    pub(crate) last_applied: Option<LogId>,
+    pub(crate) membership: StoredMembership,
+    pub(super) index: Index,
+    /// `Some` while a snapshot is being built.
+    pub(super) pre_images: Option<PreImages>,
+}
+
+/// The content of a snapshot, without the blobs.
+pub(crate) struct Restored {
+    pub(crate) state: State,
+    pub(crate) last_applied: Option<LogId>,
+    pub(crate) membership: StoredMembership,
+}
+
+impl Restored {
+    /// The state of a domain before its first log entry.
+    pub(crate) fn nothing(config: &ReplicaConfig) -> Self {
+        Self {
+            state: State::with_segment_bytes(config.domain_id, config.segment_bytes),
+            last_applied: None,
+            membership: StoredMembership::default(),
+        }
+    }
+
+    pub(crate) fn chain_end(&self) -> ChainEnd {
+        ChainEnd { size: self.state.head().size, hash: self.state.head().hash }
+    }
+}
+
+/// A record and its blob.
+pub(crate) type Record = (conclave_store::RecordId, Vec<u8>);
+
+impl Content {
+    pub(super) fn fill(
+        &mut self,
+        records: impl Iterator<Item = Result<Record, RecordError>>,
+    ) -> Result<(), ApplyError> {
+        let mut batch = IndexBatch::new();
+        let mut loses_key = Bug::SnapshotLosesRecord.is_active();
+        for (count, record) in (1..).zip(records) {
+            let (id, blob) = record?;
+            if id.kind() == conclave_store::Kind::Key && std::mem::take(&mut loses_key) {
+                continue;
+            }
+            batch.set(&id, Some(&blob), 0)?;
+            if count % REBUILD_BATCH == 0 {
+                self.index.apply(std::mem::replace(&mut batch, IndexBatch::new()))?;
+            }
+        }
+        Ok(self.index.apply(batch)?)
+    }
+}
+
+impl Content {
+    /// Saves the current blob of `record` before a change, if a frozen state needs the blob.
+    pub(super) fn keep_pre_image(&mut self, record: &RecordId) -> Result<(), IndexError> {
+        let Some(images) = &mut self.pre_images else { return Ok(()) };
+        if !images.contains_key(record)
+            && let Some(blob) = self.index.unchecked_blob(record)?
+        {
+            images.insert(*record, blob);
+        }
+        Ok(())
+    }
+}

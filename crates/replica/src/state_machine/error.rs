@@ -1,0 +1,29 @@
+//! The errors of apply.
+
+use conclave_store::Fatal;
+
+use super::index::IndexError;
+use crate::audit_log::SegmentsError;
+
+/// An error from the source of the records.
+pub(crate) type RecordError = Box<dyn std::error::Error + Send + Sync>;
+
+/// A fatal error of apply. The replica stops.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum ApplyError {
+    /// The log contains an entry that this version must not apply.
+    #[error(transparent)]
+    Fatal(#[from] Fatal),
+    #[error(
+        "log entry {index} contains an invalid command: {source}; replace this node with `conclave node replace`"
+    )]
+    Command { index: u64, source: prost::DecodeError },
+    #[error(transparent)]
+    Segments(#[from] SegmentsError),
+    #[error(transparent)]
+    Index(#[from] IndexError),
+    /// A record cannot be read from the snapshot.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}

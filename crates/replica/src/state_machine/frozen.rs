@@ -1,0 +1,58 @@
+//! A point-in-time view of the applied state, so that a snapshot can be written while apply
+//! continues.
+//!
+//! The state is copied, but the blobs stay in the index, which keeps no old versions. While a
+//! frozen state exists, apply therefore saves each blob before replacing it for the first time. The
+//! store checks each blob against its digest, so a mistake here cannot go unnoticed.
+
+use std::sync::atomic::Ordering;
+
+use conclave_store::{ReadError, RecordId, State};
+
+use super::apply::{Applied, UNPOISONED};
+use super::content::PreImages;
+use crate::types::{LogId, StoredMembership};
+
+/// The applied state at one moment. The caller must not create two frozen states at a time.
+pub(crate) struct Frozen<'a> {
+    pub(crate) state: State,
+    pub(crate) last_applied: Option<LogId>,
+    pub(crate) membership: StoredMembership,
+    applied: &'a Applied,
+}
+
+impl Applied {
+    pub(crate) fn freeze(&self) -> Frozen<'_> {
+        let mut content = self.content.write().expect(UNPOISONED);
+        content.pre_images = Some(PreImages::new());
+        self.unsnapshotted_bytes.store(0, Ordering::Relaxed);
+        Frozen {
+            state: content.state.clone(),
+            last_applied: content.last_applied,
+            membership: content.membership.clone(),
+            applied: self,
+        }
+    }
+}
+
+impl Frozen<'_> {
+    /// The blob of `record` at the moment of the freeze.
+    pub(crate) fn blob(&self, record: &RecordId) -> Result<Vec<u8>, ReadError> {
+        let content = self.applied.content.read().expect(UNPOISONED);
+        if let Some(blob) = content.pre_images.as_ref().and_then(|images| images.get(record)) {
+            return Ok(blob.to_vec());
+        }
+        let missing = ReadError::Missing { record: *record };
+        let digest = self.state.digest(record).ok_or(missing)?;
+        content.index.blob(record, digest).map(|blob| blob.to_vec())
+    }
+}
+
+impl Drop for Frozen<'_> {
+    fn drop(&mut self) {
+        // After a panic in apply, the content is never read again.
+        if let Ok(mut content) = self.applied.content.write() {
+            content.pre_images = None;
+        }
+    }
+}

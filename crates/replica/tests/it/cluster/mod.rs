@@ -1,0 +1,10 @@
+//! Clusters of real replicas in one process.
+
+mod commit;
+mod disk;
+mod distance;
+mod membership;
+mod replication_stream;
+mod restart;
+mod snapshot;
+mod startup_check;
