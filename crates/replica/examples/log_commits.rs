@@ -26,10 +26,10 @@ fn main() {
             let log_id = LogId::new(Leader { term: 1, node_id: 1 }, index);
             let command = Some(Command::from_bytes(vec![index as u8; bytes].into()));
             let entry = Entry { log_id, payload: Payload { command, membership: None } };
-            let (done, answer) = Types::oneshot();
+            let (done, result) = Types::oneshot();
             let begun = Instant::now();
             log.append([entry], Flushed::signal(done)).await.unwrap();
-            answer.await.unwrap().unwrap();
+            result.await.unwrap().unwrap();
             times.push(begun.elapsed());
         }
     });

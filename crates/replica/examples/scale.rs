@@ -21,8 +21,8 @@ use tonic::transport::{Channel, Endpoint};
 const BLOB: usize = 500;
 const ENTRY: usize = 600;
 /// The number of txns in flight.
-const LANES: u64 = 4_000;
-const PATIENCE: Duration = Duration::from_secs(60);
+const CLIENTS: u64 = 4_000;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The same allocator as in a real node.
 #[global_allocator]
@@ -31,9 +31,9 @@ static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 type Failure = Box<dyn Error + Send + Sync>;
 
 /// A dialer for a replica without peers.
-struct Nobody;
+struct NoPeers;
 
-impl PeerDialer for Nobody {
+impl PeerDialer for NoPeers {
     fn dial(&self, _: &str, _: &str) -> Channel {
         Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
     }
@@ -55,7 +55,7 @@ fn body(record: Option<u64>, number: u64, now_ms: u64) -> TxnBody {
 async fn commit(node: &Replica, record: Option<u64>, number: u64) -> Result<(), Failure> {
     loop {
         let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
-        match node.propose(body(record, number, now_ms), Instant::now() + PATIENCE).await? {
+        match node.propose(body(record, number, now_ms), Instant::now() + TIMEOUT).await? {
             Decided::Committed(_) => return Ok(()),
             Decided::Conflict { .. } => {}
             Decided::Known { .. } => {
@@ -69,7 +69,7 @@ async fn commit(node: &Replica, record: Option<u64>, number: u64) -> Result<(), 
 async fn fill(node: &Replica, records: u64, count: u64) -> Result<Duration, Failure> {
     let begun = Instant::now();
     let next = Arc::new(AtomicU64::new(0));
-    let lanes = (0..LANES).map(|_| {
+    let clients = (0..CLIENTS).map(|_| {
         let (node, next) = (node.clone(), next.clone());
         tokio::spawn(async move {
             loop {
@@ -81,8 +81,8 @@ async fn fill(node: &Replica, records: u64, count: u64) -> Result<Duration, Fail
             }
         })
     });
-    for lane in lanes.collect::<Vec<_>>() {
-        lane.await??;
+    for client in clients.collect::<Vec<_>>() {
+        client.await??;
     }
     Ok(begun.elapsed())
 }
@@ -95,9 +95,9 @@ async fn during_a_snapshot(node: &Replica) -> Result<(Duration, Duration), Failu
     node.trigger_snapshot().await?;
     let mut longest = Duration::ZERO;
     while node.counters().snapshots_built.get() == before {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         commit(node, Some(1), 0).await?;
-        longest = longest.max(asked.elapsed());
+        longest = longest.max(sent_at.elapsed());
     }
     Ok((longest, begun.elapsed()))
 }
@@ -118,7 +118,7 @@ async fn main() -> Result<(), Failure> {
     let scratch = tempfile::tempdir()?;
     let dir = kept.unwrap_or_else(|| scratch.path().join("replica"));
 
-    let node = Replica::start(config(&dir), Arc::new(Nobody)).await?;
+    let node = Replica::start(config(&dir), Arc::new(NoPeers)).await?;
     let own = PeerNode { name: "alone".into(), peer: "127.0.0.1:1".into() };
     node.initialize(BTreeMap::from([(1, own)])).await?;
     let took = fill(&node, records, entries.max(records)).await?;
@@ -131,7 +131,7 @@ async fn main() -> Result<(), Failure> {
 
     let begun = Instant::now();
     let node = loop {
-        match Replica::start(config(&dir), Arc::new(Nobody)).await {
+        match Replica::start(config(&dir), Arc::new(NoPeers)).await {
             Ok(node) => break node,
             // The log closes a moment after its replica.
             Err(_) if begun.elapsed() < Duration::from_secs(2) => {

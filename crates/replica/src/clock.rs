@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use crate::types::RaftId;
 
 /// How long a sample of a voter's clock is valid.
-pub const HEARD_MAX: Duration = Duration::from_secs(2);
+pub const SAMPLE_AGE_MAX: Duration = Duration::from_secs(2);
 /// The number of samples at which expired samples are dropped. A domain has fewer members.
 const PEERS_MAX: usize = 64;
 
@@ -35,20 +35,20 @@ impl WallClock for SystemClock {
 /// A node's own clock, its samples of the other clocks, and the last applied timestamp.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
-    heard: Mutex<BTreeMap<RaftId, Reading>>,
-    stamped: Mutex<Option<Reading>>,
-    steady: Mutex<Steady>,
+    samples: Mutex<BTreeMap<RaftId, ClockSample>>,
+    last_timestamp: Mutex<Option<ClockSample>>,
+    steady: Mutex<WindowedMin>,
 }
 
 /// The value of a wall clock at an instant of this node's monotonic clock.
 #[derive(Clone, Copy)]
-struct Reading {
+struct ClockSample {
     ms: u64,
     at: Instant,
 }
 
-impl Reading {
-    fn carried_to(self, now: Instant) -> u64 {
+impl ClockSample {
+    fn extrapolate(self, now: Instant) -> u64 {
         let passed = now.saturating_duration_since(self.at).as_millis();
         self.ms.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
@@ -56,7 +56,12 @@ impl Reading {
 
 impl ClusterClock {
     pub(crate) fn new(wall: Arc<dyn WallClock>) -> Self {
-        Self { wall, heard: Mutex::default(), stamped: Mutex::default(), steady: Mutex::default() }
+        Self {
+            wall,
+            samples: Mutex::default(),
+            last_timestamp: Mutex::default(),
+            steady: Mutex::default(),
+        }
     }
 
     /// The local wall clock, as reported to the leader.
@@ -65,30 +70,30 @@ impl ClusterClock {
     }
 
     /// Records the wall clock that `peer` has reported.
-    pub(crate) fn hear(&self, peer: RaftId, ms: u64, at: Instant) {
-        let mut heard = lock(&self.heard);
-        if heard.len() >= PEERS_MAX {
-            heard.retain(|_, reading| at.saturating_duration_since(reading.at) < HEARD_MAX);
+    pub(crate) fn record_sample(&self, peer: RaftId, ms: u64, at: Instant) {
+        let mut samples = lock(&self.samples);
+        if samples.len() >= PEERS_MAX {
+            samples.retain(|_, sample| at.saturating_duration_since(sample.at) < SAMPLE_AGE_MAX);
         }
-        heard.insert(peer, Reading { ms, at });
+        samples.insert(peer, ClockSample { ms, at });
     }
 
     /// Whether `peer` has responded within [`SAMPLE_AGE_MAX`].
-    pub(crate) fn hears(&self, peer: RaftId, now: Instant) -> bool {
-        lock(&self.heard).get(&peer).is_some_and(|reading| is_fresh(reading, now))
+    pub(crate) fn has_fresh_sample(&self, peer: RaftId, now: Instant) -> bool {
+        lock(&self.samples).get(&peer).is_some_and(|sample| is_fresh(sample, now))
     }
 
     /// The timestamp for a new batch of the leader `me`. `configs` has one voter set, or two sets
     /// in a joint configuration. `None` if a set lacks fresh samples from a majority.
-    pub(crate) fn stamp(
+    pub(crate) fn timestamp(
         &self,
         me: RaftId,
         configs: &[BTreeSet<RaftId>],
         now: Instant,
     ) -> Option<u64> {
-        let heard = lock(&self.heard);
+        let samples = lock(&self.samples);
         let own = self.wall.now_ms();
-        let read = |voter: &RaftId| read(&heard, (me, own), voter, now);
+        let read = |voter: &RaftId| voter_time(&samples, (me, own), voter, now);
         // Take the earlier of two times, so that the clocks of one set cannot advance the other
         // set.
         configs.iter().map(|voters| lower_median(voters, read)).min().flatten()
@@ -105,8 +110,8 @@ impl ClusterClock {
         now: Instant,
     ) -> Option<u64> {
         let own = self.wall.now_ms();
-        let heard = lock(&self.heard);
-        let read = |voter: &RaftId| read(&heard, (me, own), voter, now);
+        let samples = lock(&self.samples);
+        let read = |voter: &RaftId| voter_time(&samples, (me, own), voter, now);
         configs.iter().map(|voters| passed_by_majority(voters, read)).min().flatten()
     }
 
@@ -116,36 +121,36 @@ impl ClusterClock {
     /// Two clocks that are wrong one after the other can appear wrong together while the first
     /// sample is valid. The minimum hides the overlap.
     pub(crate) fn steady(&self, passed: Option<u64>, now: Instant) -> Option<u64> {
-        lock(&self.steady).look(passed, now)
+        lock(&self.steady).update(passed, now)
     }
 
     /// Records the timestamp of an applied batch.
-    pub(crate) fn applied(&self, stamp_ms: u64) {
-        *lock(&self.stamped) = Some(Reading { ms: stamp_ms, at: Instant::now() });
+    pub(crate) fn record_timestamp(&self, stamp_ms: u64) {
+        *lock(&self.last_timestamp) = Some(ClockSample { ms: stamp_ms, at: Instant::now() });
     }
 
     /// The estimated cluster time: the last applied timestamp plus the time since. `None` before
     /// the first timestamp.
     pub(crate) fn now_ms(&self) -> Option<u64> {
-        lock(&self.stamped).map(|reading| reading.carried_to(Instant::now()))
+        lock(&self.last_timestamp).map(|sample| sample.extrapolate(Instant::now()))
     }
 }
 
 /// The minimum of a value over the current and the previous time window.
 #[derive(Default)]
-struct Steady {
+struct WindowedMin {
     before: Option<u64>,
     window: Option<(Instant, u64)>,
 }
 
-impl Steady {
-    fn look(&mut self, passed: Option<u64>, now: Instant) -> Option<u64> {
+impl WindowedMin {
+    fn update(&mut self, passed: Option<u64>, now: Instant) -> Option<u64> {
         let Some(passed) = passed else {
             *self = Self::default();
             return None;
         };
         let least = match self.window {
-            Some((began, least)) if now.saturating_duration_since(began) < HEARD_MAX => {
+            Some((began, least)) if now.saturating_duration_since(began) < SAMPLE_AGE_MAX => {
                 self.window = Some((began, least.min(passed)));
                 least.min(passed)
             }
@@ -159,19 +164,19 @@ impl Steady {
     }
 }
 
-fn is_fresh(reading: &Reading, now: Instant) -> bool {
-    now.saturating_duration_since(reading.at) <= HEARD_MAX
+fn is_fresh(sample: &ClockSample, now: Instant) -> bool {
+    now.saturating_duration_since(sample.at) <= SAMPLE_AGE_MAX
 }
 
-fn read(
-    heard: &BTreeMap<RaftId, Reading>,
+fn voter_time(
+    samples: &BTreeMap<RaftId, ClockSample>,
     (me, own_ms): (RaftId, u64),
     voter: &RaftId,
     now: Instant,
 ) -> Option<u64> {
-    match heard.get(voter) {
+    match samples.get(voter) {
         _ if *voter == me => Some(own_ms),
-        Some(reading) if is_fresh(reading, now) => Some(reading.carried_to(now)),
+        Some(sample) if is_fresh(sample, now) => Some(sample.extrapolate(now)),
         _ => None,
     }
 }
@@ -230,13 +235,13 @@ mod tests {
         let set = [voters(&[1, 2, 3, 4, 5])];
         let two_years_ahead = clock(1_000_000);
         assert_eq!(two_years_ahead.passed(1, &set, now), None);
-        two_years_ahead.hear(2, 1_000, now);
+        two_years_ahead.record_sample(2, 1_000, now);
         assert_eq!(two_years_ahead.passed(1, &set, now), None);
-        two_years_ahead.hear(3, 1_010, now);
+        two_years_ahead.record_sample(3, 1_010, now);
         assert_eq!(two_years_ahead.passed(1, &set, now), Some(1_000));
-        assert_eq!(two_years_ahead.stamp(1, &set, now), Some(1_010));
-        two_years_ahead.hear(4, 1_020, now);
-        two_years_ahead.hear(5, 5, now);
+        assert_eq!(two_years_ahead.timestamp(1, &set, now), Some(1_010));
+        two_years_ahead.record_sample(4, 1_020, now);
+        two_years_ahead.record_sample(5, 5, now);
         assert_eq!(two_years_ahead.passed(1, &set, now), Some(1_010));
         assert_eq!(two_years_ahead.passed(1, &[voters(&[1])], now), Some(1_000_000));
         let joint = [voters(&[1, 2, 3]), voters(&[1, 5])];
@@ -253,8 +258,8 @@ mod tests {
         let mut now = Instant::now();
         let mut look = |second_says: Option<u64>| {
             now += Duration::from_millis(900);
-            second_says.into_iter().for_each(|ms| clock.hear(2, ms, now));
-            clock.hear(3, 1_000, now);
+            second_says.into_iter().for_each(|ms| clock.record_sample(2, ms, now));
+            clock.record_sample(3, 1_000, now);
             clock.steady(clock.passed(1, &set, now), now)
         };
         assert_eq!([look(Some(TWO_YEARS)), look(Some(TWO_YEARS))], [None, None]);
@@ -277,44 +282,47 @@ mod tests {
         let set = [voters(&[1, 2, 3])];
         // A follower's clock is wrong.
         let follower = clock(1_000);
-        follower.hear(2, TWO_YEARS, now);
-        assert_eq!(follower.stamp(1, &set, now), Some(1_000));
-        follower.hear(3, 1_010, now);
-        assert_eq!(follower.stamp(1, &set, now), Some(1_010));
+        follower.record_sample(2, TWO_YEARS, now);
+        assert_eq!(follower.timestamp(1, &set, now), Some(1_000));
+        follower.record_sample(3, 1_010, now);
+        assert_eq!(follower.timestamp(1, &set, now), Some(1_010));
         // The leader's clock is wrong.
         let leader = clock(TWO_YEARS);
-        leader.hear(2, 1_000, now);
-        assert_eq!(leader.stamp(1, &set, now), Some(1_000));
+        leader.record_sample(2, 1_000, now);
+        assert_eq!(leader.timestamp(1, &set, now), Some(1_000));
     }
 
     #[test]
     fn no_majority_no_stamp() {
         let now = Instant::now();
         let clock = clock(1_000);
-        assert_eq!(clock.stamp(1, &[voters(&[1])], now), Some(1_000));
-        assert_eq!(clock.stamp(1, &[voters(&[1, 2, 3])], now), None);
-        clock.hear(2, 5, now);
-        let late = now + HEARD_MAX + Duration::from_millis(1);
-        assert_eq!(clock.stamp(1, &[voters(&[1, 2, 3])], late), None);
+        assert_eq!(clock.timestamp(1, &[voters(&[1])], now), Some(1_000));
+        assert_eq!(clock.timestamp(1, &[voters(&[1, 2, 3])], now), None);
+        clock.record_sample(2, 5, now);
+        let late = now + SAMPLE_AGE_MAX + Duration::from_millis(1);
+        assert_eq!(clock.timestamp(1, &[voters(&[1, 2, 3])], late), None);
         // A joint configuration needs a majority of both.
-        assert_eq!(clock.stamp(1, &[voters(&[1, 2]), voters(&[1, 4, 5])], now), None);
+        assert_eq!(clock.timestamp(1, &[voters(&[1, 2]), voters(&[1, 4, 5])], now), None);
         // A leader that is no longer a voter uses the clocks of the voters.
-        assert_eq!(clock.stamp(9, &[voters(&[2])], now), Some(5));
+        assert_eq!(clock.timestamp(9, &[voters(&[2])], now), Some(5));
     }
 
     #[test]
-    fn a_heard_clock_is_carried() {
+    fn a_sample_is_extrapolated() {
         let now = Instant::now();
         let clock = clock(0);
-        clock.hear(2, 1_000, now);
-        assert_eq!(clock.stamp(9, &[voters(&[2])], now + Duration::from_millis(700)), Some(1_700));
+        clock.record_sample(2, 1_000, now);
+        assert_eq!(
+            clock.timestamp(9, &[voters(&[2])], now + Duration::from_millis(700)),
+            Some(1_700)
+        );
     }
 
     #[test]
     fn a_proposer_knows_no_time_before_the_first_stamp() {
         let clock = clock(7);
         assert_eq!(clock.now_ms(), None);
-        clock.applied(5_000);
+        clock.record_timestamp(5_000);
         assert!((5_000..6_000).contains(&clock.now_ms().unwrap()));
     }
 }

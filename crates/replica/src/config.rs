@@ -23,7 +23,7 @@ pub const ELECTION_MIN_MS: u64 = 500;
 /// value must exceed two round trips plus a heartbeat interval.
 pub const ELECTION_MAX_MS: u64 = 1000;
 /// The default for [`ReplicaConfig::disk_check_timeout`].
-pub(crate) const WITNESS_WAIT: Duration = Duration::from_secs(10);
+pub(crate) const DISK_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// Log entries kept behind a snapshot; more than are written during a snapshot transfer. After an
 /// install, a follower must find the next entries in the log, or the follower would receive
 /// snapshots forever.
@@ -63,9 +63,10 @@ pub struct ReplicaConfig {
     /// The size of an audit segment. Must be equal on all replicas, and must never change.
     pub segment_bytes: u64,
     /// How long the disk check at the start waits for silent voters.
-    pub witness_wait: Duration,
+    pub disk_check_timeout: Duration,
     /// Whether the replica stays out of Raft until
     /// [`Replica::set_participating`](crate::Replica::set_participating) is called.
+    //> starts_silent starts_sealed
     pub starts_silent: bool,
     /// The source of the node's wall clock time.
     pub wall_clock: Arc<dyn WallClock>,
@@ -93,7 +94,7 @@ impl ReplicaConfig {
             election_min_ms: ELECTION_MIN_MS,
             election_max_ms: ELECTION_MAX_MS,
             segment_bytes: conclave_store::limits::SEGMENT_BYTES,
-            witness_wait: WITNESS_WAIT,
+            disk_check_timeout: DISK_CHECK_TIMEOUT,
             starts_silent: false,
             wall_clock: Arc::new(SystemClock),
         }

@@ -12,17 +12,17 @@ use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::disk::DiskMac;
-use crate::liveness::{Hearing, QuorumMonitor};
-use crate::log::{Coder, Ending, Room};
+use crate::liveness::{LeaderMonitor, QuorumMonitor};
+use crate::log::{LogEnd, MacWriter, Room};
 use crate::network::{Identity, Peers};
-use crate::raft_adapter::Machine;
-use crate::readiness::Standings;
-use crate::rollback::Witness;
+use crate::raft_adapter::StateMachineAdapter;
+use crate::readiness::ReadinessTracker;
+use crate::rollback::RollbackDetector;
 use crate::snapshot::SnapshotStore;
-use crate::state_machine::Applied;
+use crate::state_machine::AppliedState;
 use crate::types::{PeerNode, RaftId, Types};
 
-pub(crate) type Raft = openraft::Raft<Types, Machine>;
+pub(crate) type Raft = openraft::Raft<Types, StateMachineAdapter>;
 pub(crate) type RaftMetrics = openraft::RaftMetrics<Types>;
 
 /// The openraft handle and the other shared parts of a replica.
@@ -30,30 +30,30 @@ pub(crate) struct Core {
     pub(crate) config: ReplicaConfig,
     pub(crate) identity: Identity,
     pub(crate) raft: Raft,
-    pub(crate) applied: Arc<Applied>,
+    pub(crate) applied: Arc<AppliedState>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whether the Raft log has space to grow.
-    pub(crate) room: watch::Receiver<Room>,
-    pub(crate) coder: Coder,
+    pub(crate) disk_space: watch::Receiver<Room>,
+    pub(crate) mac_writer: MacWriter,
     pub(crate) mac: Arc<DiskMac>,
     /// The end of the Raft log at the start of the process.
-    pub(crate) ending: Ending,
+    pub(crate) log_end: LogEnd,
     pub(crate) clock: Arc<ClusterClock>,
-    pub(crate) hearing: Hearing,
+    pub(crate) leader_monitor: LeaderMonitor,
     pub(crate) quorum: QuorumMonitor,
     /// Whether other nodes should lead, because this node is sealed or drained.
-    pub(crate) reluctant: AtomicBool,
+    pub(crate) yield_leadership: AtomicBool,
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) witness: Arc<Witness>,
-    pub(crate) standing: Arc<Standings>,
+    pub(crate) rollback: Arc<RollbackDetector>,
+    pub(crate) readiness: Arc<ReadinessTracker>,
     /// Each command holds a read lock on its way through Raft. A membership change holds the write
     /// lock, because its checks must stay true until its entry is in the log.
     pub(crate) gate: Arc<RwLock<()>>,
     /// Allows one membership change at a time.
-    pub(crate) members: Arc<Mutex<()>>,
+    pub(crate) membership_lock: Arc<Mutex<()>>,
     /// Allows one incoming snapshot at a time.
-    pub(crate) receiving: Arc<Mutex<()>>,
+    pub(crate) snapshot_lock: Arc<Mutex<()>>,
 }
 
 impl Core {
@@ -71,7 +71,8 @@ impl Core {
         self.raft.server_metrics().borrow_watched().current_leader.unwrap_or(0)
     }
 
-    /// When a majority of the voters last acknowledged this node as the leader. `None` on a follower.
+    /// When a majority of the voters last acknowledged this node as the leader. `None` on a
+    /// follower.
     pub(crate) fn quorum_acked(&self) -> Option<Instant> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow_watched();
@@ -89,7 +90,8 @@ impl Core {
     }
 
     pub(crate) async fn until_stopped(&self) {
-        // Raft closes this channel when it stops. The full metrics would wake this task several times for each log entry.
+        // Raft closes this channel when it stops. The full metrics would wake this task several
+        // times for each log entry.
         let mut metrics = self.raft.server_metrics();
         while metrics.changed().await.is_ok() {}
     }
@@ -102,9 +104,9 @@ impl Core {
 }
 
 /// Stops Raft on this node until the process is restarted.
-pub(crate) fn give_up(core: &Arc<Core>, reason: String) {
+pub(crate) fn stop_replica(core: &Arc<Core>, reason: String) {
     tracing::error!(reason, "this node has stopped replicating and serving");
-    core.standing.give_up(reason);
+    core.readiness.set_stop_reason(reason);
     let core = core.clone();
     tokio::spawn(async move {
         if let Err(error) = core.raft.shutdown().await {

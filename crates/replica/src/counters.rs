@@ -27,7 +27,7 @@ counters! {
     /// Applied txns with a conflict.
     conflicts,
     /// Applied txns whose idempotency key was used before.
-    known,
+    already_applied,
     /// Applied txns with a rejection.
     rejections,
     /// Snapshots written.
@@ -62,7 +62,7 @@ impl Counter {
         self.0.fetch_add(more, Ordering::Relaxed);
     }
 
-    pub(crate) fn one(&self) {
+    pub(crate) fn increment(&self) {
         self.add(1);
     }
 }

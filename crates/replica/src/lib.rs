@@ -49,7 +49,7 @@ mod startup_check;
 mod state_machine;
 pub mod types;
 
-pub use audit_log::{STEPS_PER_READ_MAX, SegmentsError};
+pub use audit_log::{CHAIN_ENTRIES_PER_READ_MAX, SegmentsError};
 pub use clock::{SystemClock, WallClock};
 pub use config::{
     ConfigError, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, ReplicaConfig, SNAPSHOT_EVERY,
@@ -61,7 +61,7 @@ pub use network::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer
 pub use proposer::{Decided, ProposeError, QUEUE_MAX, batcher};
 pub use readiness::Standing;
 pub use replica::{Replica, ReplicaStatus, StartError};
-pub use rollback::{Durable, Held};
+pub use rollback::{DiskPosition, DurablePosition};
 pub use service::ReplicationService;
 pub use snapshot::{SnapshotError, SnapshotFileError};
 pub use state_machine::{AppliedView, ApplyError, IndexError};

@@ -8,9 +8,9 @@ use futures::{Stream, StreamExt};
 use openraft::storage::{EntryResponder, RaftStateMachine};
 
 use crate::counters::Counters;
-use crate::readiness::Standings;
-use crate::snapshot::{Builder, Snapshot, SnapshotData, SnapshotStore};
-use crate::state_machine::Applied;
+use crate::readiness::ReadinessTracker;
+use crate::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, SnapshotStore};
+use crate::state_machine::AppliedState;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Types};
 
 /// The limit for entries in one round. Each round is one write to the blob index.
@@ -18,14 +18,14 @@ const ROUND_ENTRIES_MAX: usize = 64;
 /// A round ends once its commands have this many bytes.
 const ROUND_BYTES_MAX: usize = 4 << 20;
 
-pub(crate) struct Machine {
-    pub(crate) applied: Arc<Applied>,
+pub(crate) struct StateMachineAdapter {
+    pub(crate) applied: Arc<AppliedState>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) standing: Arc<Standings>,
+    pub(crate) readiness: Arc<ReadinessTracker>,
 }
 
-impl Machine {
+impl StateMachineAdapter {
     fn apply_round(&self, round: &mut Vec<EntryResponder<Types>>) -> Result<(), io::Error> {
         if round.is_empty() {
             return Ok(());
@@ -44,9 +44,9 @@ impl Machine {
     }
 }
 
-impl RaftStateMachine<Types> for Machine {
+impl RaftStateMachine<Types> for StateMachineAdapter {
     type SnapshotData = SnapshotData;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = SnapshotBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
         Ok(self.applied.read(|content| (content.last_applied, content.membership.clone())))
@@ -69,12 +69,12 @@ impl RaftStateMachine<Types> for Machine {
         self.apply_round(&mut round)
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder {
+    async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
+        SnapshotBuilder {
             store: self.snapshots.clone(),
             applied: self.applied.clone(),
             counters: self.counters.clone(),
-            standing: self.standing.clone(),
+            readiness: self.readiness.clone(),
         }
     }
 
@@ -88,7 +88,7 @@ impl RaftStateMachine<Types> for Machine {
         install.await.map_err(io::Error::other)?.inspect_err(|error| {
             tracing::error!(%error, "cannot install a snapshot: this node stops replicating");
         })?;
-        self.counters.snapshots_installed.one();
+        self.counters.snapshots_installed.increment();
         tracing::info!(last_log_id = ?meta.last_log_id, "a snapshot was installed");
         Ok(())
     }

@@ -13,19 +13,22 @@ use tonic::Status;
 
 /// The phase of a replica's startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//> Standing Readiness
 pub enum Standing {
     /// The node is sealed, and the replica does not participate in Raft.
+    //> Silent Sealed
     Silent,
     /// The replica asks the other voters whether its disk was rolled back.
-    Returning,
+    CheckingDisk,
     /// The replica participates in Raft, and waits for a majority with the same state.
-    Unproven {
+    CheckingState {
         /// The voters that have not reported their state.
         missing: Vec<String>,
         /// The voters with a different state.
-        unlike: Vec<String>,
+        differing: Vec<String>,
     },
     /// A majority of the voters has the same state.
+    //> Proven Ready
     Proven,
 }
 
@@ -33,16 +36,16 @@ impl std::fmt::Display for Standing {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Silent => f.write_str("not participating in Raft, because the node is sealed"),
-            Self::Returning => {
+            Self::CheckingDisk => {
                 f.write_str("asking the other voters whether its disk was rolled back")
             }
-            Self::Unproven { missing, unlike } => {
+            Self::CheckingState { missing, differing } => {
                 f.write_str("waiting for a majority of voters to have the same state")?;
                 if !missing.is_empty() {
                     write!(f, "; no response from: {}", missing.join(", "))?;
                 }
-                if !unlike.is_empty() {
-                    write!(f, "; different state on: {}", unlike.join(", "))?;
+                if !differing.is_empty() {
+                    write!(f, "; different state on: {}", differing.join(", "))?;
                 }
                 Ok(())
             }
@@ -52,93 +55,95 @@ impl std::fmt::Display for Standing {
 }
 
 /// The shared [`Readiness`] of one replica, and the reason if the replica has stopped itself.
-pub(crate) struct Standings {
-    now: watch::Sender<Standing>,
-    disk_compared: AtomicBool,
-    gave_up: OnceLock<String>,
+pub(crate) struct ReadinessTracker {
+    current: watch::Sender<Standing>,
+    disk_checked: AtomicBool,
+    stop_reason: OnceLock<String>,
 }
 
-impl Standings {
-    pub(crate) fn new(is_silent: bool) -> Self {
-        let standing = if is_silent { Standing::Silent } else { Standing::Returning };
+impl ReadinessTracker {
+    pub(crate) fn new(is_sealed: bool) -> Self {
+        let readiness = if is_sealed { Standing::Silent } else { Standing::CheckingDisk };
         Self {
-            now: watch::Sender::new(standing),
-            disk_compared: AtomicBool::new(false),
-            gave_up: OnceLock::new(),
+            current: watch::Sender::new(readiness),
+            disk_checked: AtomicBool::new(false),
+            stop_reason: OnceLock::new(),
         }
     }
 
     /// Has no effect while the node is sealed.
-    pub(crate) fn set(&self, standing: Standing) {
-        self.now.send_if_modified(|now| {
-            let changes = *now != standing && *now != Standing::Silent;
+    pub(crate) fn set(&self, readiness: Standing) {
+        self.current.send_if_modified(|current| {
+            let changes = *current != readiness && *current != Standing::Silent;
             if changes {
-                *now = standing;
+                *current = readiness;
             }
             changes
         });
     }
 
     /// Leaves or enters [`Readiness::Sealed`]. The disk check runs only once per process.
-    pub(crate) fn take_part(&self, takes_part: bool) {
-        self.now.send_if_modified(|now| {
-            if takes_part != (*now == Standing::Silent) {
+    pub(crate) fn set_participating(&self, participates: bool) {
+        self.current.send_if_modified(|current| {
+            if participates != (*current == Standing::Silent) {
                 return false;
             }
-            *now = match (takes_part, self.disk_compared.load(Ordering::SeqCst)) {
+            *current = match (participates, self.disk_checked.load(Ordering::SeqCst)) {
                 (false, _) => Standing::Silent,
-                (true, false) => Standing::Returning,
-                (true, true) => Standing::Unproven { missing: Vec::new(), unlike: Vec::new() },
+                (true, false) => Standing::CheckingDisk,
+                (true, true) => {
+                    Standing::CheckingState { missing: Vec::new(), differing: Vec::new() }
+                }
             };
             true
         });
     }
 
     /// Whether the replica may send and handle Raft messages.
-    pub(crate) fn takes_part(&self) -> bool {
-        *self.now.borrow() != Standing::Silent
+    pub(crate) fn is_participating(&self) -> bool {
+        *self.current.borrow() != Standing::Silent
     }
 
-    pub(crate) async fn until_taking_part(&self) {
+    pub(crate) async fn wait_until_participating(&self) {
         // The sender lives as long as `self`.
-        let _ = self.now.subscribe().wait_for(|now| *now != Standing::Silent).await;
+        let _ = self.current.subscribe().wait_for(|current| *current != Standing::Silent).await;
     }
 
     /// Records a successful disk check. Returns false if the node was sealed meanwhile.
-    pub(crate) fn disk_is_compared(&self) -> bool {
-        if !self.takes_part() {
+    pub(crate) fn finish_disk_check(&self) -> bool {
+        if !self.is_participating() {
             return false;
         }
-        self.disk_compared.store(true, Ordering::SeqCst);
-        self.set(Standing::Unproven { missing: Vec::new(), unlike: Vec::new() });
+        self.disk_checked.store(true, Ordering::SeqCst);
+        self.set(Standing::CheckingState { missing: Vec::new(), differing: Vec::new() });
         true
     }
 
     pub(crate) fn get(&self) -> Standing {
-        self.now.borrow().clone()
+        self.current.borrow().clone()
     }
 
-    pub(crate) fn is_proven(&self) -> bool {
-        *self.now.borrow() == Standing::Proven
+    pub(crate) fn is_ready(&self) -> bool {
+        *self.current.borrow() == Standing::Proven
     }
 
     /// Returns false if the replica is not ready by `deadline`.
-    pub(crate) async fn proven(&self, deadline: Instant) -> bool {
-        if self.is_proven() {
+    pub(crate) async fn wait_until_ready(&self, deadline: Instant) -> bool {
+        if self.is_ready() {
             return true;
         }
-        let mut now = self.now.subscribe();
-        let proven = now.wait_for(|standing| *standing == Standing::Proven);
-        matches!(tokio::time::timeout_at(deadline.into(), proven).await, Ok(Ok(_)))
+        let mut current = self.current.subscribe();
+        let ready = current.wait_for(|readiness| *readiness == Standing::Proven);
+        matches!(tokio::time::timeout_at(deadline.into(), ready).await, Ok(Ok(_)))
     }
 
     /// Whether the node is open and has passed the disk check.
     pub(crate) fn may_vote(&self) -> bool {
-        !matches!(*self.now.borrow(), Standing::Silent | Standing::Returning)
+        !matches!(*self.current.borrow(), Standing::Silent | Standing::CheckingDisk)
     }
 
     /// Refuses a request for a vote or an acknowledgement before the end of the disk check.
-    pub(crate) fn check_returned(&self) -> Result<(), Status> {
+    pub(crate) fn check_may_vote(&self) -> Result<(), Status> {
         match self.may_vote() {
             true => Ok(()),
             false => Err(Status::unavailable(
@@ -148,13 +153,13 @@ impl Standings {
     }
 
     /// Why the replica has stopped itself.
-    pub(crate) fn gave_up(&self) -> Option<&str> {
-        self.gave_up.get().map(String::as_str)
+    pub(crate) fn stop_reason(&self) -> Option<&str> {
+        self.stop_reason.get().map(String::as_str)
     }
 
     /// Keeps only the first reason.
-    pub(crate) fn give_up(&self, reason: String) {
+    pub(crate) fn set_stop_reason(&self, reason: String) {
         // A second reason is a consequence of the first.
-        let _ = self.gave_up.set(reason);
+        let _ = self.stop_reason.set(reason);
     }
 }

@@ -49,7 +49,8 @@ openraft::declare_raft_types!(
 #[derive(Clone)]
 pub struct Command {
     bytes: Bytes,
-    /// Each node checks a command before the append. The decoded message waits here until the node applies the command.
+    /// Each node checks a command before the append. The decoded message waits here until the node
+    /// applies the command.
     decoded: Arc<Mutex<Option<store::Command>>>,
 }
 

@@ -10,6 +10,7 @@ use crate::disk::FileError;
 /// Raft id.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+//> SegmentsError AuditLogError
 pub enum SegmentsError {
     #[error("audit log: {0}")]
     File(#[from] FileError),

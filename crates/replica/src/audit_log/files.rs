@@ -12,33 +12,34 @@ use conclave_audit::segment::{self, Header};
 use conclave_proto::audit::Step;
 
 use super::error::SegmentsError;
-use super::layout::{ANCHOR_EVERY, ChainEnd, Segment, path_of};
-use super::scan::cut_back;
-use crate::disk::{FileError, OnFile, create_dir, no_follow, passes};
+use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
+use super::scan::truncate_to;
+use crate::disk::{FileError, OnFile, create_dir, is_transient, no_follow};
 
 /// The segment files of one domain on one node.
 #[derive(Debug)]
-pub(crate) struct Segments {
+pub(crate) struct AuditLog {
     pub(super) dir: PathBuf,
     /// The open handle of `dir`, because a node without a free file descriptor must keep running.
-    folder: Arc<File>,
+    dir_handle: Arc<File>,
     pub(super) domain: DomainId,
     /// Oldest first. The last segment is being written.
     pub(super) segments: Vec<Segment>,
     tail: Option<Tail>,
     /// The syncs of full files that were started since the last [`AuditLog::unsynced`].
-    syncing: Vec<Syncing>,
+    syncing: Vec<SyncThread>,
     /// Appended but not yet written, in order.
-    pending: VecDeque<Pending>,
+    pending: VecDeque<PendingWrite>,
     appended: ChainEnd,
     /// The end of the chain entries that were written to the files, though perhaps not synced.
     pub(super) written: ChainEnd,
-    /// Trusted chain hashes, oldest first; never empty. Older files have none until the scrub has ended.
+    /// Trusted chain hashes, oldest first; never empty. Older files have none until the scrub has
+    /// ended.
     pub(super) anchors: Vec<ChainEnd>,
 }
 
 /// A thread that syncs a full file.
-type Syncing = JoinHandle<Result<(), FileError>>;
+type SyncThread = JoinHandle<Result<(), FileError>>;
 
 /// The newest file.
 #[derive(Debug)]
@@ -49,12 +50,12 @@ struct Tail {
 
 /// Bytes to append to one file. The file may not exist yet.
 #[derive(Debug)]
-struct Pending {
+struct PendingWrite {
     number: u64,
     bytes: Vec<u8>,
 }
 
-impl Segments {
+impl AuditLog {
     /// Opens the files and truncates them to `keep`, the chain end of the last durable snapshot.
     /// Verifies only the last file, and leaves the older files to [`AuditLog::scrub`].
     pub(crate) fn open(
@@ -63,19 +64,19 @@ impl Segments {
         keep: ChainEnd,
     ) -> Result<Self, SegmentsError> {
         create_dir(dir).on(dir)?;
-        let (segments, anchors) = cut_back(dir, domain, keep)?;
+        let (segments, anchors) = truncate_to(dir, domain, keep)?;
         let mut tail = None;
         if let Some(last) = segments.last() {
-            let path = path_of(dir, last.number);
+            let path = segment_path(dir, last.number);
             let file = no_follow().append(true).open(&path).on(&path)?;
             tail = Some(Tail { number: last.number, file });
         }
-        let folder = Arc::new(File::open(dir).on(dir)?);
+        let dir_handle = Arc::new(File::open(dir).on(dir)?);
         let (dir, syncing, pending) = (dir.to_owned(), Vec::new(), VecDeque::new());
         let (appended, written) = (keep, keep);
         Ok(Self {
             dir,
-            folder,
+            dir_handle,
             domain,
             segments,
             tail,
@@ -93,32 +94,32 @@ impl Segments {
     }
 
     /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
-    pub(crate) fn append(&mut self, number: u64, step: &Step) -> Result<(), SegmentsError> {
+    pub(crate) fn append(&mut self, number: u64, entry: &Step) -> Result<(), SegmentsError> {
         let (current, end) = (self.segments.last().map_or(0, |last| last.number), self.end());
-        if step.index != end || number < current || number > current + 1 {
-            return Err(SegmentsError::OutOfOrder { index: step.index, number, end, current });
+        if entry.index != end || number < current || number > current + 1 {
+            return Err(SegmentsError::OutOfOrder { index: entry.index, number, end, current });
         }
         if number != current {
             let header = Header { number, first_index: end, domain: self.domain };
             self.segments.push(Segment::new(number, end));
-            self.pend(number, &segment::encode_header(&header));
+            self.buffer(number, &segment::encode_header(&header));
         }
-        let frame = segment::encode_frame(step);
-        self.pend(number, &frame);
+        let frame = segment::encode_frame(entry);
+        self.buffer(number, &frame);
         if let Some(last) = self.segments.last_mut() {
-            last.count(last.bytes + frame.len() as u64);
+            last.add_entry(last.bytes + frame.len() as u64);
         }
-        self.appended = ChainEnd::after(step);
-        if self.appended.size.is_multiple_of(ANCHOR_EVERY) {
+        self.appended = ChainEnd::after(entry);
+        if self.appended.size.is_multiple_of(ANCHOR_INTERVAL) {
             self.anchors.push(self.appended);
         }
         Ok(())
     }
 
-    fn pend(&mut self, number: u64, bytes: &[u8]) {
+    fn buffer(&mut self, number: u64, bytes: &[u8]) {
         match self.pending.back_mut() {
             Some(last) if last.number == number => last.bytes.extend_from_slice(bytes),
-            _ => self.pending.push_back(Pending { number, bytes: bytes.to_vec() }),
+            _ => self.pending.push_back(PendingWrite { number, bytes: bytes.to_vec() }),
         }
     }
 
@@ -129,12 +130,12 @@ impl Segments {
     /// accepting entries.
     pub(crate) fn write(&mut self) -> Result<(), SegmentsError> {
         while let Some(next) = self.pending.front_mut() {
-            let path = path_of(&self.dir, next.number);
+            let path = segment_path(&self.dir, next.number);
             let tail = match self.tail.take() {
                 Some(tail) if tail.number == next.number => tail,
-                before => match begin(next.number, &self.dir)? {
+                before => match create_tail(next.number, &self.dir)? {
                     Some(tail) => {
-                        self.syncing.push(sync_behind(before, &self.dir, &self.folder)?);
+                        self.syncing.push(sync_in_background(before, &self.dir, &self.dir_handle)?);
                         tail
                     }
                     None => {
@@ -169,24 +170,24 @@ impl Segments {
     }
 
     /// Returns the files that need a sync, so that the caller can sync without blocking appends.
-    pub(crate) fn unsynced(&mut self) -> Result<Option<Unsynced>, SegmentsError> {
+    pub(crate) fn unsynced(&mut self) -> Result<Option<UnsyncedFiles>, SegmentsError> {
         self.write()?;
         if !self.pending.is_empty() {
             return Err(io::Error::from(ErrorKind::StorageFull)).on(&self.dir)?;
         }
         let Some(tail) = &self.tail else { return Ok(None) };
-        let path = path_of(&self.dir, tail.number);
+        let path = segment_path(&self.dir, tail.number);
         let file = tail.file.try_clone().on(&path)?;
-        Ok(Some(Unsynced { file, path, syncing: std::mem::take(&mut self.syncing) }))
+        Ok(Some(UnsyncedFiles { file, path, syncing: std::mem::take(&mut self.syncing) }))
     }
 }
 
 /// Creates the next file. `None` if disk space or file descriptors are exhausted for now.
-fn begin(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
-    let path = path_of(dir, number);
+fn create_tail(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
+    let path = segment_path(dir, number);
     // An attempt on a full disk may have left an empty file. A start removes any other leftovers.
     let file = match no_follow().append(true).create(true).open(&path) {
-        Err(error) if passes(&error) => return Ok(None),
+        Err(error) if is_transient(&error) => return Ok(None),
         file => file.on(&path)?,
     };
     if file.metadata().on(&path)?.len() != 0 {
@@ -197,13 +198,17 @@ fn begin(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
 
 /// Syncs a full file and the name of the next file. Uses a new thread, because apply shares its
 /// thread with heartbeats, which must not wait for the disk.
-fn sync_behind(full: Option<Tail>, dir: &Path, folder: &Arc<File>) -> Result<Syncing, FileError> {
-    let (path, folder) = (dir.to_owned(), folder.clone());
+fn sync_in_background(
+    full: Option<Tail>,
+    dir: &Path,
+    dir_handle: &Arc<File>,
+) -> Result<SyncThread, FileError> {
+    let (path, dir_handle) = (dir.to_owned(), dir_handle.clone());
     let sync = move || {
         if let Some(Tail { number, file }) = full {
-            file.sync_all().on(&path_of(&path, number))?;
+            file.sync_all().on(&segment_path(&path, number))?;
         }
-        folder.sync_all().on(&path)
+        dir_handle.sync_all().on(&path)
     };
     std::thread::Builder::new().name("audit-sync".to_owned()).spawn(sync).on(dir)
 }
@@ -216,7 +221,7 @@ fn write_some(mut file: &File, bytes: &[u8]) -> io::Result<usize> {
             Ok(0) => break,
             Ok(more) => written += more,
             Err(error) if error.kind() == ErrorKind::Interrupted => {}
-            Err(error) if passes(&error) => break,
+            Err(error) if is_transient(&error) => break,
             Err(error) => return Err(error),
         }
     }
@@ -224,13 +229,13 @@ fn write_some(mut file: &File, bytes: &[u8]) -> io::Result<usize> {
 }
 
 /// The newest file, and the running syncs of full files.
-pub(crate) struct Unsynced {
+pub(crate) struct UnsyncedFiles {
     file: File,
     path: PathBuf,
-    syncing: Vec<Syncing>,
+    syncing: Vec<SyncThread>,
 }
 
-impl Unsynced {
+impl UnsyncedFiles {
     /// Waits until all files are durable.
     pub(crate) fn sync(self) -> Result<(), FileError> {
         for syncing in self.syncing {

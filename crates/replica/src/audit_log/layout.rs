@@ -6,11 +6,11 @@ use conclave_audit::{Hash, segment};
 use conclave_proto::audit::Step;
 
 /// The distance between two chain entries whose file offsets are kept in memory.
-const MARK_EVERY: u64 = 64;
+const MARK_INTERVAL: u64 = 64;
 
 /// The maximum number of chain entries between two anchors. An anchor is a trusted chain hash, and
 /// takes 40 bytes of memory.
-pub(super) const ANCHOR_EVERY: u64 = 256;
+pub(super) const ANCHOR_INTERVAL: u64 = 256;
 
 /// The range and the sparse offset index of one file.
 #[derive(Clone, Debug)]
@@ -36,8 +36,8 @@ impl Segment {
     }
 
     /// Adds the next chain entry, whose frame ends at `end_offset`.
-    pub(super) fn count(&mut self, end_offset: u64) {
-        if (self.end - self.first).is_multiple_of(MARK_EVERY) {
+    pub(super) fn add_entry(&mut self, end_offset: u64) {
+        if (self.end - self.first).is_multiple_of(MARK_INTERVAL) {
             self.marks.push((self.end, self.bytes));
         }
         self.end += 1;
@@ -55,11 +55,11 @@ pub(crate) struct ChainEnd {
 impl ChainEnd {
     /// The end that `entry` claims. Apply and the segment reader produce only hashes of the right
     /// length.
-    pub(super) fn after(step: &Step) -> Self {
-        Self { size: step.index + 1, hash: step.hash.as_slice().try_into().unwrap_or_default() }
+    pub(super) fn after(entry: &Step) -> Self {
+        Self { size: entry.index + 1, hash: entry.hash.as_slice().try_into().unwrap_or_default() }
     }
 }
 
-pub(super) fn path_of(dir: &Path, number: u64) -> PathBuf {
+pub(super) fn segment_path(dir: &Path, number: u64) -> PathBuf {
     dir.join(format!("{number:016x}.seg"))
 }

@@ -20,7 +20,7 @@ mod tests;
 mod verify;
 
 pub use self::error::SegmentsError;
-pub use self::read::STEPS_PER_READ_MAX;
+pub use self::read::CHAIN_ENTRIES_PER_READ_MAX;
 
-pub(crate) use self::files::Segments;
+pub(crate) use self::files::AuditLog;
 pub(crate) use self::layout::ChainEnd;

@@ -8,34 +8,34 @@ use conclave_audit::segment::{HEADER_LEN, Reader};
 use conclave_proto::audit::Step;
 
 use super::error::SegmentsError;
-use super::files::Segments;
-use super::layout::path_of;
+use super::files::AuditLog;
+use super::layout::segment_path;
 use crate::disk::OnFile;
 
 /// The limit for one read: typically about 2 MiB, and 64 MiB in the worst case.
-pub const STEPS_PER_READ_MAX: u64 = 1024;
+pub const CHAIN_ENTRIES_PER_READ_MAX: u64 = 1024;
 
 /// A read that is planned under the audit log's lock and runs without the lock.
-pub(crate) struct Reading {
-    parts: Vec<Part>,
+pub(crate) struct ReadPlan {
+    parts: Vec<FileRange>,
     first: u64,
     end: u64,
 }
 
 /// A byte range of one file, beginning with the frame of chain entry `index`.
-struct Part {
+struct FileRange {
     path: PathBuf,
     index: u64,
     offset: u64,
     bytes: u64,
 }
 
-impl Segments {
+impl AuditLog {
     /// Plans to read the entries `first..end`, at most [`CHAIN_ENTRIES_PER_READ_MAX`]. Entries that
     /// wait for disk space count as absent. A plan stays valid, because written bytes never change.
-    pub(crate) fn plan(&self, first: u64, end: u64) -> Result<Reading, SegmentsError> {
+    pub(crate) fn plan(&self, first: u64, end: u64) -> Result<ReadPlan, SegmentsError> {
         self.check_written(first, end)?;
-        Ok(self.locate(first, end.min(first.saturating_add(STEPS_PER_READ_MAX))))
+        Ok(self.locate(first, end.min(first.saturating_add(CHAIN_ENTRIES_PER_READ_MAX))))
     }
 
     pub(super) fn check_written(&self, first: u64, end: u64) -> Result<(), SegmentsError> {
@@ -46,7 +46,7 @@ impl Segments {
         Ok(())
     }
 
-    pub(super) fn locate(&self, first: u64, end: u64) -> Reading {
+    pub(super) fn locate(&self, first: u64, end: u64) -> ReadPlan {
         let mut parts = Vec::new();
         for segment in &self.segments {
             if first == end || segment.first >= end || segment.end <= first {
@@ -58,39 +58,41 @@ impl Segments {
             let (index, offset) = mark.copied().unwrap_or(whole);
             let until = segment.marks.iter().find(|(index, _)| *index >= end);
             let bytes = until.map_or(segment.bytes, |(_, offset)| *offset) - offset;
-            let path = path_of(&self.dir, segment.number);
-            parts.push(Part { path, index, offset, bytes });
+            let path = segment_path(&self.dir, segment.number);
+            parts.push(FileRange { path, index, offset, bytes });
         }
-        Reading { parts, first, end }
+        ReadPlan { parts, first, end }
     }
 }
 
-impl Reading {
+impl ReadPlan {
     /// Reads the entries, and verifies the checksum of each frame.
     pub(crate) fn run(self) -> Result<Vec<Step>, SegmentsError> {
-        let mut steps = Vec::new();
+        let mut entries = Vec::new();
         for part in &self.parts {
             let bytes = part.read()?;
             let mut reader = Reader::resume(&bytes, part.offset, part.index);
             // Stop exactly at `end`: on a full disk, the next frame may be incomplete.
-            while let Some(frame) = reader.next_frame().map_err(|source| part.fault(source))? {
+            while let Some(frame) =
+                reader.next_frame().map_err(|source| part.frame_error(source))?
+            {
                 let next = frame.step.index + 1;
                 if next > self.first {
-                    steps.push(frame.step);
+                    entries.push(frame.step);
                 }
                 if next >= self.end {
                     break;
                 }
             }
         }
-        if steps.len() as u64 != self.end - self.first {
+        if entries.len() as u64 != self.end - self.first {
             return Err(SegmentsError::Changed { first: self.first, end: self.end });
         }
-        Ok(steps)
+        Ok(entries)
     }
 }
 
-impl Part {
+impl FileRange {
     fn read(&self) -> Result<Vec<u8>, SegmentsError> {
         let path: &Path = &self.path;
         let mut file = File::open(path).on(path)?;
@@ -100,7 +102,7 @@ impl Part {
         Ok(bytes)
     }
 
-    fn fault(&self, source: conclave_audit::segment::Fault) -> SegmentsError {
+    fn frame_error(&self, source: conclave_audit::segment::Fault) -> SegmentsError {
         SegmentsError::Frame { file: self.path.clone(), source }
     }
 }

@@ -10,26 +10,26 @@ use conclave_audit::segment::{HEADER_LEN, Header, Reader, parse_header};
 use conclave_audit::{DomainId, Head, check_step};
 
 use super::error::SegmentsError;
-use super::layout::{ANCHOR_EVERY, ChainEnd, Segment, path_of};
+use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
 use crate::disk::{FileError, OnFile, no_follow, sync_dir};
 
 /// Durably removes everything after `keep`. Returns the remaining segments, and the anchors of the
 /// last file. Reads only the headers of the older files.
-pub(super) fn cut_back(
+pub(super) fn truncate_to(
     dir: &Path,
     domain: DomainId,
     keep: ChainEnd,
 ) -> Result<(Vec<Segment>, Vec<ChainEnd>), SegmentsError> {
-    let mut files = files(dir)?;
-    let mut segments = by_headers(&mut files, domain, keep)?;
+    let mut files = list_files(dir)?;
+    let mut segments = segments_from_headers(&mut files, domain, keep)?;
     let genesis = ChainEnd { size: 0, hash: Head::genesis(&domain).hash };
     // If older files exist, only the scrub can find the hash before the last file's first entry.
     let mut anchors = Vec::from_iter((segments.len() <= 1).then_some(genesis));
     if let Some(Segment { number, first, .. }) = segments.pop() {
-        let path = path_of(dir, number);
+        let path = segment_path(dir, number);
         let header = Header { number, first_index: first, domain };
         let segment = scan(&path, header, &mut anchors, keep.size)?;
-        cut_file(&path, segment.bytes)?;
+        truncate_file(&path, segment.bytes)?;
         segments.push(segment);
     }
     let at = *anchors.last().unwrap_or(&genesis);
@@ -45,7 +45,7 @@ pub(super) fn cut_back(
 }
 
 /// Takes the segments that begin before `keep` out of `files`, according to their headers.
-fn by_headers(
+fn segments_from_headers(
     files: &mut BTreeMap<u64, PathBuf>,
     domain: DomainId,
     keep: ChainEnd,
@@ -82,7 +82,7 @@ fn by_headers(
     }
 }
 
-fn files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, FileError> {
+fn list_files(dir: &Path) -> Result<BTreeMap<u64, PathBuf>, FileError> {
     let mut files = BTreeMap::new();
     for entry in fs::read_dir(dir).on(dir)? {
         let path = entry.on(dir)?.path();
@@ -124,9 +124,9 @@ pub(super) fn scan(
             check_step(&before.hash, segment.end, &frame.step)
                 .map_err(|source| SegmentsError::Chain { file: file(), offset, source })?;
         }
-        segment.count(frame.end);
+        segment.add_entry(frame.end);
         at = Some(ChainEnd::after(&frame.step));
-        if anchors.is_empty() || segment.end.is_multiple_of(ANCHOR_EVERY) {
+        if anchors.is_empty() || segment.end.is_multiple_of(ANCHOR_INTERVAL) {
             anchors.extend(at);
         }
     }
@@ -134,7 +134,7 @@ pub(super) fn scan(
     Ok(segment)
 }
 
-fn cut_file(path: &Path, bytes: u64) -> Result<(), FileError> {
+fn truncate_file(path: &Path, bytes: u64) -> Result<(), FileError> {
     let file = no_follow().write(true).open(path).on(path)?;
     file.set_len(bytes).on(path)?;
     file.sync_all().on(path)

@@ -7,8 +7,8 @@ use conclave_audit::segment::Header;
 use conclave_audit::{DomainId, Head};
 
 use super::error::SegmentsError;
-use super::files::Segments;
-use super::layout::{ChainEnd, Marks, Segment, path_of};
+use super::files::AuditLog;
+use super::layout::{ChainEnd, Marks, Segment, segment_path};
 use super::scan::scan;
 
 /// The plan of a scrub.
@@ -25,13 +25,13 @@ pub(crate) struct Scrub {
 
 /// The result of a scrub.
 #[derive(Default)]
-pub(crate) struct Checked {
+pub(crate) struct ScrubResult {
     /// For each file, oldest first.
     marks: Vec<Marks>,
     anchors: Vec<ChainEnd>,
 }
 
-impl Segments {
+impl AuditLog {
     /// Plans the verification of all files that were not read yet.
     pub(crate) fn scrub(&self) -> Scrub {
         let is_unread = |segment: &&Segment| segment.marks.is_empty();
@@ -43,7 +43,7 @@ impl Segments {
     }
 
     /// Stores the offsets and the anchors of the verified files.
-    pub(crate) fn checked(&mut self, checked: Checked) {
+    pub(crate) fn finish_scrub(&mut self, checked: ScrubResult) {
         for (segment, marks) in self.segments.iter_mut().zip(checked.marks) {
             segment.marks = marks;
         }
@@ -59,15 +59,18 @@ impl Scrub {
 
     /// Verifies all files. The result is empty if `should_continue` returns false between two
     /// files.
-    pub(crate) fn run(self, goes_on: impl Fn() -> bool) -> Result<Checked, SegmentsError> {
+    pub(crate) fn run(
+        self,
+        should_continue: impl Fn() -> bool,
+    ) -> Result<ScrubResult, SegmentsError> {
         let mut anchors = vec![ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash }];
         let mut marks = Vec::new();
         let header = |number, first_index| Header { number, first_index, domain: self.domain };
         for (number, first, named) in self.files {
-            if !goes_on() {
-                return Ok(Checked::default());
+            if !should_continue() {
+                return Ok(ScrubResult::default());
             }
-            let path = path_of(&self.dir, number);
+            let path = segment_path(&self.dir, number);
             let segment = scan(&path, header(number, first), &mut anchors, u64::MAX)?;
             if segment.end != named {
                 return Err(SegmentsError::Differs { dir: path, found: segment.end, named });
@@ -75,11 +78,11 @@ impl Scrub {
             marks.push(segment.marks);
         }
         if let Some((number, first)) = self.next {
-            scan(&path_of(&self.dir, number), header(number, first), &mut anchors, first + 1)?;
+            scan(&segment_path(&self.dir, number), header(number, first), &mut anchors, first + 1)?;
         }
         if anchors.pop() != Some(self.trusted) {
             return Err(SegmentsError::Changed { first: 0, end: self.trusted.size });
         }
-        Ok(Checked { marks, anchors })
+        Ok(ScrubResult { marks, anchors })
     }
 }

@@ -7,8 +7,8 @@ use conclave_audit::{DomainId, Head, StepData, segment};
 use conclave_proto::audit::{SealedEntry, Step};
 
 use super::error::SegmentsError;
-use super::files::Segments;
-use super::layout::{ChainEnd, path_of};
+use super::files::AuditLog;
+use super::layout::{ChainEnd, segment_path};
 
 const DOMAIN: DomainId = [7; 16];
 
@@ -20,74 +20,74 @@ fn chain(count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
 fn chain_of(byte: u8, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
     let mut head = Head::genesis(&DOMAIN);
     let mut ends = vec![ChainEnd { size: 0, hash: head.hash }];
-    let mut steps = Vec::new();
+    let mut entries = Vec::new();
     for index in 0..count {
-        let mut step = Step {
+        let mut entry = Step {
             index,
             sequence: index + 1,
             log_index: index,
             entry: Some(SealedEntry { key: 1, commitment: vec![byte; 32], sealed: vec![9; 40] }),
             ..Step::default()
         };
-        step.hash = head.append(&StepData::from_proto(&step).unwrap()).to_vec();
+        entry.hash = head.append(&StepData::from_proto(&entry).unwrap()).to_vec();
         ends.push(ChainEnd { size: head.size, hash: head.hash });
-        steps.push(step);
+        entries.push(entry);
     }
-    (steps, ends)
+    (entries, ends)
 }
 
 /// Writes ten entries per segment.
-fn write(segments: &mut Segments, steps: &[Step]) {
-    for step in steps {
-        segments.append(step.index / 10 + 1, step).unwrap();
+fn write(audit_log: &mut AuditLog, entries: &[Step]) {
+    for entry in entries {
+        audit_log.append(entry.index / 10 + 1, entry).unwrap();
     }
-    segments.write().unwrap();
+    audit_log.write().unwrap();
 }
 
-fn read(segments: &Segments, first: u64, end: u64) -> Vec<Step> {
-    segments.plan(first, end).unwrap().run().unwrap()
+fn read(audit_log: &AuditLog, first: u64, end: u64) -> Vec<Step> {
+    audit_log.plan(first, end).unwrap().run().unwrap()
 }
 
 fn written(dir: &Path, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
-    let (steps, ends) = chain(count);
-    let mut segments = Segments::open(dir, DOMAIN, ends[0]).unwrap();
-    write(&mut segments, &steps);
-    assert_eq!(read(&segments, 0, count), steps);
-    (steps, ends)
+    let (entries, ends) = chain(count);
+    let mut audit_log = AuditLog::open(dir, DOMAIN, ends[0]).unwrap();
+    write(&mut audit_log, &entries);
+    assert_eq!(read(&audit_log, 0, count), entries);
+    (entries, ends)
 }
 
 /// The disk became full in the middle of an entry.
 #[test]
-fn whole_steps_are_read_before_one_that_is_not_written_yet() {
+fn complete_entries_are_readable_before_a_partly_written_entry() {
     let dir = tempfile::tempdir().unwrap();
-    let (steps, ends) = written(dir.path(), 5);
-    let segments = Segments::open(dir.path(), DOMAIN, ends[5]).unwrap();
-    let file = File::options().write(true).open(path_of(dir.path(), 1)).unwrap();
+    let (entries, ends) = written(dir.path(), 5);
+    let audit_log = AuditLog::open(dir.path(), DOMAIN, ends[5]).unwrap();
+    let file = File::options().write(true).open(segment_path(dir.path(), 1)).unwrap();
     file.set_len(file.metadata().unwrap().len() - 9).unwrap();
-    assert_eq!(read(&segments, 0, 4), &steps[..4]);
-    assert!(segments.plan(0, 5).unwrap().run().is_err());
+    assert_eq!(read(&audit_log, 0, 4), &entries[..4]);
+    assert!(audit_log.plan(0, 5).unwrap().run().is_err());
 }
 
 #[test]
 fn reads_any_range_across_segments() {
     let dir = tempfile::tempdir().unwrap();
-    let (steps, ends) = written(dir.path(), 205);
-    let segments = Segments::open(dir.path(), DOMAIN, ends[205]).unwrap();
+    let (entries, ends) = written(dir.path(), 205);
+    let audit_log = AuditLog::open(dir.path(), DOMAIN, ends[205]).unwrap();
     for (first, end) in [(0, 0), (0, 1), (9, 11), (63, 66), (100, 205), (204, 205), (205, 205)] {
-        assert_eq!(read(&segments, first, end), &steps[first as usize..end as usize]);
+        assert_eq!(read(&audit_log, first, end), &entries[first as usize..end as usize]);
     }
-    assert!(matches!(segments.plan(0, 206), Err(SegmentsError::Absent { have: 205, .. })));
+    assert!(matches!(audit_log.plan(0, 206), Err(SegmentsError::Absent { have: 205, .. })));
 }
 
 #[test]
 fn cut_back_to_the_snapshot_and_written_again() {
     let dir = tempfile::tempdir().unwrap();
-    let (steps, ends) = written(dir.path(), 35);
+    let (entries, ends) = written(dir.path(), 35);
     for keep in [35, 34, 30, 21, 20, 1, 0] {
-        let mut segments = Segments::open(dir.path(), DOMAIN, ends[keep]).unwrap();
-        assert_eq!(segments.end(), keep as u64);
-        write(&mut segments, &steps[keep..]);
-        assert_eq!(read(&segments, 0, 35), steps);
+        let mut audit_log = AuditLog::open(dir.path(), DOMAIN, ends[keep]).unwrap();
+        assert_eq!(audit_log.end(), keep as u64);
+        write(&mut audit_log, &entries[keep..]);
+        assert_eq!(read(&audit_log, 0, 35), entries);
     }
 }
 
@@ -95,29 +95,29 @@ fn cut_back_to_the_snapshot_and_written_again() {
 fn a_torn_end_beyond_the_snapshot_is_cut() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 15);
-    let file = path_of(dir.path(), 2);
+    let file = segment_path(dir.path(), 2);
     let bytes = fs::read(&file).unwrap();
     fs::write(&file, &bytes[..bytes.len() - 3]).unwrap();
-    assert_eq!(Segments::open(dir.path(), DOMAIN, ends[14]).unwrap().end(), 14);
+    assert_eq!(AuditLog::open(dir.path(), DOMAIN, ends[14]).unwrap().end(), 14);
 }
 
 /// Runs all checks of a start.
-fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<Segments, SegmentsError> {
-    let mut segments = Segments::open(dir, DOMAIN, keep)?;
-    segments.checked(segments.scrub().run(|| true)?);
-    Ok(segments)
+fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, SegmentsError> {
+    let mut audit_log = AuditLog::open(dir, DOMAIN, keep)?;
+    audit_log.finish_scrub(audit_log.scrub().run(|| true)?);
+    Ok(audit_log)
 }
 
 #[test]
 fn older_files_are_read_on_trust_and_scrubbed_after() {
     let dir = tempfile::tempdir().unwrap();
-    let (steps, ends) = written(dir.path(), 205);
-    let unread = Segments::open(dir.path(), DOMAIN, ends[205]).unwrap();
+    let (entries, ends) = written(dir.path(), 205);
+    let unread = AuditLog::open(dir.path(), DOMAIN, ends[205]).unwrap();
     assert_eq!(unread.scrub().files(), 20);
-    assert_eq!(read(&unread, 37, 62), &steps[37..62]);
+    assert_eq!(read(&unread, 37, 62), &entries[37..62]);
     let checked = open_and_scrub(dir.path(), ends[205]).unwrap();
     assert_eq!(checked.scrub().files(), 0);
-    assert_eq!(read(&checked, 37, 62), &steps[37..62]);
+    assert_eq!(read(&checked, 37, 62), &entries[37..62]);
 }
 
 #[test]
@@ -125,7 +125,7 @@ fn damage_below_the_snapshot_is_found() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 35);
     for number in 1..=4 {
-        let file = path_of(dir.path(), number);
+        let file = segment_path(dir.path(), number);
         let bytes = fs::read(&file).unwrap();
         // Any byte, in any file.
         for place in 0..bytes.len() {
@@ -140,7 +140,7 @@ fn damage_below_the_snapshot_is_found() {
         assert!(open_and_scrub(dir.path(), ends[35]).is_err());
         fs::remove_file(&file).unwrap();
         assert!(matches!(
-            Segments::open(dir.path(), DOMAIN, ends[35]),
+            AuditLog::open(dir.path(), DOMAIN, ends[35]),
             Err(SegmentsError::Differs { named: 35, .. })
         ));
         fs::write(&file, &bytes).unwrap();
@@ -148,7 +148,7 @@ fn damage_below_the_snapshot_is_found() {
     // Another history of the same length.
     let other = ChainEnd { hash: [0; 32], ..ends[35] };
     assert!(matches!(
-        Segments::open(dir.path(), DOMAIN, other),
+        AuditLog::open(dir.path(), DOMAIN, other),
         Err(SegmentsError::Differs { found: 35, .. })
     ));
     assert!(open_and_scrub(dir.path(), ends[35]).is_ok());
@@ -158,29 +158,29 @@ fn damage_below_the_snapshot_is_found() {
 fn files_of_two_histories_do_not_join() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 25);
-    let first = path_of(dir.path(), 1);
+    let first = segment_path(dir.path(), 1);
     let mut bytes = fs::read(&first).unwrap()[..segment::HEADER_LEN].to_vec();
     bytes.extend(chain_of(2, 10).0.iter().flat_map(segment::encode_frame));
     fs::write(&first, bytes).unwrap();
     assert!(matches!(
         open_and_scrub(dir.path(), ends[25]),
-        Err(SegmentsError::Chain { file, .. }) if file == path_of(dir.path(), 2)
+        Err(SegmentsError::Chain { file, .. }) if file == segment_path(dir.path(), 2)
     ));
 }
 
 #[test]
 fn verified_reads_cover_any_range_after_the_scrub() {
     let dir = tempfile::tempdir().unwrap();
-    let (steps, ends) = written(dir.path(), 600);
-    let unchecked = Segments::open(dir.path(), DOMAIN, ends[305]).unwrap();
+    let (entries, ends) = written(dir.path(), 600);
+    let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[305]).unwrap();
     assert!(matches!(unchecked.plan_verified(300, 305), Err(SegmentsError::Unchecked)));
-    let mut segments = open_and_scrub(dir.path(), ends[305]).unwrap();
-    write(&mut segments, &steps[305..]);
+    let mut audit_log = open_and_scrub(dir.path(), ends[305]).unwrap();
+    write(&mut audit_log, &entries[305..]);
     let edges = [0, 1, 10, 255, 256, 257, 300, 301, 305, 306, 512, 599, 600];
     for first in edges {
         for end in edges.into_iter().filter(|end| *end >= first) {
-            let read = segments.plan_verified(first, end).unwrap().run().unwrap();
-            assert_eq!(read, &steps[first as usize..end as usize]);
+            let read = audit_log.plan_verified(first, end).unwrap().run().unwrap();
+            assert_eq!(read, &entries[first as usize..end as usize]);
         }
     }
 }
@@ -190,9 +190,9 @@ fn verified_reads_cover_any_range_after_the_scrub() {
 fn a_history_that_changes_after_the_start_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (_, ends) = written(dir.path(), 25);
-    let unchecked = Segments::open(dir.path(), DOMAIN, ends[25]).unwrap();
+    let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[25]).unwrap();
     let checked = open_and_scrub(dir.path(), ends[25]).unwrap();
-    write(&mut Segments::open(dir.path(), DOMAIN, ends[0]).unwrap(), &chain_of(2, 25).0);
+    write(&mut AuditLog::open(dir.path(), DOMAIN, ends[0]).unwrap(), &chain_of(2, 25).0);
     assert!(matches!(unchecked.scrub().run(|| true), Err(SegmentsError::Changed { .. })));
     for first in 0..25 {
         let read = checked.plan_verified(first, first + 1).unwrap().run();
@@ -236,23 +236,23 @@ impl Drop for SmallDisk {
 }
 
 #[test]
-fn a_segment_that_finds_no_room_to_begin_waits_for_it() {
+fn a_new_segment_waits_for_disk_space() {
     let Some(disk) = SmallDisk::mounted(2) else { return };
-    let (steps, ends) = chain(45);
-    let mut segments = Segments::open(disk.0.path(), DOMAIN, ends[0]).unwrap();
-    write(&mut segments, &steps[..15]);
-    write(&mut segments, &steps[15..35]);
-    assert!(segments.pending_bytes() > 0, "the disk was to be full");
-    assert!(segments.unsynced().is_err(), "no snapshot may name what is not on the disk");
-    assert!(matches!(segments.plan(0, 35), Err(SegmentsError::Absent { have: 15, .. })));
-    assert_eq!(segments.plan_verified(0, 15).unwrap().run().unwrap(), &steps[..15]);
+    let (entries, ends) = chain(45);
+    let mut audit_log = AuditLog::open(disk.0.path(), DOMAIN, ends[0]).unwrap();
+    write(&mut audit_log, &entries[..15]);
+    write(&mut audit_log, &entries[15..35]);
+    assert!(audit_log.pending_bytes() > 0, "the disk was to be full");
+    assert!(audit_log.unsynced().is_err(), "no snapshot may name what is not on the disk");
+    assert!(matches!(audit_log.plan(0, 35), Err(SegmentsError::Absent { have: 15, .. })));
+    assert_eq!(audit_log.plan_verified(0, 15).unwrap().run().unwrap(), &entries[..15]);
 
     disk.grow(100);
-    write(&mut segments, &steps[35..]);
-    assert_eq!(segments.pending_bytes(), 0);
-    assert_eq!(read(&segments, 0, 45), steps);
-    segments.sync().unwrap();
-    drop(segments);
-    let segments = Segments::open(disk.0.path(), DOMAIN, ends[45]).unwrap();
-    assert_eq!(read(&segments, 0, 45), steps);
+    write(&mut audit_log, &entries[35..]);
+    assert_eq!(audit_log.pending_bytes(), 0);
+    assert_eq!(read(&audit_log, 0, 45), entries);
+    audit_log.sync().unwrap();
+    drop(audit_log);
+    let audit_log = AuditLog::open(disk.0.path(), DOMAIN, ends[45]).unwrap();
+    assert_eq!(read(&audit_log, 0, 45), entries);
 }

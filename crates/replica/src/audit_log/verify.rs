@@ -7,19 +7,19 @@ use conclave_audit::check_step;
 use conclave_proto::audit::Step;
 
 use super::error::SegmentsError;
-use super::files::Segments;
+use super::files::AuditLog;
 use super::layout::ChainEnd;
-use super::read::{Reading, STEPS_PER_READ_MAX};
+use super::read::{CHAIN_ENTRIES_PER_READ_MAX, ReadPlan};
 
 /// A read from one anchor to another.
-pub(crate) struct VerifiedReading {
-    reading: Reading,
+pub(crate) struct VerifiedReadPlan {
+    plan: ReadPlan,
     from: ChainEnd,
     to: ChainEnd,
     wanted: Range<u64>,
 }
 
-impl Segments {
+impl AuditLog {
     /// Like [`AuditLog::plan`], for a reader that cannot verify the chain itself.
     ///
     /// # Errors
@@ -28,32 +28,27 @@ impl Segments {
         &self,
         first: u64,
         end: u64,
-    ) -> Result<VerifiedReading, SegmentsError> {
+    ) -> Result<VerifiedReadPlan, SegmentsError> {
         self.check_written(first, end)?;
-        let end = end.min(first.saturating_add(STEPS_PER_READ_MAX));
+        let end = end.min(first.saturating_add(CHAIN_ENTRIES_PER_READ_MAX));
         let before = &self.anchors[..self.anchors.partition_point(|it| it.size <= first)];
         let from = *before.last().ok_or(SegmentsError::Unchecked)?;
         let after = self.anchors.get(self.anchors.partition_point(|it| it.size < end));
         let to = *after.filter(|it| it.size <= self.written.size).unwrap_or(&self.written);
-        Ok(VerifiedReading {
-            reading: self.locate(from.size, to.size),
-            from,
-            to,
-            wanted: first..end,
-        })
+        Ok(VerifiedReadPlan { plan: self.locate(from.size, to.size), from, to, wanted: first..end })
     }
 }
 
-impl VerifiedReading {
+impl VerifiedReadPlan {
     pub(crate) fn run(self) -> Result<Vec<Step>, SegmentsError> {
-        let mut steps = self.reading.run()?;
-        let mut numbered = (self.from.size..).zip(&steps);
-        let hash =
-            numbered.try_fold(self.from.hash, |hash, (index, step)| check_step(&hash, index, step));
+        let mut entries = self.plan.run()?;
+        let mut numbered = (self.from.size..).zip(&entries);
+        let hash = numbered
+            .try_fold(self.from.hash, |hash, (index, entry)| check_step(&hash, index, entry));
         if hash.ok() != Some(self.to.hash) {
             return Err(SegmentsError::Changed { first: self.from.size, end: self.to.size });
         }
-        steps.retain(|step| self.wanted.contains(&step.index));
-        Ok(steps)
+        entries.retain(|entry| self.wanted.contains(&entry.index));
+        Ok(entries)
     }
 }

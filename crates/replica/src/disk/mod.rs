@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::OFlags;
 
-pub(crate) use self::mac::{DiskMac, TAG_BYTES, Tag, log_tag, snapshot_tag, witness_tag};
+pub(crate) use self::mac::{DiskMac, MacTag, TAG_BYTES, log_mac, peer_positions_mac, snapshot_mac};
 
 /// Options that refuse a symbolic link. An attacker who writes to the data directory could link to
 /// a file with a secret.
@@ -45,7 +45,7 @@ pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
 
 /// Whether an error may go away without repair, such as a lack of disk space, file descriptors or
 /// memory.
-pub(crate) fn passes(error: &io::Error) -> bool {
+pub(crate) fn is_transient(error: &io::Error) -> bool {
     use io::ErrorKind::{Interrupted, OutOfMemory, QuotaExceeded, StorageFull};
     const TOO_MANY_FILES: [i32; 2] = [23, 24];
     matches!(error.kind(), StorageFull | QuotaExceeded | OutOfMemory | Interrupted)

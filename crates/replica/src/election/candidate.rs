@@ -11,25 +11,24 @@ use crate::core::Core;
 use crate::types::Vote;
 
 /// The current vote, and this node's role.
-#[derive(Clone, PartialEq)]
-pub(super) struct Known {
+pub(super) struct ElectionState {
     pub(super) vote: Vote,
-    pub(super) leads: bool,
-    pub(super) votes: bool,
-    pub(super) alone: bool,
+    pub(super) is_leader: bool,
+    pub(super) is_voter: bool,
+    pub(super) is_only_voter: bool,
 }
 
 impl Core {
-    pub(super) fn known(&self) -> Known {
+    pub(super) fn election_state(&self) -> ElectionState {
         let metrics = self.raft.server_metrics();
         let metrics = metrics.borrow_watched();
         let membership = metrics.membership_config.membership();
-        let votes = membership.voter_ids().any(|id| id == self.own_id());
-        Known {
+        let is_voter = membership.voter_ids().any(|id| id == self.own_id());
+        ElectionState {
             vote: metrics.vote,
-            leads: metrics.state.is_leader(),
-            votes,
-            alone: votes && membership.voter_ids().count() == 1,
+            is_leader: metrics.state.is_leader(),
+            is_voter,
+            is_only_voter: is_voter && membership.voter_ids().count() == 1,
         }
     }
 
@@ -37,11 +36,12 @@ impl Core {
     /// ready.
     ///
     /// There is no delay before the first heartbeat, because nodes that start together are all in
-    /// the same state. There is also no delay without a quorum, because no other node may be able
-    /// to reach a majority.
-    pub(super) fn reluctance(&self) -> Duration {
-        let unfit = self.reluctant.load(Ordering::Relaxed) || !self.standing.is_proven();
-        match unfit && self.hearing.has_heard() && self.quorum.has_quorum() {
+    /// the same state. There is also no delay without a quorum, because this node may be the only
+    /// node that reaches a majority.
+    pub(super) fn yield_delay(&self) -> Duration {
+        let should_yield =
+            self.yield_leadership.load(Ordering::Relaxed) || !self.readiness.is_ready();
+        match should_yield && self.leader_monitor.has_seen_leader() && self.quorum.has_quorum() {
             true => Duration::from_millis(2 * self.config.election_max_ms),
             false => Duration::ZERO,
         }
@@ -50,13 +50,13 @@ impl Core {
 
 /// Ends the lease of the leader of `vote`, so that this node can vote for another candidate. Uses a
 /// leadership transfer request, because openraft ends the lease on a transfer.
-pub(super) async fn release_vote(core: &Core, vote: Vote) -> Result<(), ()> {
+pub(super) async fn release_leader_lease(core: &Core, vote: Vote) -> Result<(), ()> {
     let released = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
     core.raft.handle_transfer_leader(released).await.map(drop).map_err(drop)
 }
 
 /// A random number from 0 to 1.
-pub(super) fn luck() -> f64 {
+pub(super) fn jitter() -> f64 {
     let mut bytes = [0; 4];
     SystemEntropy.fill(&mut bytes);
     f64::from(u32::from_le_bytes(bytes)) / f64::from(u32::MAX)

@@ -3,47 +3,52 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::candidate::{Known, luck, release_vote};
+use super::candidate::{jitter, release_leader_lease};
 use crate::core::Core;
 
 /// Starts an election after each election timeout. Runs until Raft stops.
 pub(crate) async fn run_election_timer(core: Arc<Core>) {
     let shortest = Duration::from_millis(core.config.election_min_ms);
     let tick = (shortest / 16).clamp(Duration::from_millis(2), Duration::from_millis(50));
-    let mut known = None;
+    let mut previous_vote = None;
     let mut since = Instant::now();
-    let mut patience = Duration::ZERO;
-    let mut woke = Instant::now();
+    let mut timeout = Duration::ZERO;
+    let mut last_tick = Instant::now();
     let mut released = None;
     let mut logged = None;
     while !core.is_stopped() {
         let now = Instant::now();
-        let found = core.known();
+        let state = core.election_state();
         // After a pause of this process, silence proves nothing: heartbeats may be waiting in the
         // socket.
-        let slept = now.saturating_duration_since(woke) > shortest;
-        woke = now;
-        if slept || found.leads || known.as_ref().is_none_or(|it: &Known| it.vote != found.vote) {
+        let was_paused = now.saturating_duration_since(last_tick) > shortest;
+        last_tick = now;
+        if was_paused || state.is_leader || previous_vote != Some(state.vote) {
             since = now;
-            patience = core.hearing.patience(luck());
+            timeout = core.leader_monitor.election_timeout(jitter());
         }
-        let silent = now.saturating_duration_since(since.max(core.hearing.last()));
+        let silence =
+            now.saturating_duration_since(since.max(core.leader_monitor.last_heartbeat()));
         // From now on this node may start an election, so it must also grant votes.
-        let heard = core.hearing.last();
-        let follows = found.vote.committed && !found.leads;
-        if follows && silent >= core.hearing.patience(0.0) && released != Some(heard) {
-            released = Some(heard);
-            if release_vote(&core, found.vote).await.is_err() {
+        let last_heartbeat = core.leader_monitor.last_heartbeat();
+        let follows = state.vote.committed && !state.is_leader;
+        if follows
+            && silence >= core.leader_monitor.election_timeout(0.0)
+            && released != Some(last_heartbeat)
+        {
+            released = Some(last_heartbeat);
+            if release_leader_lease(&core, state.vote).await.is_err() {
                 return;
             }
         }
         // A single voter need not wait, unless its election is running already.
-        let due = (found.alone && found.vote.committed) || silent >= patience + core.reluctance();
-        if due && found.votes && !found.leads && core.standing.may_vote() {
+        let due = (state.is_only_voter && state.vote.committed)
+            || silence >= timeout + core.yield_delay();
+        if due && state.is_voter && !state.is_leader && core.readiness.may_vote() {
             // One line for each silence: a partition may last for days.
-            if logged.replace(heard) != Some(heard) {
+            if logged.replace(last_heartbeat) != Some(last_heartbeat) {
                 tracing::info!(
-                    ?silent,
+                    ?silence,
                     "election timeout: no heartbeat from a leader; starting an election"
                 );
             }
@@ -51,9 +56,9 @@ pub(crate) async fn run_election_timer(core: Arc<Core>) {
                 return;
             }
             since = now;
-            patience = core.hearing.patience(luck());
+            timeout = core.leader_monitor.election_timeout(jitter());
         }
-        known = Some(found);
+        previous_vote = Some(state.vote);
         tokio::time::sleep(tick).await;
     }
 }

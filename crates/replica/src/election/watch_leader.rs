@@ -11,41 +11,41 @@ use conclave_proto::peer::{AttendRequest, AttendResponse};
 use openraft::async_runtime::WatchReceiver;
 use tonic::Status;
 
-use super::candidate::{luck, release_vote};
+use super::candidate::{jitter, release_leader_lease};
 use crate::core::Core;
-use crate::network::is_refused;
+use crate::network::is_connection_refused;
 use crate::types::{RaftId, Vote};
 
 /// The `WatchLeader` call is renewed regularly, to measure the round trip.
-const RENEW_EVERY: Duration = Duration::from_secs(5);
+const RENEW_INTERVAL: Duration = Duration::from_secs(5);
 /// A slower leader is left to the election timer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bounds of the backoff between two calls to an unreachable leader.
-const LOOK_AGAIN_MIN: Duration = Duration::from_millis(5);
-const LOOK_AGAIN_MAX: Duration = Duration::from_millis(250);
+const WATCH_RETRY_MIN: Duration = Duration::from_millis(5);
+const WATCH_RETRY_MAX: Duration = Duration::from_millis(250);
 /// The gap between the elections of two followers that both find the leader gone. The first
 /// election usually ends within the gap; otherwise the second candidate would depose the winner.
-const TURN: Duration = Duration::from_millis(50);
+const STAGGER: Duration = Duration::from_millis(50);
 /// An additional random delay, because the other voters must detect the failure too.
-const GRACE: Duration = Duration::from_millis(10);
+const JITTER_MAX: Duration = Duration::from_millis(10);
 /// Bounds of the backoff between elections until the vote changes. A retry helps if the other
 /// voters detected the failure later.
-const STAND_AGAIN: Duration = Duration::from_millis(40);
-const STAND_AGAIN_MAX: Duration = Duration::from_secs(1);
+const ELECTION_RETRY_MIN: Duration = Duration::from_millis(40);
+const ELECTION_RETRY_MAX: Duration = Duration::from_secs(1);
 
 impl Core {
     /// The delay of this node's election after the leader `gone` has failed. Among equal logs the
     /// highest Raft id wins a term, so the highest id goes first.
-    fn turn(&self, gone: RaftId) -> Duration {
+    fn stagger(&self, gone: RaftId) -> Duration {
         let metrics = self.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
         let own = self.own_id();
         let before = membership.voter_ids().filter(|id| *id != gone && *id > own).count();
-        TURN * u32::try_from(before).unwrap_or(u32::MAX)
+        STAGGER * u32::try_from(before).unwrap_or(u32::MAX)
     }
 
     /// Waits until the current vote differs from `vote`.
-    async fn vote_is_not(&self, vote: Vote) {
+    async fn wait_for_vote_change(&self, vote: Vote) {
         let mut metrics = self.raft.server_metrics();
         while metrics.borrow_watched().vote == vote {
             if metrics.changed().await.is_err() {
@@ -71,37 +71,37 @@ pub(crate) async fn watch_leaders(core: Arc<Core>) {
             continue;
         }
         tokio::select! {
-            () = core.vote_is_not(vote) => {}
-            () = follow(&core, vote, leader) => return,
+            () = core.wait_for_vote_change(vote) => {}
+            () = watch_leader(&core, vote, leader) => return,
         }
     }
 }
 
 /// Watches one leader. Returns only if Raft has stopped.
-async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
+async fn watch_leader(core: &Arc<Core>, vote: Vote, leader: RaftId) {
     let mut pause = Duration::ZERO;
     let mut connected = false;
     // Logged once: without a quorum, a leader may be gone for hours.
     let mut was_gone = false;
     loop {
-        core.standing.until_taking_part().await;
-        pause = match attend_once(core, vote, leader, connected).await {
-            End::Renewed => {
+        core.readiness.wait_until_participating().await;
+        pause = match watch_once(core, vote, leader, connected).await {
+            WatchEnd::Renewed => {
                 connected = true;
                 Duration::ZERO
             }
-            End::Broke => {
+            WatchEnd::Disconnected => {
                 // Retry at once: the next call shows whether the process or only the connection has
                 // ended.
                 connected = false;
-                LOOK_AGAIN_MIN
+                WATCH_RETRY_MIN
             }
-            End::Unclear(why) => {
+            WatchEnd::Failed(reason) => {
                 connected = false;
-                tracing::debug!(leader, %why, "cannot watch the leader, trying again");
-                (pause * 2).clamp(LOOK_AGAIN_MIN, LOOK_AGAIN_MAX)
+                tracing::debug!(leader, %reason, "cannot watch the leader, trying again");
+                (pause * 2).clamp(WATCH_RETRY_MIN, WATCH_RETRY_MAX)
             }
-            End::Gone => {
+            WatchEnd::LeaderGone => {
                 connected = false;
                 if !std::mem::replace(&mut was_gone, true) {
                     tracing::info!(
@@ -109,10 +109,10 @@ async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
                         "the leader refuses connections, is sealed or has stepped down"
                     );
                 }
-                if stand_for(core, vote, leader).await.is_err() {
+                if start_election(core, vote, leader).await.is_err() {
                     return;
                 }
-                (pause * 2).clamp(STAND_AGAIN, STAND_AGAIN_MAX)
+                (pause * 2).clamp(ELECTION_RETRY_MIN, ELECTION_RETRY_MAX)
             }
         };
         tokio::time::sleep(pause).await;
@@ -120,55 +120,55 @@ async fn follow(core: &Arc<Core>, vote: Vote, leader: RaftId) {
 }
 
 /// How a `WatchLeader` call ended.
-enum End {
+enum WatchEnd {
     /// The call lasted for [`RENEW_INTERVAL`].
     Renewed,
     /// The stream was closed.
-    Broke,
+    Disconnected,
     /// The call failed, and the leader's state is unknown.
-    Unclear(Status),
+    Failed(Status),
     /// The leader's process has ended, or the leader has stepped down.
-    Gone,
+    LeaderGone,
 }
 
-async fn attend_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bool) -> End {
+async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bool) -> WatchEnd {
     let Some(node) = core.node(leader) else {
-        return End::Unclear(Status::not_found("the leader is not a member"));
+        return WatchEnd::Failed(Status::not_found("the leader is not a member"));
     };
     let mut client = match core.peers.client(leader, &node) {
         Ok(client) => client,
-        Err(status) => return End::Unclear(status),
+        Err(status) => return WatchEnd::Failed(status),
     };
-    let asked = Instant::now();
+    let sent_at = Instant::now();
     let first = async {
-        let mut answers = client.attend(AttendRequest {}).await?.into_inner();
-        let first = answers.message().await?;
-        Ok::<_, Status>((first, answers))
+        let mut responses = client.attend(AttendRequest {}).await?.into_inner();
+        let first = responses.message().await?;
+        Ok::<_, Status>((first, responses))
     };
-    let (first, mut answers) = match tokio::time::timeout(ANSWER_MAX, first).await {
-        Ok(Ok(answer)) => answer,
-        Ok(Err(status)) if is_refused(&status) => return End::Gone,
-        Ok(Err(status)) => return End::Unclear(status),
-        Err(_) => return End::Unclear(Status::deadline_exceeded("the leader does not answer")),
+    let (first, mut responses) = match tokio::time::timeout(RESPONSE_TIMEOUT, first).await {
+        Ok(Ok(response)) => response,
+        Ok(Err(status)) if is_connection_refused(&status) => return WatchEnd::LeaderGone,
+        Ok(Err(status)) => return WatchEnd::Failed(status),
+        Err(_) => return WatchEnd::Failed(Status::deadline_exceeded("the leader does not answer")),
     };
     match first {
-        Some(answer) if answer.leads && answer.term == vote.leader_id.term => {
-            record_report(core, &answer)
+        Some(response) if response.leads && response.term == vote.leader_id.term => {
+            record_report(core, &response)
         }
-        Some(answer) if answer.term >= vote.leader_id.term => return End::Gone,
-        _ => return End::Unclear(Status::unavailable("the leader is stopping")),
+        Some(response) if response.term >= vote.leader_id.term => return WatchEnd::LeaderGone,
+        _ => return WatchEnd::Failed(Status::unavailable("the leader is stopping")),
     }
     if connected {
-        core.hearing.measure(asked.elapsed());
+        core.leader_monitor.record_round_trip(sent_at.elapsed());
     }
     let reports = async {
-        while let Ok(Some(report)) = answers.message().await {
+        while let Ok(Some(report)) = responses.message().await {
             record_report(core, &report);
         }
     };
-    match tokio::time::timeout(RENEW_EVERY, reports).await {
-        Err(_) => End::Renewed,
-        Ok(()) => End::Broke,
+    match tokio::time::timeout(RENEW_INTERVAL, reports).await {
+        Err(_) => WatchEnd::Renewed,
+        Ok(()) => WatchEnd::Disconnected,
     }
 }
 
@@ -178,17 +178,18 @@ fn record_report(core: &Core, report: &AttendResponse) {
     let now = Instant::now();
     let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));
     let acked = age.and_then(|age| now.checked_sub(age));
-    core.quorum.update(acked.map(|at| at.min(core.hearing.last())), now);
+    core.quorum.update(acked.map(|at| at.min(core.leader_monitor.last_heartbeat())), now);
 }
 
 /// Starts a staggered election after the leader of `vote` is gone.
-async fn stand_for(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<(), ()> {
-    core.hearing.record_leader_gone();
-    release_vote(core, vote).await?;
-    tokio::time::sleep(core.turn(leader) + GRACE.mul_f64(luck()) + core.reluctance()).await;
+async fn start_election(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<(), ()> {
+    core.leader_monitor.record_leader_gone();
+    release_leader_lease(core, vote).await?;
+    tokio::time::sleep(core.stagger(leader) + JITTER_MAX.mul_f64(jitter()) + core.yield_delay())
+        .await;
     // A new vote means that another candidate was faster.
-    let known = core.known();
-    if known.vote != vote || !known.votes || !core.standing.may_vote() {
+    let state = core.election_state();
+    if state.vote != vote || !state.is_voter || !core.readiness.may_vote() {
         return Ok(());
     }
     core.raft.trigger().elect(true).await.map_err(|_| ())

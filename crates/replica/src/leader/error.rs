@@ -10,11 +10,13 @@ pub struct Unavailable;
 /// Why a membership change or a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+//> MembersError MembershipError
 pub enum MembersError {
     #[error("{0}")]
     Refused(String),
     /// A guarded record has changed. The request had no effect.
     #[error("a record has changed since the membership change was planned; try again")]
+    //> Overtaken Conflict
     Overtaken,
     #[error("this node is not the leader")]
     NotLeader(Option<RaftId>),

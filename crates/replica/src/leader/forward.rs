@@ -18,70 +18,70 @@ use crate::network::PeerClient;
 use crate::types::{RaftId, Types};
 
 /// A request that only the leader can handle.
-pub(crate) trait AskLeader: Send + 'static {
-    type Answer: Send;
+pub(crate) trait LeaderRequest: Send + 'static {
+    type Response: Send;
 
     /// Handles the request on this node, which believes that it leads.
-    fn here(self, core: &Arc<Core>) -> impl Future<Output = Self::Answer> + Send;
+    fn handle_locally(self, core: &Arc<Core>) -> impl Future<Output = Self::Response> + Send;
 
     /// Sends the request to the leader on another node.
-    fn there(
+    fn forward(
         self,
         client: PeerClient,
-    ) -> impl Future<Output = Result<Response<Self::Answer>, Status>> + Send;
+    ) -> impl Future<Output = Result<Response<Self::Response>, Status>> + Send;
 }
 
-impl AskLeader for ProposeRequest {
-    type Answer = ProposeResponse;
+impl LeaderRequest for ProposeRequest {
+    type Response = ProposeResponse;
 
-    async fn here(self, core: &Arc<Core>) -> Self::Answer {
-        core.answer_propose(self, None).await
+    async fn handle_locally(self, core: &Arc<Core>) -> Self::Response {
+        core.handle_propose(self, None).await
     }
 
-    async fn there(self, mut client: PeerClient) -> Result<Response<Self::Answer>, Status> {
+    async fn forward(self, mut client: PeerClient) -> Result<Response<Self::Response>, Status> {
         client.propose(self).await
     }
 }
 
-impl AskLeader for ReadIndexRequest {
-    type Answer = ReadIndexResponse;
+impl LeaderRequest for ReadIndexRequest {
+    type Response = ReadIndexResponse;
 
-    async fn here(self, core: &Arc<Core>) -> Self::Answer {
-        core.answer_read_index(self, None).await
+    async fn handle_locally(self, core: &Arc<Core>) -> Self::Response {
+        core.handle_read_index(self, None).await
     }
 
-    async fn there(self, mut client: PeerClient) -> Result<Response<Self::Answer>, Status> {
+    async fn forward(self, mut client: PeerClient) -> Result<Response<Self::Response>, Status> {
         client.read_index(self).await
     }
 }
 
-impl AskLeader for AddLearnerRequest {
-    type Answer = AddLearnerResponse;
+impl LeaderRequest for AddLearnerRequest {
+    type Response = AddLearnerResponse;
 
-    async fn here(self, core: &Arc<Core>) -> Self::Answer {
-        core.answer_add_learner(self, None).await
+    async fn handle_locally(self, core: &Arc<Core>) -> Self::Response {
+        core.handle_add_learner(self, None).await
     }
 
-    async fn there(self, mut client: PeerClient) -> Result<Response<Self::Answer>, Status> {
+    async fn forward(self, mut client: PeerClient) -> Result<Response<Self::Response>, Status> {
         client.add_learner(self).await
     }
 }
 
-impl AskLeader for ChangeMembersRequest {
-    type Answer = ChangeMembersResponse;
+impl LeaderRequest for ChangeMembersRequest {
+    type Response = ChangeMembersResponse;
 
-    async fn here(self, core: &Arc<Core>) -> Self::Answer {
-        core.answer_change_members(self, None).await
+    async fn handle_locally(self, core: &Arc<Core>) -> Self::Response {
+        core.handle_change_members(self, None).await
     }
 
-    async fn there(self, mut client: PeerClient) -> Result<Response<Self::Answer>, Status> {
+    async fn forward(self, mut client: PeerClient) -> Result<Response<Self::Response>, Status> {
         client.change_members(self).await
     }
 }
 
 /// Why the leader did not respond. Except after `NoLeader`, the outcome of a proposal is unknown.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Unanswered {
+pub(crate) enum LeaderCallError {
     #[error("no leader is known")]
     NoLeader,
     #[error("the leader changed meanwhile")]
@@ -97,43 +97,43 @@ pub(crate) enum Unanswered {
 impl Core {
     /// Sends a request to the leader. Waits until the response arrives, the leader changes, or
     /// `timeout` passes.
-    pub(crate) async fn ask_leader<R: AskLeader>(
+    pub(crate) async fn call_leader<R: LeaderRequest>(
         self: &Arc<Self>,
         request: R,
         timeout: Duration,
-    ) -> Result<R::Answer, Unanswered> {
+    ) -> Result<R::Response, LeaderCallError> {
         if self.is_stopped() {
-            return Err(Unanswered::Stopped);
+            return Err(LeaderCallError::Stopped);
         }
-        if !self.standing.takes_part() {
-            return Err(Unanswered::NoLeader);
+        if !self.readiness.is_participating() {
+            return Err(LeaderCallError::NoLeader);
         }
         let leader = self.leader_id();
-        let answer = async {
+        let response = async {
             if leader == self.own_id() {
-                return Ok(request.here(self).await);
+                return Ok(request.handle_locally(self).await);
             }
-            let node = self.node(leader).ok_or(Unanswered::NoLeader)?;
-            let client = self.peers.client(leader, &node).map_err(Unanswered::Failed)?;
-            let answer = request.there(client).await.map_err(Unanswered::Failed)?;
-            Ok(answer.into_inner())
+            let node = self.node(leader).ok_or(LeaderCallError::NoLeader)?;
+            let client = self.peers.client(leader, &node).map_err(LeaderCallError::Failed)?;
+            let response = request.forward(client).await.map_err(LeaderCallError::Failed)?;
+            Ok(response.into_inner())
         };
         tokio::select! {
-            answer = answer => answer,
-            () = self.leader_is_not(leader) => Err(Unanswered::LeaderChanged),
-            () = tokio::time::sleep(timeout) => Err(Unanswered::TimedOut),
+            response = response => response,
+            () = self.wait_for_leader_change(leader) => Err(LeaderCallError::LeaderChanged),
+            () = tokio::time::sleep(timeout) => Err(LeaderCallError::TimedOut),
         }
     }
 
     /// The pause before a retry: waits for a leader change, but at most for `longest`.
-    pub(crate) async fn another_leader(&self, longest: Duration) {
+    pub(crate) async fn pause_before_retry(&self, longest: Duration) {
         let leader = self.leader_id();
         // After the timeout, the same leader may be able to respond.
-        let _ = tokio::time::timeout(longest, self.leader_is_not(leader)).await;
+        let _ = tokio::time::timeout(longest, self.wait_for_leader_change(leader)).await;
     }
 
     /// Waits until `leader` is no longer the known leader.
-    async fn leader_is_not(&self, leader: RaftId) {
+    async fn wait_for_leader_change(&self, leader: RaftId) {
         let mut metrics = self.raft.server_metrics();
         let leads = |metrics: &RaftServerMetrics<Types>| metrics.current_leader.unwrap_or(0);
         while leads(&metrics.borrow_watched()) == leader {

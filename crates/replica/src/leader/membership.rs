@@ -23,7 +23,7 @@ use tokio::sync::{OwnedMutexGuard, OwnedRwLockWriteGuard};
 use tonic::Status;
 
 use super::error::MembersError;
-use super::write::Refusal;
+use super::write::WriteError;
 use crate::codec::{NODE_TEXT_BYTES_MAX, NODES_MAX};
 use crate::core::{Core, RaftMetrics};
 use crate::network::{PeerCaller, check};
@@ -32,29 +32,29 @@ use crate::types::{Membership, Payload, PeerNode, RaftId, Types};
 /// The number of entries that a new voter may lag. A busy leader has as many entries in flight.
 const VOTER_LAG_MAX: u64 = 64;
 /// How long one request waits for a learner to catch up. The requester may then try again.
-const CATCH_UP_MAX: Duration = Duration::from_secs(20);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a membership change waits until the whole log is applied.
-const SETTLE_MAX: Duration = Duration::from_secs(5);
+const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Why the leader did not change the membership.
-enum Stopped {
+enum ChangeError {
     NotLeader(RaftId),
     Refused(String),
     /// A guarded record has changed.
-    Overtaken,
+    Conflict,
 }
 
-fn refused<T>(why: impl Into<String>) -> Result<T, Stopped> {
-    Err(Stopped::Refused(why.into()))
+fn refused<T>(reason: impl Into<String>) -> Result<T, ChangeError> {
+    Err(ChangeError::Refused(reason.into()))
 }
 
-fn removed(status: Status) -> Stopped {
-    Stopped::Refused(status.message().to_owned())
+fn caller_removed(status: Status) -> ChangeError {
+    ChangeError::Refused(status.message().to_owned())
 }
 
 impl Core {
-    pub(crate) async fn answer_add_learner(
+    pub(crate) async fn handle_add_learner(
         self: &Arc<Self>,
         request: AddLearnerRequest,
         caller: Option<PeerCaller>,
@@ -62,9 +62,9 @@ impl Core {
         use add_learner_response::Result;
         let result = match self.add_learner(request, caller).await {
             Ok(log_index) => Result::LogIndex(log_index),
-            Err(Stopped::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
-            Err(Stopped::Refused(why)) => Result::Refused(why),
-            Err(Stopped::Overtaken) => Result::Refused(MembersError::Overtaken.to_string()),
+            Err(ChangeError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(ChangeError::Refused(reason)) => Result::Refused(reason),
+            Err(ChangeError::Conflict) => Result::Refused(MembersError::Overtaken.to_string()),
         };
         AddLearnerResponse { result: Some(result) }
     }
@@ -73,20 +73,22 @@ impl Core {
         self: &Arc<Self>,
         request: AddLearnerRequest,
         caller: Option<PeerCaller>,
-    ) -> Result<u64, Stopped> {
+    ) -> Result<u64, ChangeError> {
         let id = request.raft_id;
         let Some(node) = request.node else { return refused("the learner's address is missing") };
         if id == 0 || node.name.len().max(node.peer.len()) > NODE_TEXT_BYTES_MAX {
             return refused("the learner's Raft id is 0, or its name or address is too long");
         }
         let node = PeerNode { name: node.name, peer: node.peer };
-        let one_at_a_time = self.members.lock().await;
-        check(caller.as_ref()).map_err(removed)?;
-        let known = self.leading()?.membership_config;
-        let former = former_selves(known.membership(), id, &node.name);
+        let one_at_a_time = self.membership_lock.lock().await;
+        check(caller.as_ref()).map_err(caller_removed)?;
+        let known = self.leader_metrics()?.membership_config;
+        let former = earlier_raft_ids(known.membership(), id, &node.name);
         match known.membership().get_node(&id) {
-            Some(there) if *there == node => {}
-            Some(there) => return refused(format!("Raft id {id} already belongs to {there}")),
+            Some(existing) if *existing == node => {}
+            Some(existing) => {
+                return refused(format!("Raft id {id} already belongs to {existing}"));
+            }
             None if known.membership().nodes().any(|(it, at)| *it > id && at.name == node.name) => {
                 return refused(format!("{} has joined again with a newer Raft id", node.name));
             }
@@ -96,41 +98,41 @@ impl Core {
             None => {
                 if !former.is_empty() {
                     tracing::info!(raft_ids = ?former, node = node.name, "removing an earlier membership before the node joins again");
-                    let left_out = ChangeMembers::RemoveNodes(former);
-                    self.raft.change_membership(left_out, true).await.map_err(stopped)?;
+                    let removal = ChangeMembers::RemoveNodes(former);
+                    self.raft.change_membership(removal, true).await.map_err(from_raft_error)?;
                 }
-                self.raft.add_learner(id, node, false).await.map_err(stopped)?;
+                self.raft.add_learner(id, node, false).await.map_err(from_raft_error)?;
             }
         }
         drop(one_at_a_time);
-        let deadline = Instant::now() + CATCH_UP_MAX;
+        let deadline = Instant::now() + CATCH_UP_TIMEOUT;
         loop {
-            let metrics = self.leading()?;
+            let metrics = self.leader_metrics()?;
             if lag(&metrics, id).is_some_and(|lag| lag <= VOTER_LAG_MAX) {
                 let log_id = metrics.membership_config.log_id();
                 return Ok(log_id.map_or(0, |id| id.index));
             }
             if Instant::now() >= deadline {
                 // `NotLeader` makes the requester retry until its own deadline.
-                return Err(Stopped::NotLeader(self.own_id()));
+                return Err(ChangeError::NotLeader(self.own_id()));
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
-    pub(crate) async fn answer_change_members(
+    pub(crate) async fn handle_change_members(
         self: &Arc<Self>,
         request: ChangeMembersRequest,
         caller: Option<PeerCaller>,
     ) -> ChangeMembersResponse {
         use change_members_response::Result;
         let changed = self.change_members(request, caller).await;
-        let overtaken = matches!(changed, Err(Stopped::Overtaken));
+        let overtaken = matches!(changed, Err(ChangeError::Conflict));
         let result = match changed {
             Ok(log_index) => Result::LogIndex(log_index),
-            Err(Stopped::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
-            Err(Stopped::Refused(why)) => Result::Refused(why),
-            Err(Stopped::Overtaken) => Result::Refused(MembersError::Overtaken.to_string()),
+            Err(ChangeError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(ChangeError::Refused(reason)) => Result::Refused(reason),
+            Err(ChangeError::Conflict) => Result::Refused(MembersError::Overtaken.to_string()),
         };
         ChangeMembersResponse { result: Some(result), overtaken }
     }
@@ -139,25 +141,26 @@ impl Core {
         self: &Arc<Self>,
         request: ChangeMembersRequest,
         caller: Option<PeerCaller>,
-    ) -> Result<u64, Stopped> {
-        let change = Change::parse(request)?;
-        let alone = self.members.clone().lock_owned().await;
-        self.check_voters(&self.leading()?, &change)?;
+    ) -> Result<u64, ChangeError> {
+        let change = VoterChange::parse(request)?;
+        let exclusive = self.membership_lock.clone().lock_owned().await;
+        self.check_voters(&self.leader_metrics()?, &change)?;
         // From here on, no other command enters the log.
         let gate = self.gate.clone().write_owned().await;
-        let metrics = self.settled().await?;
-        check(caller.as_ref()).map_err(removed)?;
+        let metrics = self.wait_until_applied().await?;
+        check(caller.as_ref()).map_err(caller_removed)?;
         self.check_voters(&metrics, &change)?;
-        if !self.holds(&change.guards) {
-            return Err(Stopped::Overtaken);
+        if !self.guards_hold(&change.guards) {
+            return Err(ChangeError::Conflict);
         }
         let removes = metrics.membership_config.voter_ids().any(|id| !change.voters.contains(&id));
-        let command = self.stamped(command::Op::MemberChange(change.change)).map_err(
-            |refusal| match refusal {
-                Refusal::NotLeader(leader) => Stopped::NotLeader(leader),
-                Refusal::Unavailable(why) => Stopped::Refused(why),
-            },
-        )?;
+        let command =
+            self.timestamp_command(command::Op::MemberChange(change.change)).map_err(|error| {
+                match error {
+                    WriteError::NotLeader(leader) => ChangeError::NotLeader(leader),
+                    WriteError::Unavailable(reason) => ChangeError::Refused(reason),
+                }
+            })?;
         let (with_records, blank) = (Payload::normal(command), Payload::blank());
         let (joint, last) = if removes { (with_records, blank) } else { (blank, with_records) };
         let request = ChangeMembershipRequest::new(change.voters, false)
@@ -165,7 +168,7 @@ impl Core {
             .with_preconditions([Precondition::LastMembershipLogId {
                 last_membership_log_id: *metrics.membership_config.log_id(),
             }]);
-        let outcome = self.carry_out(request, alone, gate).await?;
+        let outcome = self.commit_change(request, exclusive, gate).await?;
         if removes {
             self.drop_learners().await;
         }
@@ -181,7 +184,7 @@ impl Core {
         if learners.is_empty() {
             return;
         }
-        let _one_at_a_time = self.members.lock().await;
+        let _one_at_a_time = self.membership_lock.lock().await;
         if let Err(error) =
             self.raft.change_membership(ChangeMembers::RemoveNodes(learners), true).await
         {
@@ -189,34 +192,34 @@ impl Core {
         }
     }
 
-    fn holds(&self, guards: &[(RecordId, Option<GuardDigest>)]) -> bool {
+    fn guards_hold(&self, guards: &[(RecordId, Option<GuardDigest>)]) -> bool {
         let view = self.applied.view();
         guards.iter().all(|(record, digest)| view.guard(record) == *digest)
     }
 
     /// Runs the change in a separate task, so that a cancelled request cannot release the locks
     /// halfway.
-    async fn carry_out(
+    async fn commit_change(
         self: &Arc<Self>,
         request: ChangeMembershipRequest<Types>,
-        alone: OwnedMutexGuard<()>,
+        exclusive: OwnedMutexGuard<()>,
         gate: OwnedRwLockWriteGuard<()>,
-    ) -> Result<ChangeMembershipOutcome<Types>, Stopped> {
+    ) -> Result<ChangeMembershipOutcome<Types>, ChangeError> {
         let core = self.clone();
         let change = tokio::spawn(async move {
             let outcome = core.raft.change_membership_with_payload(request).await;
-            drop((alone, gate));
+            drop((exclusive, gate));
             outcome
         });
         match change.await {
-            Ok(outcome) => outcome.map_err(stopped),
+            Ok(outcome) => outcome.map_err(from_raft_error),
             Err(_) => refused("the membership change was interrupted; check `conclave status`"),
         }
     }
 
     /// Checks that the new voters have caught up, and that a majority is reachable.
-    fn check_voters(&self, metrics: &RaftMetrics, change: &Change) -> Result<(), Stopped> {
-        if !is_settled(metrics) {
+    fn check_voters(&self, metrics: &RaftMetrics, change: &VoterChange) -> Result<(), ChangeError> {
+        if !is_membership_stable(metrics) {
             return refused("another membership change is under way; try again");
         }
         let membership = metrics.membership_config.membership();
@@ -234,21 +237,22 @@ impl Core {
             }
         }
         let now = Instant::now();
-        let answers = |id: &&RaftId| **id == self.own_id() || self.clock.hears(**id, now);
-        let answering = change.voters.iter().filter(answers).count();
-        if answering * 2 <= change.voters.len() {
+        let responds =
+            |id: &&RaftId| **id == self.own_id() || self.clock.has_fresh_sample(**id, now);
+        let responding = change.voters.iter().filter(responds).count();
+        if responding * 2 <= change.voters.len() {
             return refused("a majority of the new voters does not answer");
         }
         Ok(())
     }
 
     /// Waits until the whole log is applied, including the last membership change.
-    async fn settled(&self) -> Result<RaftMetrics, Stopped> {
-        let deadline = Instant::now() + SETTLE_MAX;
+    async fn wait_until_applied(&self) -> Result<RaftMetrics, ChangeError> {
+        let deadline = Instant::now() + APPLY_TIMEOUT;
         loop {
-            let metrics = self.leading()?;
+            let metrics = self.leader_metrics()?;
             let applied = self.applied.read(|content| content.last_applied.index());
-            if is_settled(&metrics) && applied >= metrics.last_log_index {
+            if is_membership_stable(&metrics) && applied >= metrics.last_log_index {
                 return Ok(metrics);
             }
             if Instant::now() >= deadline {
@@ -258,11 +262,11 @@ impl Core {
         }
     }
 
-    fn leading(&self) -> Result<RaftMetrics, Stopped> {
+    fn leader_metrics(&self) -> Result<RaftMetrics, ChangeError> {
         let metrics = self.metrics();
         match metrics.state.is_leader() {
             true => Ok(metrics),
-            false => Err(Stopped::NotLeader(metrics.current_leader.unwrap_or(0))),
+            false => Err(ChangeError::NotLeader(metrics.current_leader.unwrap_or(0))),
         }
     }
 
@@ -272,22 +276,22 @@ impl Core {
     /// rolled back, because its records were lost with the final entry. The new nodes then stay
     /// learners, and the change can be requested again.
     pub(crate) async fn finish_joint(&self) {
-        let Ok(_alone) = self.members.try_lock() else { return };
+        let Ok(_exclusive) = self.membership_lock.try_lock() else { return };
         let membership = self.metrics().membership_config;
         let (Some(old), Some(new)) =
             (membership.get_joint_config().first(), membership.get_joint_config().get(1))
         else {
             return;
         };
-        let take_back = new.is_superset(old);
-        let voters = if take_back { old.clone() } else { new.clone() };
+        let roll_back = new.is_superset(old);
+        let voters = if roll_back { old.clone() } else { new.clone() };
         tracing::info!(
             ?voters,
-            take_back,
+            roll_back,
             "resolving a membership change that an earlier leader left unfinished"
         );
         let change = ChangeMembers::ReplaceAllVoters(voters);
-        if let Err(error) = self.raft.change_membership(change, take_back).await {
+        if let Err(error) = self.raft.change_membership(change, roll_back).await {
             tracing::warn!(%error, "cannot leave the joint configuration yet, trying again");
         }
     }
@@ -295,17 +299,17 @@ impl Core {
 
 /// Whether the request passes the parser. For fuzzing.
 pub(crate) fn is_well_formed(request: ChangeMembersRequest) -> bool {
-    Change::parse(request).is_ok()
+    VoterChange::parse(request).is_ok()
 }
 
-struct Change {
+struct VoterChange {
     voters: BTreeSet<RaftId>,
     change: MemberChange,
     guards: Vec<(RecordId, Option<GuardDigest>)>,
 }
 
-impl Change {
-    fn parse(request: ChangeMembersRequest) -> Result<Self, Stopped> {
+impl VoterChange {
+    fn parse(request: ChangeMembersRequest) -> Result<Self, ChangeError> {
         let voters: BTreeSet<RaftId> = request.voters.iter().copied().collect();
         if voters.is_empty() || voters.len() > NODES_MAX || voters.contains(&0) {
             return refused("the new voters must be 1 to 64 Raft ids other than 0");
@@ -334,14 +338,14 @@ impl Change {
 /// The earlier Raft ids under which the node `name` joined without becoming a voter. Raft ids only
 /// grow. The node has emptied its data directory since, so the leader would replicate to the old
 /// ids forever without a response.
-fn former_selves(known: &Membership, id: RaftId, name: &str) -> BTreeSet<RaftId> {
+fn earlier_raft_ids(known: &Membership, id: RaftId, name: &str) -> BTreeSet<RaftId> {
     let voters: BTreeSet<RaftId> = known.voter_ids().collect();
     let others = known.nodes().filter(|(other, node)| **other < id && node.name == name);
     others.map(|(other, _)| *other).filter(|other| !voters.contains(other)).collect()
 }
 
 /// Whether no change of Raft's configuration is under way.
-fn is_settled(metrics: &RaftMetrics) -> bool {
+fn is_membership_stable(metrics: &RaftMetrics) -> bool {
     let effective = &metrics.membership_config;
     effective.get_joint_config().len() == 1
         && effective.log_id() == metrics.committed_membership_config.log_id()
@@ -358,12 +362,12 @@ fn lag(metrics: &RaftMetrics, id: RaftId) -> Option<u64> {
     Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
 }
 
-fn stopped(error: RaftError<Types, ClientWriteError<Types>>) -> Stopped {
+fn from_raft_error(error: RaftError<Types, ClientWriteError<Types>>) -> ChangeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            Stopped::NotLeader(forward.leader_id.unwrap_or(0))
+            ChangeError::NotLeader(forward.leader_id.unwrap_or(0))
         }
-        RaftError::Fatal(Fatal::Stopped) => Stopped::Refused("this node is stopping".into()),
-        error => Stopped::Refused(error.to_string()),
+        RaftError::Fatal(Fatal::Stopped) => ChangeError::Refused("this node is stopping".into()),
+        error => ChangeError::Refused(error.to_string()),
     }
 }

@@ -9,6 +9,6 @@ mod write;
 
 pub use self::error::{MembersError, Unavailable};
 
-pub(crate) use self::forward::Unanswered;
+pub(crate) use self::forward::LeaderCallError;
 pub(crate) use self::membership::is_well_formed;
 pub(crate) use self::tasks::{run_periodic_tasks, send_heartbeats};

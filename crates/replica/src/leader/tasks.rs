@@ -12,11 +12,11 @@ use openraft::async_runtime::WatchReceiver;
 
 use crate::core::Core;
 
-pub(crate) const CHECKPOINT_EVERY: Duration = Duration::from_secs(60);
-const CHECKPOINT_AGAIN: Duration = Duration::from_millis(250);
+pub(crate) const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(60);
+const CHECKPOINT_RETRY_INTERVAL: Duration = Duration::from_millis(250);
 /// The pause between two rounds, unless the vote or the membership changes. No task needs a round
 /// for each log entry.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Bytes of commands that trigger a snapshot. Limits the replay after a restart.
 const LOG_BYTES_MAX: u64 = 256 << 20;
@@ -40,11 +40,11 @@ pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
         }
         if now_term != term {
             term = now_term;
-            core.counters.term_changes.one();
+            core.counters.term_changes.increment();
         }
         if leads && led_term != Some(term) {
             led_term = Some(term);
-            core.counters.elections_won.one();
+            core.counters.elections_won.increment();
             due = Instant::now();
         }
         if core.applied.unsnapshotted_bytes() > LOG_BYTES_MAX
@@ -57,18 +57,21 @@ pub(crate) async fn run_periodic_tasks(core: Arc<Core>) {
         }
         if leads && Instant::now() >= due {
             let raft_id = core.own_id();
-            let checkpoint = core.lead(command::Op::Checkpoint(Checkpoint { raft_id }), None).await;
-            let pause = if checkpoint.is_ok() { CHECKPOINT_EVERY } else { CHECKPOINT_AGAIN };
+            let checkpoint =
+                core.write_command(command::Op::Checkpoint(Checkpoint { raft_id }), None).await;
+            let pause =
+                if checkpoint.is_ok() { CHECKPOINT_INTERVAL } else { CHECKPOINT_RETRY_INTERVAL };
             due = Instant::now() + pause;
         }
         tokio::select! {
             changed = roles.changed() => if changed.is_err() { return },
-            () = tokio::time::sleep(LOOK_EVERY) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }
 
-/// Sends heartbeats while this node leads, and keeps the quorum monitor up to date. Runs until Raft stops.
+/// Sends heartbeats while this node leads, and keeps the quorum monitor up to date. Runs until Raft
+/// stops.
 pub(crate) async fn send_heartbeats(core: Arc<Core>) {
     let every = Duration::from_millis(core.config.heartbeat_ms);
     while !core.is_stopped() {

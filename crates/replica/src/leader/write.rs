@@ -17,14 +17,14 @@ use crate::types::{ApplyReply, Command, RaftId, Types};
 
 /// Why the leader cannot confirm a write.
 #[derive(Debug)]
-pub(crate) enum Refusal {
+pub(crate) enum WriteError {
     /// Contains the Raft id of the known leader, or 0.
     NotLeader(RaftId),
     /// Nothing was appended, or the outcome is unknown. The caller should retry.
     Unavailable(String),
 }
 
-pub(crate) struct Led {
+pub(crate) struct AppliedCommand {
     pub(crate) log_index: u64,
     pub(crate) reply: ApplyReply,
 }
@@ -32,46 +32,48 @@ pub(crate) struct Led {
 impl Core {
     /// Timestamps and replicates a command, and returns the result of apply. A remote `caller` is
     /// checked again, because the node may have been removed while its request waited for the gate.
-    pub(crate) async fn lead(
+    pub(crate) async fn write_command(
         &self,
         op: command::Op,
         caller: Option<PeerCaller>,
-    ) -> Result<Led, Refusal> {
-        let _passing = self.gate.read().await;
+    ) -> Result<AppliedCommand, WriteError> {
+        let _gate = self.gate.read().await;
         check(caller.as_ref())
-            .map_err(|status| Refusal::Unavailable(status.message().to_owned()))?;
-        let command = self.stamped(op)?;
-        self.counters.appends.one();
+            .map_err(|status| WriteError::Unavailable(status.message().to_owned()))?;
+        let command = self.timestamp_command(op)?;
+        self.counters.appends.increment();
         match self.raft.client_write(command).await {
-            Ok(written) => Ok(Led { log_index: written.log_id.index, reply: written.data }),
-            Err(error) => Err(refusal(error)),
+            Ok(written) => {
+                Ok(AppliedCommand { log_index: written.log_id.index, reply: written.data })
+            }
+            Err(error) => Err(to_write_error(error)),
         }
     }
 
     /// Adds the cluster time to `op`, and checks that replicas can apply the command.
-    pub(crate) fn stamped(&self, op: command::Op) -> Result<Command, Refusal> {
+    pub(crate) fn timestamp_command(&self, op: command::Op) -> Result<Command, WriteError> {
         let metrics = self.raft.server_metrics().borrow_watched().clone();
-        if !self.standing.takes_part() {
-            return Err(Refusal::NotLeader(0));
+        if !self.readiness.is_participating() {
+            return Err(WriteError::NotLeader(0));
         }
         if !metrics.state.is_leader() {
-            return Err(Refusal::NotLeader(metrics.current_leader.unwrap_or(0)));
+            return Err(WriteError::NotLeader(metrics.current_leader.unwrap_or(0)));
         }
         let configs = metrics.membership_config.get_joint_config();
-        let Some(time_ms) = self.clock.stamp(self.own_id(), configs, Instant::now()) else {
-            self.counters.clock_refusals.one();
-            return Err(Refusal::Unavailable(
+        let Some(time_ms) = self.clock.timestamp(self.own_id(), configs, Instant::now()) else {
+            self.counters.clock_refusals.increment();
+            return Err(WriteError::Unavailable(
                 "the leader has no recent clock readings from a majority of the voters".into(),
             ));
         };
         let feature_level = self.applied.read(|content| content.state.feature_level());
         let command = proto::Command { feature_level, time_ms, op: Some(op) };
         conclave_store::check_command(&command)
-            .map_err(|fatal| Refusal::Unavailable(fatal.to_string()))?;
+            .map_err(|fatal| WriteError::Unavailable(fatal.to_string()))?;
         Ok(Command::encode(command))
     }
 
-    pub(crate) async fn answer_propose(
+    pub(crate) async fn handle_propose(
         &self,
         request: ProposeRequest,
         caller: Option<PeerCaller>,
@@ -84,17 +86,17 @@ impl Core {
             None => None,
         };
         let result = match op {
-            None => {
-                Err(Refusal::Unavailable("this node does not know the proposed operation".into()))
-            }
-            Some(op) => self.lead(op, caller).await,
+            None => Err(WriteError::Unavailable(
+                "this node does not know the proposed operation".into(),
+            )),
+            Some(op) => self.write_command(op, caller).await,
         };
         let result = match result {
-            Ok(Led { log_index, reply: ApplyReply { time_ms, outcomes } }) => {
+            Ok(AppliedCommand { log_index, reply: ApplyReply { time_ms, outcomes } }) => {
                 Result::Applied(peer::Applied { log_index, time_ms, outcomes })
             }
-            Err(Refusal::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
-            Err(Refusal::Unavailable(why)) => Result::Unavailable(why),
+            Err(WriteError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(WriteError::Unavailable(reason)) => Result::Unavailable(reason),
         };
         ProposeResponse { result: Some(result) }
     }
@@ -104,7 +106,7 @@ impl Core {
     /// openraft's own ReadIndex is not safe over a stream: openraft accepts one response for all
     /// requests that end at the same log entry, so a response from before the read can confirm a
     /// deposed leader.
-    pub(crate) async fn answer_read_index(
+    pub(crate) async fn handle_read_index(
         &self,
         _: ReadIndexRequest,
         caller: Option<PeerCaller>,
@@ -112,20 +114,20 @@ impl Core {
         use read_index_response::Result;
         let (index, head) = self.applied.read(|it| (it.state.applied().0, it.state.head().hash));
         let empty = command::Op::Batch(BatchBuilder::new().finish(index, head));
-        let result = match self.lead(empty, caller).await {
-            Ok(led) => Result::LogIndex(led.log_index),
-            Err(Refusal::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
-            Err(Refusal::Unavailable(why)) => Result::Unavailable(why),
+        let result = match self.write_command(empty, caller).await {
+            Ok(applied) => Result::LogIndex(applied.log_index),
+            Err(WriteError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
+            Err(WriteError::Unavailable(reason)) => Result::Unavailable(reason),
         };
         ReadIndexResponse { result: Some(result) }
     }
 }
 
-fn refusal(error: RaftError<Types, ClientWriteError<Types>>) -> Refusal {
+fn to_write_error(error: RaftError<Types, ClientWriteError<Types>>) -> WriteError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            Refusal::NotLeader(forward.leader_id.unwrap_or(0))
+            WriteError::NotLeader(forward.leader_id.unwrap_or(0))
         }
-        error => Refusal::Unavailable(error.to_string()),
+        error => WriteError::Unavailable(error.to_string()),
     }
 }

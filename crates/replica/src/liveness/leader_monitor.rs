@@ -12,37 +12,42 @@ use crate::types::RaftId;
 const ROUND_TRIPS: u32 = 3;
 
 /// A follower's knowledge of its leader, shared by the replication service and the election tasks.
-pub(crate) struct Hearing {
+pub(crate) struct LeaderMonitor {
     shortest: Duration,
     longest: Duration,
-    heard: Mutex<Heard>,
+    contact: Mutex<LeaderContact>,
 }
 
-struct Heard {
+struct LeaderContact {
     leader: (u64, RaftId),
-    last: Instant,
+    last_heartbeat: Instant,
     /// Whether the leader has sent a message since it last refused a connection.
     is_live: bool,
     /// A moving average; zero before the first measurement.
     round_trip: Duration,
 }
 
-impl Hearing {
+impl LeaderMonitor {
     /// `shortest` and `longest` are the configured election timeouts.
     pub(crate) fn new(shortest: Duration, longest: Duration, now: Instant) -> Self {
-        let heard = Heard { leader: (0, 0), last: now, is_live: false, round_trip: Duration::ZERO };
-        Self { shortest, longest, heard: Mutex::new(heard) }
+        let contact = LeaderContact {
+            leader: (0, 0),
+            last_heartbeat: now,
+            is_live: false,
+            round_trip: Duration::ZERO,
+        };
+        Self { shortest, longest, contact: Mutex::new(contact) }
     }
 
     /// Records an AppendEntries request from the leader of `term`.
-    pub(crate) fn hear(&self, term: u64, leader: RaftId, now: Instant) {
-        let mut heard = self.lock();
-        if (term, leader) < heard.leader {
+    pub(crate) fn on_heartbeat(&self, term: u64, leader: RaftId, now: Instant) {
+        let mut contact = self.lock();
+        if (term, leader) < contact.leader {
             return; // The sender is a deposed leader.
         }
-        heard.leader = (term, leader);
-        heard.last = now;
-        heard.is_live = true;
+        contact.leader = (term, leader);
+        contact.last_heartbeat = now;
+        contact.is_live = true;
     }
 
     /// Records that the leader refuses connections or has stepped down.
@@ -50,42 +55,42 @@ impl Hearing {
         self.lock().is_live = false;
     }
 
-    /// Whether the leader sent a message within the shortest election timeout. A node with a live leader refuses pre-votes
-    /// (Raft dissertation, 4.2.3).
+    /// Whether the leader sent a message within the shortest election timeout. A node with a live
+    /// leader refuses pre-votes (Raft dissertation, 4.2.3).
     pub(crate) fn has_live_leader(&self, now: Instant) -> bool {
-        let timeout = self.patience(0.0);
-        let heard = self.lock();
-        heard.is_live && now < heard.last + timeout
+        let timeout = self.election_timeout(0.0);
+        let contact = self.lock();
+        contact.is_live && now < contact.last_heartbeat + timeout
     }
 
     /// Records the duration of a call to the leader.
-    pub(crate) fn measure(&self, round_trip: Duration) {
-        let mut heard = self.lock();
-        heard.round_trip = match heard.round_trip {
+    pub(crate) fn record_round_trip(&self, round_trip: Duration) {
+        let mut contact = self.lock();
+        contact.round_trip = match contact.round_trip {
             Duration::ZERO => round_trip,
             known => (known * 7 + round_trip) / 8,
         };
     }
 
     /// The time of the last heartbeat. Initially the creation time of the monitor.
-    pub(crate) fn last(&self) -> Instant {
-        self.lock().last
+    pub(crate) fn last_heartbeat(&self) -> Instant {
+        self.lock().last_heartbeat
     }
 
-    pub(crate) fn has_heard(&self) -> bool {
+    pub(crate) fn has_seen_leader(&self) -> bool {
         self.lock().leader != (0, 0)
     }
 
     /// The silence after which this node starts an election. `jitter` is a fresh random number from
     /// 0 to 1, so that two nodes rarely start together.
-    pub(crate) fn patience(&self, luck: f64) -> Duration {
+    pub(crate) fn election_timeout(&self, jitter: f64) -> Duration {
         let shortest = self.shortest.max(self.lock().round_trip * ROUND_TRIPS);
         let spread = self.longest.saturating_sub(self.shortest);
-        shortest + spread.mul_f64(luck.clamp(0.0, 1.0))
+        shortest + spread.mul_f64(jitter.clamp(0.0, 1.0))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Heard> {
-        self.heard.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, LeaderContact> {
+        self.contact.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -95,45 +100,45 @@ mod tests {
 
     const MS: Duration = Duration::from_millis(1);
 
-    fn hearing(now: Instant) -> Hearing {
-        Hearing::new(MS * 500, MS * 1000, now)
+    fn leader_monitor(now: Instant) -> LeaderMonitor {
+        LeaderMonitor::new(MS * 500, MS * 1000, now)
     }
 
     #[test]
     fn a_near_leader_is_waited_for_as_configured() {
-        let hearing = hearing(Instant::now());
-        hearing.measure(MS);
-        assert_eq!(hearing.patience(0.0), MS * 500);
-        assert_eq!(hearing.patience(1.0), MS * 1000);
+        let leader_monitor = leader_monitor(Instant::now());
+        leader_monitor.record_round_trip(MS);
+        assert_eq!(leader_monitor.election_timeout(0.0), MS * 500);
+        assert_eq!(leader_monitor.election_timeout(1.0), MS * 1000);
     }
 
     #[test]
     fn a_distant_leader_is_given_three_round_trips() {
-        let hearing = hearing(Instant::now());
-        hearing.measure(MS * 300);
-        assert_eq!(hearing.patience(0.0), MS * 900);
-        assert_eq!(hearing.patience(1.0), MS * 1400);
+        let leader_monitor = leader_monitor(Instant::now());
+        leader_monitor.record_round_trip(MS * 300);
+        assert_eq!(leader_monitor.election_timeout(0.0), MS * 900);
+        assert_eq!(leader_monitor.election_timeout(1.0), MS * 1400);
     }
 
     #[test]
     fn a_leader_is_live_again_with_its_next_message() {
         let start = Instant::now();
-        let hearing = hearing(start);
-        assert!(!hearing.has_live_leader(start));
-        hearing.hear(1, 7, start);
-        assert!(!hearing.has_live_leader(start + MS * 500));
-        hearing.record_leader_gone();
-        assert!(!hearing.has_live_leader(start));
-        hearing.hear(1, 7, start + MS * 900);
-        assert!(hearing.has_live_leader(start + MS * 1_000));
+        let leader_monitor = leader_monitor(start);
+        assert!(!leader_monitor.has_live_leader(start));
+        leader_monitor.on_heartbeat(1, 7, start);
+        assert!(!leader_monitor.has_live_leader(start + MS * 500));
+        leader_monitor.record_leader_gone();
+        assert!(!leader_monitor.has_live_leader(start));
+        leader_monitor.on_heartbeat(1, 7, start + MS * 900);
+        assert!(leader_monitor.has_live_leader(start + MS * 1_000));
     }
 
     #[test]
     fn a_deposed_leader_counts_for_nothing() {
         let start = Instant::now();
-        let hearing = hearing(start);
-        hearing.hear(2, 8, start);
-        hearing.hear(1, 7, start + MS * 300);
-        assert_eq!(hearing.last(), start);
+        let leader_monitor = leader_monitor(start);
+        leader_monitor.on_heartbeat(2, 8, start);
+        leader_monitor.on_heartbeat(1, 7, start + MS * 300);
+        assert_eq!(leader_monitor.last_heartbeat(), start);
     }
 }

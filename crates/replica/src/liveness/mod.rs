@@ -3,5 +3,5 @@
 mod leader_monitor;
 mod quorum_monitor;
 
-pub(crate) use self::leader_monitor::Hearing;
+pub(crate) use self::leader_monitor::LeaderMonitor;
 pub(crate) use self::quorum_monitor::QuorumMonitor;

@@ -1,8 +1,9 @@
 //! Whether this node can commit writes now.
 //!
-//! Knowing a leader is not enough: a node that is cut off remembers the last leader forever, and a leader may have lost its
-//! majority. So the leader tells its followers when a majority last acknowledged a heartbeat. Only availability depends on
-//! these times. No read and no write relies on them.
+//! Knowing a leader is not enough: a node that is cut off remembers the last leader forever, and a
+//! leader may have lost its majority. So the leader tells its followers when a majority last
+//! acknowledged a heartbeat. Only availability depends on these times. No read and no write relies
+//! on them.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
@@ -17,12 +18,14 @@ pub(crate) struct QuorumMonitor {
 }
 
 impl QuorumMonitor {
-    /// `timeout` must be longer than an election, so that requests wait for the next leader instead of failing.
+    /// `timeout` must be longer than an election, so that requests wait for the next leader instead
+    /// of failing.
     pub(crate) fn new(timeout: Duration) -> Self {
         Self { timeout, confirmed: Mutex::default(), has_quorum: watch::Sender::new(false) }
     }
 
-    /// Records a contact with a majority, if there is a new contact, and decides whether the last contact is recent enough.
+    /// Records a contact with a majority, if there is a new contact, and decides whether the last
+    /// contact is recent enough.
     pub(crate) fn update(&self, contact: Option<Instant>, now: Instant) {
         let mut confirmed = self.confirmed.lock().unwrap_or_else(PoisonError::into_inner);
         *confirmed = contact.max(*confirmed);

@@ -13,15 +13,15 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-use super::dir::{Folder, SegmentFile};
+use super::dir::{LogDir, SegmentFile};
 use super::format::ids::{Owner, SegmentNumber};
 use super::format::segment::Header;
-use super::new_segment::{FILL_BYTES_MAX, make};
-use crate::disk::passes;
+use super::new_segment::{FILL_BYTES_MAX, create_segment};
+use crate::disk::is_transient;
 
 /// Bounds of the backoff while the disk is full.
-const AGAIN_MIN: Duration = Duration::from_millis(50);
-const AGAIN_MAX: Duration = Duration::from_secs(1);
+const RETRY_MIN: Duration = Duration::from_millis(50);
+const RETRY_MAX: Duration = Duration::from_secs(1);
 
 /// Unless the writer waits for the segment, zeros are written in small steps with pauses. Otherwise
 /// the log's batches would queue behind megabytes of zeros.
@@ -30,45 +30,47 @@ const FILL_PAUSE: Duration = Duration::from_millis(2);
 
 /// Whether the log has space to grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+//> Room DiskSpace
 pub enum Room {
     /// The next segment exists or can be created.
     #[default]
     Enough,
     /// The next segment cannot be created, but the current segment still has space. A leader should
     /// transfer leadership now.
+    //> Short Low
     Short,
     /// All segments are full. Writes wait, unacknowledged, until there is space.
     Exhausted,
 }
 
 /// A segment ready to be filled.
-pub(super) type Ready = (SegmentNumber, Arc<dyn SegmentFile>);
+pub(super) type BlankSegment = (SegmentNumber, Arc<dyn SegmentFile>);
 
 #[derive(Debug)]
-pub(super) struct Supply {
+pub(super) struct SegmentAllocator {
     shared: Arc<Shared>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
 #[derive(Debug)]
 struct Shared {
-    folder: Arc<dyn Folder>,
+    dir: Arc<dyn LogDir>,
     owner: Owner,
     segment_bytes: u32,
     state: Mutex<State>,
     changed: Condvar,
-    room: watch::Sender<Room>,
+    disk_space: watch::Sender<Room>,
 }
 
 #[derive(Debug)]
 struct State {
-    ready: VecDeque<Ready>,
+    ready: VecDeque<BlankSegment>,
     /// The number of the next segment to create.
     next: SegmentNumber,
     /// The segments to remove, oldest first.
-    waste: VecDeque<SegmentNumber>,
+    discarded: VecDeque<SegmentNumber>,
     /// The error of the last attempt, while the disk is full.
-    short: Option<String>,
+    disk_full_error: Option<String>,
     is_waited_for: bool,
     failure: Option<(io::ErrorKind, String)>,
     /// A closing log does not wait for space.
@@ -76,33 +78,33 @@ struct State {
     is_done: bool,
 }
 
-impl Supply {
+impl SegmentAllocator {
     /// Starts the thread. `ready` has the existing blank segments, and `next` is the first unused
     /// number.
     pub(super) fn start(
-        folder: Arc<dyn Folder>,
+        dir: Arc<dyn LogDir>,
         owner: Owner,
         segment_bytes: u32,
-        ready: VecDeque<Ready>,
+        ready: VecDeque<BlankSegment>,
         next: SegmentNumber,
     ) -> io::Result<Self> {
         let state = State {
             ready,
             next,
-            waste: VecDeque::new(),
-            short: None,
+            discarded: VecDeque::new(),
+            disk_full_error: None,
             is_waited_for: false,
             failure: None,
             is_closing: false,
             is_done: false,
         };
         let shared = Arc::new(Shared {
-            folder,
+            dir,
             owner,
             segment_bytes,
             state: Mutex::new(state),
             changed: Condvar::new(),
-            room: watch::Sender::new(Room::Enough),
+            disk_space: watch::Sender::new(Room::Enough),
         });
         let thread = std::thread::Builder::new().name("raft-log-supply".to_owned());
         let runs = shared.clone();
@@ -112,7 +114,7 @@ impl Supply {
 
     /// Waits for the next segment. Fails after a permanent error, or if the log is closing while
     /// the disk is full.
-    pub(super) fn take(&self) -> io::Result<Ready> {
+    pub(super) fn take(&self) -> io::Result<BlankSegment> {
         let mut state = self.shared.state();
         loop {
             if let Some(ready) = state.ready.pop_front() {
@@ -123,7 +125,7 @@ impl Supply {
             if let Some((kind, reason)) = &state.failure {
                 return Err(io::Error::new(*kind, reason.clone()));
             }
-            if let Some(reason) = state.short.as_ref().filter(|_| state.is_closing) {
+            if let Some(reason) = state.disk_full_error.as_ref().filter(|_| state.is_closing) {
                 let reason = format!("the Raft log was closed while the disk was full: {reason}");
                 return Err(io::Error::new(io::ErrorKind::StorageFull, reason));
             }
@@ -136,12 +138,12 @@ impl Supply {
     /// Queues a segment for removal, after all older segments.
     pub(super) fn discard(&self, number: SegmentNumber) {
         let mut state = self.shared.state();
-        state.waste.push_back(number);
+        state.discarded.push_back(number);
         self.shared.changed(&state);
     }
 
-    pub(super) fn room(&self) -> watch::Receiver<Room> {
-        self.shared.room.subscribe()
+    pub(super) fn disk_space(&self) -> watch::Receiver<Room> {
+        self.shared.disk_space.subscribe()
     }
 
     /// Stops the writer from waiting for disk space.
@@ -168,7 +170,7 @@ impl Supply {
 
 enum Task {
     Remove(SegmentNumber),
-    Make(SegmentNumber),
+    Create(SegmentNumber),
 }
 
 impl Shared {
@@ -178,26 +180,27 @@ impl Shared {
 
     /// Publishes the state of the disk space, and wakes the waiting threads.
     fn changed(&self, state: &State) {
-        let room = match (&state.short, state.is_waited_for) {
+        let disk_space = match (&state.disk_full_error, state.is_waited_for) {
             (None, _) => Room::Enough,
             (Some(_), false) => Room::Short,
             (Some(_), true) => Room::Exhausted,
         };
-        self.room.send_if_modified(|known| std::mem::replace(known, room) != room);
+        self.disk_space
+            .send_if_modified(|known| std::mem::replace(known, disk_space) != disk_space);
         self.changed.notify_all();
     }
 
     fn run(&self) {
-        let mut again = AGAIN_MIN;
+        let mut backoff = RETRY_MIN;
         // Removals go first because they free space, unless a removal has just failed.
         let mut can_remove = true;
         while let Some(task) = self.next_task(can_remove) {
             let is_done = match task {
                 Task::Remove(number) => self.remove(number),
-                Task::Make(number) => self.make(number),
+                Task::Create(number) => self.create(number),
             };
-            can_remove = is_done || matches!(task, Task::Make(_));
-            again = if is_done { AGAIN_MIN } else { self.pause(again) };
+            can_remove = is_done || matches!(task, Task::Create(_));
+            backoff = if is_done { RETRY_MIN } else { self.pause(backoff) };
         }
     }
 
@@ -208,9 +211,9 @@ impl Shared {
                 return None;
             }
             let is_needed = state.ready.is_empty() && state.failure.is_none();
-            match state.waste.front() {
+            match state.discarded.front() {
                 Some(number) if can_remove || !is_needed => return Some(Task::Remove(*number)),
-                _ if is_needed => return Some(Task::Make(state.next)),
+                _ if is_needed => return Some(Task::Create(state.next)),
                 _ => {}
             }
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -221,14 +224,16 @@ impl Shared {
     /// the sleep early.
     fn pause(&self, pause: Duration) -> Duration {
         let state = self.state();
-        let waste = state.waste.len();
-        let goes_on = |state: &mut State| !state.is_done && state.waste.len() <= waste;
-        let waited = self.changed.wait_timeout_while(state, pause, goes_on);
+        let discarded = state.discarded.len();
+        let should_continue =
+            |state: &mut State| !state.is_done && state.discarded.len() <= discarded;
+        let waited = self.changed.wait_timeout_while(state, pause, should_continue);
         drop(waited.unwrap_or_else(PoisonError::into_inner));
-        (pause * 2).min(AGAIN_MAX)
+        (pause * 2).min(RETRY_MAX)
     }
 
-    /// Pauses before a write of zeros, unless the log waits for the segment. Returns the bytes to write.
+    /// Pauses before a write of zeros, unless the log waits for the segment. Returns the bytes to
+    /// write.
     fn next_fill_step(&self) -> usize {
         let is_urgent = |state: &State| state.is_waited_for || state.is_done;
         let may_pause = |state: &mut State| !is_urgent(state);
@@ -240,34 +245,34 @@ impl Shared {
     /// Returns whether the segment is gone.
     fn remove(&self, number: SegmentNumber) -> bool {
         // Remove segments durably and in order, because a gap would look like damage.
-        let gone = self.folder.remove(&number.file_name()).and_then(|()| self.folder.sync());
+        let gone = self.dir.remove(&number.file_name()).and_then(|()| self.dir.sync());
         match gone {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 tracing::warn!(%error, segment = number.0, "cannot remove an old Raft log segment, trying again");
                 false
             }
             _ => {
-                self.state().waste.pop_front();
+                self.state().discarded.pop_front();
                 true
             }
         }
     }
 
     /// Returns false if the disk is full.
-    fn make(&self, number: SegmentNumber) -> bool {
+    fn create(&self, number: SegmentNumber) -> bool {
         let header = Header { owner: self.owner, number, bytes: self.segment_bytes };
-        let made = make(&*self.folder, header, &[], &|| self.next_fill_step());
+        let created = create_segment(&*self.dir, header, &[], &|| self.next_fill_step());
         let mut state = self.state();
-        match made {
+        match created {
             Ok(file) => {
-                if state.short.take().is_some() {
+                if state.disk_full_error.take().is_some() {
                     tracing::info!("the disk has space for the Raft log again");
                 }
                 state.ready.push_back((number, file));
                 state.next = number.next();
             }
-            Err(error) if passes(&error) => {
-                if state.short.replace(error.to_string()).is_none() {
+            Err(error) if is_transient(&error) => {
+                if state.disk_full_error.replace(error.to_string()).is_none() {
                     tracing::error!(%error, "disk full or resources exhausted: cannot create the next Raft log segment; free some space, or writes will wait");
                 }
             }
@@ -277,6 +282,6 @@ impl Shared {
             }
         }
         self.changed(&state);
-        state.short.is_none()
+        state.disk_full_error.is_none()
     }
 }

@@ -18,12 +18,12 @@ use rustix::io::{Errno, ReadWriteFlags, pwritev2};
 use super::format::sector::{PAGE_SECTORS, SECTOR};
 use crate::disk::{create_file, no_follow, sync_dir};
 
-/// Direct writes begin and end at multiples of 4,096 bytes, on disk and in memory. No common disk or
-/// file system asks for more.
+/// Direct writes begin and end at multiples of 4,096 bytes, on disk and in memory. No common disk
+/// or file system asks for more.
 const PAGE_BYTES: usize = PAGE_SECTORS as usize * SECTOR;
 
 /// The directory of a log. The log has exclusive access.
-pub trait Folder: Debug + Send + Sync + 'static {
+pub trait LogDir: Debug + Send + Sync + 'static {
     /// The names of all files.
     fn names(&self) -> io::Result<Vec<String>>;
     /// Opens an existing file.
@@ -48,38 +48,38 @@ pub trait SegmentFile: Debug + Send + Sync + 'static {
     }
     /// Fills `out` with the bytes at offset `at`.
     fn read_at(&self, at: u64, out: &mut [u8]) -> io::Result<()>;
-    /// Writes at `at`, a multiple of 4,096, and returns once the bytes are durable. The rest of the last
-    /// 4,096 bytes must be zeros already, because direct writes take whole pages.
+    /// Writes at `at`, a multiple of 4,096, and returns once the bytes are durable. The rest of the
+    /// last 4,096 bytes must be zeros already, because direct writes take whole pages.
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()>;
     /// Writes `count` zeros at `at`, both multiples of 4,096. Durable after [`SegmentFile::sync`].
     fn write_zeros(&self, at: u64, count: usize) -> io::Result<()>;
     /// Makes the zeros durable, and also the writes of an earlier process.
     fn sync(&self) -> io::Result<()>;
     /// Advises the kernel to drop cached pages, so that the next read comes from the disk.
-    fn forget(&self) -> io::Result<()>;
+    fn drop_cache(&self) -> io::Result<()>;
 }
 
 /// A real directory, locked while it is open.
 #[derive(Debug)]
-pub(super) struct OsFolder {
+pub(super) struct OsDir {
     path: PathBuf,
     /// Holds the lock.
-    _folder: File,
+    _dir: File,
 }
 
-impl OsFolder {
+impl OsDir {
     /// Locks an existing directory. `None` if another process holds the lock.
     pub(super) fn lock(path: &Path) -> io::Result<Option<Self>> {
-        let folder = File::open(path)?;
-        match folder.try_lock() {
-            Ok(()) => Ok(Some(Self { path: path.to_owned(), _folder: folder })),
+        let dir = File::open(path)?;
+        match dir.try_lock() {
+            Ok(()) => Ok(Some(Self { path: path.to_owned(), _dir: dir })),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(error),
         }
     }
 }
 
-impl Folder for OsFolder {
+impl LogDir for OsDir {
     fn names(&self) -> io::Result<Vec<String>> {
         let name = |entry: io::Result<fs::DirEntry>| Ok(entry?.file_name().into_string().ok());
         fs::read_dir(&self.path)?.filter_map(|entry| name(entry).transpose()).collect()
@@ -195,7 +195,7 @@ impl SegmentFile for OsFile {
         self.buffered.sync_data()
     }
 
-    fn forget(&self) -> io::Result<()> {
+    fn drop_cache(&self) -> io::Result<()> {
         Ok(fadvise(&self.buffered, 0, None, Advice::DontNeed)?)
     }
 }
@@ -203,7 +203,8 @@ impl SegmentFile for OsFile {
 /// Calls `write` with a copy of `bytes` in whole pages, padded with zeros and aligned in memory.
 fn with_pages<T>(bytes: &[u8], write: impl FnOnce(&[u8]) -> T) -> T {
     thread_local! {
-        /// Reused, because a new buffer is zeroed at both ends of its life. Grows to the largest batch.
+        /// Reused, because a new buffer is zeroed at both ends of its life. Grows to the largest
+        /// batch.
         static BUFFER: RefCell<Vec<u8>> = RefCell::default();
     }
     let padded = bytes.len().next_multiple_of(PAGE_BYTES);
@@ -223,8 +224,8 @@ mod tests {
 
     #[test]
     fn direct_and_buffered_writes_read_back_the_same() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("segment");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("segment");
         File::create(&path).unwrap();
         for has_direct in [true, false] {
             let mut file = OsFile::open(&path).unwrap();

@@ -20,7 +20,7 @@ pub enum OpenError {
         "{path:?} is a Raft log of an unreleased build and cannot be read; move the data directory \
          aside and let the node join under a new Raft id"
     )]
-    Earlier { path: PathBuf },
+    LegacyFormat { path: PathBuf },
     #[error("the Raft log {path:?} is damaged: {damage}. {REMEDY}")]
     Damaged { path: PathBuf, damage: Damage },
     #[error(
@@ -40,7 +40,7 @@ pub enum Damage {
     #[error("the directory contains no segment")]
     NoSegment,
     #[error("segment {segment:08x} is missing")]
-    NoFile { segment: u32 },
+    MissingSegment { segment: u32 },
     #[error("segment {segment:08x} has {found} bytes, its header says {expected}")]
     Size { segment: u32, found: u64, expected: u64 },
     #[error("the header of segment {segment:08x} is damaged")]
@@ -52,9 +52,9 @@ pub enum Damage {
     Sector { segment: u32, sector: u32 },
     /// A valid sector is in an impossible place.
     #[error("sector {sector} of segment {segment:08x} is out of sequence after batch {after}")]
-    Misfit { segment: u32, sector: u32, after: u64 },
+    OutOfSequence { segment: u32, sector: u32, after: u64 },
     #[error("segment {segment:08x} does not continue the previous segment")]
-    Break { segment: u32 },
+    Discontinuity { segment: u32 },
     /// Valid sectors contain an invalid record.
     #[error("batch {batch} in segment {segment:08x} contains an invalid record")]
     Record { segment: u32, batch: u64 },

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::format::record::{Record, decode, encode_change, encode_opening, encode_tag, frame};
+use super::format::record::{Record, decode, encode_change, encode_prologue, encode_tag, frame};
 
 /// Decodes `body` inside a frame with a valid checksum.
 pub(crate) fn record(kind: u8, body: &[u8]) -> bool {
@@ -26,9 +26,9 @@ pub(crate) fn payload(bytes: Bytes) -> bool {
 fn encode(record: &Record) -> Vec<u8> {
     let mut written = Vec::new();
     match record {
-        Record::Change(change) => encode_change(change, &mut written),
-        Record::Opening(opening) => encode_opening(opening, &mut written),
-        Record::Tag(tag) => encode_tag(tag, &mut written),
+        Record::LogChange(change) => encode_change(change, &mut written),
+        Record::Prologue(prologue) => encode_prologue(prologue, &mut written),
+        Record::MacTag(tag) => encode_tag(tag, &mut written),
     }
     written
 }

@@ -11,24 +11,24 @@ use std::sync::Arc;
 use conclave_crypto::Key;
 use conclave_planted_bugs::Bug;
 
-use super::allocator::Supply;
-use super::dir::{Folder, SegmentFile};
+use super::allocator::SegmentAllocator;
+use super::dir::{LogDir, SegmentFile};
 use super::error::Damage;
-use super::format::history::{Ending, History};
+use super::format::history::{HistoryDigest, LogEnd};
 use super::format::ids::{Owner, SegmentNumber};
 use super::format::record::{
-    Change, Head, Opening, SMALL_FRAME_MAX, TAG_FRAME, encode_change, encode_opening, encode_tag,
-    framed_len,
+    LogChange, LogMeta, Prologue, SMALL_FRAME_MAX, TAG_FRAME, encode_change, encode_prologue,
+    encode_tag, framed_len,
 };
 use super::format::sector::{
-    BatchNumber, PAYLOAD, SECTOR, Salt, file_offset, page_from, seal, sectors_for,
+    BatchNumber, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset, page_from, sectors_for,
 };
 use super::format::segment::{FIRST_SECTOR, Header};
-use super::memory::{Memory, Slot};
-use super::new_segment::{FILL_BYTES_MAX, make};
-use super::read::Files;
-use super::replay::{Extent, Fault, open};
-use crate::disk::log_tag;
+use super::memory::{MemoryLog, Slot};
+use super::new_segment::{FILL_BYTES_MAX, create_segment};
+use super::read::OpenFiles;
+use super::replay::{Extent, ReplayError, replay_log};
+use crate::disk::log_mac;
 
 /// Limits the payload of a batch, and thus the duration of a sync. A single entry may be larger.
 const BATCH_BYTES_MAX: usize = 2 << 20;
@@ -36,18 +36,18 @@ const BATCH_BYTES_MAX: usize = 2 << 20;
 /// The writing end of a log.
 pub(super) struct Journal {
     owner: Owner,
-    files: Arc<Files>,
-    supply: Arc<Supply>,
+    files: Arc<OpenFiles>,
+    allocator: Arc<SegmentAllocator>,
     /// Oldest first. The last segment is being written.
     extents: VecDeque<Extent>,
-    active: Active,
+    active: ActiveSegment,
     next_batch: BatchNumber,
-    history: History,
+    history: HistoryDigest,
     batch_bytes_max: usize,
     /// The metadata on the disk.
-    durable: Head,
+    durable: LogMeta,
     /// The metadata including the uncommitted changes.
-    head: Head,
+    meta: LogMeta,
     /// Records added since the last commit.
     payload: Vec<u8>,
     /// The entries in `payload`: index, offset and length.
@@ -55,11 +55,11 @@ pub(super) struct Journal {
     /// Durable entries that wait for [`Journal::take_placed`].
     placed: Vec<(u64, Slot)>,
     /// A reused buffer.
-    sealed: Vec<u8>,
-    opening: Vec<u8>,
+    sector_buffer: Vec<u8>,
+    prologue: Vec<u8>,
 }
 
-struct Active {
+struct ActiveSegment {
     number: SegmentNumber,
     file: Arc<dyn SegmentFile>,
     salt: Salt,
@@ -74,78 +74,94 @@ pub(super) fn record_bytes_max(segment_bytes: u32) -> usize {
 }
 
 /// Creates the first segment of a new log.
-pub(super) fn create(folder: &dyn Folder, owner: Owner, segment_bytes: u32) -> io::Result<()> {
+pub(super) fn create_first_segment(
+    dir: &dyn LogDir,
+    owner: Owner,
+    segment_bytes: u32,
+) -> io::Result<()> {
     let header = Header { owner, number: SegmentNumber::FIRST, bytes: segment_bytes };
-    let (mut opening, mut sealed) = (Vec::new(), Vec::new());
-    encode_opening(&Opening { head: Head::default(), history: History::default() }, &mut opening);
-    seal(header.salt(), FIRST_SECTOR, BatchNumber::FIRST, [&opening, &[]], &mut sealed);
-    make(folder, header, &sealed, &|| FILL_BYTES_MAX).map(drop)
+    let (mut prologue, mut sector_buffer) = (Vec::new(), Vec::new());
+    encode_prologue(
+        &Prologue { meta: LogMeta::default(), history: HistoryDigest::default() },
+        &mut prologue,
+    );
+    encode_sectors(
+        header.salt(),
+        FIRST_SECTOR,
+        BatchNumber::FIRST,
+        [&prologue, &[]],
+        &mut sector_buffer,
+    );
+    create_segment(dir, header, &sector_buffer, &|| FILL_BYTES_MAX).map(drop)
 }
 
 impl Journal {
     /// Opens and checks an existing log, and replays the records into `memory`. The caller must
     /// authenticate the log with the returned [`LogEnd`].
     pub(super) fn open(
-        folder: Arc<dyn Folder>,
+        dir: Arc<dyn LogDir>,
         owner: Owner,
         segment_bytes: u32,
-        memory: &mut Memory,
-    ) -> Result<(Self, Ending), Fault> {
-        let found = open(&*folder, owner, memory)?;
-        let last = found.files.last_key_value();
+        memory: &mut MemoryLog,
+    ) -> Result<(Self, LogEnd), ReplayError> {
+        let replayed = replay_log(&*dir, owner, memory)?;
+        let last = replayed.files.last_key_value();
         let (number, file) = last
             .map(|(number, file)| (*number, file.clone()))
-            .ok_or(Fault::Damage(Damage::NoSegment))?;
-        let after = found.ready.back().map_or(number, |(number, _)| *number).next();
-        let supply = Supply::start(folder, owner, segment_bytes, found.ready, after)?;
-        let active = Active {
+            .ok_or(ReplayError::Damage(Damage::NoSegment))?;
+        let after = replayed.ready.back().map_or(number, |(number, _)| *number).next();
+        let allocator = SegmentAllocator::start(dir, owner, segment_bytes, replayed.ready, after)?;
+        let active = ActiveSegment {
             number,
             file,
             salt: Salt::of(&owner, number),
-            next_sector: found.next_sector,
-            sectors: found.sectors,
+            next_sector: replayed.next_sector,
+            sectors: replayed.sectors,
         };
-        let head = memory.head();
-        let ending =
-            Ending { history: found.history, tag: found.tag, is_blank: head == Head::default() };
+        let meta = memory.meta();
+        let log_end = LogEnd {
+            history: replayed.history,
+            tag: replayed.tag,
+            is_blank: meta == LogMeta::default(),
+        };
         let journal = Self {
             owner,
-            files: Arc::new(Files::new(owner, found.files)),
-            supply: Arc::new(supply),
-            extents: found.extents,
+            files: Arc::new(OpenFiles::new(owner, replayed.files)),
+            allocator: Arc::new(allocator),
+            extents: replayed.extents,
             active,
-            next_batch: found.next_batch,
-            history: found.history,
+            next_batch: replayed.next_batch,
+            history: replayed.history,
             batch_bytes_max: BATCH_BYTES_MAX.min(record_bytes_max(segment_bytes)),
-            durable: head,
-            head,
+            durable: meta,
+            meta,
             payload: Vec::new(),
             marks: Vec::new(),
             placed: Vec::new(),
-            sealed: Vec::new(),
-            opening: Vec::new(),
+            sector_buffer: Vec::new(),
+            prologue: Vec::new(),
         };
-        Ok((journal, ending))
+        Ok((journal, log_end))
     }
 
-    pub(super) fn files(&self) -> Arc<Files> {
+    pub(super) fn files(&self) -> Arc<OpenFiles> {
         self.files.clone()
     }
 
-    pub(super) fn supply(&self) -> Arc<Supply> {
-        self.supply.clone()
+    pub(super) fn allocator(&self) -> Arc<SegmentAllocator> {
+        self.allocator.clone()
     }
 
     /// The state on disk.
-    pub(super) fn durable(&self) -> Head {
+    pub(super) fn durable(&self) -> LogMeta {
         self.durable
     }
 
     /// Adds a change to the next batch. If the change does not fit, the earlier changes are
     /// committed first. After an error, nothing more may be written.
-    pub(super) fn add(&mut self, change: &Change, key: Option<&Key>) -> io::Result<()> {
+    pub(super) fn add(&mut self, change: &LogChange, key: Option<&Key>) -> io::Result<()> {
         let expected = match change {
-            Change::Append(entry) => framed_len(entry),
+            LogChange::Append(entry) => framed_len(entry),
             _ => SMALL_FRAME_MAX,
         };
         if !self.payload.is_empty() && self.payload.len() + expected > self.batch_bytes_max {
@@ -153,13 +169,13 @@ impl Journal {
         }
         let start = self.payload.len();
         match change {
-            Change::Vote(_) if Bug::VoteNotSaved.is_active() => self.durable.apply(change),
+            LogChange::Vote(_) if Bug::VoteNotSaved.is_active() => self.durable.apply(change),
             _ => encode_change(change, &mut self.payload),
         }
-        if let Change::Append(entry) = change {
+        if let LogChange::Append(entry) = change {
             self.marks.push((entry.log_id.index, start, self.payload.len() - start));
         }
-        self.head.apply(change);
+        self.meta.apply(change);
         Ok(())
     }
 
@@ -169,40 +185,40 @@ impl Journal {
         if self.payload.is_empty() {
             return Ok(());
         }
-        self.opening.clear();
+        self.prologue.clear();
         let sectors = sectors_for(self.payload.len() + TAG_FRAME);
         if self.active.next_sector as usize + sectors > self.active.sectors as usize {
             self.roll()?;
         }
-        self.history = self.history.with(self.next_batch, [&self.opening, &self.payload]);
+        self.history = self.history.with_batch(self.next_batch, [&self.prologue, &self.payload]);
         if let Some(key) = key {
-            encode_tag(&log_tag(key, &self.history.0), &mut self.payload);
+            encode_tag(&log_mac(key, &self.history.0), &mut self.payload);
         }
         let active = &mut self.active;
         let first = active.next_sector;
-        let parts = [&self.opening[..], &self.payload[..]];
-        seal(active.salt, first, self.next_batch, parts, &mut self.sealed);
-        match active.file.write_at(u64::from(first) * SECTOR as u64, &self.sealed) {
+        let parts = [&self.prologue[..], &self.payload[..]];
+        encode_sectors(active.salt, first, self.next_batch, parts, &mut self.sector_buffer);
+        match active.file.write_at(u64::from(first) * SECTOR as u64, &self.sector_buffer) {
             Err(_) if Bug::FsyncErrorIgnored.is_active() => {}
             written => written?,
         }
 
-        active.next_sector = page_from(first + (self.sealed.len() / SECTOR) as u32);
+        active.next_sector = page_from(first + (self.sector_buffer.len() / SECTOR) as u32);
         self.next_batch = self.next_batch.next();
-        self.durable = self.head;
+        self.durable = self.meta;
         let extent = self.extents.back_mut();
         let highest = self.marks.iter().map(|(index, ..)| *index).max();
         if let Some(extent) = extent {
             extent.last_index = extent.last_index.max(highest);
         }
         for (index, start, bytes) in self.marks.drain(..) {
-            let offset = file_offset(first, self.opening.len() + start);
+            let offset = file_offset(first, self.prologue.len() + start);
             let slot = Slot::new(active.number, offset, &self.payload[start..start + bytes]);
             self.placed.push((index, slot));
         }
         self.payload.clear();
         self.shrink();
-        self.drop_waste();
+        self.discard_purged_segments();
         Ok(())
     }
 
@@ -213,27 +229,27 @@ impl Journal {
 
     /// Switches to the next segment, and prepares its prologue.
     fn roll(&mut self) -> io::Result<()> {
-        let (number, file) = self.supply.take()?;
+        let (number, file) = self.allocator.take()?;
         let sectors = (file.len()? / SECTOR as u64) as u32;
         let salt = Salt::of(&self.owner, number);
         self.files.insert(number, file.clone());
         self.extents.push_back(Extent { segment: number, last_index: None });
-        self.active = Active { number, file, salt, next_sector: FIRST_SECTOR, sectors };
-        let opening = Opening { head: self.durable, history: self.history };
-        encode_opening(&opening, &mut self.opening);
+        self.active = ActiveSegment { number, file, salt, next_sector: FIRST_SECTOR, sectors };
+        let prologue = Prologue { meta: self.durable, history: self.history };
+        encode_prologue(&prologue, &mut self.prologue);
         Ok(())
     }
 
     /// Discards the oldest segments whose entries are all durably purged. The prologues of later
     /// segments repeat the other information.
-    fn drop_waste(&mut self) {
+    fn discard_purged_segments(&mut self) {
         let Some(purged) = self.durable.bounds.purged else { return };
         while self.extents.len() > 1
             && let Some(oldest) = self.extents.front()
             && oldest.last_index.is_none_or(|last| last <= purged.index)
         {
             self.files.remove(oldest.segment);
-            self.supply.discard(oldest.segment);
+            self.allocator.discard(oldest.segment);
             self.extents.pop_front();
         }
     }
@@ -242,6 +258,6 @@ impl Journal {
     fn shrink(&mut self) {
         const KEEP_BYTES: usize = 256 << 10;
         self.payload.shrink_to(KEEP_BYTES);
-        self.sealed.shrink_to(KEEP_BYTES);
+        self.sector_buffer.shrink_to(KEEP_BYTES);
     }
 }

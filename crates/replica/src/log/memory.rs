@@ -11,7 +11,7 @@ use std::ops::Range;
 use conclave_crypto::sha256;
 
 use super::format::ids::SegmentNumber;
-use super::format::record::{Bounds, Change, Head};
+use super::format::record::{Bounds, LogChange, LogMeta};
 use crate::types::{Entry, LogId, Vote};
 
 /// The size of the cache of decoded entries, which keeps apply and the replication to healthy
@@ -22,15 +22,15 @@ pub(super) const RECENT_BYTES_MAX: usize = 8 << 20;
 pub(super) type AppendNumber = u64;
 
 #[derive(Default)]
-pub(super) struct Memory {
-    head: Head,
+pub(super) struct MemoryLog {
+    meta: LogMeta,
     /// The disk positions of the entries, beginning with index `slots_from`.
     slots: VecDeque<Slot>,
     /// Equals `meta.bounds.first`, except during the replay of a log whose older segments were
     /// removed.
     slots_from: u64,
     bytes: u64,
-    recent: VecDeque<Recent>,
+    recent: VecDeque<CachedEntry>,
     recent_bytes: usize,
     appended: AppendNumber,
     durable: AppendNumber,
@@ -69,14 +69,14 @@ impl Slot {
     }
 }
 
-struct Recent {
+struct CachedEntry {
     entry: Entry,
     bytes: usize,
     append: AppendNumber,
 }
 
 /// The sources of the entries for one read.
-pub(super) struct Plan {
+pub(super) struct ReadPlan {
     /// The index of the first entry in `disk`.
     pub(super) start: u64,
     /// The older entries, to be read from the disk.
@@ -87,40 +87,40 @@ pub(super) struct Plan {
     pub(super) removals: u64,
 }
 
-impl Memory {
+impl MemoryLog {
     /// Starts a replay with the metadata from the oldest segment's prologue.
-    pub(super) fn begin(&mut self, head: Head) {
-        self.head = head;
-        self.slots_from = head.bounds.end();
+    pub(super) fn begin_replay(&mut self, meta: LogMeta) {
+        self.meta = meta;
+        self.slots_from = meta.bounds.end();
     }
 
     /// Applies a change from the disk. The caller must check that an appended entry continues the
     /// log.
-    pub(super) fn replay(&mut self, change: Change, slot: Slot) {
+    pub(super) fn replay(&mut self, change: LogChange, slot: Slot) {
         match change {
-            Change::Append(entry) => {
+            LogChange::Append(entry) => {
                 self.push(entry, slot);
                 self.evict();
             }
-            Change::Truncate(last) => self.truncate_after(last),
-            Change::Purge(upto) => self.purge(upto),
-            Change::Vote(_) | Change::Committed(_) => self.head.apply(&change),
+            LogChange::Truncate(last) => self.truncate_after(last),
+            LogChange::Purge(upto) => self.purge(upto),
+            LogChange::Vote(_) | LogChange::Committed(_) => self.meta.apply(&change),
         }
     }
 
     /// After a replay: the index of the first entry that should be on the disk but is missing.
-    pub(super) fn missing(&self) -> Option<u64> {
-        let bounds = &self.head.bounds;
+    pub(super) fn first_missing(&self) -> Option<u64> {
+        let bounds = &self.meta.bounds;
         let all = bounds.is_empty() || (!self.slots.is_empty() && self.slots_from == bounds.first);
         (!all).then_some(bounds.first)
     }
 
-    pub(super) fn head(&self) -> Head {
-        self.head
+    pub(super) fn meta(&self) -> LogMeta {
+        self.meta
     }
 
     pub(super) fn bounds(&self) -> Bounds {
-        self.head.bounds
+        self.meta.bounds
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -133,11 +133,11 @@ impl Memory {
 
     /// The vote must be durable already.
     pub(super) fn set_vote(&mut self, vote: Option<Vote>) {
-        self.head.vote = vote;
+        self.meta.vote = vote;
     }
 
     pub(super) fn set_committed(&mut self, committed: Option<LogId>) {
-        self.head.committed = committed;
+        self.meta.committed = committed;
     }
 
     /// Marks the log as failed. Only the first reason is kept.
@@ -146,7 +146,7 @@ impl Memory {
     }
 
     /// Returns an error if the log has failed.
-    pub(super) fn sound(&self) -> io::Result<()> {
+    pub(super) fn check_healthy(&self) -> io::Result<()> {
         match &self.failure {
             None => Ok(()),
             Some(reason) => Err(io::Error::other(format!(
@@ -169,7 +169,7 @@ impl Memory {
 
     /// Records the disk position of an entry, which may have been purged or truncated meanwhile. A
     /// replacement at the same index is still cached, and gets its own position later.
-    pub(super) fn place(&mut self, index: u64, slot: Slot) {
+    pub(super) fn set_slot(&mut self, index: u64, slot: Slot) {
         let at = index.checked_sub(self.slots_from).and_then(|at| usize::try_from(at).ok());
         if let Some(known) = at.and_then(|at| self.slots.get_mut(at)) {
             *known = Slot { bytes: known.bytes, ..slot };
@@ -177,15 +177,15 @@ impl Memory {
     }
 
     /// Records that the appends through `upto` are durable and have their positions.
-    pub(super) fn flushed(&mut self, upto: AppendNumber) {
+    pub(super) fn mark_flushed(&mut self, upto: AppendNumber) {
         self.durable = self.durable.max(upto);
         self.evict();
     }
 
     /// Removes the entries after `last`. The purged prefix does not change.
     pub(super) fn truncate_after(&mut self, last: Option<LogId>) {
-        self.head.apply(&Change::Truncate(last));
-        let end = self.head.bounds.end();
+        self.meta.apply(&LogChange::Truncate(last));
+        let end = self.meta.bounds.end();
         while !self.slots.is_empty() && self.slots_end() > end {
             self.bytes -= self.slots.pop_back().map_or(0, |slot| u64::from(slot.bytes));
             self.recent_bytes -= self.recent.pop_back().map_or(0, |cut| cut.bytes);
@@ -196,7 +196,7 @@ impl Memory {
 
     /// Removes the entries through `upto`, which may be beyond the end after a snapshot install.
     pub(super) fn purge(&mut self, upto: LogId) {
-        self.head.apply(&Change::Purge(upto));
+        self.meta.apply(&LogChange::Purge(upto));
         while !self.slots.is_empty() && self.slots_from <= upto.index {
             self.bytes -= self.slots.pop_front().map_or(0, |slot| u64::from(slot.bytes));
             self.slots_from += 1;
@@ -209,7 +209,7 @@ impl Memory {
 
     /// Plans to read the longest prefix of `range` that fits into `bytes_max`, but at least one
     /// entry.
-    pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> Plan {
+    pub(super) fn plan(&self, range: Range<u64>, bytes_max: usize) -> ReadPlan {
         let start = range.start.max(self.slots_from);
         let end = range.end.min(self.slots_end());
         let slot = |index: u64| self.slots[(index - self.slots_from) as usize];
@@ -228,7 +228,7 @@ impl Memory {
             .map(|index| self.recent[(index - recent_start) as usize].entry.clone())
             .collect();
         let disk = (start..split).map(slot).collect();
-        Plan { start, disk, recent, removals: self.removals }
+        ReadPlan { start, disk, recent, removals: self.removals }
     }
 
     fn slots_end(&self) -> u64 {
@@ -243,8 +243,8 @@ impl Memory {
         self.bytes += u64::from(slot.bytes);
         let bytes = slot.bytes as usize;
         self.recent_bytes += bytes;
-        self.head.bounds.append(entry.log_id);
-        self.recent.push_back(Recent { entry, bytes, append: self.appended });
+        self.meta.bounds.append(entry.log_id);
+        self.recent.push_back(CachedEntry { entry, bytes, append: self.appended });
     }
 
     fn evict(&mut self) {

@@ -28,10 +28,10 @@ mod store;
 mod writer;
 
 pub use self::allocator::Room;
-pub use self::dir::{Folder, SegmentFile};
+pub use self::dir::{LogDir, SegmentFile};
 pub use self::error::{Damage, OpenError};
-pub use self::format::history::Ending;
+pub use self::format::history::LogEnd;
 pub use self::format::ids::Owner;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
-pub(crate) use self::store::Coder;
+pub(crate) use self::store::MacWriter;

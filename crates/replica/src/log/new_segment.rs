@@ -7,7 +7,7 @@
 use std::io;
 use std::sync::Arc;
 
-use super::dir::{Folder, SegmentFile};
+use super::dir::{LogDir, SegmentFile};
 use super::format::sector::SECTOR;
 use super::format::segment::{FIRST_SECTOR, Header};
 
@@ -20,32 +20,32 @@ pub(super) const UNFINISHED: &str = "next.tmp";
 /// Durably creates a segment with a header, `first_batch`, and zeros up to the end. After an error,
 /// the file is removed if possible. `next_step` is called before each write of zeros, may pause,
 /// and returns the number of zeros to write.
-pub(super) fn make(
-    folder: &dyn Folder,
+pub(super) fn create_segment(
+    dir: &dyn LogDir,
     header: Header,
-    begin: &[u8],
+    first_batch: &[u8],
     next_step: &dyn Fn() -> usize,
 ) -> io::Result<Arc<dyn SegmentFile>> {
-    let made = fill(folder, header, begin, next_step).and_then(|file| {
-        folder.rename(UNFINISHED, &header.number.file_name())?;
-        folder.sync()?;
+    let created = fill(dir, header, first_batch, next_step).and_then(|file| {
+        dir.rename(UNFINISHED, &header.number.file_name())?;
+        dir.sync()?;
         Ok(file)
     });
-    if made.is_err() {
+    if created.is_err() {
         // Free the space for other writers. If the removal fails, the next attempt overwrites the
         // file.
-        let _ = folder.remove(UNFINISHED);
+        let _ = dir.remove(UNFINISHED);
     }
-    made
+    created
 }
 
 fn fill(
-    folder: &dyn Folder,
+    dir: &dyn LogDir,
     header: Header,
-    begin: &[u8],
+    first_batch: &[u8],
     next_step: &dyn Fn() -> usize,
 ) -> io::Result<Arc<dyn SegmentFile>> {
-    let file = folder.create(UNFINISHED, header.bytes.into())?;
+    let file = dir.create(UNFINISHED, header.bytes.into())?;
     let bytes = header.bytes as usize;
     let mut at = 0;
     while at < bytes {
@@ -55,8 +55,8 @@ fn fill(
     }
     file.sync()?;
     file.write_at(0, &header.encode())?;
-    if !begin.is_empty() {
-        file.write_at(u64::from(FIRST_SECTOR) * SECTOR as u64, begin)?;
+    if !first_batch.is_empty() {
+        file.write_at(u64::from(FIRST_SECTOR) * SECTOR as u64, first_batch)?;
     }
     Ok(file)
 }

@@ -10,7 +10,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::dir::{Folder, SegmentFile};
+use super::dir::{LogDir, SegmentFile};
 use super::error::OpenError;
 use super::format::ids::Owner;
 use super::format::segment::SEGMENT_BYTES;
@@ -19,80 +19,80 @@ use crate::disk::DiskMac;
 
 impl LogStore {
     /// Opens the log in `path` for reading. Appends never reach the disk.
-    pub(crate) fn open_unchanged(path: &Path, owner: Owner) -> Result<Self, OpenError> {
-        let folder = Above { path: path.to_owned(), files: Mutex::default() };
-        Self::start(Arc::new(folder), owner, SEGMENT_BYTES, path, Arc::new(DiskMac::without()))
+    pub(crate) fn open_read_only(path: &Path, owner: Owner) -> Result<Self, OpenError> {
+        let dir = OverlayDir { path: path.to_owned(), files: Mutex::default() };
+        Self::start(Arc::new(dir), owner, SEGMENT_BYTES, path, Arc::new(DiskMac::disabled()))
     }
 }
 
 /// A read-only directory with changes in memory.
 #[derive(Debug)]
-struct Above {
+struct OverlayDir {
     path: PathBuf,
-    files: Mutex<Files>,
+    files: Mutex<OpenFiles>,
 }
 
 #[derive(Debug, Default)]
-struct Files {
+struct OpenFiles {
     /// The opened and the created files.
-    here: BTreeMap<String, Arc<Patched>>,
+    open: BTreeMap<String, Arc<OverlayFile>>,
     /// The old names of removed and renamed files.
-    gone: BTreeSet<String>,
+    removed: BTreeSet<String>,
 }
 
-impl Above {
-    fn files(&self) -> MutexGuard<'_, Files> {
+impl OverlayDir {
+    fn files(&self) -> MutexGuard<'_, OpenFiles> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Folder for Above {
+impl LogDir for OverlayDir {
     fn names(&self) -> io::Result<Vec<String>> {
         let files = self.files();
-        let mut names: BTreeSet<String> = files.here.keys().cloned().collect();
+        let mut names: BTreeSet<String> = files.open.keys().cloned().collect();
         for entry in fs::read_dir(&self.path)? {
             let name = entry?.file_name().into_string();
-            names.extend(name.ok().filter(|name| !files.gone.contains(name)));
+            names.extend(name.ok().filter(|name| !files.removed.contains(name)));
         }
         Ok(names.into_iter().collect())
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn SegmentFile>> {
         let mut files = self.files();
-        if let Some(file) = files.here.get(name) {
+        if let Some(file) = files.open.get(name) {
             return Ok(file.clone());
         }
-        if files.gone.contains(name) {
+        if files.removed.contains(name) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let file = File::open(self.path.join(name))?;
         let bytes = file.metadata()?.len();
-        let file = Arc::new(Patched { below: Some((file, bytes)), patches: Mutex::default() });
-        files.here.insert(name.to_owned(), file.clone());
+        let file = Arc::new(OverlayFile { base: Some((file, bytes)), patches: Mutex::default() });
+        files.open.insert(name.to_owned(), file.clone());
         Ok(file)
     }
 
     fn create(&self, name: &str, _: u64) -> io::Result<Arc<dyn SegmentFile>> {
-        let file = Arc::new(Patched { below: None, patches: Mutex::default() });
-        self.files().here.insert(name.to_owned(), file.clone());
+        let file = Arc::new(OverlayFile { base: None, patches: Mutex::default() });
+        self.files().open.insert(name.to_owned(), file.clone());
         Ok(file)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.open(from)?;
         let mut files = self.files();
-        if let Some(file) = files.here.remove(from) {
-            files.here.insert(to.to_owned(), file);
+        if let Some(file) = files.open.remove(from) {
+            files.open.insert(to.to_owned(), file);
         }
-        files.gone.insert(from.to_owned());
+        files.removed.insert(from.to_owned());
         Ok(())
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
         self.open(name)?;
         let mut files = self.files();
-        files.here.remove(name);
-        files.gone.insert(name.to_owned());
+        files.open.remove(name);
+        files.removed.insert(name.to_owned());
         Ok(())
     }
 
@@ -103,20 +103,20 @@ impl Folder for Above {
 
 /// An optional real file, and the writes on top of the file, oldest first.
 #[derive(Debug)]
-struct Patched {
-    below: Option<(File, u64)>,
+struct OverlayFile {
+    base: Option<(File, u64)>,
     patches: Mutex<Vec<(u64, Vec<u8>)>>,
 }
 
-impl Patched {
+impl OverlayFile {
     fn patches(&self) -> MutexGuard<'_, Vec<(u64, Vec<u8>)>> {
         self.patches.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl SegmentFile for Patched {
+impl SegmentFile for OverlayFile {
     fn len(&self) -> io::Result<u64> {
-        let below = self.below.as_ref().map_or(0, |(_, bytes)| *bytes);
+        let below = self.base.as_ref().map_or(0, |(_, bytes)| *bytes);
         let ends = self.patches().iter().map(|(at, bytes)| at + bytes.len() as u64).max();
         Ok(below.max(ends.unwrap_or(0)))
     }
@@ -127,7 +127,7 @@ impl SegmentFile for Patched {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         out.fill(0);
-        if let Some((file, bytes)) = &self.below
+        if let Some((file, bytes)) = &self.base
             && at < *bytes
         {
             let there = usize::try_from(bytes - at).unwrap_or(usize::MAX).min(out.len());
@@ -156,7 +156,7 @@ impl SegmentFile for Patched {
         Ok(())
     }
 
-    fn forget(&self) -> io::Result<()> {
+    fn drop_cache(&self) -> io::Result<()> {
         Ok(())
     }
 }

@@ -11,7 +11,7 @@ use super::dir::SegmentFile;
 use super::error::Damage;
 use super::format::ids::{Owner, SegmentNumber};
 use super::format::record::decode_entry_record;
-use super::format::sector::{SECTOR, Salt, span, unseal};
+use super::format::sector::{SECTOR, Salt, extract_payload, span};
 use super::memory::Slot;
 use crate::types::Entry;
 
@@ -22,12 +22,12 @@ const GAP_BYTES_MAX: u32 = 16 << 10;
 
 /// The open segment files, shared with the readers.
 #[derive(Debug)]
-pub(super) struct Files {
+pub(super) struct OpenFiles {
     owner: Owner,
     open: RwLock<BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>>,
 }
 
-impl Files {
+impl OpenFiles {
     pub(super) fn new(owner: Owner, open: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>) -> Self {
         Self { owner, open: RwLock::new(open) }
     }
@@ -67,14 +67,15 @@ impl Files {
             let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
             open.get(&segment).cloned()
         };
-        let file = file.ok_or_else(|| damaged(Damage::NoFile { segment: segment.0 }))?;
+        let file = file.ok_or_else(|| damaged(Damage::MissingSegment { segment: segment.0 }))?;
         let (first, _) = slot_span(first_slot);
         let (_, end) = slot_span(last_slot);
         bytes.resize((end - first) as usize * SECTOR, 0);
         file.read_at(u64::from(first) * SECTOR as u64, bytes)?;
         let salt = Salt::of(&self.owner, segment);
         for (index, slot) in (start..).zip(run) {
-            let record = unseal(salt, bytes, first, slot.offset.into(), slot.bytes as usize);
+            let record =
+                extract_payload(salt, bytes, first, slot.offset.into(), slot.bytes as usize);
             let record = record.ok_or_else(|| damaged(Damage::Checksum { index }))?;
             if sha256(&[&record]) != slot.sha256 {
                 return Err(damaged(Damage::Changed { index }));

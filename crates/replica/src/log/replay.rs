@@ -14,19 +14,19 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::allocator::Ready;
-use super::dir::{Folder, SegmentFile};
+use super::allocator::BlankSegment;
+use super::dir::{LogDir, SegmentFile};
 use super::error::Damage;
-use super::format::history::History;
+use super::format::history::HistoryDigest;
 use super::format::ids::{Owner, SegmentNumber};
-use super::format::record::{Change, Opening, Record, RecordFault, decode};
+use super::format::record::{LogChange, Prologue, Record, RecordError, decode};
 use super::format::sector::{
-    BatchNumber, SECTOR, Salt, Sector, Written, file_offset, judge, page_from,
+    BatchNumber, SECTOR, Salt, Sector, Written, decode_sector, file_offset, page_from,
 };
-use super::format::segment::{FIRST_SECTOR, Header, HeaderFault, SEGMENT_BYTES_MIN};
-use super::memory::{Memory, Slot};
+use super::format::segment::{FIRST_SECTOR, Header, HeaderError, SEGMENT_BYTES_MIN};
+use super::memory::{MemoryLog, Slot};
 use super::new_segment::UNFINISHED;
-use crate::disk::Tag;
+use crate::disk::MacTag;
 
 /// A segment that holds batches.
 #[derive(Clone, Copy, Debug)]
@@ -37,44 +37,44 @@ pub(super) struct Extent {
 }
 
 /// Why a log cannot be opened.
-pub(super) enum Fault {
+pub(super) enum ReplayError {
     Io(io::Error),
     Damage(Damage),
     Format(u32),
 }
 
-impl From<io::Error> for Fault {
+impl From<io::Error> for ReplayError {
     fn from(error: io::Error) -> Self {
         Self::Io(error)
     }
 }
 
-impl From<Damage> for Fault {
+impl From<Damage> for ReplayError {
     fn from(damage: Damage) -> Self {
         Self::Damage(damage)
     }
 }
 
 /// The result of a replay.
-pub(super) struct Found {
+pub(super) struct ReplayedLog {
     pub(super) files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     /// The segments that hold batches, oldest first; never empty.
     pub(super) extents: VecDeque<Extent>,
     /// The blank segments after `extents`.
-    pub(super) ready: VecDeque<Ready>,
+    pub(super) ready: VecDeque<BlankSegment>,
     /// The first free sector in the last segment of `extents`.
     pub(super) next_sector: u32,
     /// The number of sectors in the same segment.
     pub(super) sectors: u32,
     pub(super) next_batch: BatchNumber,
-    pub(super) history: History,
+    pub(super) history: HistoryDigest,
     /// The MAC in the last batch.
-    pub(super) tag: Option<Tag>,
+    pub(super) tag: Option<MacTag>,
 }
 
 /// The sorted numbers of the existing segments.
-pub(super) fn numbers(folder: &dyn Folder) -> io::Result<Vec<SegmentNumber>> {
-    let names = folder.names()?;
+pub(super) fn segment_numbers(dir: &dyn LogDir) -> io::Result<Vec<SegmentNumber>> {
+    let names = dir.names()?;
     let mut numbers: Vec<_> =
         names.iter().filter_map(|name| SegmentNumber::from_file_name(name)).collect();
     numbers.sort_unstable();
@@ -82,16 +82,20 @@ pub(super) fn numbers(folder: &dyn Folder) -> io::Result<Vec<SegmentNumber>> {
 }
 
 /// Checks all segments, and replays their records into `memory`.
-pub(super) fn open(folder: &dyn Folder, owner: Owner, memory: &mut Memory) -> Result<Found, Fault> {
+pub(super) fn replay_log(
+    dir: &dyn LogDir,
+    owner: Owner,
+    memory: &mut MemoryLog,
+) -> Result<ReplayedLog, ReplayError> {
     // A killed process may have renamed segments without syncing the directory.
-    folder.sync()?;
-    let numbers = numbers(folder)?;
+    dir.sync()?;
+    let numbers = segment_numbers(dir)?;
     let (Some(first), Some(last)) = (numbers.first(), numbers.last()) else {
         return Err(Damage::NoSegment.into());
     };
     for (number, found) in (first.0..=last.0).zip(&numbers) {
         if number != found.0 {
-            return Err(Damage::NoFile { segment: number }.into());
+            return Err(Damage::MissingSegment { segment: number }.into());
         }
     }
     let mut replay = Replay {
@@ -104,29 +108,29 @@ pub(super) fn open(folder: &dyn Folder, owner: Owner, memory: &mut Memory) -> Re
     };
     let mut bytes = Vec::new();
     for &number in &numbers {
-        let file = folder.open(&number.file_name())?;
+        let file = dir.open(&number.file_name())?;
         // The page cache may hold unsynced writes of an earlier process, or differ from the disk
         // after a failed sync. Trust only the disk.
         file.sync()?;
-        file.forget()?;
-        let header = read(&*file, owner, number, &mut bytes)?;
+        file.drop_cache()?;
+        let header = read_segment(&*file, owner, number, &mut bytes)?;
         replay.segment(header, file, &bytes)?;
     }
-    let Some(End { batch, history, tag, next_sector, sectors }) = replay.end else {
-        return Err(Damage::Break { segment: first.0 }.into());
+    let Some(BatchEnd { batch, history, tag, next_sector, sectors }) = replay.end else {
+        return Err(Damage::Discontinuity { segment: first.0 }.into());
     };
-    if let Some(index) = replay.memory.missing() {
+    if let Some(index) = replay.memory.first_missing() {
         return Err(Damage::Missing { index }.into());
     }
     if let Some(torn) = replay.torn {
-        torn.blank()?;
+        torn.erase()?;
     }
     // Change files only after the log has passed all checks.
-    match folder.remove(UNFINISHED) {
+    match dir.remove(UNFINISHED) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
         _ => {}
     }
-    Ok(Found {
+    Ok(ReplayedLog {
         files: replay.files,
         extents: replay.extents,
         ready: replay.ready,
@@ -139,12 +143,12 @@ pub(super) fn open(folder: &dyn Folder, owner: Owner, memory: &mut Memory) -> Re
 }
 
 /// Reads a whole file and checks its header and its size.
-fn read(
+fn read_segment(
     file: &dyn SegmentFile,
     owner: Owner,
     number: SegmentNumber,
     bytes: &mut Vec<u8>,
-) -> Result<Header, Fault> {
+) -> Result<Header, ReplayError> {
     let segment = number.0;
     let mut sector = [0; SECTOR];
     let found = file.len()?;
@@ -152,9 +156,9 @@ fn read(
         return Err(Damage::Header { segment }.into());
     }
     file.read_at(0, &mut sector)?;
-    let header = Header::decode(&sector).map_err(|fault| match fault {
-        HeaderFault::Format(format) => Fault::Format(format),
-        HeaderFault::Damaged => Damage::Header { segment }.into(),
+    let header = Header::decode(&sector).map_err(|error| match error {
+        HeaderError::Format(format) => ReplayError::Format(format),
+        HeaderError::Damaged => Damage::Header { segment }.into(),
     })?;
     if header.owner != owner || header.number != number {
         let Header { owner: Owner { domain, raft_id }, number, .. } = header;
@@ -173,35 +177,35 @@ fn read(
 }
 
 struct Replay<'a> {
-    memory: &'a mut Memory,
+    memory: &'a mut MemoryLog,
     files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     extents: VecDeque<Extent>,
-    ready: VecDeque<Ready>,
+    ready: VecDeque<BlankSegment>,
     /// The end of the last valid batch.
-    end: Option<End>,
-    torn: Option<Torn>,
+    end: Option<BatchEnd>,
+    torn: Option<TornBatch>,
 }
 
 #[derive(Clone, Copy)]
-struct End {
+struct BatchEnd {
     batch: BatchNumber,
-    history: History,
-    tag: Option<Tag>,
+    history: HistoryDigest,
+    tag: Option<MacTag>,
     next_sector: u32,
     sectors: u32,
 }
 
 /// A partly written batch.
-struct Torn {
+struct TornBatch {
     file: Arc<dyn SegmentFile>,
     first: u32,
     end: u32,
 }
 
-impl Torn {
+impl TornBatch {
     /// Durably overwrites the batch with zeros, before any other write. After a power loss in
     /// between, the next start finds a smaller part of the batch.
-    fn blank(&self) -> io::Result<()> {
+    fn erase(&self) -> io::Result<()> {
         let zeros = vec![0; (self.end - self.first) as usize * SECTOR];
         self.file.write_at(u64::from(self.first) * SECTOR as u64, &zeros)
     }
@@ -213,26 +217,30 @@ impl Replay<'_> {
         header: Header,
         file: Arc<dyn SegmentFile>,
         bytes: &[u8],
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ReplayError> {
         let segment = Segment { number: header.number, salt: header.salt(), bytes };
         segment.expect_blank(1, FIRST_SECTOR)?;
         let mut at = FIRST_SECTOR;
         let mut extent = None;
         while let Some(batch) = segment.next_batch(at, self.end.map(|end| end.batch))? {
             if self.torn.is_some() || !self.ready.is_empty() {
-                return Err(segment.misfit(batch.first, self.end.map(|end| end.batch)).into());
+                return Err(segment
+                    .out_of_sequence(batch.first, self.end.map(|end| end.batch))
+                    .into());
             }
             at = page_from(batch.end);
             segment.expect_blank(batch.end, at)?;
-            if !batch.is_whole {
+            if !batch.is_complete {
                 segment.expect_blank(at, segment.sectors())?;
-                self.torn = Some(Torn { file: file.clone(), first: batch.first, end: batch.end });
+                self.torn =
+                    Some(TornBatch { file: file.clone(), first: batch.first, end: batch.end });
                 break;
             }
             let extent = extent.get_or_insert(Extent { segment: header.number, last_index: None });
             let (history, tag) = self.batch(&segment, &batch, &mut extent.last_index)?;
             let sectors = segment.sectors();
-            self.end = Some(End { batch: batch.number, history, tag, next_sector: at, sectors });
+            self.end =
+                Some(BatchEnd { batch: batch.number, history, tag, next_sector: at, sectors });
         }
         match extent {
             Some(extent) => {
@@ -249,33 +257,38 @@ impl Replay<'_> {
         segment: &Segment<'_>,
         batch: &Batch,
         last_index: &mut Option<u64>,
-    ) -> Result<(History, Option<Tag>), Fault> {
+    ) -> Result<(HistoryDigest, Option<MacTag>), ReplayError> {
         let number = segment.number.0;
-        let mut before = self.end.map_or(History::default(), |end| end.history);
+        let mut before = self.end.map_or(HistoryDigest::default(), |end| end.history);
         let mut offset = 0;
         loop {
             let decoded = decode(&batch.payload.slice(offset..));
-            let record = decoded.map_err(|fault| segment.fault(batch, fault))?;
+            let record = decoded.map_err(|error| segment.record_damage(batch, error))?;
             let begins = batch.first == FIRST_SECTOR && offset == 0;
             let (start, at) = (offset, file_offset(batch.first, offset));
             offset += record.as_ref().map_or(0, |(_, bytes)| *bytes);
             match record {
-                Some((Record::Opening(opening), _)) if begins => {
-                    before = self.opening(number, opening)?;
+                Some((Record::Prologue(prologue), _)) if begins => {
+                    before = self.check_prologue(number, prologue)?;
                 }
-                _ if begins => return Err(Damage::Break { segment: number }.into()),
+                _ if begins => return Err(Damage::Discontinuity { segment: number }.into()),
                 None => {
-                    return Ok((before.with(batch.number, [&batch.payload[..start], &[]]), None));
+                    return Ok((
+                        before.with_batch(batch.number, [&batch.payload[..start], &[]]),
+                        None,
+                    ));
                 }
-                Some((Record::Tag(tag), _)) if batch.payload[offset..].iter().all(|b| *b == 0) => {
-                    let history = before.with(batch.number, [&batch.payload[..start], &[]]);
+                Some((Record::MacTag(tag), _))
+                    if batch.payload[offset..].iter().all(|b| *b == 0) =>
+                {
+                    let history = before.with_batch(batch.number, [&batch.payload[..start], &[]]);
                     return Ok((history, Some(tag)));
                 }
-                Some((Record::Opening(_) | Record::Tag(_), _)) => {
-                    return Err(segment.fault(batch, RecordFault::Content).into());
+                Some((Record::Prologue(_) | Record::MacTag(_), _)) => {
+                    return Err(segment.record_damage(batch, RecordError::Content).into());
                 }
-                Some((Record::Change(change), _)) => {
-                    if let Change::Append(entry) = &change {
+                Some((Record::LogChange(change), _)) => {
+                    if let LogChange::Append(entry) = &change {
                         let (found, bounds) = (entry.log_id, self.memory.bounds());
                         if !bounds.continues_with(found) {
                             return Err(Damage::Order { found, last: bounds.last }.into());
@@ -291,16 +304,20 @@ impl Replay<'_> {
 
     /// Checks a prologue against the earlier segments, if they still exist. Returns the history
     /// digest of the earlier segments.
-    fn opening(&mut self, segment: u32, opening: Opening) -> Result<History, Damage> {
+    fn check_prologue(
+        &mut self,
+        segment: u32,
+        prologue: Prologue,
+    ) -> Result<HistoryDigest, Damage> {
         match self.end {
-            None => self.memory.begin(opening.head),
+            None => self.memory.begin_replay(prologue.meta),
             Some(end) => {
-                if opening != (Opening { head: self.memory.head(), history: end.history }) {
-                    return Err(Damage::Break { segment });
+                if prologue != (Prologue { meta: self.memory.meta(), history: end.history }) {
+                    return Err(Damage::Discontinuity { segment });
                 }
             }
         }
-        Ok(opening.history)
+        Ok(prologue.history)
     }
 }
 
@@ -317,7 +334,7 @@ struct Batch {
     end: u32,
     payload: Bytes,
     /// Whether all sectors of the batch were written.
-    is_whole: bool,
+    is_complete: bool,
 }
 
 impl Segment<'_> {
@@ -327,7 +344,7 @@ impl Segment<'_> {
 
     fn sector(&self, number: u32) -> Result<Option<Written<'_>>, Damage> {
         let start = number as usize * SECTOR;
-        match judge(self.salt, number, &self.bytes[start..start + SECTOR]) {
+        match decode_sector(self.salt, number, &self.bytes[start..start + SECTOR]) {
             Sector::Blank => Ok(None),
             Sector::Written(written) => Ok(Some(written)),
             Sector::Damaged => Err(Damage::Sector { segment: self.number.0, sector: number }),
@@ -337,7 +354,7 @@ impl Segment<'_> {
     fn expect_blank(&self, from: u32, end: u32) -> Result<(), Damage> {
         for number in from..end.min(self.sectors()) {
             if self.sector(number)?.is_some() {
-                return Err(self.misfit(number, None));
+                return Err(self.out_of_sequence(number, None));
             }
         }
         Ok(())
@@ -354,7 +371,7 @@ impl Segment<'_> {
             }
         }
         let Some((number, known)) = found else { return Ok(None) };
-        let misfit = || self.misfit(number, after);
+        let out_of_sequence = || self.out_of_sequence(number, after);
         let expected = match after {
             Some(after) => after.next(),
             None if self.number == SegmentNumber::FIRST => BatchNumber::FIRST,
@@ -362,35 +379,41 @@ impl Segment<'_> {
         };
         let end = at + known.count;
         if known.batch != expected || number - at != known.position || end > self.sectors() {
-            return Err(misfit());
+            return Err(out_of_sequence());
         }
         let mut payload = Vec::with_capacity(known.count as usize * SECTOR);
-        let mut is_whole = true;
+        let mut is_complete = true;
         for number in at..end {
             let Some(written) = self.sector(number)? else {
-                is_whole = false;
+                is_complete = false;
                 continue;
             };
             let place = (written.batch, written.position, written.count);
             if place != (known.batch, number - at, known.count) {
-                return Err(self.misfit(number, after));
+                return Err(self.out_of_sequence(number, after));
             }
             payload.extend_from_slice(written.payload);
         }
-        Ok(Some(Batch { number: known.batch, first: at, end, payload: payload.into(), is_whole }))
+        Ok(Some(Batch {
+            number: known.batch,
+            first: at,
+            end,
+            payload: payload.into(),
+            is_complete,
+        }))
     }
 
-    fn misfit(&self, sector: u32, after: Option<BatchNumber>) -> Damage {
+    fn out_of_sequence(&self, sector: u32, after: Option<BatchNumber>) -> Damage {
         let after = after.map_or(0, |after| after.0);
-        Damage::Misfit { segment: self.number.0, sector, after }
+        Damage::OutOfSequence { segment: self.number.0, sector, after }
     }
 
-    fn fault(&self, batch: &Batch, fault: RecordFault) -> Damage {
+    fn record_damage(&self, batch: &Batch, error: RecordError) -> Damage {
         let (segment, batch) = (self.number.0, batch.number.0);
-        match fault {
-            RecordFault::Kind(kind) => Damage::Kind { batch, kind },
-            RecordFault::Entry(source) => Damage::EntryRecord { segment, batch, source },
-            RecordFault::Checksum | RecordFault::Content => Damage::Record { segment, batch },
+        match error {
+            RecordError::Kind(kind) => Damage::Kind { batch, kind },
+            RecordError::Entry(source) => Damage::EntryRecord { segment, batch, source },
+            RecordError::Checksum | RecordError::Content => Damage::Record { segment, batch },
         }
     }
 }

@@ -13,21 +13,21 @@ use openraft::storage::{LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::{oneshot, watch};
 
-use super::allocator::{Room, Supply};
-use super::dir::{Folder, OsFolder};
+use super::allocator::{Room, SegmentAllocator};
+use super::dir::{LogDir, OsDir};
 use super::error::OpenError;
-use super::format::history::Ending;
+use super::format::history::LogEnd;
 use super::format::ids::Owner;
 use super::format::record::{Bounds, framed_len};
 use super::format::segment::{FORMAT, SEGMENT_BYTES, SEGMENT_BYTES_MIN};
-use super::journal::{Journal, create, record_bytes_max};
-use super::memory::Memory;
-use super::read::Files;
-use super::replay::{Fault, numbers};
-use super::writer::{Backlog, Done, Op, Writer};
+use super::journal::{Journal, create_first_segment, record_bytes_max};
+use super::memory::MemoryLog;
+use super::read::OpenFiles;
+use super::replay::{ReplayError, segment_numbers};
+use super::writer::{Backlog, DoneSender, WriteRequest, Writer};
 use crate::codec::ENTRY_BYTES_MAX;
 use crate::disk::{DiskMac, sync_dir};
-use crate::rollback::Durable;
+use crate::rollback::DurablePosition;
 use crate::types::{Entry, Flushed, LogId, Types, Vote};
 
 /// The size limit of one read for replication or apply. A larger entry is read alone.
@@ -37,7 +37,7 @@ pub const READ_BYTES_MAX: usize = 1 << 20;
 const BACKLOG_BYTES_MAX: usize = 64 << 20;
 
 /// The log file of an earlier build, in the parent directory.
-const EARLIER: &str = "raft.redb";
+const LEGACY_FILE: &str = "raft.redb";
 
 /// A handle of one replica's Raft log. Dropping the last clone closes the log. Closing waits for
 /// the queued writes, but not for space on a full disk.
@@ -47,41 +47,41 @@ pub struct LogStore {
 }
 
 struct Inner {
-    ending: Ending,
+    log_end: LogEnd,
     mac: Arc<DiskMac>,
-    files: Arc<Files>,
-    supply: Arc<Supply>,
-    memory: Arc<Mutex<Memory>>,
-    durable: Arc<Durable>,
+    files: Arc<OpenFiles>,
+    allocator: Arc<SegmentAllocator>,
+    memory: Arc<Mutex<MemoryLog>>,
+    durable: Arc<DurablePosition>,
     backlog: Arc<Backlog>,
     entry_bytes_max: usize,
     /// Taken when the log closes.
-    ops: Option<Sender<Op>>,
+    requests: Option<Sender<WriteRequest>>,
     writer: Option<JoinHandle<()>>,
 }
 
 /// A weak handle that can append a MAC under the current key.
-pub(crate) struct Coder(Weak<Inner>);
+pub(crate) struct MacWriter(Weak<Inner>);
 
-impl Coder {
+impl MacWriter {
     /// Returns when the MAC is durable.
-    pub(crate) async fn write_code(&self) -> io::Result<()> {
+    pub(crate) async fn write_mac(&self) -> io::Result<()> {
         let closed = || io::Error::other("the Raft log is closed");
         let log = LogStore { inner: self.0.upgrade().ok_or_else(closed)? };
-        log.durable(|done| Op::Code { done }).await
+        log.durable(|done| WriteRequest::Mac { done }).await
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        self.ops.take();
+        self.requests.take();
         self.mac.close();
-        self.supply.close();
+        self.allocator.close();
         if let Some(writer) = self.writer.take() {
             // A panic of the writer was already reported to all waiting callers.
             drop(writer.join());
         }
-        self.supply.stop();
+        self.allocator.stop();
     }
 }
 
@@ -89,7 +89,7 @@ impl LogStore {
     /// Opens and checks the log in the directory `path`, or creates a log if the directory is
     /// missing. The log has no MACs. Blocks the thread.
     pub fn open(path: &Path, owner: Owner) -> Result<Self, OpenError> {
-        Self::open_with(path, owner, Arc::new(DiskMac::without()))
+        Self::open_with(path, owner, Arc::new(DiskMac::disabled()))
     }
 
     /// Like [`LogStore::open`], for a log with MACs. Nothing is written before the key is known.
@@ -99,64 +99,64 @@ impl LogStore {
         mac: Arc<DiskMac>,
     ) -> Result<Self, OpenError> {
         let failed = |source| OpenError::Io { path: path.to_owned(), source };
-        let earlier = path.with_file_name(EARLIER);
-        if earlier.try_exists().map_err(failed)? {
-            return Err(OpenError::Earlier { path: earlier });
+        let legacy = path.with_file_name(LEGACY_FILE);
+        if legacy.try_exists().map_err(failed)? {
+            return Err(OpenError::LegacyFormat { path: legacy });
         }
         if !path.try_exists().map_err(failed)? {
-            create_folder(path, owner).map_err(failed)?;
+            create_log_dir(path, owner).map_err(failed)?;
         }
         // Sync an existing directory too: its creator may have been killed before the sync.
         sync_dir(parent(path)).map_err(failed)?;
-        let folder = OsFolder::lock(path).map_err(failed)?;
-        let folder = folder.ok_or_else(|| OpenError::InUse { path: path.to_owned() })?;
-        Self::start(Arc::new(folder), owner, SEGMENT_BYTES, path, mac)
+        let dir = OsDir::lock(path).map_err(failed)?;
+        let dir = dir.ok_or_else(|| OpenError::InUse { path: path.to_owned() })?;
+        Self::start(Arc::new(dir), owner, SEGMENT_BYTES, path, mac)
     }
 
     /// Like [`LogStore::open`], with a custom directory and segment size, so that tests can inject
     /// faults. An empty directory is a new log.
     pub fn open_on(
-        folder: Arc<dyn Folder>,
+        dir: Arc<dyn LogDir>,
         owner: Owner,
         segment_bytes: u32,
     ) -> Result<Self, OpenError> {
-        let path = PathBuf::from(format!("{folder:?}"));
+        let path = PathBuf::from(format!("{dir:?}"));
         let failed = |source| OpenError::Io { path: path.clone(), source };
         let segment_bytes = segment_bytes.max(SEGMENT_BYTES_MIN).next_multiple_of(4096);
-        if numbers(&*folder).map_err(failed)?.is_empty() {
-            create(&*folder, owner, segment_bytes).map_err(failed)?;
+        if segment_numbers(&*dir).map_err(failed)?.is_empty() {
+            create_first_segment(&*dir, owner, segment_bytes).map_err(failed)?;
         }
-        Self::start(folder, owner, segment_bytes, &path, Arc::new(DiskMac::without()))
+        Self::start(dir, owner, segment_bytes, &path, Arc::new(DiskMac::disabled()))
     }
 
     pub(super) fn start(
-        folder: Arc<dyn Folder>,
+        dir: Arc<dyn LogDir>,
         owner: Owner,
         segment_bytes: u32,
         path: &Path,
         mac: Arc<DiskMac>,
     ) -> Result<Self, OpenError> {
-        let mut memory = Memory::default();
+        let mut memory = MemoryLog::default();
         let path = || path.to_owned();
-        let journal = Journal::open(folder, owner, segment_bytes, &mut memory);
-        let (journal, ending) = journal.map_err(|fault| match fault {
-            Fault::Io(source) => OpenError::Io { path: path(), source },
-            Fault::Damage(damage) => OpenError::Damaged { path: path(), damage },
-            Fault::Format(found) => OpenError::Format { path: path(), found, known: FORMAT },
+        let journal = Journal::open(dir, owner, segment_bytes, &mut memory);
+        let (journal, log_end) = journal.map_err(|error| match error {
+            ReplayError::Io(source) => OpenError::Io { path: path(), source },
+            ReplayError::Damage(damage) => OpenError::Damaged { path: path(), damage },
+            ReplayError::Format(found) => OpenError::Format { path: path(), found, known: FORMAT },
         })?;
-        let (files, supply) = (journal.files(), journal.supply());
+        let (files, allocator) = (journal.files(), journal.allocator());
         let memory = Arc::new(Mutex::new(memory));
-        let durable = Arc::new(Durable::default());
-        let head = journal.durable();
-        durable.set(head.vote, head.bounds.last);
+        let durable = Arc::new(DurablePosition::default());
+        let meta = journal.durable();
+        durable.set(meta.vote, meta.bounds.last);
         let backlog = Arc::new(Backlog::default());
-        let (ops, queue) = channel();
+        let (requests, queue) = channel();
         let writer = Writer {
             journal,
             memory: memory.clone(),
             durable: durable.clone(),
             backlog: backlog.clone(),
-            ops: queue,
+            requests: queue,
             mac: mac.clone(),
             committed: None,
         };
@@ -165,29 +165,30 @@ impl LogStore {
             .spawn(move || writer.run())
             .map_err(|source| OpenError::Io { path: path(), source })?;
         let entry_bytes_max = record_bytes_max(segment_bytes);
-        let (ops, writer) = (Some(ops), Some(writer));
+        let (requests, writer) = (Some(requests), Some(writer));
         let inner = Inner {
-            ending,
+            log_end,
             mac,
             files,
-            supply,
+            allocator,
             memory,
             durable,
             backlog,
             entry_bytes_max,
-            ops,
+            requests,
             writer,
         };
         Ok(Self { inner: Arc::new(inner) })
     }
 
     /// The end of the log at the time of opening.
-    pub fn ending(&self) -> Ending {
-        self.inner.ending
+    pub fn log_end(&self) -> LogEnd {
+        self.inner.log_end
     }
 
-    /// Checks that the log and a snapshot that ends at `last` have one history. The two files have separate MACs, so an
-    /// attacker could pair a snapshot with entries that the node has since truncated.
+    /// Checks that the log and a snapshot that ends at `last` have one history. The two files have
+    /// separate MACs, so an attacker could pair a snapshot with entries that the node has since
+    /// truncated.
     pub(crate) async fn check_snapshot(&self, last: Option<LogId>) -> io::Result<()> {
         let Some(last) = last else { return Ok(()) };
         match self.read(last.index..last.index.saturating_add(1), 0).await?.first() {
@@ -199,18 +200,18 @@ impl LogStore {
     }
 
     /// The shared position of the disk, which advances with each commit.
-    pub fn held(&self) -> Arc<Durable> {
+    pub fn disk_position(&self) -> Arc<DurablePosition> {
         self.inner.durable.clone()
     }
 
     /// Subscribes to the state of the free disk space.
-    pub fn room(&self) -> watch::Receiver<Room> {
-        self.inner.supply.room()
+    pub fn disk_space(&self) -> watch::Receiver<Room> {
+        self.inner.allocator.disk_space()
     }
 
     /// The returned handle does not keep the log open.
-    pub(crate) fn coder(&self) -> Coder {
-        Coder(Arc::downgrade(&self.inner))
+    pub(crate) fn mac_writer(&self) -> MacWriter {
+        MacWriter(Arc::downgrade(&self.inner))
     }
 
     /// Bytes on disk of the entries since the last purge.
@@ -221,7 +222,7 @@ impl LogStore {
     /// The last purged log id and the last log id.
     pub fn log_state(&self) -> io::Result<LogState<Types>> {
         let memory = self.memory();
-        memory.sound()?;
+        memory.check_healthy()?;
         let Bounds { purged, last, .. } = memory.bounds();
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
@@ -229,11 +230,11 @@ impl LogStore {
     /// The durable vote.
     pub fn vote(&self) -> io::Result<Option<Vote>> {
         let memory = self.memory();
-        memory.sound()?;
-        Ok(memory.head().vote)
+        memory.check_healthy()?;
+        Ok(memory.meta().vote)
     }
 
-    fn memory(&self) -> MutexGuard<'_, Memory> {
+    fn memory(&self) -> MutexGuard<'_, MemoryLog> {
         // A panic under the lock leaves the bounds consistent: a step is either done or not begun.
         self.inner.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -243,7 +244,7 @@ impl LogStore {
         loop {
             let plan = {
                 let memory = self.memory();
-                memory.sound()?;
+                memory.check_healthy()?;
                 memory.plan(range.clone(), bytes_max)
             };
             if plan.disk.is_empty() {
@@ -262,17 +263,17 @@ impl LogStore {
         }
     }
 
-    fn queue(&self, op: Op) -> io::Result<()> {
-        let ops = self.inner.ops.as_ref();
-        let sent = ops.is_some_and(|ops| ops.send(op).is_ok());
+    fn queue(&self, request: WriteRequest) -> io::Result<()> {
+        let requests = self.inner.requests.as_ref();
+        let sent = requests.is_some_and(|requests| requests.send(request).is_ok());
         if sent { Ok(()) } else { Err(io::Error::other("the Raft log's writer has stopped")) }
     }
 
-    async fn durable(&self, op: impl FnOnce(Done) -> Op) -> io::Result<()> {
-        let (done, answer) = oneshot::channel();
-        self.queue(op(done))?;
+    async fn durable(&self, request: impl FnOnce(DoneSender) -> WriteRequest) -> io::Result<()> {
+        let (done, result) = oneshot::channel();
+        self.queue(request(done))?;
         let lost = |_| io::Error::other("the Raft log's writer has stopped");
-        answer.await.map_err(lost)?
+        result.await.map_err(lost)?
     }
 }
 
@@ -288,22 +289,22 @@ impl RaftLogStorage<Types> for LogStore {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
-        self.memory().sound()?;
+        self.memory().check_healthy()?;
         let vote = *vote;
-        self.durable(|done| Op::Vote { vote, done }).await
+        self.durable(|done| WriteRequest::Vote { vote, done }).await
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         let mut memory = self.memory();
-        memory.sound()?;
+        memory.check_healthy()?;
         memory.set_committed(committed);
-        self.queue(Op::Committed(committed))
+        self.queue(WriteRequest::Committed(committed))
     }
 
     async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         let memory = self.memory();
-        memory.sound()?;
-        Ok(memory.head().committed)
+        memory.check_healthy()?;
+        Ok(memory.meta().committed)
     }
 
     async fn append<I>(&mut self, entries: I, callback: Flushed) -> io::Result<()>
@@ -327,9 +328,9 @@ impl RaftLogStorage<Types> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         }
-        self.inner.backlog.below(BACKLOG_BYTES_MAX).await;
+        self.inner.backlog.wait_until_below(BACKLOG_BYTES_MAX).await;
         let mut memory = self.memory();
-        memory.sound()?;
+        memory.check_healthy()?;
         let mut bounds = memory.bounds();
         for (entry, _) in &sized {
             if !bounds.continues_with(entry.log_id) {
@@ -342,13 +343,13 @@ impl RaftLogStorage<Types> for LogStore {
         let number = memory.append(sized);
         self.inner.backlog.add(total);
         // Queued under the lock, so that the queue has the operations in the order of the bounds.
-        self.queue(Op::Append { entries, bytes: total, number, flushed: callback })
+        self.queue(WriteRequest::Append { entries, bytes: total, number, flushed: callback })
     }
 
     async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
         // Raft never truncates committed entries unless a member's disk was altered. The error
         // stops this node.
-        let committed = self.memory().head().committed;
+        let committed = self.memory().meta().committed;
         if let Some(committed) = committed.filter(|id| last.is_none_or(|it| it.index < id.index)) {
             return Err(refused(format!("{committed} was committed and cannot be truncated")));
         }
@@ -361,7 +362,7 @@ impl RaftLogStorage<Types> for LogStore {
         self.durable(|done| {
             let mut memory = self.memory();
             memory.truncate_after(last);
-            Op::Truncate { last, done }
+            WriteRequest::Truncate { last, done }
         })
         .await
     }
@@ -370,10 +371,10 @@ impl RaftLogStorage<Types> for LogStore {
     /// allowed yet. If a crash undoes a purge, openraft repeats the purge.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut memory = self.memory();
-        memory.sound()?;
+        memory.check_healthy()?;
         memory.purge(upto);
         let (done, _) = oneshot::channel();
-        self.queue(Op::Purge { upto, done })
+        self.queue(WriteRequest::Purge { upto, done })
     }
 }
 
@@ -425,15 +426,15 @@ impl RaftLogReader<Types> for LogStore {
 }
 
 /// Creates a log atomically, so that a directory without segments always means damage.
-fn create_folder(path: &Path, owner: Owner) -> io::Result<()> {
+fn create_log_dir(path: &Path, owner: Owner) -> io::Result<()> {
     let unfinished = path.with_added_extension("tmp");
     match fs::remove_dir_all(&unfinished) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => fs::create_dir(&unfinished)?,
     }
-    let folder = OsFolder::lock(&unfinished)?;
-    let folder = folder.ok_or_else(|| io::Error::from(io::ErrorKind::ResourceBusy))?;
-    create(&folder, owner, SEGMENT_BYTES)?;
+    let dir = OsDir::lock(&unfinished)?;
+    let dir = dir.ok_or_else(|| io::Error::from(io::ErrorKind::ResourceBusy))?;
+    create_first_segment(&dir, owner, SEGMENT_BYTES)?;
     fs::rename(&unfinished, path)
 }
 

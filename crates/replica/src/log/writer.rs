@@ -14,21 +14,21 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{Notify, oneshot};
 
-use super::format::record::Change;
+use super::format::record::LogChange;
 use super::journal::Journal;
-use super::memory::{AppendNumber, Memory};
+use super::memory::{AppendNumber, MemoryLog};
 use crate::disk::DiskMac;
-use crate::rollback::Durable;
+use crate::rollback::DurablePosition;
 use crate::types::{Entry, Flushed, LogId, Vote};
 
 /// A group is closed at this size. Further requests wait for the next commit.
 const COMMIT_BYTES_MAX: usize = 2 << 20;
 
 /// Tells a caller that its request is durable.
-pub(super) type Done = oneshot::Sender<io::Result<()>>;
+pub(super) type DoneSender = oneshot::Sender<io::Result<()>>;
 
 /// A queued write.
-pub(super) enum Op {
+pub(super) enum WriteRequest {
     Append {
         entries: Vec<Entry>,
         /// The total length of the records.
@@ -38,21 +38,21 @@ pub(super) enum Op {
     },
     Truncate {
         last: Option<LogId>,
-        done: Done,
+        done: DoneSender,
     },
     Purge {
         upto: LogId,
-        done: Done,
+        done: DoneSender,
     },
     Vote {
         vote: Vote,
-        done: Done,
+        done: DoneSender,
     },
     /// Written with the next commit. Losing the value only means more catching up after a restart.
     Committed(Option<LogId>),
     /// Forces a commit, so that the log ends with a MAC under the current key.
-    Code {
-        done: Done,
+    Mac {
+        done: DoneSender,
     },
 }
 
@@ -74,7 +74,7 @@ impl Backlog {
     }
 
     /// Waits until no more than `max` bytes are queued.
-    pub(super) async fn below(&self, max: usize) {
+    pub(super) async fn wait_until_below(&self, max: usize) {
         loop {
             let shrank = self.shrank.notified();
             if self.bytes.load(Ordering::Relaxed) <= max {
@@ -87,10 +87,10 @@ impl Backlog {
 
 pub(super) struct Writer {
     pub(super) journal: Journal,
-    pub(super) memory: Arc<Mutex<Memory>>,
-    pub(super) durable: Arc<Durable>,
+    pub(super) memory: Arc<Mutex<MemoryLog>>,
+    pub(super) durable: Arc<DurablePosition>,
     pub(super) backlog: Arc<Backlog>,
-    pub(super) ops: Receiver<Op>,
+    pub(super) requests: Receiver<WriteRequest>,
     pub(super) mac: Arc<DiskMac>,
     /// A new committed log id, to be written with the next commit.
     pub(super) committed: Option<Option<LogId>>,
@@ -98,88 +98,88 @@ pub(super) struct Writer {
 
 /// The changes of one group commit, and the waiting callers.
 #[derive(Default)]
-struct Group {
-    changes: Vec<Change>,
+struct CommitGroup {
+    changes: Vec<LogChange>,
     bytes: usize,
     appended: AppendNumber,
-    answers: Vec<Answer>,
+    waiters: Vec<Waiter>,
 }
 
-enum Answer {
+enum Waiter {
     Flushed(Flushed),
-    Done(Done),
+    DoneSender(DoneSender),
 }
 
 impl Writer {
     /// Runs until all handles of the log are dropped, then writes the last committed log id.
     pub(super) fn run(mut self) {
-        while let Some(group) = self.gather() {
+        while let Some(group) = self.next_group() {
             self.write(group);
         }
         if self.committed.is_some() {
-            self.write(Group::default());
+            self.write(CommitGroup::default());
         }
     }
 
     /// Waits for a request, and adds the other queued requests. `None` if no handle is left.
-    fn gather(&mut self) -> Option<Group> {
-        let mut group = Group::default();
+    fn next_group(&mut self) -> Option<CommitGroup> {
+        let mut group = CommitGroup::default();
         loop {
-            let op = if group.answers.is_empty() {
-                self.ops.recv().ok()?
+            let request = if group.waiters.is_empty() {
+                self.requests.recv().ok()?
             } else {
-                match self.ops.try_recv() {
-                    Ok(op) => op,
+                match self.requests.try_recv() {
+                    Ok(request) => request,
                     Err(TryRecvError::Empty | TryRecvError::Disconnected) => return Some(group),
                 }
             };
-            self.take(op, &mut group);
+            self.take(request, &mut group);
             if group.bytes >= COMMIT_BYTES_MAX {
                 return Some(group);
             }
         }
     }
 
-    fn take(&mut self, op: Op, group: &mut Group) {
-        let (change, done) = match op {
-            Op::Append { entries, bytes, number, flushed } => {
-                group.changes.extend(entries.into_iter().map(Change::Append));
+    fn take(&mut self, request: WriteRequest, group: &mut CommitGroup) {
+        let (change, done) = match request {
+            WriteRequest::Append { entries, bytes, number, flushed } => {
+                group.changes.extend(entries.into_iter().map(LogChange::Append));
                 group.bytes += bytes;
                 group.appended = number;
-                group.answers.push(Answer::Flushed(flushed));
+                group.waiters.push(Waiter::Flushed(flushed));
                 return;
             }
-            Op::Committed(committed) => {
+            WriteRequest::Committed(committed) => {
                 self.committed = Some(committed);
                 return;
             }
-            Op::Code { done } => {
+            WriteRequest::Mac { done } => {
                 self.committed.get_or_insert(self.journal.durable().committed);
-                group.answers.push(Answer::Done(done));
+                group.waiters.push(Waiter::DoneSender(done));
                 return;
             }
-            Op::Truncate { last, done } => (Change::Truncate(last), done),
-            Op::Purge { upto, done } => (Change::Purge(upto), done),
-            Op::Vote { vote, done } => (Change::Vote(vote), done),
+            WriteRequest::Truncate { last, done } => (LogChange::Truncate(last), done),
+            WriteRequest::Purge { upto, done } => (LogChange::Purge(upto), done),
+            WriteRequest::Vote { vote, done } => (LogChange::Vote(vote), done),
         };
         group.changes.push(change);
-        group.answers.push(Answer::Done(done));
+        group.waiters.push(Waiter::DoneSender(done));
     }
 
-    fn write(&mut self, mut group: Group) {
-        group.changes.extend(self.committed.take().map(Change::Committed));
+    fn write(&mut self, mut group: CommitGroup) {
+        group.changes.extend(self.committed.take().map(LogChange::Committed));
         let result = self.commit(&group.changes);
         let failure = {
             let mut memory = self.memory.lock().unwrap_or_else(PoisonError::into_inner);
             match result {
                 Ok(()) => {
-                    let head = self.journal.durable();
-                    memory.set_vote(head.vote);
-                    self.durable.set(head.vote, head.bounds.last);
+                    let meta = self.journal.durable();
+                    memory.set_vote(meta.vote);
+                    self.durable.set(meta.vote, meta.bounds.last);
                     for (index, slot) in self.journal.take_placed() {
-                        memory.place(index, slot);
+                        memory.set_slot(index, slot);
                     }
-                    memory.flushed(group.appended);
+                    memory.mark_flushed(group.appended);
                     None
                 }
                 Err(error) => {
@@ -188,29 +188,29 @@ impl Writer {
                 }
             }
         };
-        for answer in group.answers {
+        for waiter in group.waiters {
             let result = match &failure {
                 None => Ok(()),
                 Some((kind, reason)) => Err(io::Error::new(*kind, reason.clone())),
             };
-            match answer {
-                Answer::Flushed(flushed) => flushed.io_completed(result),
+            match waiter {
+                Waiter::Flushed(flushed) => flushed.io_completed(result),
                 // The caller may have gone away.
-                Answer::Done(done) => drop(done.send(result)),
+                Waiter::DoneSender(done) => drop(done.send(result)),
             }
         }
         self.backlog.take(group.bytes);
     }
 
     /// Turns a panic into a failed commit, so that no caller waits forever.
-    fn commit(&mut self, changes: &[Change]) -> io::Result<()> {
+    fn commit(&mut self, changes: &[LogChange]) -> io::Result<()> {
         let closed = |_| {
             io::Error::other(
                 "the Raft log was closed before its key was known; nothing was written",
             )
         };
         let key = self.mac.wait().map_err(closed)?;
-        self.memory.lock().unwrap_or_else(PoisonError::into_inner).sound()?;
+        self.memory.lock().unwrap_or_else(PoisonError::into_inner).check_healthy()?;
         let journal = &mut self.journal;
         let commit = || {
             changes.iter().try_for_each(|change| journal.add(change, key.as_deref()))?;

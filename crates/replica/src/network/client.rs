@@ -17,10 +17,10 @@ use tonic::Status;
 
 use super::caller::is_possible;
 use super::peers::{PeerClient, Peers};
-use crate::clock::{ClusterClock, HEARD_MAX};
+use crate::clock::{ClusterClock, SAMPLE_AGE_MAX};
 use crate::codec;
-use crate::readiness::Standings;
-use crate::rollback::Witness;
+use crate::readiness::ReadinessTracker;
+use crate::rollback::RollbackDetector;
 use crate::types::{LogId, PeerNode, RaftId, Types, Vote};
 
 /// An AppendEntries message is closed at this size. The remaining entries go into the next message.
@@ -35,8 +35,8 @@ pub(super) const VOTE_TIMEOUT: Duration = Duration::from_millis(500);
 pub(crate) struct PeerNetwork {
     pub(super) peers: Arc<Peers>,
     pub(super) clock: Arc<ClusterClock>,
-    pub(super) witness: Arc<Witness>,
-    pub(super) standing: Arc<Standings>,
+    pub(super) rollback: Arc<RollbackDetector>,
+    pub(super) readiness: Arc<ReadinessTracker>,
     pub(super) target: RaftId,
     pub(super) node: PeerNode,
 }
@@ -48,10 +48,10 @@ impl PeerNetwork {
 
     /// Records the target's disk position. A rolled-back node is treated as unreachable, because
     /// its votes and acknowledgements must not count.
-    fn hear(&self, held: Option<&proto::Held>) -> Result<(), Unreachable<Types>> {
-        self.witness.hear(self.target, held).map_err(|went_back| {
-            tracing::error!(node = self.node.name, error = %went_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
-            Unreachable::new(&went_back)
+    fn record_disk_position(&self, held: Option<&proto::Held>) -> Result<(), Unreachable<Types>> {
+        self.rollback.record(self.target, held).map_err(|rolled_back| {
+            tracing::error!(node = self.node.name, error = %rolled_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
+            Unreachable::new(&rolled_back)
         })
     }
 
@@ -66,25 +66,25 @@ impl PeerNetwork {
             prev: rpc.prev_log_id.as_ref().map(codec::log_id_to_proto),
             entries,
             committed: rpc.leader_commit.as_ref().map(codec::log_id_to_proto),
-            held: Some(self.witness.own()),
+            held: Some(self.rollback.own_position()),
         }
     }
 
     /// Records the sender's disk position and clock, and decodes the result.
-    pub(crate) fn hear_append(
+    pub(crate) fn process_append_response(
         &self,
-        answer: proto::AppendEntriesResponse,
+        response: proto::AppendEntriesResponse,
     ) -> Result<AppendEntriesResponse<Types>, Unreachable<Types>> {
-        self.hear(answer.held.as_ref())?;
-        if answer.clock_ms != 0 {
-            self.clock.hear(self.target, answer.clock_ms, Instant::now());
+        self.record_disk_position(response.held.as_ref())?;
+        if response.clock_ms != 0 {
+            self.clock.record_sample(self.target, response.clock_ms, Instant::now());
         }
-        let answer =
-            append_response_from_proto(answer).map_err(|error| Unreachable::new(&error))?;
-        if let AppendEntriesResponse::HigherVote(vote) = &answer {
+        let response =
+            append_response_from_proto(response).map_err(|error| Unreachable::new(&error))?;
+        if let AppendEntriesResponse::HigherVote(vote) = &response {
             self.check_term(vote)?;
         }
-        Ok(answer)
+        Ok(response)
     }
 
     /// Keeps a compromised member from exhausting the terms.
@@ -96,10 +96,13 @@ impl PeerNetwork {
     }
 
     /// Passes `result` through, and logs when the target becomes unreachable or reachable.
-    fn noted<T>(&self, answered: Result<T, Unreachable<Types>>) -> Result<T, Unreachable<Types>> {
-        let failure = answered.as_ref().err().map(|error| error as &dyn std::error::Error);
-        self.peers.note_answer(self.target, &self.node, failure);
-        answered
+    fn log_reachability<T>(
+        &self,
+        result: Result<T, Unreachable<Types>>,
+    ) -> Result<T, Unreachable<Types>> {
+        let failure = result.as_ref().err().map(|error| error as &dyn std::error::Error);
+        self.peers.log_reachability(self.target, &self.node, failure);
+        result
     }
 
     /// Sends an AppendEntries request as a unary call.
@@ -116,31 +119,31 @@ impl PeerNetwork {
         let request = self.append_message(&rpc, entries);
         let (clock, target) = (self.clock.clone(), self.target);
         let call = async move {
-            let answered = client.append_entries(request).await;
-            if let Ok(answer) = &answered
-                && answer.get_ref().clock_ms != 0
+            let result = client.append_entries(request).await;
+            if let Ok(response) = &result
+                && response.get_ref().clock_ms != 0
             {
-                clock.hear(target, answer.get_ref().clock_ms, Instant::now());
+                clock.record_sample(target, response.get_ref().clock_ms, Instant::now());
             }
-            answered
+            result
         };
-        let answered = if heartbeat {
+        let result = if heartbeat {
             // On a slow link, openraft may abandon a heartbeat before the response arrives. A
             // separate task still records the clock sample.
-            let call = tokio::spawn(tokio::time::timeout(HEARD_MAX, call));
-            within(timeout, async { flat(call.await) }).await
+            let call = tokio::spawn(tokio::time::timeout(SAMPLE_AGE_MAX, call));
+            call_with_timeout(timeout, async { flatten_spawned(call.await) }).await
         } else {
-            within(timeout, call).await
+            call_with_timeout(timeout, call).await
         };
-        if answered.is_err() && Bug::AppendNotStored.is_active() {
+        if result.is_err() && Bug::AppendNotStored.is_active() {
             return Ok(AppendEntriesResponse::Success);
         }
-        let answer = self.noted(answered)?;
-        Ok(match (self.hear_append(answer)?, sent_to) {
+        let response = self.log_reachability(result)?;
+        Ok(match (self.process_append_response(response)?, sent_to) {
             (AppendEntriesResponse::Success, Some(sent_to)) => {
                 AppendEntriesResponse::PartialSuccess(Some(sent_to))
             }
-            (answer, _) => answer,
+            (response, _) => response,
         })
     }
 
@@ -156,28 +159,29 @@ impl PeerNetwork {
             last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
             pre_vote,
             leader_transfer: rpc.leadership_transfer,
-            held: Some(self.witness.own()),
+            held: Some(self.rollback.own_position()),
         };
         let timeout = option.hard_ttl().max(VOTE_TIMEOUT);
-        let answer = self.noted(within(timeout, client.vote(request)).await)?;
-        self.hear(answer.held.as_ref())?;
-        let vote = codec::require_vote(answer.vote.as_ref(), "VoteResponse.vote");
+        let response =
+            self.log_reachability(call_with_timeout(timeout, client.vote(request)).await)?;
+        self.record_disk_position(response.held.as_ref())?;
+        let vote = codec::require_vote(response.vote.as_ref(), "VoteResponse.vote");
         let vote = vote.map_err(|error| Unreachable::new(&error))?;
         self.check_term(&vote)?;
-        if answer.clock_ms != 0 {
-            self.clock.hear(self.target, answer.clock_ms, Instant::now());
+        if response.clock_ms != 0 {
+            self.clock.record_sample(self.target, response.clock_ms, Instant::now());
         }
-        let last_log_id = answer.last_log_id.as_ref().map(codec::log_id_from_proto);
-        Ok(VoteResponse::new(vote, last_log_id, answer.vote_granted))
+        let last_log_id = response.last_log_id.as_ref().map(codec::log_id_from_proto);
+        Ok(VoteResponse::new(vote, last_log_id, response.vote_granted))
     }
 }
 
 /// Flattens the result of a call that was spawned with a timeout.
-fn flat<T>(
+fn flatten_spawned<T>(
     ended: Result<Result<Result<T, Status>, tokio::time::error::Elapsed>, tokio::task::JoinError>,
 ) -> Result<T, Status> {
     match ended {
-        Ok(Ok(answered)) => answered,
+        Ok(Ok(result)) => result,
         Ok(Err(elapsed)) => Err(Status::deadline_exceeded(elapsed.to_string())),
         Err(error) => Err(Status::internal(error.to_string())),
     }
@@ -185,12 +189,12 @@ fn flat<T>(
 
 /// Awaits a call. Every failure counts as unreachable so that openraft backs off, because a peer
 /// that refuses one call will refuse the next call too.
-pub(super) async fn within<T>(
+pub(super) async fn call_with_timeout<T>(
     timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Unreachable<Types>> {
     match tokio::time::timeout(timeout, call).await {
-        Ok(Ok(answer)) => Ok(answer.into_inner()),
+        Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Unreachable::new(&status)),
         Err(elapsed) => Err(Unreachable::new(&elapsed)),
     }
@@ -218,10 +222,10 @@ pub(crate) fn encode_within(
 }
 
 fn append_response_from_proto(
-    answer: proto::AppendEntriesResponse,
+    response: proto::AppendEntriesResponse,
 ) -> Result<AppendEntriesResponse<Types>, codec::CodecError> {
     use proto::append_entries_response::Result;
-    match answer.result {
+    match response.result {
         Some(Result::Success(_)) => Ok(AppendEntriesResponse::Success),
         Some(Result::PartialSuccess(id)) => {
             Ok(AppendEntriesResponse::PartialSuccess(Some(codec::log_id_from_proto(&id))))

@@ -11,5 +11,5 @@ pub use self::caller::PeerCaller;
 pub use self::peers::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerDialer};
 
 pub(crate) use self::caller::{check, is_possible};
-pub(crate) use self::peers::{PeerClient, Peers, is_refused};
-pub(crate) use self::raft_network::Network;
+pub(crate) use self::peers::{PeerClient, Peers, is_connection_refused};
+pub(crate) use self::raft_network::NetworkFactory;

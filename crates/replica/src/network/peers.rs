@@ -67,11 +67,16 @@ impl Peers {
     }
 
     /// Logs when a node stops answering and when it answers again, but not each call in between.
-    pub(crate) fn note_answer(&self, id: RaftId, node: &PeerNode, failure: Option<&dyn Error>) {
+    pub(crate) fn log_reachability(
+        &self,
+        id: RaftId,
+        node: &PeerNode,
+        failure: Option<&dyn Error>,
+    ) {
         let mut silent = self.silent.lock().unwrap_or_else(PoisonError::into_inner);
         match failure {
-            Some(why) if silent.insert(id) => {
-                tracing::warn!(node = node.name, %why, "cannot reach a peer, trying again");
+            Some(reason) if silent.insert(id) => {
+                tracing::warn!(node = node.name, %reason, "cannot reach a peer, trying again");
             }
             None if silent.remove(&id) => {
                 tracing::info!(node = node.name, "the peer is reachable again")
@@ -101,6 +106,7 @@ impl Peers {
 
 /// The cluster and the domain that every call to a replica must name.
 #[derive(Clone)]
+//> Identity DomainIdentity
 pub struct Identity {
     cluster: String,
     domain: String,
@@ -147,6 +153,7 @@ impl Identity {
 
 /// Adds the target's cluster, domain and Raft id to each call.
 #[derive(Clone)]
+//> Addressed TargetInterceptor
 pub struct Addressed {
     cluster: MetadataValue<Ascii>,
     domain: MetadataValue<Ascii>,
@@ -164,7 +171,7 @@ impl Interceptor for Addressed {
 }
 
 /// Whether the peer's machine is up, but no process listens on the port.
-pub(crate) fn is_refused(status: &Status) -> bool {
+pub(crate) fn is_connection_refused(status: &Status) -> bool {
     let mut next = status.source();
     while let Some(error) = next {
         let kind = error.downcast_ref::<io::Error>().map(io::Error::kind);

@@ -18,13 +18,13 @@ use openraft::{RaftNetworkFactory, RaftNetworkV2, StorageError};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-use super::client::{PeerNetwork, VOTE_TIMEOUT, within};
+use super::client::{PeerNetwork, VOTE_TIMEOUT, call_with_timeout};
 use super::peers::Peers;
-use super::replication_stream::{Appended, send_pipelined};
+use super::replication_stream::{AppendResult, send_pipelined};
 use crate::clock::ClusterClock;
 use crate::codec;
-use crate::readiness::Standings;
-use crate::rollback::Witness;
+use crate::readiness::ReadinessTracker;
+use crate::rollback::RollbackDetector;
 use crate::snapshot::{Snapshot, SnapshotData};
 use crate::types::{PeerNode, RaftId, Types, Vote};
 
@@ -32,22 +32,22 @@ use crate::types::{PeerNode, RaftId, Types, Vote};
 const SNAPSHOT_CHUNKS_AHEAD: usize = 4;
 
 /// Creates a [`PeerNetwork`] for each target.
-pub(crate) struct Network {
+pub(crate) struct NetworkFactory {
     pub(crate) peers: Arc<Peers>,
     pub(crate) clock: Arc<ClusterClock>,
-    pub(crate) witness: Arc<Witness>,
-    pub(crate) standing: Arc<Standings>,
+    pub(crate) rollback: Arc<RollbackDetector>,
+    pub(crate) readiness: Arc<ReadinessTracker>,
 }
 
-impl RaftNetworkFactory<Types> for Network {
+impl RaftNetworkFactory<Types> for NetworkFactory {
     type Network = PeerNetwork;
 
     async fn new_client(&mut self, target: RaftId, node: &PeerNode) -> PeerNetwork {
         PeerNetwork {
             peers: self.peers.clone(),
             clock: self.clock.clone(),
-            witness: self.witness.clone(),
-            standing: self.standing.clone(),
+            rollback: self.rollback.clone(),
+            readiness: self.readiness.clone(),
             target,
             node: node.clone(),
         }
@@ -69,12 +69,12 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         &'s mut self,
         input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, Result<BoxStream<'s, Appended>, RPCError<Types>>>
+    ) -> BoxFuture<'s, Result<BoxStream<'s, AppendResult>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,
     {
-        let answers = send_pipelined(self.clone(), input, option).boxed();
-        std::future::ready(Ok(answers)).boxed()
+        let responses = send_pipelined(self.clone(), input, option).boxed();
+        std::future::ready(Ok(responses)).boxed()
     }
 
     async fn vote(
@@ -100,10 +100,10 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
-        if !self.standing.is_proven() {
-            let unproven =
+        if !self.readiness.is_ready() {
+            let not_ready =
                 Status::unavailable("this node sends no snapshot before its state check");
-            return Err(Unreachable::new(&unproven).into());
+            return Err(Unreachable::new(&not_ready).into());
         }
         let mut client = self.client()?;
         let (chunks, receiver) = tokio::sync::mpsc::channel(SNAPSHOT_CHUNKS_AHEAD);
@@ -114,12 +114,12 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             sha256: Bytes::copy_from_slice(&snapshot.snapshot.sha256()),
         };
         let call = client.install_snapshot(ReceiverStream::new(receiver));
-        let answer = tokio::select! {
+        let response = tokio::select! {
             closed = cancel => return Err(closed.into()),
             damaged = send_chunks(start, snapshot.snapshot, chunks) => return Err(damaged.into()),
-            answer = within(option.hard_ttl(), call) => answer?,
+            response = call_with_timeout(option.hard_ttl(), call) => response?,
         };
-        let vote = codec::require_vote(answer.vote.as_ref(), "SnapshotResponse.vote")
+        let vote = codec::require_vote(response.vote.as_ref(), "SnapshotResponse.vote")
             .map_err(|error| Unreachable::new(&error))?;
         self.check_term(&vote)?;
         Ok(SnapshotResponse::new(vote))
@@ -136,9 +136,10 @@ impl RaftNetworkV2<Types> for PeerNetwork {
             to: *req.to_node_id(),
             last_log_id: req.last_log_id().map(codec::log_id_to_proto),
         };
-        let answer =
-            within(option.hard_ttl().max(VOTE_TIMEOUT), client.transfer_leader(request)).await?;
-        Ok(match answer.higher_vote {
+        let response =
+            call_with_timeout(option.hard_ttl().max(VOTE_TIMEOUT), client.transfer_leader(request))
+                .await?;
+        Ok(match response.higher_vote {
             None => Ok(()),
             Some(actual) => Err(TransferLeaderError::VoteChanged {
                 expected: *req.from_leader(),

@@ -20,12 +20,12 @@ use crate::types::RaftId;
 /// takes at most two round trips of 400 ms.
 const BATCHES_IN_FLIGHT_MAX: usize = 80;
 /// A batch with this many txns is sent without delay, even while other batches are in flight.
-const WORTH_A_BATCH: usize = 64;
+const SEND_NOW_TXNS: usize = 64;
 /// The longest pause between two batches while a batch is in flight. Many small batches are
 /// expensive for all nodes, but on a slow link, waiting for the response costs more.
-const GATHER_MAX: Duration = Duration::from_millis(10);
+const BATCH_DELAY_MAX: Duration = Duration::from_millis(10);
 /// The longest wait of [`AdaptiveBatching`].
-const COMPANY_MAX: Duration = Duration::from_millis(4);
+const ADAPTIVE_WAIT_MAX: Duration = Duration::from_millis(4);
 /// A batch without a response is proposed again after this time. Most leader failures are detected
 /// sooner.
 pub const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
@@ -40,18 +40,18 @@ pub struct Batcher<T> {
     raft_id: RaftId,
     /// Identifies the current run of this node.
     nonce: [u8; 16],
-    writer: Option<u64>,
+    session: Option<u64>,
     /// The highest session id so far. A delayed registration must not bring back an older session.
-    newest_writer: u64,
+    newest_session: u64,
     registering: bool,
     next_sequence: u64,
-    waiting: VecDeque<Waiting<T>>,
-    sent: BTreeMap<Number, Sent<T>>,
+    waiting: VecDeque<QueuedTxn<T>>,
+    sent: BTreeMap<TxnNumber, SentTxn<T>>,
     /// The sent txns that are in no batch now and must be proposed again.
-    again: BTreeSet<Number>,
+    retries: BTreeSet<TxnNumber>,
     in_flight: usize,
     last_sent: Instant,
-    company: Company,
+    adaptive: AdaptiveBatching,
     not_before: Instant,
     results: Vec<(T, TxnResult)>,
 }
@@ -59,25 +59,25 @@ pub struct Batcher<T> {
 /// Identifies a proposal until [`Batcher::finish`].
 pub enum InFlight {
     /// The session id and the sequence number of each txn.
-    Batch(Vec<Number>),
+    Batch(Vec<TxnNumber>),
     /// The registration of this node's client session.
     Registration,
 }
 
-struct Waiting<T> {
+struct QueuedTxn<T> {
     body: TxnBody,
     deadline: Instant,
     ticket: T,
 }
 
 /// A txn that was proposed at least once.
-struct Sent<T> {
-    waiting: Waiting<T>,
+struct SentTxn<T> {
+    waiting: QueuedTxn<T>,
     proposals: u32,
 }
 
 /// Session id and sequence number.
-type Number = (u64, u64);
+type TxnNumber = (u64, u64);
 
 impl<T> Batcher<T> {
     /// `nonce` must be new at each start of the node.
@@ -85,16 +85,16 @@ impl<T> Batcher<T> {
         Self {
             raft_id,
             nonce,
-            writer: None,
-            newest_writer: 0,
+            session: None,
+            newest_session: 0,
             registering: false,
             next_sequence: 1,
             waiting: VecDeque::new(),
             sent: BTreeMap::new(),
-            again: BTreeSet::new(),
+            retries: BTreeSet::new(),
             in_flight: 0,
             last_sent: now,
-            company: Company::new(now),
+            adaptive: AdaptiveBatching::new(now),
             not_before: now,
             results: Vec::new(),
         }
@@ -102,20 +102,21 @@ impl<T> Batcher<T> {
 
     /// Queues a txn. [`Batcher::take_results`] returns each ticket exactly once.
     pub fn submit(&mut self, body: TxnBody, deadline: Instant, ticket: T) {
-        self.waiting.push_back(Waiting { body, deadline, ticket });
+        self.waiting.push_back(QueuedTxn { body, deadline, ticket });
     }
 
-    /// The next proposal for the leader, if one is due. `applied` returns this node's applied index and audit head.
+    /// The next proposal for the leader, if one is due. `applied` returns this node's applied index
+    /// and audit head.
     pub fn next_proposal(
         &mut self,
         now: Instant,
         applied: impl FnOnce() -> (u64, [u8; 32]),
     ) -> Option<(propose_request::Op, InFlight)> {
-        self.company.see(self.sent.len() + self.waiting.len());
+        self.adaptive.record_outstanding(self.sent.len() + self.waiting.len());
         if now < self.not_before {
             return None;
         }
-        let Some(writer) = self.writer else {
+        let Some(session) = self.session else {
             let register =
                 proto::RegisterWriter { raft_id: self.raft_id, nonce: self.nonce.to_vec() };
             let is_first = !std::mem::replace(&mut self.registering, true);
@@ -127,7 +128,7 @@ impl<T> Batcher<T> {
         if !self.may_send(now) {
             return None;
         }
-        let (batch, txns) = self.gather(writer);
+        let (batch, txns) = self.fill_batch(session);
         if batch.is_empty() {
             return None;
         }
@@ -139,28 +140,29 @@ impl<T> Batcher<T> {
 
     /// When the queued txns become due without another event.
     pub fn due_at(&self) -> Option<Instant> {
-        let has_room = self.writer.is_some() && self.in_flight < BATCHES_IN_FLIGHT_MAX;
-        (has_room && !self.waiting.is_empty()).then(|| self.gathered_at())
+        let has_room = self.session.is_some() && self.in_flight < BATCHES_IN_FLIGHT_MAX;
+        (has_room && !self.waiting.is_empty()).then(|| self.next_batch_at())
     }
 
     /// Ends a proposal. Without a response from the leader, the content is proposed again.
-    pub fn finish(&mut self, proposal: InFlight, answer: Option<peer::Applied>, now: Instant) {
-        if answer.is_none() {
+    pub fn finish(&mut self, proposal: InFlight, response: Option<peer::Applied>, now: Instant) {
+        if response.is_none() {
             self.not_before = now + RETRY_AFTER;
         }
         match proposal {
             InFlight::Registration => {
                 self.registering = false;
-                if let Some(applied) = answer {
-                    self.adopt(applied.log_index);
+                if let Some(applied) = response {
+                    self.adopt_session(applied.log_index);
                 }
             }
             InFlight::Batch(txns) => {
                 self.in_flight -= 1;
-                self.company.see(self.sent.len() + self.waiting.len());
-                self.company.answered(self.last_sent, now);
-                self.record_outcomes(&answer.unwrap_or_default().outcomes);
-                self.again.extend(txns.into_iter().filter(|number| self.sent.contains_key(number)));
+                self.adaptive.record_outstanding(self.sent.len() + self.waiting.len());
+                self.adaptive.record_response(self.last_sent, now);
+                self.record_outcomes(&response.unwrap_or_default().outcomes);
+                self.retries
+                    .extend(txns.into_iter().filter(|number| self.sent.contains_key(number)));
             }
         }
     }
@@ -173,7 +175,7 @@ impl<T> Batcher<T> {
     /// Handles an applied session registration of any node.
     pub fn record_registration(&mut self, registered: Registered) {
         if (registered.raft_id, registered.nonce) == (self.raft_id, self.nonce) {
-            self.adopt(registered.writer);
+            self.adopt_session(registered.writer);
         }
     }
 
@@ -217,34 +219,34 @@ impl<T> Batcher<T> {
     }
 
     /// The log index of this node's newest registration. 0 before the first registration.
-    pub fn writer(&self) -> u64 {
-        self.newest_writer
+    pub fn session(&self) -> u64 {
+        self.newest_session
     }
 
     fn may_send(&self, now: Instant) -> bool {
-        let worth_it = self.waiting.len() >= WORTH_A_BATCH || !self.again.is_empty();
+        let is_urgent = self.waiting.len() >= SEND_NOW_TXNS || !self.retries.is_empty();
         match self.in_flight {
-            0 => worth_it || self.company.is_there(self.waiting.len(), now),
+            0 => is_urgent || self.adaptive.is_complete(self.waiting.len(), now),
             BATCHES_IN_FLIGHT_MAX.. => false,
-            _ => worth_it || self.gathered_at() <= now,
+            _ => is_urgent || self.next_batch_at() <= now,
         }
     }
 
-    fn gathered_at(&self) -> Instant {
+    fn next_batch_at(&self) -> Instant {
         let gathered = match self.in_flight {
-            0 => self.company.until,
-            _ => self.last_sent + GATHER_MAX,
+            0 => self.adaptive.until,
+            _ => self.last_sent + BATCH_DELAY_MAX,
         };
         gathered.max(self.not_before)
     }
 
     /// Fills a batch, first with retries and then with new txns.
-    fn gather(&mut self, writer: u64) -> (BatchBuilder, Vec<Number>) {
+    fn fill_batch(&mut self, session: u64) -> (BatchBuilder, Vec<TxnNumber>) {
         let mut batch = BatchBuilder::new();
         let mut txns = Vec::new();
-        while let Some(number) = self.again.first().copied() {
+        while let Some(number) = self.retries.first().copied() {
             let Some(sent) = self.sent.get_mut(&number) else {
-                self.again.remove(&number);
+                self.retries.remove(&number);
                 continue;
             };
             let id = TxnId { writer: number.0, sequence: number.1 };
@@ -252,15 +254,15 @@ impl<T> Batcher<T> {
                 return (batch, txns); // The txn was valid before, so the batch is full.
             }
             sent.proposals += 1;
-            self.again.remove(&number);
+            self.retries.remove(&number);
             txns.push(number);
         }
         while let Some(waiting) = self.waiting.pop_front() {
-            let number = (writer, self.next_sequence);
-            match batch.push(TxnId { writer, sequence: number.1 }, &waiting.body) {
+            let number = (session, self.next_sequence);
+            match batch.push(TxnId { writer: session, sequence: number.1 }, &waiting.body) {
                 Ok(()) => {
                     self.next_sequence += 1;
-                    self.sent.insert(number, Sent { waiting, proposals: 1 });
+                    self.sent.insert(number, SentTxn { waiting, proposals: 1 });
                     txns.push(number);
                 }
                 Err(PushError::Full) => {
@@ -277,25 +279,25 @@ impl<T> Batcher<T> {
 
     /// Switches to `session` unless a newer session is known. A registration that was proposed
     /// twice creates two sessions, and the replicas keep only the newer session.
-    fn adopt(&mut self, writer: u64) {
-        if self.newest_writer < writer {
-            self.newest_writer = writer;
-            self.writer = Some(writer);
+    fn adopt_session(&mut self, session: u64) {
+        if self.newest_session < session {
+            self.newest_session = session;
+            self.session = Some(session);
             self.next_sequence = 1;
         }
     }
 
-    fn resolve(&mut self, number: Number, outcome: Outcome) {
-        let Some(Sent { waiting, proposals }) = self.sent.remove(&number) else { return };
-        let answer = match outcome {
+    fn resolve(&mut self, number: TxnNumber, outcome: Outcome) {
+        let Some(SentTxn { waiting, proposals }) = self.sent.remove(&number) else { return };
+        let result = match outcome {
             Outcome::Committed(revision) => Ok(Decided::Committed(revision)),
             Outcome::Conflict { log_index, on } => Ok(Decided::Conflict { log_index, on }),
             Outcome::Known { revision, answer } => {
                 Ok(Decided::Known { revision, answer: answer.to_vec() })
             }
             Outcome::Rejected(Rejection::UnknownWriter | Rejection::BelowWindow) => {
-                if self.writer == Some(number.0) {
-                    self.writer = None;
+                if self.session == Some(number.0) {
+                    self.session = None;
                 }
                 if proposals == 1 {
                     // The only attempt had no effect, and its number can never be applied. So the
@@ -313,7 +315,7 @@ impl<T> Batcher<T> {
                 Err(ProposeError::OutcomeUnknown)
             }
         };
-        self.results.push((waiting.ticket, answer));
+        self.results.push((waiting.ticket, result));
     }
 }
 
@@ -322,30 +324,30 @@ impl<T> Batcher<T> {
 /// A client that gets a response usually sends its next request at once. So the next batch waits
 /// for as many txns as were outstanding before. The wait ends after twice the latency of the last
 /// batch, or after [`ADAPTIVE_WAIT_MAX`].
-struct Company {
+struct AdaptiveBatching {
     expected: usize,
     /// The highest number of outstanding txns since the last response.
-    most: usize,
+    peak: usize,
     until: Instant,
 }
 
-impl Company {
+impl AdaptiveBatching {
     fn new(now: Instant) -> Self {
-        Self { expected: 0, most: 0, until: now }
+        Self { expected: 0, peak: 0, until: now }
     }
 
     /// Records the number of txns that are queued or in flight.
-    fn see(&mut self, open: usize) {
-        self.most = self.most.max(open);
+    fn record_outstanding(&mut self, outstanding: usize) {
+        self.peak = self.peak.max(outstanding);
     }
 
-    fn answered(&mut self, sent: Instant, now: Instant) {
-        self.expected = std::mem::take(&mut self.most);
-        self.until = now + COMPANY_MAX.min(now.saturating_duration_since(sent) * 2);
+    fn record_response(&mut self, sent: Instant, now: Instant) {
+        self.expected = std::mem::take(&mut self.peak);
+        self.until = now + ADAPTIVE_WAIT_MAX.min(now.saturating_duration_since(sent) * 2);
     }
 
     /// Whether the expected txns have arrived, or the wait is over.
-    fn is_there(&self, waiting: usize, now: Instant) -> bool {
+    fn is_complete(&self, waiting: usize, now: Instant) -> bool {
         self.expected <= waiting || self.until <= now
     }
 }
@@ -355,27 +357,27 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_was_answered_is_waited_for_but_not_long() {
+    fn a_batch_waits_briefly_for_the_clients_of_the_last_batch() {
         let began = Instant::now();
-        let mut company = Company::new(began);
-        assert!(company.is_there(1, began), "no txn is expected at first");
+        let mut adaptive = AdaptiveBatching::new(began);
+        assert!(adaptive.is_complete(1, began), "no txn is expected at first");
         let after = |micros| began + Duration::from_micros(micros);
 
-        company.see(3);
-        company.see(8);
-        company.see(5);
-        company.answered(began, after(500));
-        assert!(!company.is_there(7, after(500)));
-        assert!(company.is_there(8, after(500)), "all are back");
-        assert!(company.is_there(1, after(1_500)), "twice as long as the batch took");
+        adaptive.record_outstanding(3);
+        adaptive.record_outstanding(8);
+        adaptive.record_outstanding(5);
+        adaptive.record_response(began, after(500));
+        assert!(!adaptive.is_complete(7, after(500)));
+        assert!(adaptive.is_complete(8, after(500)), "all are back");
+        assert!(adaptive.is_complete(1, after(1_500)), "twice as long as the batch took");
 
-        company.see(1);
-        company.answered(after(2_000), after(90_000));
-        assert!(company.is_there(1, after(90_000)), "a single client never waits");
+        adaptive.record_outstanding(1);
+        adaptive.record_response(after(2_000), after(90_000));
+        assert!(adaptive.is_complete(1, after(90_000)), "a single client never waits");
 
-        company.see(9);
-        company.answered(after(2_000), after(90_000));
-        assert!(!company.is_there(8, after(93_000)));
-        assert!(company.is_there(1, after(94_000)), "however long the batch took");
+        adaptive.record_outstanding(9);
+        adaptive.record_response(after(2_000), after(90_000));
+        assert!(!adaptive.is_complete(8, after(93_000)));
+        assert!(adaptive.is_complete(1, after(94_000)), "however long the batch took");
     }
 }

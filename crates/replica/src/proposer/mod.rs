@@ -19,7 +19,7 @@ use tokio::time::sleep_until;
 
 use self::batcher::{BATCH_TIMEOUT, Batcher, InFlight, TxnResult};
 use crate::core::Core;
-use crate::state_machine::Notice;
+use crate::state_machine::ProposerEvent;
 
 pub use self::outcome::{Decided, ProposeError};
 
@@ -33,7 +33,7 @@ const _: () = assert!(QUEUE_MAX < WRITER_WINDOW, "no txn in flight falls out of 
 /// A handle for submitting txns.
 #[derive(Clone)]
 pub(crate) struct Proposer {
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     submissions: mpsc::UnboundedSender<Submission>,
     core: Arc<Core>,
 }
@@ -42,24 +42,24 @@ impl Proposer {
     /// Starts the task, which runs until all handles are dropped or Raft stops.
     pub(crate) fn start(
         core: Arc<Core>,
-        notices: mpsc::UnboundedReceiver<Notice>,
+        events: mpsc::UnboundedReceiver<ProposerEvent>,
         nonce: [u8; 16],
     ) -> (Proposer, JoinHandle<()>) {
         let (submissions, submitted) = mpsc::unbounded_channel();
-        let handle = tokio::spawn(run(core.clone(), nonce, submitted, notices));
-        (Proposer { room: Arc::new(Semaphore::new(QUEUE_MAX)), submissions, core }, handle)
+        let handle = tokio::spawn(run(core.clone(), nonce, submitted, events));
+        (Proposer { capacity: Arc::new(Semaphore::new(QUEUE_MAX)), submissions, core }, handle)
     }
 
     pub(crate) async fn propose(&self, body: TxnBody, deadline: Instant) -> TxnResult {
         body.validate()?;
-        let Ok(permit) = self.room.clone().try_acquire_owned() else {
-            self.core.counters.overloads.one();
+        let Ok(permit) = self.capacity.clone().try_acquire_owned() else {
+            self.core.counters.overloads.increment();
             return Err(ProposeError::Overloaded);
         };
-        let (reply, answer) = oneshot::channel();
+        let (reply, response) = oneshot::channel();
         let submission = (body, deadline, Ticket { reply, _permit: permit });
         self.submissions.send(submission).map_err(|_| ProposeError::Stopped)?;
-        answer.await.unwrap_or(Err(ProposeError::OutcomeUnknown))
+        response.await.unwrap_or(Err(ProposeError::OutcomeUnknown))
     }
 }
 
@@ -75,10 +75,10 @@ async fn run(
     core: Arc<Core>,
     nonce: [u8; 16],
     mut submitted: mpsc::UnboundedReceiver<Submission>,
-    mut notices: mpsc::UnboundedReceiver<Notice>,
+    mut events: mpsc::UnboundedReceiver<ProposerEvent>,
 ) {
     let mut batcher = Batcher::new(core.own_id(), nonce, Instant::now());
-    let (answers, mut answered) = mpsc::unbounded_channel();
+    let (response_sender, mut responses) = mpsc::unbounded_channel();
     let mut ticks = tokio::time::interval(TICK);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut metrics = core.raft.server_metrics();
@@ -86,15 +86,15 @@ async fn run(
     loop {
         let due_at = batcher.due_at();
         tokio::select! {
-            Some(notice) = notices.recv() => match notice {
-                Notice::Outcomes(outcomes) => batcher.record_outcomes(&outcomes),
-                Notice::Registered(registered) => batcher.record_registration(registered),
-                Notice::Stop => break,
+            Some(event) = events.recv() => match event {
+                ProposerEvent::Outcomes(outcomes) => batcher.record_outcomes(&outcomes),
+                ProposerEvent::Registered(registered) => batcher.record_registration(registered),
+                ProposerEvent::Stop => break,
             },
-            Some((proposal, answer)) = answered.recv() => {
+            Some((proposal, response)) = responses.recv() => {
                 // The batcher learns here how many callers to expect.
                 submit_queued(&mut submitted, &mut batcher);
-                batcher.finish(proposal, answer, Instant::now());
+                batcher.finish(proposal, response, Instant::now());
             }
             submission = submitted.recv() => match submission {
                 Some((body, deadline, ticket)) => batcher.submit(body, deadline, ticket),
@@ -112,17 +112,17 @@ async fn run(
             _ = ticks.tick() => batcher.expire(Instant::now()),
         }
         submit_queued(&mut submitted, &mut batcher);
-        core.applied.set_own_writer(batcher.writer());
+        core.applied.set_own_session(batcher.session());
         let applied = || core.applied.read(|it| (it.state.applied().0, it.state.head().hash));
         while let Some((op, proposal)) = batcher.next_proposal(Instant::now(), applied) {
-            let (core, answers) = (core.clone(), answers.clone());
+            let (core, response_sender) = (core.clone(), response_sender.clone());
             tokio::spawn(async move {
-                let answer = ask(&core, op).await;
-                if let (InFlight::Batch(_), None) = (&proposal, &answer) {
-                    core.counters.propose_retries.one();
+                let response = send_proposal(&core, op).await;
+                if let (InFlight::Batch(_), None) = (&proposal, &response) {
+                    core.counters.propose_retries.increment();
                 }
                 // The proposer may have stopped.
-                let _ = answers.send((proposal, answer));
+                let _ = response_sender.send((proposal, response));
             });
         }
         reply(&core, &mut batcher);
@@ -142,7 +142,7 @@ fn submit_queued(queue: &mut mpsc::UnboundedReceiver<Submission>, batcher: &mut 
 fn reply(core: &Core, batcher: &mut Batcher<Ticket>) {
     for (ticket, result) in batcher.take_results() {
         if result == Err(ProposeError::OutcomeUnknown) {
-            core.counters.outcomes_unknown.one();
+            core.counters.outcomes_unknown.increment();
         }
         // The caller may have gone away.
         let _ = ticket.reply.send(result);
@@ -150,15 +150,15 @@ fn reply(core: &Core, batcher: &mut Batcher<Ticket>) {
 }
 
 /// Sends a proposal to the leader, without retries.
-async fn ask(core: &Arc<Core>, op: propose_request::Op) -> Option<peer::Applied> {
+async fn send_proposal(core: &Arc<Core>, op: propose_request::Op) -> Option<peer::Applied> {
     let feature_level = core.applied.read(|content| content.state.feature_level());
     let request = ProposeRequest { feature_level, op: Some(op) };
-    match core.ask_leader(request, BATCH_TIMEOUT).await {
-        Ok(answer) => match answer.result {
+    match core.call_leader(request, BATCH_TIMEOUT).await {
+        Ok(response) => match response.result {
             Some(propose_response::Result::Applied(applied)) => Some(applied),
             Some(propose_response::Result::NotLeader(_)) | None => None,
-            Some(propose_response::Result::Unavailable(why)) => {
-                tracing::debug!(%why, "the leader did not confirm a proposal, trying again");
+            Some(propose_response::Result::Unavailable(reason)) => {
+                tracing::debug!(%reason, "the leader did not confirm a proposal, trying again");
                 None
             }
         },

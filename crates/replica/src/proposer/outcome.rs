@@ -4,6 +4,7 @@ use conclave_store::{BodyError, Guarded, LogIndex, Revision};
 
 /// How a txn ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//> Decided TxnOutcome
 pub enum Decided {
     /// The txn took effect.
     Committed(Revision),
@@ -15,6 +16,7 @@ pub enum Decided {
         on: Option<Guarded>,
     },
     /// The txn had no effect, because its idempotency key was used before.
+    //> Known AlreadyApplied
     Known {
         /// The revision of the original txn.
         revision: Revision,

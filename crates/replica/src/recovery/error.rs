@@ -13,7 +13,7 @@ use crate::state_machine::ApplyError;
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
 pub enum RecoveryError {
     #[error("{}: found no log entry and no snapshot; recover from another disk", path.display())]
-    Nothing { path: PathBuf },
+    Empty { path: PathBuf },
     /// The log does not continue the snapshot.
     #[error(
         "{}: the log begins after entry {wanted}, where the snapshot ends; recover from another disk",
@@ -38,7 +38,7 @@ pub enum RecoveryError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
-    Segments(#[from] SegmentsError),
+    AuditLog(#[from] SegmentsError),
     /// The log contains an entry that this version must not apply.
     #[error(transparent)]
     Fatal(#[from] conclave_store::Fatal),

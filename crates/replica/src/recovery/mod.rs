@@ -14,5 +14,5 @@ mod source;
 
 pub use self::error::RecoveryError;
 pub use self::read::read;
-pub use self::rebuild::{FAR, rebuild};
+pub use self::rebuild::{INDEX_GAP, rebuild};
 pub use self::source::{Holding, Source};

@@ -12,12 +12,12 @@ use openraft::storage::RaftLogStorage;
 use prost::Message;
 
 use super::error::RecoveryError;
-use super::source::{Codes, Holding, Source};
+use super::source::{Holding, Source, SourceMacs};
 use crate::config::ReplicaConfig;
 use crate::disk::OnFile;
 use crate::log::{LogStore, Owner};
 use crate::snapshot::{SnapshotReader, SnapshotStore, index_of};
-use crate::state_machine::{ApplyError, Restored};
+use crate::state_machine::{ApplyError, RestoredState};
 use crate::types::{Entry, LogId};
 
 /// Replays a source in memory and summarizes the result.
@@ -25,17 +25,18 @@ use crate::types::{Entry, LogId};
 /// # Errors
 /// If the source is empty or damaged, or the log does not continue the snapshot.
 pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
-    let parts = Parts::open(source)?;
-    let config = parts.config();
-    let snapshots = SnapshotStore::over(&config);
+    let files = SourceFiles::open(source)?;
+    let config = files.config();
+    let snapshots = SnapshotStore::detached(&config);
     let mut public = std::collections::BTreeMap::new();
     let mut state = State::with_segment_bytes(config.domain_id, config.segment_bytes);
     let mut last = None;
-    let mut codes = Codes { snapshot: None, log: None };
-    if let Some(file) = &parts.snapshot {
-        let (Restored { state: restored, last_applied, .. }, current) = snapshots.check(file)?;
+    let mut macs = SourceMacs { snapshot: None, log: None };
+    if let Some(file) = &files.snapshot {
+        let (RestoredState { state: restored, last_applied, .. }, current) =
+            snapshots.check(file)?;
         (state, last) = (restored, last_applied);
-        for record in snapshots.records_of(codes.snapshot.insert(current))? {
+        for record in snapshots.records_of(macs.snapshot.insert(current))? {
             let (id, blob) = record?;
             if id.kind().is_public() {
                 public.insert(id, Arc::from(blob));
@@ -45,15 +46,15 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
     let snapshot_index = last.map(|last: LogId| last.index);
     let mut term = last.map_or(0, |last| last.leader_id.term);
     let mut committed_index = snapshot_index.unwrap_or(0);
-    if let Some(mut log) = parts.log()? {
+    if let Some(mut log) = files.log()? {
         log.check_snapshot(last).await?;
-        codes.log = Some(log.ending());
+        macs.log = Some(log.log_end());
         let vote = log.vote()?.map_or(0, |vote| vote.leader_id.term);
         term = term.max(vote);
         let committed = log.read_committed().await?.map_or(0, |committed| committed.index);
         committed_index = committed_index.max(committed);
-        let mut pages = Pages::after(log, last);
-        while let Some(entries) = pages.next(&parts).await? {
+        let mut pages = LogPages::after(log, last);
+        while let Some(entries) = pages.next(&files).await? {
             for entry in entries {
                 let index = entry.log_id.index;
                 match &entry.payload.command {
@@ -73,7 +74,7 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
             }
         }
     }
-    let last = last.ok_or_else(|| RecoveryError::Nothing { path: parts.place.clone() })?;
+    let last = last.ok_or_else(|| RecoveryError::Empty { path: files.path.clone() })?;
     Ok(Holding {
         domain_id: config.domain_id,
         snapshot_index,
@@ -86,7 +87,7 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
         state_digest: state.state_digest(),
         records: state.records(),
         public,
-        codes,
+        macs,
     })
 }
 
@@ -95,31 +96,31 @@ fn decode(index: u64, command: &Bytes) -> Result<Command, ApplyError> {
 }
 
 /// The files of a source.
-pub(super) struct Parts {
+pub(super) struct SourceFiles {
     /// The path for error messages.
-    pub(super) place: PathBuf,
+    pub(super) path: PathBuf,
     pub(super) snapshot: Option<PathBuf>,
     pub(super) audit: PathBuf,
     domain_id: [u8; 16],
     log: Option<(PathBuf, Owner)>,
 }
 
-impl Parts {
+impl SourceFiles {
     pub(super) fn open(source: &Source) -> Result<Self, RecoveryError> {
         match source {
             Source::Disk { dir, domain_id, raft_id } => {
                 let config = ReplicaConfig::new(dir, "", *domain_id, *raft_id, "");
                 let owner = Owner { domain: *domain_id, raft_id: *raft_id };
                 Ok(Self {
-                    place: dir.clone(),
-                    snapshot: newest(&config.snapshot_dir())?,
+                    path: dir.clone(),
+                    snapshot: newest_snapshot(&config.snapshot_dir())?,
                     audit: config.audit_dir(),
                     domain_id: *domain_id,
                     log: Some((config.log_dir(), owner)),
                 })
             }
             Source::Snapshot { file, audit } => Ok(Self {
-                place: file.clone(),
+                path: file.clone(),
                 snapshot: Some(file.clone()),
                 audit: audit.clone(),
                 domain_id: domain_of(file)?,
@@ -135,12 +136,12 @@ impl Parts {
 
     pub(super) fn log(&self) -> Result<Option<LogStore>, RecoveryError> {
         let Some((path, owner)) = &self.log else { return Ok(None) };
-        Ok(Some(LogStore::open_unchanged(path, *owner)?))
+        Ok(Some(LogStore::open_read_only(path, *owner)?))
     }
 }
 
 /// The newest snapshot in `dir`, judged by the file names.
-fn newest(dir: &Path) -> Result<Option<PathBuf>, RecoveryError> {
+fn newest_snapshot(dir: &Path) -> Result<Option<PathBuf>, RecoveryError> {
     let mut newest = None;
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -157,7 +158,7 @@ fn newest(dir: &Path) -> Result<Option<PathBuf>, RecoveryError> {
 
 /// The domain id in a snapshot's header.
 fn domain_of(file: &Path) -> Result<[u8; 16], RecoveryError> {
-    let unread = || RecoveryError::Nothing { path: file.to_owned() };
+    let unread = || RecoveryError::Empty { path: file.to_owned() };
     let mut reader = SnapshotReader::open(file)?;
     let first = reader.next_item().map_err(crate::snapshot::SnapshotError::from)?;
     match first.and_then(|item| item.item) {
@@ -169,13 +170,13 @@ fn domain_of(file: &Path) -> Result<[u8; 16], RecoveryError> {
 }
 
 /// Reads the log entries after a snapshot, in pages of the size of a replication message.
-pub(super) struct Pages {
+pub(super) struct LogPages {
     log: LogStore,
     next: u64,
     end: u64,
 }
 
-impl Pages {
+impl LogPages {
     pub(super) fn after(log: LogStore, snapshot: Option<LogId>) -> Self {
         let end = log.log_state().ok().and_then(|state| state.last_log_id);
         let next = snapshot.map_or(0, |snapshot| snapshot.index + 1);
@@ -184,7 +185,7 @@ impl Pages {
 
     pub(super) async fn next(
         &mut self,
-        parts: &Parts,
+        files: &SourceFiles,
     ) -> Result<Option<Vec<Entry>>, RecoveryError> {
         if self.next >= self.end {
             return Ok(None);
@@ -192,7 +193,7 @@ impl Pages {
         let entries = self.log.limited_get_log_entries(self.next, self.end).await?;
         let first = entries.first().map(|entry| entry.log_id.index);
         if first != Some(self.next) {
-            return Err(RecoveryError::Gap { path: parts.place.clone(), wanted: self.next });
+            return Err(RecoveryError::Gap { path: files.path.clone(), wanted: self.next });
         }
         self.next += entries.len() as u64;
         Ok(Some(entries))

@@ -13,20 +13,20 @@ use openraft::storage::RaftLogStorage;
 use tokio::sync::mpsc;
 
 use super::error::RecoveryError;
-use super::read::{Pages, Parts};
-use super::source::{Codes, Holding, Source};
+use super::read::{LogPages, SourceFiles};
+use super::source::{Holding, Source, SourceMacs};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::disk::{DiskMac, FileError, OnFile, create_dir, sync_dir};
 use crate::log::{LogStore, Owner};
-use crate::rollback::Witness;
+use crate::rollback::RollbackDetector;
 use crate::snapshot::SnapshotStore;
-use crate::state_machine::{Applied, Restored};
+use crate::state_machine::{AppliedState, RestoredState};
 use crate::types::{Leader, LogId, Membership, PeerNode, RaftId, StoredMembership, Vote};
 
 /// The minimum gap between the old log and the new log. The real gap is random, and up to twice as
 /// large. At 10,000 entries per second, a log needs three and a half years to cross the gap.
-pub const FAR: u64 = 1 << 40;
+pub const INDEX_GAP: u64 = 1 << 40;
 
 /// Creates a replica that continues `source`, and returns the new Raft id.
 ///
@@ -38,23 +38,23 @@ pub const FAR: u64 = 1 << 40;
 /// After an error, the content of `dir` is unusable.
 pub async fn rebuild(
     source: &Source,
-    holding: &Holding,
+    summary: &Holding,
     dir: &Path,
     node: PeerNode,
     disk_key: Key,
 ) -> Result<RaftId, RecoveryError> {
-    let raft_id = far_after(holding.last.index);
+    let raft_id = unused_index_after(summary.last.index);
     create_dir(dir).on(dir)?;
-    let parts = Parts::open(source)?;
-    let mut config = ReplicaConfig::new(dir, "", holding.domain_id, raft_id, node.name.clone());
+    let files = SourceFiles::open(source)?;
+    let mut config = ReplicaConfig::new(dir, "", summary.domain_id, raft_id, node.name.clone());
     let private = Permissions::from_mode(0o700);
     let cache = tempfile::Builder::new().permissions(private).tempdir().on(&std::env::temp_dir())?;
     config.index_dir = cache.path().join("index");
-    let mac = Arc::new(DiskMac::known(disk_key));
-    copy_segments(&parts.audit, &config.audit_dir(), holding)?;
+    let mac = Arc::new(DiskMac::with_key(disk_key));
+    copy_segments(&files.audit, &config.audit_dir(), summary)?;
     let (snapshots, _) = SnapshotStore::open(&config, mac.clone())?;
-    let applied = replay(&parts, &holding.codes, &config, &snapshots).await?;
-    let leader = Leader { term: holding.term + 1, node_id: raft_id };
+    let applied = replay(&files, &summary.macs, &config, &snapshots).await?;
+    let leader = Leader { term: summary.term + 1, node_id: raft_id };
     let begins = LogId::new(leader, raft_id);
     let members =
         Membership::new(vec![BTreeSet::from([raft_id])], BTreeMap::from([(raft_id, node)]));
@@ -62,25 +62,25 @@ pub async fn rebuild(
     applied.continue_at(begins, StoredMembership::new(Some(begins), members))?;
     snapshots.build(&applied)?;
     drop(applied);
-    Witness::open(dir, 0, Arc::default(), mac.clone()).save_all()?;
+    RollbackDetector::open(dir, 0, Arc::default(), mac.clone()).save_all()?;
     begin_log(&config, begins, Vote::new(leader.term, raft_id), mac).await?;
     sync_dir(dir).on(dir)?;
     Ok(raft_id)
 }
 
 /// A log index that was never used. The index also serves as the new Raft id.
-fn far_after(index: u64) -> u64 {
+fn unused_index_after(index: u64) -> u64 {
     let mut drawn = [0; 8];
     SystemEntropy.fill(&mut drawn);
-    index + FAR + u64::from_be_bytes(drawn) % FAR
+    index + INDEX_GAP + u64::from_be_bytes(drawn) % INDEX_GAP
 }
 
 /// Copies the audit segments unverified. The replay verifies the copies against the chain.
-fn copy_segments(from: &Path, to: &Path, holding: &Holding) -> Result<(), RecoveryError> {
+fn copy_segments(from: &Path, to: &Path, summary: &Holding) -> Result<(), RecoveryError> {
     create_dir(to).on(to)?;
     let entries = match fs::read_dir(from) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-            return match holding.snapshot_index {
+            return match summary.snapshot_index {
                 Some(_) => Err(RecoveryError::NoAudit { path: from.to_owned() }),
                 None => Ok(()),
             };
@@ -97,7 +97,8 @@ fn copy_segments(from: &Path, to: &Path, holding: &Holding) -> Result<(), Recove
     Ok(sync_dir(to).on(to)?)
 }
 
-/// Copies a file only if it begins like a segment. The name may be a link to an operator share, which this process can read.
+/// Copies a file only if it begins like a segment. The name may be a link to an operator share,
+/// which this process can read.
 fn copy_segment(from: &Path, to: &Path) -> Result<(), FileError> {
     let (source, mut header) = (File::open(from).on(from)?, Vec::new());
     (&source).take(HEADER_LEN as u64).read_to_end(&mut header).on(from)?;
@@ -111,37 +112,37 @@ fn copy_segment(from: &Path, to: &Path) -> Result<(), FileError> {
 
 /// Applies the source's snapshot and log, and writes the audit log into the new directory.
 async fn replay(
-    parts: &Parts,
-    authenticated: &Codes,
+    files: &SourceFiles,
+    authenticated: &SourceMacs,
     config: &ReplicaConfig,
     snapshots: &SnapshotStore,
-) -> Result<Applied, RecoveryError> {
-    let checked = parts.snapshot.as_ref().map(|file| snapshots.check(file));
+) -> Result<AppliedState, RecoveryError> {
+    let checked = files.snapshot.as_ref().map(|file| snapshots.check(file));
     let (restored, snapshot) = checked.transpose()?.unzip();
-    let log = parts.log()?;
+    let log = files.log()?;
     // An attacker may have changed the source after its authentication.
-    if *authenticated != (Codes { snapshot, log: log.as_ref().map(LogStore::ending) }) {
+    if *authenticated != (SourceMacs { snapshot, log: log.as_ref().map(LogStore::log_end) }) {
         return Err(RecoveryError::Changed);
     }
-    let restored = restored.unwrap_or_else(|| Restored::nothing(config));
+    let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
     let last = restored.last_applied;
     let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
     // No proposer runs during a recovery.
-    let (notices, _) = mpsc::unbounded_channel();
-    let applied = Applied::open(config, restored, notices, clock, Arc::default())?;
+    let (events, _) = mpsc::unbounded_channel();
+    let applied = AppliedState::open(config, restored, events, clock, Arc::default())?;
     if let Some(file) = &authenticated.snapshot {
         applied.fill(snapshots.records_of(file)?.map(|record| record.map_err(Into::into)))?;
     }
     // Verify the older audit files now. A normal start does so in the background.
-    let scrub = applied.segments().scrub();
+    let scrub = applied.audit_log().scrub();
     scrub.run(|| true)?;
     if let Some(log) = log {
-        let mut pages = Pages::after(log, last);
-        while let Some(entries) = pages.next(parts).await? {
+        let mut pages = LogPages::after(log, last);
+        while let Some(entries) = pages.next(files).await? {
             applied.apply(&entries)?;
         }
     }
-    applied.segments().sync()?;
+    applied.audit_log().sync()?;
     Ok(applied)
 }
 

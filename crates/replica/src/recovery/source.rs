@@ -7,8 +7,8 @@ use std::sync::Arc;
 use conclave_crypto::Key;
 use conclave_store::RecordId;
 
-use crate::log::Ending;
-use crate::snapshot::Current;
+use crate::log::LogEnd;
+use crate::snapshot::CheckedSnapshot;
 use crate::types::{LogId, RaftId};
 
 /// Where to recover from.
@@ -34,6 +34,7 @@ pub enum Source {
 
 /// A summary of the content of a [`Source`].
 #[derive(Clone, Debug)]
+//> Holding SourceSummary
 pub struct Holding {
     /// The domain.
     pub domain_id: [u8; 16],
@@ -57,26 +58,28 @@ pub struct Holding {
     pub records: usize,
     /// The unencrypted records after the last log entry.
     pub public: BTreeMap<RecordId, Arc<[u8]>>,
-    pub(super) codes: Codes,
+    pub(super) macs: SourceMacs,
 }
 
 /// The digests and MACs that authenticate a source.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) struct Codes {
-    pub(super) snapshot: Option<Current>,
-    pub(super) log: Option<Ending>,
+pub(super) struct SourceMacs {
+    pub(super) snapshot: Option<CheckedSnapshot>,
+    pub(super) log: Option<LogEnd>,
 }
 
 impl Holding {
     /// Whether the snapshot and the log were each written under one of `keys`.
+    //> is_under is_authentic
     pub fn is_under(&self, keys: &[Key]) -> bool {
-        let Codes { snapshot, log } = &self.codes;
-        let is_own = |snapshot: &Current| keys.iter().any(|key| snapshot.is_under(key));
+        let SourceMacs { snapshot, log } = &self.macs;
+        let is_own = |snapshot: &CheckedSnapshot| keys.iter().any(|key| snapshot.is_authentic(key));
         snapshot.as_ref().is_none_or(is_own)
-            && log.is_none_or(|log| keys.iter().any(|key| log.is_under(key)))
+            && log.is_none_or(|log| keys.iter().any(|key| log.is_authentic(key)))
     }
 
     /// The number of log entries that are not known to be committed.
+    //> uncertain uncertain_entries
     pub fn uncertain(&self) -> u64 {
         self.last.index.saturating_sub(self.committed_index)
     }

@@ -15,7 +15,7 @@ use openraft::errors::RaftError;
 use tonic::Code;
 
 use super::{RETRY_AFTER, Replica, remaining};
-use crate::leader::{MembersError, Unanswered};
+use crate::leader::{LeaderCallError, MembersError};
 use crate::types::{PeerNode, RaftId};
 
 impl Replica {
@@ -47,16 +47,16 @@ impl Replica {
             loop {
                 let node = Node { name: node.name.clone(), peer: node.peer.clone() };
                 let request = AddLearnerRequest { raft_id, node: Some(node) };
-                match self.core.ask_leader(request, remaining(deadline)?).await {
-                    Ok(answer) => match answer.result {
+                match self.core.call_leader(request, remaining(deadline)?).await {
+                    Ok(response) => match response.result {
                         Some(Result::LogIndex(index)) => return Ok(index),
-                        Some(Result::Refused(why)) => return Err(MembersError::Refused(why)),
+                        Some(Result::Refused(reason)) => return Err(MembersError::Refused(reason)),
                         Some(Result::NotLeader(_)) | None => {}
                     },
-                    Err(Unanswered::Stopped) => return Err(MembersError::Unavailable),
+                    Err(LeaderCallError::Stopped) => return Err(MembersError::Unavailable),
                     Err(error) => tracing::debug!(%error, "no learner added yet"),
                 }
-                self.core.another_leader(RETRY_AFTER).await;
+                self.core.pause_before_retry(RETRY_AFTER).await;
             }
         }
         .boxed()
@@ -90,22 +90,23 @@ impl Replica {
                     change: Some(change.clone()),
                     guards: guards.clone(),
                 };
-                match self.core.ask_leader(request, remaining(deadline)?).await {
-                    Ok(answer) => match answer.result {
+                match self.core.call_leader(request, remaining(deadline)?).await {
+                    Ok(response) => match response.result {
                         Some(Result::LogIndex(index)) => return Ok(index),
-                        Some(Result::Refused(_)) if answer.overtaken => {
+                        Some(Result::Refused(_)) if response.overtaken => {
                             return Err(MembersError::Overtaken);
                         }
-                        Some(Result::Refused(why)) => return Err(MembersError::Refused(why)),
+                        Some(Result::Refused(reason)) => return Err(MembersError::Refused(reason)),
                         Some(Result::NotLeader(_)) | None => {}
                     },
-                    Err(Unanswered::NoLeader) => {}
+                    Err(LeaderCallError::NoLeader) => {}
                     // The leader does not know yet that this node is open.
-                    Err(Unanswered::Failed(status)) if status.code() == Code::PermissionDenied => {}
-                    Err(Unanswered::Stopped) => return Err(MembersError::Unavailable),
+                    Err(LeaderCallError::Failed(status))
+                        if status.code() == Code::PermissionDenied => {}
+                    Err(LeaderCallError::Stopped) => return Err(MembersError::Unavailable),
                     Err(error) => return Err(MembersError::OutcomeUnknown(error.to_string())),
                 }
-                self.core.another_leader(RETRY_AFTER).await;
+                self.core.pause_before_retry(RETRY_AFTER).await;
             }
         }
         .boxed()
@@ -127,8 +128,8 @@ impl Replica {
             }
             let trigger = self.core.raft.trigger();
             trigger.transfer_leader(to).await.map_err(|_| MembersError::Unavailable)?;
-            let patience = Duration::from_millis(2 * self.core.config.election_max_ms);
-            let wait = self.core.raft.wait(Some(patience));
+            let timeout = Duration::from_millis(2 * self.core.config.election_max_ms);
+            let wait = self.core.raft.wait(Some(timeout));
             let own = self.core.own_id();
             let gone = |metrics: &crate::core::RaftMetrics| {
                 metrics.current_leader.is_some_and(|leader| leader != own)

@@ -23,10 +23,10 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 use crate::audit_log::SegmentsError;
-use crate::core::{Core, give_up};
+use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
 use crate::disk::FileError;
-use crate::leader::{Unanswered, Unavailable};
+use crate::leader::{LeaderCallError, Unavailable};
 use crate::proposer::{Decided, ProposeError, Proposer};
 use crate::readiness::Standing;
 use crate::service::ReplicationService;
@@ -51,9 +51,9 @@ pub struct Replica {
 
 struct Tasks {
     /// The tasks that end when Raft stops.
-    ending: Vec<JoinHandle<()>>,
+    raft_tasks: Vec<JoinHandle<()>>,
     /// Aborted at shutdown, because the task waits for other nodes and needs no cleanup.
-    returning: JoinHandle<()>,
+    startup_check: JoinHandle<()>,
 }
 
 impl Replica {
@@ -65,7 +65,7 @@ impl Replica {
         deadline: Instant,
     ) -> BoxFuture<'_, Result<Decided, ProposeError>> {
         async move {
-            if !self.core.standing.proven(deadline).await {
+            if !self.core.readiness.wait_until_ready(deadline).await {
                 return Err(ProposeError::Unavailable);
             }
             self.proposer.propose(body, deadline).await
@@ -80,19 +80,20 @@ impl Replica {
 
     /// Whether the disk had no log entry, no vote, no snapshot and no peer position at the start.
     pub fn was_blank(&self) -> bool {
-        let Core { ending, snapshots, witness, .. } = &*self.core;
-        ending.is_blank() && snapshots.index().is_none() && witness.is_empty()
+        let Core { log_end, snapshots, rollback, .. } = &*self.core;
+        log_end.is_blank() && snapshots.index().is_none() && rollback.is_empty()
     }
 
     /// Authenticates the disk, and returns the key of the log.
     ///
     /// `None` if the log, the snapshot or the rollback detector's file matches none of `keys`.
     /// During a key change, the three files may have different keys.
+    //> wrote_disk authenticate_disk
     pub fn wrote_disk(&self, keys: Vec<Key>) -> Option<Key> {
-        let Core { ending, snapshots, witness, .. } = &*self.core;
-        let is_own = keys.iter().any(|key| snapshots.is_under(key))
-            && keys.iter().any(|key| witness.is_under(key));
-        keys.into_iter().find(|key| is_own && ending.is_under(key))
+        let Core { log_end, snapshots, rollback, .. } = &*self.core;
+        let is_own = keys.iter().any(|key| snapshots.is_authentic(key))
+            && keys.iter().any(|key| rollback.is_authentic(key));
+        keys.into_iter().find(|key| is_own && log_end.is_authentic(key))
     }
 
     /// Sets the MAC key for all later writes. A replica that starts sealed writes nothing before
@@ -102,8 +103,8 @@ impl Replica {
     /// If a disk write fails.
     pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
         self.core.mac.set(key);
-        self.core.snapshots.rename()?;
-        self.core.witness.save_all()
+        self.core.snapshots.update_mac()?;
+        self.core.rollback.save_all()
     }
 
     /// Waits until the log has a durable MAC under the current key. Store a new key only
@@ -111,30 +112,34 @@ impl Replica {
     ///
     /// # Errors
     /// If a disk write fails, or the replica has stopped.
+    //> write_code write_mac
     pub async fn write_code(&self) -> io::Result<()> {
-        self.core.coder.write_code().await
+        self.core.mac_writer.write_mac().await
     }
 
     /// Stops Raft until the process restarts. [`Replica::status`] shows the reason.
+    //> give_up stop_with_reason
     pub fn give_up(&self, reason: String) {
-        give_up(&self.core, reason);
+        stop_replica(&self.core, reason);
     }
 
     /// Starts or suspends the participation in Raft. The replica of a sealed node does not vote,
     /// acknowledge or propose, but its state stays readable.
-    pub fn take_part(&self, takes_part: bool) {
-        self.core.standing.take_part(takes_part);
+    //> take_part set_participating
+    pub fn take_part(&self, participates: bool) {
+        self.core.readiness.set_participating(participates);
     }
 
     /// The progress of the startup checks. Proposals wait for [`Readiness::Ready`].
+    //> standing readiness
     pub fn standing(&self) -> Standing {
-        self.core.standing.get()
+        self.core.readiness.get()
     }
 
-    /// Whether this node reached a leader with a majority within twice the longest election timeout, and has the state of a
-    /// majority.
+    /// Whether this node reached a leader with a majority within twice the longest election
+    /// timeout, and has the state of a majority.
     pub fn has_quorum(&self) -> bool {
-        self.core.quorum.has_quorum() && self.core.standing.is_proven()
+        self.core.quorum.has_quorum() && self.core.readiness.is_ready()
     }
 
     /// Waits until the last contact with a majority is too old for [`Replica::has_quorum`].
@@ -148,16 +153,17 @@ impl Replica {
         async move {
             loop {
                 let timeout = remaining(deadline)?.min(READ_INDEX_TIMEOUT);
-                match self.core.ask_leader(ReadIndexRequest {}, timeout).await {
-                    Ok(answer) => {
-                        if let Some(read_index_response::Result::LogIndex(index)) = answer.result {
+                match self.core.call_leader(ReadIndexRequest {}, timeout).await {
+                    Ok(response) => {
+                        if let Some(read_index_response::Result::LogIndex(index)) = response.result
+                        {
                             return Ok(index);
                         }
                     }
-                    Err(Unanswered::Stopped) => return Err(Unavailable),
+                    Err(LeaderCallError::Stopped) => return Err(Unavailable),
                     Err(error) => tracing::debug!(%error, "no read index yet"),
                 }
-                self.core.another_leader(RETRY_AFTER).await;
+                self.core.pause_before_retry(RETRY_AFTER).await;
             }
         }
         .boxed()
@@ -193,6 +199,7 @@ impl Replica {
     /// last seconds, in milliseconds since 1970. Must be called regularly.
     ///
     /// `None` on a follower, and while too few voters respond.
+    //> passed_ms majority_time_ms
     pub fn passed_ms(&self) -> Option<u64> {
         let metrics = self.core.metrics();
         let configs = metrics.membership_config.get_joint_config();
@@ -230,14 +237,19 @@ impl Replica {
     /// Reads the chain entries `first..end` of the audit log, at most
     /// [`CHAIN_ENTRIES_PER_READ_MAX`](crate::CHAIN_ENTRIES_PER_READ_MAX). Verifies the entries from
     /// the disk against hashes in memory.
+    //> steps chain_entries
     pub fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
-        self.core.applied.steps(first, end).inspect_err(|error| stop_if_damaged(&self.core, error))
+        self.core
+            .applied
+            .chain_entries(first, end)
+            .inspect_err(|error| stop_if_damaged(&self.core, error))
     }
 
     /// Lets other nodes go first in elections, for example because this node is sealed or about to
     /// stop. The node still votes, and leads if no other node does.
-    pub fn set_reluctant(&self, reluctant: bool) {
-        self.core.reluctant.store(reluctant, Ordering::Relaxed);
+    //> set_reluctant set_yield_leadership
+    pub fn set_reluctant(&self, yield_leadership: bool) {
+        self.core.yield_leadership.store(yield_leadership, Ordering::Relaxed);
     }
 
     /// Uses new connections to the other members for all later calls. Running calls continue.
@@ -246,13 +258,15 @@ impl Replica {
     }
 
     /// Forgets the recorded disk positions of the other nodes.
+    //> forget_disks forget_peer_positions
     pub fn forget_disks(&self) {
-        self.core.witness.forget();
+        self.core.rollback.forget();
     }
 
     /// Waits until a majority of the voters has saved a commit index that covers all writes
     /// acknowledged before the call. A node saves a commit index only together with later entries,
     /// so two more entries are proposed.
+    //> settle persist_commit_index
     pub fn settle(&self, deadline: Instant) -> BoxFuture<'_, Result<(), Unavailable>> {
         async move {
             let mut left = 2;
@@ -260,7 +274,7 @@ impl Replica {
                 remaining(deadline)?;
                 match propose_checkpoint(&self.core).await {
                     true => left -= 1,
-                    false => self.core.another_leader(RETRY_AFTER).await,
+                    false => self.core.pause_before_retry(RETRY_AFTER).await,
                 }
             }
             Ok(())
@@ -300,17 +314,17 @@ impl Replica {
             tracing::error!(%error, "Raft did not stop cleanly");
         }
         let tasks = self.tasks.lock().unwrap_or_else(PoisonError::into_inner).take();
-        if let Some(Tasks { ending, returning }) = tasks {
-            returning.abort();
-            for task in ending.into_iter().chain([returning]) {
+        if let Some(Tasks { raft_tasks, startup_check }) = tasks {
+            startup_check.abort();
+            for task in raft_tasks.into_iter().chain([startup_check]) {
                 // A panic of the task was reported already.
                 let _ = task.await;
             }
         }
-        if let Err(error) = self.core.witness.save() {
+        if let Err(error) = self.core.rollback.save() {
             tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
         }
-        if let Err(error) = self.core.applied.segments().sync() {
+        if let Err(error) = self.core.applied.audit_log().sync() {
             tracing::error!(%error, "cannot sync the audit log; the next start restores the missing entries");
         }
         }.boxed()

@@ -17,16 +17,16 @@ use crate::counters::Counters;
 use crate::disk::{DiskMac, FileError, OnFile, create_dir};
 use crate::election::{run_election_timer, watch_leaders};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
-use crate::liveness::{Hearing, QuorumMonitor};
+use crate::liveness::{LeaderMonitor, QuorumMonitor};
 use crate::log::{LogStore, Owner};
-use crate::network::{Identity, Network, PeerDialer, Peers};
+use crate::network::{Identity, NetworkFactory, PeerDialer, Peers};
 use crate::proposer::Proposer;
-use crate::raft_adapter::Machine;
-use crate::readiness::Standings;
-use crate::rollback::{Held, Witness};
+use crate::raft_adapter::StateMachineAdapter;
+use crate::readiness::ReadinessTracker;
+use crate::rollback::{DiskPosition, RollbackDetector};
 use crate::snapshot::{SnapshotError, SnapshotStore};
 use crate::startup_check::{run_startup_checks, verify_audit_files};
-use crate::state_machine::{Applied, ApplyError, Notice, Restored};
+use crate::state_machine::{AppliedState, ApplyError, ProposerEvent, RestoredState};
 
 impl Replica {
     /// Opens the data directory and starts Raft. The applied state is rebuilt from the last
@@ -46,17 +46,17 @@ impl Replica {
         create_dir(&config.data_dir).on(&config.data_dir)?;
         let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
         let counters = Arc::new(Counters::default());
-        let (notices, noticed) = mpsc::unbounded_channel();
+        let (events, event_receiver) = mpsc::unbounded_channel();
         let mac = match config.starts_silent {
-            true => DiskMac::awaited(),
-            false => DiskMac::without(),
+            true => DiskMac::pending(),
+            false => DiskMac::disabled(),
         };
         let mac = Arc::new(mac);
 
         let opening = {
             let (config, clock, counters) = (config.clone(), clock.clone(), counters.clone());
             let mac = mac.clone();
-            tokio::task::spawn_blocking(move || open(&config, &mac, notices, clock, counters))
+            tokio::task::spawn_blocking(move || open(&config, &mac, events, clock, counters))
         };
         let (applied, snapshots, log) =
             opening.await.map_err(|error| StartError::Raft(error.to_string()))??;
@@ -65,98 +65,99 @@ impl Replica {
             .on(&config.data_dir)?;
 
         let peers = Arc::new(Peers::new(&config, dialer));
-        let start = {
-            let mut start = [0; 8];
-            SystemEntropy.fill(&mut start);
-            u64::from_be_bytes(start)
-        };
-        let held = log.held();
-        let held_at_start = held.get();
-        let floor = log.log_state().on(&config.data_dir)?.last_log_id.map_or(0, |last| last.index);
-        let witness = Arc::new(Witness::open(&config.data_dir, start, held, mac.clone()));
-        let standing = Arc::new(Standings::new(config.starts_silent));
-        let network = Network {
+        let mut run_id = [0; 8];
+        SystemEntropy.fill(&mut run_id);
+        let run_id = u64::from_be_bytes(run_id);
+        let disk_position = log.disk_position();
+        let position = disk_position.get();
+        let last_log_index =
+            log.log_state().on(&config.data_dir)?.last_log_id.map_or(0, |last| last.index);
+        let rollback =
+            Arc::new(RollbackDetector::open(&config.data_dir, run_id, disk_position, mac.clone()));
+        let readiness = Arc::new(ReadinessTracker::new(config.starts_silent));
+        let network = NetworkFactory {
             peers: peers.clone(),
             clock: clock.clone(),
-            witness: witness.clone(),
-            standing: standing.clone(),
+            rollback: rollback.clone(),
+            readiness: readiness.clone(),
         };
-        let machine = Machine {
+        let machine = StateMachineAdapter {
             applied: applied.clone(),
             snapshots: snapshots.clone(),
             counters: counters.clone(),
-            standing: standing.clone(),
+            readiness: readiness.clone(),
         };
-        let ending = log.ending();
-        let (room, coder) = (log.room(), log.coder());
+        let log_end = log.log_end();
+        let (disk_space, mac_writer) = (log.disk_space(), log.mac_writer());
         let raft = openraft::Raft::new(config.raft_id, raft_config, network, log, machine).await;
         let raft = raft.map_err(|fatal| StartError::Raft(fatal.to_string()))?;
         let shortest = Duration::from_millis(config.election_min_ms);
         let longest = Duration::from_millis(config.election_max_ms);
-        let hearing = Hearing::new(shortest, longest, Instant::now());
+        let leader_monitor = LeaderMonitor::new(shortest, longest, Instant::now());
         let core = Arc::new(Core {
             identity: Identity::new(&config.cluster, config.domain_id),
             config,
             raft,
             applied,
             snapshots,
-            room,
-            coder,
+            disk_space,
+            mac_writer,
             mac,
-            ending,
+            log_end,
             clock,
-            hearing,
+            leader_monitor,
             quorum: QuorumMonitor::new(2 * longest),
-            reluctant: AtomicBool::new(false),
+            yield_leadership: AtomicBool::new(false),
             peers,
             counters,
-            witness,
-            standing,
+            rollback,
+            readiness,
             gate: Arc::new(RwLock::new(())),
-            members: Arc::new(Mutex::new(())),
-            receiving: Arc::new(Mutex::new(())),
+            membership_lock: Arc::new(Mutex::new(())),
+            snapshot_lock: Arc::new(Mutex::new(())),
         });
-        Ok(Self::spawn_tasks(core, noticed, held_at_start, floor))
+        Ok(Self::spawn_tasks(core, event_receiver, position, last_log_index))
     }
 
     fn spawn_tasks(
         core: Arc<Core>,
-        noticed: mpsc::UnboundedReceiver<Notice>,
-        held_at_start: Held,
-        floor: u64,
+        event_receiver: mpsc::UnboundedReceiver<ProposerEvent>,
+        position: DiskPosition,
+        last_log_index: u64,
     ) -> Self {
         let mut nonce = [0; 16];
         SystemEntropy.fill(&mut nonce);
-        let (proposer, proposing) = Proposer::start(core.clone(), noticed, nonce);
+        let (proposer, proposing) = Proposer::start(core.clone(), event_receiver, nonce);
         let scrubbed = core.clone();
         tokio::task::spawn_blocking(move || verify_audit_files(&scrubbed));
-        let ending = vec![
+        let raft_tasks = vec![
             proposing,
             tokio::spawn(run_periodic_tasks(core.clone())),
             tokio::spawn(send_heartbeats(core.clone())),
             tokio::spawn(run_election_timer(core.clone())),
             tokio::spawn(watch_leaders(core.clone())),
         ];
-        let returning = tokio::spawn(run_startup_checks(core.clone(), held_at_start, floor));
-        let tasks = Tasks { ending, returning };
+        let startup_check =
+            tokio::spawn(run_startup_checks(core.clone(), position, last_log_index));
+        let tasks = Tasks { raft_tasks, startup_check };
         Self { core, proposer, tasks: Arc::new(StdMutex::new(Some(tasks))) }
     }
 }
 
-type Opened = (Arc<Applied>, Arc<SnapshotStore>, LogStore);
+type Opened = (Arc<AppliedState>, Arc<SnapshotStore>, LogStore);
 
 fn open(
     config: &ReplicaConfig,
     mac: &Arc<DiskMac>,
-    notices: mpsc::UnboundedSender<Notice>,
+    events: mpsc::UnboundedSender<ProposerEvent>,
     clock: Arc<ClusterClock>,
     counters: Arc<Counters>,
 ) -> Result<Opened, StartError> {
     let owner = Owner { domain: config.domain_id, raft_id: config.raft_id };
     let log = LogStore::open_with(&config.log_dir(), owner, mac.clone())?;
     let (snapshots, restored) = SnapshotStore::open(config, mac.clone())?;
-    let restored = restored.unwrap_or_else(|| Restored::nothing(config));
-    let applied = Applied::open(config, restored, notices, clock, counters)?;
+    let restored = restored.unwrap_or_else(|| RestoredState::initial(config));
+    let applied = AppliedState::open(config, restored, events, clock, counters)?;
     applied.fill(snapshots.records()?.map(|record| record.map_err(Into::into)))?;
     Ok((Arc::new(applied), Arc::new(snapshots), log))
 }

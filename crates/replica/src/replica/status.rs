@@ -44,8 +44,10 @@ pub struct ReplicaStatus {
     /// The last log entry that was purged.
     pub purged_index: Option<u64>,
     /// The progress of the startup checks.
+    //> standing readiness
     pub standing: Standing,
     /// Whether the log has space to grow.
+    //> log_room disk_space
     pub log_room: Room,
     /// Why Raft has stopped. `None` while Raft runs.
     pub stopped: Option<String>,
@@ -66,14 +68,14 @@ impl ReplicaStatus {
                 lags.insert(*id, last.saturating_sub(matched.index));
             }
         }
-        let leads = metrics.state.is_leader() && core.standing.takes_part();
+        let leads = metrics.state.is_leader() && core.readiness.is_participating();
         let spare_voters =
             if leads { count_spare_voters(core, membership.get_joint_config()) } else { None };
         let stopped = metrics.running_state.clone().err();
-        let gave_up = core.standing.gave_up().map(str::to_owned);
+        let stop_reason = core.readiness.stop_reason().map(str::to_owned);
         Self {
             raft_id: metrics.id,
-            leader: metrics.current_leader.filter(|_| core.standing.takes_part()),
+            leader: metrics.current_leader.filter(|_| core.readiness.is_participating()),
             term: metrics.current_term,
             applied_index,
             last_log_index: metrics.last_log_index,
@@ -88,16 +90,17 @@ impl ReplicaStatus {
             spare_voters,
             snapshot_index: core.snapshots.index(),
             purged_index: metrics.purged.map(|id| id.index),
-            standing: core.standing.get(),
-            log_room: *core.room.borrow(),
-            stopped: stopped.map(|fatal| gave_up.unwrap_or_else(|| fatal.to_string())),
+            standing: core.readiness.get(),
+            log_room: *core.disk_space.borrow(),
+            stopped: stopped.map(|fatal| stop_reason.unwrap_or_else(|| fatal.to_string())),
         }
     }
 }
 
 /// The number of responsive voters beyond a majority, in the weakest of the voter sets.
 fn count_spare_voters(core: &Core, voter_sets: &[BTreeSet<RaftId>]) -> Option<u32> {
-    let responds = |id: &&RaftId| **id == core.own_id() || core.clock.hears(**id, Instant::now());
+    let responds =
+        |id: &&RaftId| **id == core.own_id() || core.clock.has_fresh_sample(**id, Instant::now());
     let spare = |voters: &BTreeSet<RaftId>| {
         voters.iter().filter(responds).count().saturating_sub(voters.len() / 2 + 1)
     };

@@ -3,6 +3,6 @@
 mod detector;
 mod position;
 
-pub use self::position::{Durable, Held};
+pub use self::position::{DiskPosition, DurablePosition};
 
-pub(crate) use self::detector::Witness;
+pub(crate) use self::detector::RollbackDetector;

@@ -13,7 +13,7 @@ use crate::types::{LogId, Vote};
 
 /// The durable vote and log end of one node, in a total order.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Held {
+pub struct DiskPosition {
     term: u64,
     leader: u64,
     is_committed: bool,
@@ -22,7 +22,7 @@ pub struct Held {
     index: u64,
 }
 
-impl Held {
+impl DiskPosition {
     /// The position of a durable vote and log end.
     pub fn of(vote: Option<Vote>, last: Option<LogId>) -> Self {
         let Some(vote) = vote else { return Self::default() };
@@ -36,23 +36,23 @@ impl Held {
     }
 
     /// The wire form, together with the run id of the disk's node.
-    pub(crate) fn to_proto(self, start: u64) -> proto::Held {
+    pub(crate) fn to_proto(self, run_id: u64) -> proto::Held {
         let Self { term, leader, is_committed, index } = self;
-        proto::Held { term, leader, committed: is_committed, index, start }
+        proto::Held { term, leader, committed: is_committed, index, start: run_id }
     }
 
     /// All values are valid.
-    pub(crate) fn from_proto(held: &proto::Held) -> Self {
+    pub(crate) fn from_proto(position: &proto::Held) -> Self {
         Self {
-            term: held.term,
-            leader: held.leader,
-            is_committed: held.committed,
-            index: held.index,
+            term: position.term,
+            leader: position.leader,
+            is_committed: position.committed,
+            index: position.index,
         }
     }
 }
 
-impl std::fmt::Display for Held {
+impl std::fmt::Display for DiskPosition {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "term {} of leader {}, entry {}", self.term, self.leader, self.index)
     }
@@ -61,17 +61,17 @@ impl std::fmt::Display for Held {
 /// The current position of this node's disk. The log writer updates the position, and Raft messages
 /// carry it to the peers.
 #[derive(Debug, Default)]
-pub struct Durable(Mutex<Held>);
+pub struct DurablePosition(Mutex<DiskPosition>);
 
-impl Durable {
+impl DurablePosition {
     /// The position after the last fsync.
-    pub fn get(&self) -> Held {
+    pub fn get(&self) -> DiskPosition {
         *self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Records a vote and a log end after their fsync.
     pub(crate) fn set(&self, vote: Option<Vote>, last: Option<LogId>) {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Held::of(vote, last);
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = DiskPosition::of(vote, last);
     }
 }
 
@@ -80,25 +80,25 @@ mod tests {
     use super::*;
     use crate::types::Leader;
 
-    fn held(vote: (u64, u64, bool), last: Option<(u64, u64, u64)>) -> Held {
+    fn position(vote: (u64, u64, bool), last: Option<(u64, u64, u64)>) -> DiskPosition {
         let vote = Vote { leader_id: Leader { term: vote.0, node_id: vote.1 }, committed: vote.2 };
         let last = last.map(|(term, node_id, index)| LogId::new(Leader { term, node_id }, index));
-        Held::of(Some(vote), last)
+        DiskPosition::of(Some(vote), last)
     }
 
     #[test]
-    fn it_grows_with_everything_that_raft_makes_durable() {
+    fn the_position_never_decreases() {
         let history = [
-            Held::of(None, None),
-            held((1, 2, false), None),
-            held((1, 2, true), None),
-            held((1, 2, true), Some((1, 2, 1))),
-            held((1, 2, true), Some((1, 2, 100))),
+            DiskPosition::of(None, None),
+            position((1, 2, false), None),
+            position((1, 2, true), None),
+            position((1, 2, true), Some((1, 2, 1))),
+            position((1, 2, true), Some((1, 2, 100))),
             // Another node wins an election, truncates the log, and appends a new entry.
-            held((2, 1, false), Some((1, 2, 100))),
-            held((2, 1, true), Some((1, 2, 100))),
-            held((2, 1, true), Some((1, 2, 85))),
-            held((2, 1, true), Some((2, 1, 86))),
+            position((2, 1, false), Some((1, 2, 100))),
+            position((2, 1, true), Some((1, 2, 100))),
+            position((2, 1, true), Some((1, 2, 85))),
+            position((2, 1, true), Some((2, 1, 86))),
         ];
         assert!(history.windows(2).all(|two| two[0] <= two[1]));
         assert!(history[4] < history[8] && history[3] < history[4]);

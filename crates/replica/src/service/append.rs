@@ -10,7 +10,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendEr
 use tokio::sync::oneshot;
 use tonic::{Status, Streaming};
 
-use super::sender::{hear, malformed};
+use super::sender::{check_sender, malformed};
 use crate::codec::{self, CodecError};
 use crate::core::Core;
 use crate::network::{PeerCaller, check};
@@ -25,16 +25,17 @@ pub(crate) fn append_from_proto(
     request: proto::AppendEntriesRequest,
     caller: Option<&PeerCaller>,
 ) -> Result<AppendEntriesRequest<Types>, Status> {
-    core.standing.check_returned()?;
-    hear(core, request.vote.as_ref(), request.held.as_ref(), caller)?;
+    core.readiness.check_may_vote()?;
+    check_sender(core, request.vote.as_ref(), request.held.as_ref(), caller)?;
     let request = parse_append(request).map_err(malformed)?;
     check_commands(&request.entries)?;
     let leader = request.vote.leader_id;
-    core.hearing.hear(leader.term, leader.node_id, Instant::now());
+    core.leader_monitor.on_heartbeat(leader.term, leader.node_id, Instant::now());
     Ok(request)
 }
 
-/// Refuses entries that no replica can apply. In the log, such an entry would stop this node at each start.
+/// Refuses entries that no replica can apply. In the log, such an entry would stop this node at
+/// each start.
 fn check_commands(entries: &[Entry]) -> Result<(), Status> {
     for command in entries.iter().filter_map(|entry| entry.payload.command.as_ref()) {
         let message = command.take_decoded();
@@ -67,20 +68,20 @@ pub(crate) fn parse_append(
 
 pub(crate) fn append_to_proto(
     core: &Core,
-    answer: AppendEntriesResponse<Types>,
+    response: AppendEntriesResponse<Types>,
 ) -> proto::AppendEntriesResponse {
     proto::AppendEntriesResponse {
-        result: Some(append_result_to_proto(answer)),
+        result: Some(append_result_to_proto(response)),
         clock_ms: core.clock.own_ms(),
-        held: Some(core.witness.own()),
+        held: Some(core.rollback.own_position()),
     }
 }
 
 fn append_result_to_proto(
-    answer: AppendEntriesResponse<Types>,
+    response: AppendEntriesResponse<Types>,
 ) -> proto::append_entries_response::Result {
     use proto::append_entries_response::Result;
-    match answer {
+    match response {
         AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(None) => {
             Result::Success(true)
         }
@@ -99,10 +100,10 @@ pub(crate) fn serve_stream(
     requests: Streaming<proto::AppendEntriesRequest>,
 ) -> impl Stream<Item = Result<proto::AppendEntriesResponse, Status>> + Send {
     let (refuse, refused) = oneshot::channel();
-    let reading = Reading { core: core.clone(), caller, requests };
-    let input = unfold((reading, Some(refuse)), |(mut reading, mut refuse)| async move {
-        match reading.next().await {
-            Ok(request) => request.map(|request| (request, (reading, refuse))),
+    let receiver = RequestReceiver { core: core.clone(), caller, requests };
+    let input = unfold((receiver, Some(refuse)), |(mut receiver, mut refuse)| async move {
+        match receiver.next().await {
+            Ok(request) => request.map(|request| (request, (receiver, refuse))),
             Err(status) => {
                 // The error is sent after the responses to the earlier requests.
                 let _ = refuse.take().map(|refuse| refuse.send(status));
@@ -113,7 +114,7 @@ pub(crate) fn serve_stream(
     let results = core.raft.stream_append(input).boxed();
     unfold(Some((results, refused, core)), |state| async move {
         let (mut results, refused, core) = state?;
-        let answer = match results.next().await {
+        let response = match results.next().await {
             Some(Ok(Ok(_))) => AppendEntriesResponse::Success,
             Some(Ok(Err(StreamAppendError::Conflict(_)))) => AppendEntriesResponse::Conflict,
             Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => {
@@ -122,20 +123,20 @@ pub(crate) fn serve_stream(
             Some(Err(fatal)) => return Some((Err(Status::unavailable(fatal.to_string())), None)),
             None => return refused.await.ok().map(|status| (Err(status), None)),
         };
-        let goes_on = answer.is_success();
-        let message = append_to_proto(&core, answer);
-        Some((Ok(message), goes_on.then_some((results, refused, core))))
+        let should_continue = response.is_success();
+        let message = append_to_proto(&core, response);
+        Some((Ok(message), should_continue.then_some((results, refused, core))))
     })
 }
 
 /// Reads and checks the requests of a replication stream.
-struct Reading {
+struct RequestReceiver {
     core: Arc<Core>,
     caller: Option<PeerCaller>,
     requests: Streaming<proto::AppendEntriesRequest>,
 }
 
-impl Reading {
+impl RequestReceiver {
     async fn next(&mut self) -> Result<Option<AppendEntriesRequest<Types>>, Status> {
         let Some(request) = self.requests.message().await? else { return Ok(None) };
         check(self.caller.as_ref())?;

@@ -13,26 +13,26 @@ use crate::core::Core;
 use crate::startup_check::stop_if_damaged;
 
 /// The size at which a response is closed.
-const STEPS_BYTES: usize = 1 << 20;
+const RESPONSE_BYTES: usize = 1 << 20;
 
 /// Sends the chain entries `first..end`, unless the receiver goes away.
-pub(super) fn read_steps(
+pub(super) fn send_chain_entries(
     core: &Arc<Core>,
     mut first: u64,
     end: u64,
-    answers: &mpsc::Sender<Result<FetchStepsResponse, Status>>,
+    responses: &mpsc::Sender<Result<FetchStepsResponse, Status>>,
 ) {
     while first < end {
-        let read = match core.applied.steps(first, end) {
+        let read = match core.applied.chain_entries(first, end) {
             // The peer verifies the chain too, and must not wait for the scrub.
             Err(SegmentsError::Unchecked) => {
-                let plan = core.applied.segments().plan(first, end);
+                let plan = core.applied.audit_log().plan(first, end);
                 plan.and_then(|reading| reading.run())
             }
             verified => verified,
         };
-        let steps = match read {
-            Ok(steps) => steps,
+        let entries = match read {
+            Ok(entries) => entries,
             Err(error) => {
                 let status = match error {
                     SegmentsError::Absent { .. } => Status::out_of_range(error.to_string()),
@@ -42,31 +42,31 @@ pub(super) fn read_steps(
                         Status::internal("this node cannot read its audit log")
                     }
                 };
-                let _ = answers.blocking_send(Err(status));
+                let _ = responses.blocking_send(Err(status));
                 return;
             }
         };
-        first += steps.len() as u64;
-        for steps in in_answers(steps) {
-            if answers.blocking_send(Ok(FetchStepsResponse { steps })).is_err() {
+        first += entries.len() as u64;
+        for entries in split_into_responses(entries) {
+            if responses.blocking_send(Ok(FetchStepsResponse { steps: entries })).is_err() {
                 return;
             }
         }
     }
 }
 
-fn in_answers(steps: Vec<Step>) -> Vec<Vec<Step>> {
-    let mut answers = vec![Vec::new()];
+fn split_into_responses(entries: Vec<Step>) -> Vec<Vec<Step>> {
+    let mut responses = vec![Vec::new()];
     let mut bytes = 0;
-    for step in steps {
-        bytes += step.encoded_len();
-        if bytes > STEPS_BYTES && answers.last().is_some_and(|last| !last.is_empty()) {
-            answers.push(Vec::new());
-            bytes = step.encoded_len();
+    for entry in entries {
+        bytes += entry.encoded_len();
+        if bytes > RESPONSE_BYTES && responses.last().is_some_and(|last| !last.is_empty()) {
+            responses.push(Vec::new());
+            bytes = entry.encoded_len();
         }
-        if let Some(last) = answers.last_mut() {
-            last.push(step);
+        if let Some(last) = responses.last_mut() {
+            last.push(entry);
         }
     }
-    answers
+    responses
 }

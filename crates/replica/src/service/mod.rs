@@ -29,8 +29,8 @@ use tokio_stream::wrappers::{IntervalStream, ReceiverStream};
 use tonic::{Request, Response, Status, Streaming};
 
 use self::append::{append_from_proto, append_to_proto, serve_stream};
-use self::chain_entries::read_steps;
-use self::sender::{hear, malformed};
+use self::chain_entries::send_chain_entries;
+use self::sender::{check_sender, malformed};
 use self::snapshot::receive_snapshot;
 use crate::codec;
 use crate::core::Core;
@@ -40,7 +40,7 @@ use crate::types::{Types, Vote};
 pub(crate) use self::append::parse_append;
 
 /// Responses read ahead of the network.
-const ANSWERS_AHEAD: usize = 2;
+const RESPONSES_AHEAD: usize = 2;
 
 /// The replication service of one replica, for the server's peer listener.
 pub struct ReplicationService {
@@ -56,7 +56,7 @@ impl ReplicationService {
 
     /// Returns the message if it is addressed to this replica and the sender is still admitted. The
     /// message may arrive long after the headers.
-    fn open<T>(&self, request: Request<T>) -> Result<T, Status> {
+    fn accept<T>(&self, request: Request<T>) -> Result<T, Status> {
         self.core.identity.check(self.core.own_id(), request.metadata())?;
         check(PeerCaller::of(&request).as_ref())?;
         Ok(request.into_inner())
@@ -70,9 +70,9 @@ impl Replication for ReplicationService {
         request: Request<proto::AppendEntriesRequest>,
     ) -> Result<Response<proto::AppendEntriesResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = append_from_proto(&self.core, self.open(request)?, caller.as_ref())?;
-        let answer = self.core.raft.append_entries(request).await.map_err(stopped)?;
-        Ok(Response::new(append_to_proto(&self.core, answer)))
+        let request = append_from_proto(&self.core, self.accept(request)?, caller.as_ref())?;
+        let response = self.core.raft.append_entries(request).await.map_err(stopped)?;
+        Ok(Response::new(append_to_proto(&self.core, response)))
     }
 
     type AppendStreamStream =
@@ -83,7 +83,7 @@ impl Replication for ReplicationService {
         request: Request<Streaming<proto::AppendEntriesRequest>>,
     ) -> Result<Response<Self::AppendStreamStream>, Status> {
         let caller = PeerCaller::of(&request);
-        let requests = self.open(request)?;
+        let requests = self.accept(request)?;
         Ok(Response::new(serve_stream(self.core.clone(), caller, requests).boxed()))
     }
 
@@ -92,28 +92,29 @@ impl Replication for ReplicationService {
         request: Request<proto::VoteRequest>,
     ) -> Result<Response<proto::VoteResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = self.open(request)?;
-        self.core.standing.check_returned()?;
-        hear(&self.core, request.vote.as_ref(), request.held.as_ref(), caller.as_ref())?;
+        let request = self.accept(request)?;
+        self.core.readiness.check_may_vote()?;
+        check_sender(&self.core, request.vote.as_ref(), request.held.as_ref(), caller.as_ref())?;
         let vote = require_vote(request.vote.as_ref(), "VoteRequest.vote")?;
         let last_log_id = request.last_log_id.as_ref().map(codec::log_id_from_proto);
         let mut rpc = VoteRequest::new(vote, last_log_id);
         rpc.leadership_transfer = request.leader_transfer;
         let raft = &self.core.raft;
-        let answer = match request.pre_vote {
+        let response = match request.pre_vote {
             true => raft.pre_vote(rpc).await,
             false => raft.vote(rpc).await,
         };
-        let answer = answer.map_err(stopped)?;
+        let response = response.map_err(stopped)?;
         // openraft never renews a lease that `election` has released, although the leader may be
         // back.
-        let keeps_leader = request.pre_vote && self.core.hearing.has_live_leader(Instant::now());
+        let keeps_leader =
+            request.pre_vote && self.core.leader_monitor.has_live_leader(Instant::now());
         Ok(Response::new(proto::VoteResponse {
-            vote: Some(codec::vote_to_proto(&answer.vote)),
-            vote_granted: answer.vote_granted && !keeps_leader,
-            last_log_id: answer.last_log_id.as_ref().map(codec::log_id_to_proto),
+            vote: Some(codec::vote_to_proto(&response.vote)),
+            vote_granted: response.vote_granted && !keeps_leader,
+            last_log_id: response.last_log_id.as_ref().map(codec::log_id_to_proto),
             clock_ms: self.core.clock.own_ms(),
-            held: Some(self.core.witness.own()),
+            held: Some(self.core.rollback.own_position()),
         }))
     }
 
@@ -122,8 +123,8 @@ impl Replication for ReplicationService {
         request: Request<Streaming<proto::SnapshotChunk>>,
     ) -> Result<Response<proto::SnapshotResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let chunks = self.open(request)?;
-        self.core.standing.check_returned()?;
+        let chunks = self.accept(request)?;
+        self.core.readiness.check_may_vote()?;
         receive_snapshot(&self.core, chunks, caller).await.map(Response::new)
     }
 
@@ -132,14 +133,14 @@ impl Replication for ReplicationService {
         request: Request<proto::TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = self.open(request)?;
-        self.core.standing.check_returned()?;
-        hear(&self.core, request.from.as_ref(), None, caller.as_ref())?;
+        let request = self.accept(request)?;
+        self.core.readiness.check_may_vote()?;
+        check_sender(&self.core, request.from.as_ref(), None, caller.as_ref())?;
         let from = require_vote(request.from.as_ref(), "TransferLeaderRequest.from")?;
         let last_log_id = request.last_log_id.as_ref().map(codec::log_id_from_proto);
         let rpc = TransferLeaderRequest::new(from, request.to, last_log_id);
-        let answer = self.core.raft.handle_transfer_leader(rpc).await;
-        let higher_vote = match answer.map_err(|fatal| Status::unavailable(fatal.to_string()))? {
+        let response = self.core.raft.handle_transfer_leader(rpc).await;
+        let higher_vote = match response.map_err(|fatal| Status::unavailable(fatal.to_string()))? {
             Ok(()) => None,
             Err(TransferLeaderError::VoteChanged { actual, .. }) => {
                 Some(codec::vote_to_proto(&actual))
@@ -155,7 +156,7 @@ impl Replication for ReplicationService {
         &self,
         request: Request<AttendRequest>,
     ) -> Result<Response<Self::AttendStream>, Status> {
-        self.open(request)?;
+        self.accept(request)?;
         let core = self.core.clone();
         if core.is_stopped() {
             return Err(Status::unavailable("this node is stopping"));
@@ -173,8 +174,8 @@ impl Replication for ReplicationService {
         request: Request<ProposeRequest>,
     ) -> Result<Response<ProposeResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = self.open(request)?;
-        Ok(Response::new(self.core.answer_propose(request, caller).await))
+        let request = self.accept(request)?;
+        Ok(Response::new(self.core.handle_propose(request, caller).await))
     }
 
     async fn read_index(
@@ -182,8 +183,8 @@ impl Replication for ReplicationService {
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = self.open(request)?;
-        Ok(Response::new(self.core.answer_read_index(request, caller).await))
+        let request = self.accept(request)?;
+        Ok(Response::new(self.core.handle_read_index(request, caller).await))
     }
 
     async fn add_learner(
@@ -191,8 +192,8 @@ impl Replication for ReplicationService {
         request: Request<AddLearnerRequest>,
     ) -> Result<Response<AddLearnerResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = self.open(request)?;
-        Ok(Response::new(self.core.answer_add_learner(request, caller).await))
+        let request = self.accept(request)?;
+        Ok(Response::new(self.core.handle_add_learner(request, caller).await))
     }
 
     async fn change_members(
@@ -200,16 +201,16 @@ impl Replication for ReplicationService {
         request: Request<ChangeMembersRequest>,
     ) -> Result<Response<ChangeMembersResponse>, Status> {
         let caller = PeerCaller::of(&request);
-        let request = self.open(request)?;
-        Ok(Response::new(self.core.answer_change_members(request, caller).await))
+        let request = self.accept(request)?;
+        Ok(Response::new(self.core.handle_change_members(request, caller).await))
     }
 
     async fn witness(
         &self,
         request: Request<WitnessRequest>,
     ) -> Result<Response<WitnessResponse>, Status> {
-        let WitnessRequest { raft_id, start } = self.open(request)?;
-        let held = self.core.witness.before(raft_id, start).map(|held| held.to_proto(0));
+        let WitnessRequest { raft_id, start } = self.accept(request)?;
+        let held = self.core.rollback.before(raft_id, start).map(|held| held.to_proto(0));
         Ok(Response::new(WitnessResponse { held }))
     }
 
@@ -217,13 +218,15 @@ impl Replication for ReplicationService {
         &self,
         request: Request<NotedRequest>,
     ) -> Result<Response<NotedResponse>, Status> {
-        let NotedRequest { log_index } = self.open(request)?;
-        let notes = self.core.applied.checkpoints();
-        let note = notes.into_iter().find(|note| note.index.0 == log_index);
-        Ok(Response::new(note.map_or_else(NotedResponse::default, |note| NotedResponse {
-            noted: true,
-            state_digest: note.state_digest.to_vec(),
-            audit_head: note.head.to_vec(),
+        let NotedRequest { log_index } = self.accept(request)?;
+        let checkpoints = self.core.applied.checkpoints();
+        let checkpoint = checkpoints.into_iter().find(|checkpoint| checkpoint.index.0 == log_index);
+        Ok(Response::new(checkpoint.map_or_else(NotedResponse::default, |checkpoint| {
+            NotedResponse {
+                noted: true,
+                state_digest: checkpoint.state_digest.to_vec(),
+                audit_head: checkpoint.head.to_vec(),
+            }
         })))
     }
 
@@ -234,10 +237,10 @@ impl Replication for ReplicationService {
         &self,
         request: Request<FetchStepsRequest>,
     ) -> Result<Response<Self::FetchStepsStream>, Status> {
-        let FetchStepsRequest { first, end } = self.open(request)?;
-        let (answers, receiver) = mpsc::channel(ANSWERS_AHEAD);
+        let FetchStepsRequest { first, end } = self.accept(request)?;
+        let (responses, receiver) = mpsc::channel(RESPONSES_AHEAD);
         let core = self.core.clone();
-        tokio::task::spawn_blocking(move || read_steps(&core, first, end, &answers));
+        tokio::task::spawn_blocking(move || send_chain_entries(&core, first, end, &responses));
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))
     }
 }

@@ -1,4 +1,4 @@
-//! Checks that several RPCs apply to the sender and to its message.
+//! Validation of senders and messages, shared by several RPCs.
 
 use conclave_proto::raft as proto;
 use tonic::Status;
@@ -9,10 +9,10 @@ use crate::network::{PeerCaller, is_possible};
 
 /// Checks the vote of a leader or candidate, and records the sender's disk position. A rolled-back
 /// sender is refused, because it may have lost acknowledged entries.
-pub(super) fn hear(
+pub(super) fn check_sender(
     core: &Core,
     vote: Option<&proto::Vote>,
-    held: Option<&proto::Held>,
+    position: Option<&proto::Held>,
     caller: Option<&PeerCaller>,
 ) -> Result<(), Status> {
     let Some(vote) = vote else { return Ok(()) };
@@ -20,9 +20,9 @@ pub(super) fn hear(
     if !core.check_vote(caller, vote)? {
         return Ok(());
     }
-    core.witness.hear(vote.leader, held).map_err(|went_back| {
-        tracing::error!(error = %went_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
-        Status::failed_precondition(went_back.to_string())
+    core.rollback.record(vote.leader, position).map_err(|rolled_back| {
+        tracing::error!(error = %rolled_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
+        Status::failed_precondition(rolled_back.to_string())
     })
 }
 

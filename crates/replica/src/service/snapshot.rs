@@ -17,7 +17,9 @@ use crate::audit_log::ChainEnd;
 use crate::codec;
 use crate::core::Core;
 use crate::network::{PeerCaller, check, is_possible};
-use crate::snapshot::{Arrived, SNAPSHOT_BYTES_MAX, SnapshotError, StagedSteps, StepStager};
+use crate::snapshot::{
+    EntryStager, ReceivedSnapshot, SNAPSHOT_BYTES_MAX, SnapshotError, StagedEntries,
+};
 use crate::types::{PeerNode, RaftId};
 
 /// The timeout for each chunk, because a stalled sender blocks all other snapshots.
@@ -29,7 +31,7 @@ pub(crate) async fn receive_snapshot(
     caller: Option<PeerCaller>,
 ) -> Result<SnapshotResponse, Status> {
     let mut chunks = Chunks { chunks, caller: caller.as_ref() };
-    let Ok(one_at_a_time) = core.receiving.clone().try_lock_owned() else {
+    let Ok(one_at_a_time) = core.snapshot_lock.clone().try_lock_owned() else {
         return Err(Status::unavailable("this node is receiving a snapshot already"));
     };
     let start = match chunks.next().await? {
@@ -44,21 +46,21 @@ pub(crate) async fn receive_snapshot(
     if let Some(vote) = &start.vote {
         core.check_vote(caller.as_ref(), vote)?;
     }
-    let arrived = file(core, &start, chunks).await?;
-    let steps = steps(core, vote.leader_id.node_id, &arrived).await?;
-    let snapshot = arrived.with_steps(steps).map_err(failed)?;
+    let received = receive_file(core, &start, chunks).await?;
+    let entries = fetch_missing_entries(core, vote.leader_id.node_id, &received).await?;
+    let snapshot = received.with_entries(entries).map_err(failed)?;
     check(caller.as_ref())?;
     // The install continues if the sender disconnects. The task keeps the lock, so that no other
     // transfer can overwrite the file.
     let raft = core.raft.clone();
     let installing = tokio::spawn(async move {
-        let answer = raft.install_full_snapshot(vote, snapshot).await;
+        let response = raft.install_full_snapshot(vote, snapshot).await;
         drop(one_at_a_time);
-        answer
+        response
     });
-    let answer = installing.await.map_err(|error| Status::internal(error.to_string()))?;
-    let answer = answer.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
-    Ok(SnapshotResponse { vote: Some(codec::vote_to_proto(&answer.vote)) })
+    let response = installing.await.map_err(|error| Status::internal(error.to_string()))?;
+    let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    Ok(SnapshotResponse { vote: Some(codec::vote_to_proto(&response.vote)) })
 }
 
 /// The incoming stream. Checks the sender's membership at each chunk.
@@ -77,33 +79,34 @@ impl Chunks<'_> {
     }
 }
 
-async fn file(
+async fn receive_file(
     core: &Core,
     start: &SnapshotStart,
     mut chunks: Chunks<'_>,
-) -> Result<Arrived, Status> {
+) -> Result<ReceivedSnapshot, Status> {
     if start.bytes > SNAPSHOT_BYTES_MAX {
         return Err(Status::resource_exhausted(format!(
             "a snapshot of {} bytes is larger than {SNAPSHOT_BYTES_MAX}",
             start.bytes
         )));
     }
-    let mut receiving = core.snapshots.receive().map_err(failed)?;
+    let mut incoming = core.snapshots.receive().map_err(failed)?;
     while let Some(chunk) = chunks.next().await? {
         let Some(Part::Data(data)) = chunk.part else {
             return Err(Status::invalid_argument("only data chunks may follow SnapshotStart"));
         };
-        if receiving.bytes() + data.len() as u64 > start.bytes {
+        if incoming.bytes() + data.len() as u64 > start.bytes {
             return Err(Status::invalid_argument("the snapshot is longer than announced"));
         }
-        receiving.write(&data).map_err(failed)?;
+        incoming.write(&data).map_err(failed)?;
     }
-    if receiving.bytes() != start.bytes {
+    if incoming.bytes() != start.bytes {
         return Err(Status::aborted("the snapshot is shorter than announced"));
     }
     let store = core.snapshots.clone();
-    let arrived = tokio::task::spawn_blocking(move || store.arrived(receiving)).await;
-    let arrived = arrived.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
+    let received = tokio::task::spawn_blocking(move || store.finish_receive(incoming)).await;
+    let received =
+        received.map_err(|error| Status::internal(error.to_string()))?.map_err(failed)?;
     let meta = start
         .meta
         .as_ref()
@@ -113,20 +116,20 @@ async fn file(
     if !is_possible(index, core.clock.own_ms()) {
         return Err(Status::invalid_argument(format!("log index {index} is impossible")));
     }
-    if arrived.sha256().as_slice() != start.sha256.as_ref() || *arrived.meta() != meta {
+    if received.sha256().as_slice() != start.sha256.as_ref() || *received.meta() != meta {
         return Err(Status::invalid_argument(
             "the snapshot's digest or metadata differs from SnapshotStart",
         ));
     }
-    Ok(arrived)
+    Ok(received)
 }
 
 /// Fetches the missing chain entries from the sender, or else from the other members.
-async fn steps(
+async fn fetch_missing_entries(
     core: &Arc<Core>,
     sender: RaftId,
-    snapshot: &Arrived,
-) -> Result<StagedSteps, Status> {
+    snapshot: &ReceivedSnapshot,
+) -> Result<StagedEntries, Status> {
     let target = snapshot.chain_end;
     let from = core.applied.read(|content| ChainEnd {
         size: content.state.head().size,
@@ -145,7 +148,7 @@ async fn steps(
         if stager.missing().0 == stager.missing().1 {
             break;
         }
-        if let Err(status) = fetch(core, *member, node, &mut stager).await {
+        if let Err(status) = fetch_from(core, *member, node, &mut stager).await {
             tracing::warn!(node = node.name, %status, "cannot fetch the audit entries for a snapshot");
             last = status;
         }
@@ -156,18 +159,18 @@ async fn steps(
     stager.finish().map_err(failed)
 }
 
-async fn fetch(
+async fn fetch_from(
     core: &Core,
     member: RaftId,
     node: &PeerNode,
-    stager: &mut StepStager,
+    stager: &mut EntryStager,
 ) -> Result<(), Status> {
     let mut client = core.peers.client(member, node)?;
     let (first, end) = stager.missing();
-    let mut answers = client.fetch_steps(FetchStepsRequest { first, end }).await?.into_inner();
-    while let Some(answer) = answers.message().await? {
-        for step in &answer.steps {
-            stager.take(step).map_err(failed)?;
+    let mut responses = client.fetch_steps(FetchStepsRequest { first, end }).await?.into_inner();
+    while let Some(response) = responses.message().await? {
+        for entry in &response.steps {
+            stager.push(entry).map_err(failed)?;
         }
     }
     Ok(())

@@ -8,42 +8,42 @@ use openraft::RaftSnapshotBuilder;
 
 use super::error::SnapshotError;
 use super::file::SnapshotWriter;
-use super::store::{BUILDING, Current, Snapshot, SnapshotData, SnapshotStore};
+use super::store::{BUILDING, CheckedSnapshot, Snapshot, SnapshotData, SnapshotStore};
 use crate::codec;
 use crate::counters::Counters;
 use crate::disk::{OnFile, open_file};
-use crate::readiness::Standings;
-use crate::state_machine::{Applied, Frozen};
+use crate::readiness::ReadinessTracker;
+use crate::state_machine::{AppliedState, FrozenState};
 use crate::types::{SnapshotMeta, Types};
 
 /// The pause between two attempts on a full disk.
-const AGAIN_WHEN_FULL: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Builds one snapshot.
-pub(crate) struct Builder {
+pub(crate) struct SnapshotBuilder {
     pub(crate) store: Arc<SnapshotStore>,
-    pub(crate) applied: Arc<Applied>,
+    pub(crate) applied: Arc<AppliedState>,
     pub(crate) counters: Arc<Counters>,
-    pub(crate) standing: Arc<Standings>,
+    pub(crate) readiness: Arc<ReadinessTracker>,
 }
 
-impl RaftSnapshotBuilder<Types> for Builder {
+impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, std::io::Error> {
         // A sealed node does not know the key of its disk.
-        self.standing.until_taking_part().await;
+        self.readiness.wait_until_participating().await;
         loop {
             let (store, applied) = (self.store.clone(), self.applied.clone());
             let build = tokio::task::spawn_blocking(move || store.build(&applied));
             match build.await.map_err(std::io::Error::other)? {
                 Ok(snapshot) => {
-                    self.counters.snapshots_built.one();
+                    self.counters.snapshots_built.increment();
                     return Ok(snapshot);
                 }
-                Err(error) if error.passes() => {
+                Err(error) if error.is_transient() => {
                     tracing::warn!(%error, "disk full or resources exhausted: cannot write a snapshot, trying again");
-                    tokio::time::sleep(AGAIN_WHEN_FULL).await;
+                    tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -53,36 +53,41 @@ impl RaftSnapshotBuilder<Types> for Builder {
 
 impl SnapshotStore {
     /// Writes a durable snapshot of the applied state.
-    pub(crate) fn build(&self, applied: &Applied) -> Result<Snapshot, SnapshotError> {
-        let _alone = self.alone();
-        let unnamed = self.dir.join(BUILDING);
-        self.build_at(&unnamed, applied).inspect_err(|_| {
+    pub(crate) fn build(&self, applied: &AppliedState) -> Result<Snapshot, SnapshotError> {
+        let _exclusive = self.lock_exclusive();
+        let temp_path = self.dir.join(BUILDING);
+        self.build_at(&temp_path, applied).inspect_err(|_| {
             // Free the space for other writers. The next attempt starts from the beginning.
-            let _ = std::fs::remove_file(&unnamed);
+            let _ = std::fs::remove_file(&temp_path);
         })
     }
 
-    fn build_at(&self, unnamed: &Path, applied: &Applied) -> Result<Snapshot, SnapshotError> {
-        let mut writer = SnapshotWriter::create(unnamed)?;
+    fn build_at(
+        &self,
+        temp_path: &Path,
+        applied: &AppliedState,
+    ) -> Result<Snapshot, SnapshotError> {
+        let mut writer = SnapshotWriter::create(temp_path)?;
         let meta = write_items(&applied.freeze(), &mut writer)?;
-        let unsynced = applied.segments().unsynced()?;
+        let unsynced = applied.audit_log().unsynced()?;
         if let Some(unsynced) = unsynced {
             unsynced.sync()?;
         }
         let fingerprint = writer.finish()?;
-        let file = open_file(unnamed).on(unnamed)?;
-        let current = Current { meta: meta.clone(), path: unnamed.to_owned(), fingerprint };
-        self.adopt(unnamed, current)?;
+        let file = open_file(temp_path).on(temp_path)?;
+        let current =
+            CheckedSnapshot { meta: meta.clone(), path: temp_path.to_owned(), fingerprint };
+        self.make_current(temp_path, current)?;
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }
 }
 
 fn write_items(
-    frozen: &Frozen<'_>,
+    frozen: &FrozenState<'_>,
     writer: &mut SnapshotWriter,
 ) -> Result<SnapshotMeta, SnapshotError> {
     let meta = SnapshotMeta {
-        last_log_id: Some(frozen.last_applied.ok_or(SnapshotError::Nothing)?),
+        last_log_id: Some(frozen.last_applied.ok_or(SnapshotError::NothingApplied)?),
         last_membership: frozen.membership.clone(),
     };
     let raft = codec::encode_snapshot_meta(&meta);

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::file::SnapshotFileError;
 use crate::audit_log::SegmentsError;
 use crate::codec::CodecError;
-use crate::disk::{FileError, passes};
+use crate::disk::{FileError, is_transient};
 
 /// Why a snapshot could not be written, read or installed.
 #[derive(Debug, thiserror::Error)]
@@ -24,7 +24,7 @@ pub enum SnapshotError {
     Restore { file: PathBuf, source: Box<conclave_store::RestoreError> },
     /// Raft's metadata and the store's state have different last log indexes.
     #[error("snapshot {} contradicts itself about its last log entry", file.display())]
-    OtherIndex { file: PathBuf },
+    IndexMismatch { file: PathBuf },
     /// The file is a valid snapshot, but not the snapshot that this process checked.
     #[error("snapshot {} changed after it was checked; find out who can write to this disk", file.display())]
     Changed { file: PathBuf },
@@ -32,11 +32,11 @@ pub enum SnapshotError {
     #[error("{0}")]
     Blob(Box<dyn std::error::Error + Send + Sync>),
     #[error("cannot write a snapshot before the first log entry is applied")]
-    Nothing,
+    NothingApplied,
     #[error(transparent)]
-    Segments(#[from] SegmentsError),
+    AuditLog(#[from] SegmentsError),
     #[error("the fetched audit entries do not lead to the snapshot's chain head")]
-    Steps,
+    ChainMismatch,
     /// openraft tried to install a snapshot that was never received, which is a bug.
     #[error("this snapshot was not received")]
     NotReceived,
@@ -44,11 +44,11 @@ pub enum SnapshotError {
 
 impl SnapshotError {
     /// Whether another attempt may succeed, for example after a full disk.
-    pub(super) fn passes(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         match self {
             Self::File(error)
             | Self::Snapshot(SnapshotFileError::File(error))
-            | Self::Segments(SegmentsError::File(error)) => passes(&error.source),
+            | Self::AuditLog(SegmentsError::File(error)) => is_transient(&error.source),
             _ => false,
         }
     }

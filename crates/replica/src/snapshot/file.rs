@@ -46,7 +46,7 @@ impl Fingerprint {
         mut file: &File,
         mut take: impl FnMut(Vec<u8>) -> bool,
     ) -> io::Result<()> {
-        let (mut digest, frames) = (Running::new(), self.bytes - DIGEST_BYTES as u64);
+        let (mut digest, frames) = (RunningDigest::new(), self.bytes - DIGEST_BYTES as u64);
         while digest.bytes < frames {
             let mut chunk = vec![0; CHUNK_BYTES.min(frames - digest.bytes) as usize];
             file.read_exact(&mut chunk)?;
@@ -69,13 +69,13 @@ impl Fingerprint {
 pub(crate) struct SnapshotWriter {
     path: PathBuf,
     file: BufWriter<File>,
-    digest: Running,
+    digest: RunningDigest,
 }
 
 impl SnapshotWriter {
     pub(crate) fn create(path: &Path) -> Result<Self, FileError> {
         let file = BufWriter::new(create_file(path).on(path)?);
-        Ok(Self { path: path.to_owned(), file, digest: Running::new() })
+        Ok(Self { path: path.to_owned(), file, digest: RunningDigest::new() })
     }
 
     pub(crate) fn write(&mut self, item: &SnapshotItem) -> Result<(), FileError> {
@@ -106,14 +106,14 @@ impl SnapshotWriter {
 pub(crate) struct SnapshotReader {
     path: PathBuf,
     file: BufReader<File>,
-    digest: Running,
+    digest: RunningDigest,
     ended: bool,
 }
 
 impl SnapshotReader {
     pub(crate) fn open(path: &Path) -> Result<Self, FileError> {
         let file = BufReader::new(File::open(path).on(path)?);
-        Ok(Self { path: path.to_owned(), file, digest: Running::new(), ended: false })
+        Ok(Self { path: path.to_owned(), file, digest: RunningDigest::new(), ended: false })
     }
 
     /// The next item. `None` after the trailer, if the digest matches.
@@ -181,12 +181,12 @@ impl SnapshotReader {
 }
 
 /// The SHA-256 (FIPS 180-4) and the length of the frames so far.
-struct Running {
+struct RunningDigest {
     sha256: Context,
     bytes: u64,
 }
 
-impl Running {
+impl RunningDigest {
     fn new() -> Self {
         Self { sha256: Context::new(&SHA256), bytes: 0 }
     }

@@ -10,27 +10,29 @@ use conclave_store::{SegmentPosition, State};
 use prost::Message;
 
 use super::error::SnapshotError;
-use super::staging::{STAGED_STEPS, StagedSteps, StepStager};
-use super::store::{Current, RECEIVING, Received, Snapshot, SnapshotData, SnapshotStore};
+use super::staging::{EntryStager, STAGED_ENTRIES, StagedEntries};
+use super::store::{
+    CheckedSnapshot, PendingInstall, RECEIVING, Snapshot, SnapshotData, SnapshotStore,
+};
 use crate::audit_log::ChainEnd;
 use crate::disk::{OnFile, create_file};
-use crate::state_machine::{Applied, Restored};
+use crate::state_machine::{AppliedState, RestoredState};
 use crate::types::SnapshotMeta;
 
 /// A partly received snapshot file.
-pub(crate) struct Receiving {
+pub(crate) struct IncomingSnapshot {
     path: PathBuf,
     file: File,
     bytes: u64,
 }
 
 /// A completely received and verified snapshot.
-pub(crate) struct Arrived {
-    current: Current,
+pub(crate) struct ReceivedSnapshot {
+    current: CheckedSnapshot,
     pub(crate) chain_end: ChainEnd,
 }
 
-impl Receiving {
+impl IncomingSnapshot {
     /// The number of bytes received so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
@@ -43,7 +45,7 @@ impl Receiving {
     }
 }
 
-impl Arrived {
+impl ReceivedSnapshot {
     pub(crate) fn meta(&self) -> &SnapshotMeta {
         &self.current.meta
     }
@@ -53,19 +55,19 @@ impl Arrived {
     }
 
     /// Adds the missing chain entries, which makes the snapshot ready to install.
-    pub(crate) fn with_steps(self, steps: StagedSteps) -> Result<Snapshot, SnapshotError> {
-        let Current { meta, path, fingerprint } = self.current;
+    pub(crate) fn with_entries(self, entries: StagedEntries) -> Result<Snapshot, SnapshotError> {
+        let CheckedSnapshot { meta, path, fingerprint } = self.current;
         let file = File::open(&path).on(&path)?;
-        let received = Some(Received { path, steps });
+        let received = Some(PendingInstall { path, entries });
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received } })
     }
 }
 
 impl SnapshotStore {
-    pub(crate) fn receive(&self) -> Result<Receiving, SnapshotError> {
+    pub(crate) fn receive(&self) -> Result<IncomingSnapshot, SnapshotError> {
         let path = self.dir.join(RECEIVING);
         let file = create_file(&path).on(&path)?;
-        Ok(Receiving { path, file, bytes: 0 })
+        Ok(IncomingSnapshot { path, file, bytes: 0 })
     }
 
     /// Starts to collect the chain entries that an incoming snapshot needs.
@@ -73,61 +75,65 @@ impl SnapshotStore {
         &self,
         from: ChainEnd,
         target: ChainEnd,
-    ) -> Result<StepStager, SnapshotError> {
-        StepStager::create(&self.dir, from, target)
+    ) -> Result<EntryStager, SnapshotError> {
+        EntryStager::create(&self.dir, from, target)
     }
 
     /// Syncs and verifies the received file.
-    pub(crate) fn arrived(&self, receiving: Receiving) -> Result<Arrived, SnapshotError> {
-        receiving.file.sync_all().on(&receiving.path)?;
-        let (restored, current) = self.check(&receiving.path)?;
-        Ok(Arrived { current, chain_end: restored.chain_end() })
+    pub(crate) fn finish_receive(
+        &self,
+        incoming: IncomingSnapshot,
+    ) -> Result<ReceivedSnapshot, SnapshotError> {
+        incoming.file.sync_all().on(&incoming.path)?;
+        let (restored, current) = self.check(&incoming.path)?;
+        Ok(ReceivedSnapshot { current, chain_end: restored.chain_end() })
     }
 
     /// Installs a received snapshot: syncs the chain entries, renames the file, then replaces the
     /// state.
     pub(crate) fn install(
         &self,
-        applied: &Applied,
+        applied: &AppliedState,
         data: SnapshotData,
     ) -> Result<(), SnapshotError> {
-        let _alone = self.alone();
+        let _exclusive = self.lock_exclusive();
         let received = data.received.ok_or(SnapshotError::NotReceived)?;
         let (restored, current) = self.check(&received.path)?;
         if current.fingerprint != data.fingerprint {
             return Err(SnapshotError::Changed { file: received.path });
         }
-        append_steps(applied, &restored, &received.steps)?;
-        self.adopt(&received.path, current)?;
+        append_entries(applied, &restored, &received.entries)?;
+        self.make_current(&received.path, current)?;
         let records = self.records()?.map(|record| record.map_err(Into::into));
         applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))?;
-        let steps = self.dir.join(STAGED_STEPS);
-        Ok(fs::remove_file(&steps).on(&steps)?)
+        let entries = self.dir.join(STAGED_ENTRIES);
+        Ok(fs::remove_file(&entries).on(&entries)?)
     }
 }
 
-fn append_steps(
-    applied: &Applied,
-    restored: &Restored,
-    staged: &StagedSteps,
+fn append_entries(
+    applied: &AppliedState,
+    restored: &RestoredState,
+    staged: &StagedEntries,
 ) -> Result<(), SnapshotError> {
     let (mut at, mut position) = applied.read(|content| end_of(&content.state));
-    let mut segments = applied.segments();
-    staged.each(at.size, |step| {
-        let hash = check_step(&at.hash, at.size, &step).map_err(|_| SnapshotError::Steps)?;
+    let mut audit_log = applied.audit_log();
+    staged.for_each(at.size, |entry| {
+        let hash =
+            check_step(&at.hash, at.size, &entry).map_err(|_| SnapshotError::ChainMismatch)?;
         at = ChainEnd { size: at.size + 1, hash };
-        place(&mut position, step.index, (FRAME_OVERHEAD + step.encoded_len()) as u64);
-        segments.append(position.number, &step)?;
-        if segments.pending_bytes() >= WRITE_BYTES {
-            segments.write()?;
+        advance_position(&mut position, entry.index, (FRAME_OVERHEAD + entry.encoded_len()) as u64);
+        audit_log.append(position.number, &entry)?;
+        if audit_log.pending_bytes() >= WRITE_BYTES {
+            audit_log.write()?;
         }
         Ok(())
     })?;
-    segments.sync()?;
+    audit_log.sync()?;
     // The segment position must match the position on the snapshot's creator. Otherwise segments
     // would begin at different entries on different nodes.
     if (at, position) != end_of(&restored.state) {
-        return Err(SnapshotError::Steps);
+        return Err(SnapshotError::ChainMismatch);
     }
     Ok(())
 }
@@ -142,7 +148,7 @@ fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
 
 /// Advances `position` by one chain entry, like the store's apply. The caller checks the result
 /// against the snapshot.
-fn place(position: &mut SegmentPosition, index: u64, frame_bytes: u64) {
+fn advance_position(position: &mut SegmentPosition, index: u64, frame_bytes: u64) {
     if position.bytes > 0 && position.bytes + frame_bytes > position.bytes_max {
         position.number += 1;
         position.first = index;

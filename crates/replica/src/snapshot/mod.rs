@@ -17,10 +17,10 @@ mod tests;
 pub use self::error::SnapshotError;
 pub use self::file::SnapshotFileError;
 
-pub(crate) use self::build::Builder;
+pub(crate) use self::build::SnapshotBuilder;
 pub(crate) use self::file::SnapshotReader;
-pub(crate) use self::install::Arrived;
-pub(crate) use self::staging::{StagedSteps, StepStager};
+pub(crate) use self::install::ReceivedSnapshot;
+pub(crate) use self::staging::{EntryStager, StagedEntries};
 pub(crate) use self::store::{
-    Current, SNAPSHOT_BYTES_MAX, Snapshot, SnapshotData, SnapshotStore, index_of,
+    CheckedSnapshot, SNAPSHOT_BYTES_MAX, Snapshot, SnapshotData, SnapshotStore, index_of,
 };

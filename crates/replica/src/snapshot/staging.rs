@@ -15,10 +15,10 @@ use super::error::SnapshotError;
 use crate::audit_log::ChainEnd;
 use crate::disk::{OnFile, create_file};
 
-pub(super) const STAGED_STEPS: &str = "steps.tmp";
+pub(super) const STAGED_ENTRIES: &str = "steps.tmp";
 
 /// Collects the chain entries between the end of the local audit log and the snapshot's chain end.
-pub(crate) struct StepStager {
+pub(crate) struct EntryStager {
     path: PathBuf,
     file: BufWriter<File>,
     first: u64,
@@ -27,19 +27,19 @@ pub(crate) struct StepStager {
 }
 
 /// The complete staging file.
-pub(crate) struct StagedSteps {
+pub(crate) struct StagedEntries {
     path: PathBuf,
     first: u64,
     end: u64,
 }
 
-impl StepStager {
+impl EntryStager {
     pub(super) fn create(
         dir: &Path,
         from: ChainEnd,
         target: ChainEnd,
     ) -> Result<Self, SnapshotError> {
-        let path = dir.join(STAGED_STEPS);
+        let path = dir.join(STAGED_ENTRIES);
         let file = BufWriter::new(create_file(&path).on(&path)?);
         Ok(Self { path, file, first: from.size, at: from, target })
     }
@@ -51,37 +51,37 @@ impl StepStager {
 
     /// Adds the next entry. An entry that breaks the chain is refused without side effects, so the
     /// caller can try another member.
-    pub(crate) fn take(&mut self, step: &Step) -> Result<(), SnapshotError> {
-        let hash =
-            check_step(&self.at.hash, self.at.size, step).map_err(|_| SnapshotError::Steps)?;
+    pub(crate) fn push(&mut self, entry: &Step) -> Result<(), SnapshotError> {
+        let hash = check_step(&self.at.hash, self.at.size, entry)
+            .map_err(|_| SnapshotError::ChainMismatch)?;
         let next = ChainEnd { size: self.at.size + 1, hash };
         if next.size > self.target.size || (next.size == self.target.size && next != self.target) {
-            return Err(SnapshotError::Steps);
+            return Err(SnapshotError::ChainMismatch);
         }
-        self.file.write_all(&encode_frame(step)).on(&self.path)?;
+        self.file.write_all(&encode_frame(entry)).on(&self.path)?;
         self.at = next;
         Ok(())
     }
 
     /// Fails unless the entries reach the snapshot's chain end.
-    pub(crate) fn finish(mut self) -> Result<StagedSteps, SnapshotError> {
+    pub(crate) fn finish(mut self) -> Result<StagedEntries, SnapshotError> {
         if self.at != self.target {
-            return Err(SnapshotError::Steps);
+            return Err(SnapshotError::ChainMismatch);
         }
         self.file.flush().on(&self.path)?;
-        Ok(StagedSteps { path: self.path, first: self.first, end: self.at.size })
+        Ok(StagedEntries { path: self.path, first: self.first, end: self.at.size })
     }
 }
 
-impl StagedSteps {
+impl StagedEntries {
     /// Passes the entries to `take` in order, beginning with index `from`.
-    pub(super) fn each(
+    pub(super) fn for_each(
         &self,
         from: u64,
         mut take: impl FnMut(Step) -> Result<(), SnapshotError>,
     ) -> Result<(), SnapshotError> {
         if from < self.first {
-            return Err(SnapshotError::Steps);
+            return Err(SnapshotError::ChainMismatch);
         }
         let mut file = BufReader::new(File::open(&self.path).on(&self.path)?);
         let mut offset = 0;
@@ -92,7 +92,7 @@ impl StagedSteps {
             frame.resize(FRAME_OVERHEAD + length.min(MAX_PAYLOAD), 0);
             file.read_exact(&mut frame[FRAME_OVERHEAD..]).on(&self.path)?;
             let read = Reader::resume(&frame, offset, index).next_frame();
-            let read = read.ok().flatten().ok_or(SnapshotError::Steps)?;
+            let read = read.ok().flatten().ok_or(SnapshotError::ChainMismatch)?;
             offset = read.end;
             if index >= from {
                 take(read.step)?;

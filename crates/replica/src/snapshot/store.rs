@@ -10,11 +10,11 @@ use conclave_store::Restorer;
 
 use super::error::SnapshotError;
 use super::file::{Fingerprint, SnapshotReader};
-use super::staging::StagedSteps;
+use super::staging::StagedEntries;
 use crate::codec;
 use crate::config::ReplicaConfig;
-use crate::disk::{DiskMac, FileError, OnFile, create_dir, open_file, snapshot_tag, sync_dir};
-use crate::state_machine::{Record, Restored};
+use crate::disk::{DiskMac, FileError, OnFile, create_dir, open_file, snapshot_mac, sync_dir};
+use crate::state_machine::{Record, RestoredState};
 use crate::types::{Leader, PeerNode, RaftId, SnapshotMeta};
 
 /// openraft's snapshot type.
@@ -31,12 +31,12 @@ pub(crate) struct SnapshotData {
     pub(super) file: File,
     pub(super) fingerprint: Fingerprint,
     /// `Some` for a received snapshot that waits to be installed.
-    pub(super) received: Option<Received>,
+    pub(super) received: Option<PendingInstall>,
 }
 
-pub(super) struct Received {
+pub(super) struct PendingInstall {
     pub(super) path: PathBuf,
-    pub(super) steps: StagedSteps,
+    pub(super) entries: StagedEntries,
 }
 
 impl SnapshotData {
@@ -50,7 +50,8 @@ impl SnapshotData {
         self.fingerprint.sha256
     }
 
-    /// Gives the bytes of the file to `take`, until `take` returns false. Fails if the file has changed.
+    /// Gives the bytes of the file to `take`, until `take` returns false. Fails if the file has
+    /// changed.
     pub(crate) fn read_chunks(self, take: impl FnMut(Vec<u8>) -> bool) -> io::Result<()> {
         self.fingerprint.read_chunks(&self.file, take)
     }
@@ -62,39 +63,39 @@ pub(crate) struct SnapshotStore {
     domain_id: [u8; 16],
     segment_bytes: u64,
     mac: Arc<DiskMac>,
-    current: Mutex<Option<Current>>,
+    current: Mutex<Option<CheckedSnapshot>>,
     /// Held while a snapshot is built or installed.
     working: Mutex<()>,
 }
 
 /// A snapshot file that was checked.
 #[derive(Clone, Debug, PartialEq)]
-pub(crate) struct Current {
+pub(crate) struct CheckedSnapshot {
     pub(super) meta: SnapshotMeta,
     pub(super) path: PathBuf,
     pub(super) fingerprint: Fingerprint,
 }
 
-impl Current {
+impl CheckedSnapshot {
     fn index(&self) -> u64 {
         self.meta.last_log_id.map_or(0, |id| id.index)
     }
 
     /// The name contains the MAC, so that the file and its MAC appear atomically.
     fn file_name(&self, key: Option<&Key>) -> String {
-        let tag = key.map(|key| hex::encode(snapshot_tag(key, &self.fingerprint.sha256)));
+        let tag = key.map(|key| hex::encode(snapshot_mac(key, &self.fingerprint.sha256)));
         let tag = tag.map(|tag| format!("-{tag}")).unwrap_or_default();
         format!("{:016x}{tag}.snap", self.index())
     }
 
     /// Whether the file was written under `key`.
-    pub(crate) fn is_under(&self, key: &Key) -> bool {
+    pub(crate) fn is_authentic(&self, key: &Key) -> bool {
         self.path.file_name().is_some_and(|name| name == self.file_name(Some(key)).as_str())
     }
 
     fn open(&self) -> Result<Snapshot, SnapshotError> {
         let file = open_file(&self.path).on(&self.path)?;
-        let Current { meta, fingerprint, .. } = self.clone();
+        let CheckedSnapshot { meta, fingerprint, .. } = self.clone();
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received: None } })
     }
 }
@@ -104,7 +105,7 @@ impl SnapshotStore {
     pub(crate) fn open(
         config: &ReplicaConfig,
         mac: Arc<DiskMac>,
-    ) -> Result<(SnapshotStore, Option<Restored>), SnapshotError> {
+    ) -> Result<(SnapshotStore, Option<RestoredState>), SnapshotError> {
         let dir = config.snapshot_dir();
         create_dir(&dir).on(&dir)?;
         let store = SnapshotStore {
@@ -135,12 +136,12 @@ impl SnapshotStore {
     }
 
     /// A store without a directory, for reading snapshot files in other places.
-    pub(crate) fn over(config: &ReplicaConfig) -> Self {
+    pub(crate) fn detached(config: &ReplicaConfig) -> Self {
         Self {
             dir: PathBuf::new(),
             domain_id: config.domain_id,
             segment_bytes: config.segment_bytes,
-            mac: Arc::new(DiskMac::without()),
+            mac: Arc::new(DiskMac::disabled()),
             current: Mutex::default(),
             working: Mutex::default(),
         }
@@ -148,12 +149,12 @@ impl SnapshotStore {
 
     /// Opens the current snapshot.
     pub(crate) fn get(&self) -> Result<Option<Snapshot>, SnapshotError> {
-        self.current().as_ref().map(Current::open).transpose()
+        self.current().as_ref().map(CheckedSnapshot::open).transpose()
     }
 
     /// The last log index in the current snapshot.
     pub(crate) fn index(&self) -> Option<u64> {
-        self.current().as_ref().map(Current::index)
+        self.current().as_ref().map(CheckedSnapshot::index)
     }
 
     /// The records of the current snapshot. Empty without a snapshot.
@@ -165,7 +166,10 @@ impl SnapshotStore {
     }
 
     /// Verifies a whole file, and restores the state.
-    pub(crate) fn check(&self, path: &Path) -> Result<(Restored, Current), SnapshotError> {
+    pub(crate) fn check(
+        &self,
+        path: &Path,
+    ) -> Result<(RestoredState, CheckedSnapshot), SnapshotError> {
         let mut records = self.read(path, None)?;
         for record in &mut records {
             record?;
@@ -178,16 +182,16 @@ impl SnapshotStore {
             source: Box::new(source),
         })?;
         if meta.last_log_id.is_none_or(|id| id.index != state.applied().0) {
-            return Err(SnapshotError::OtherIndex { file: path.to_owned() });
+            return Err(SnapshotError::IndexMismatch { file: path.to_owned() });
         }
         let fingerprint = records.reader.fingerprint();
-        let current = Current { meta: meta.clone(), path: path.to_owned(), fingerprint };
+        let current = CheckedSnapshot { meta: meta.clone(), path: path.to_owned(), fingerprint };
         let (last_applied, membership) = (meta.last_log_id, meta.last_membership);
-        Ok((Restored { state, last_applied, membership }, current))
+        Ok((RestoredState { state, last_applied, membership }, current))
     }
 
     /// Reads a checked file again. If the file has changed, the last item is an error.
-    pub(crate) fn records_of(&self, checked: &Current) -> Result<Records, SnapshotError> {
+    pub(crate) fn records_of(&self, checked: &CheckedSnapshot) -> Result<Records, SnapshotError> {
         self.read(&checked.path, Some(checked.fingerprint))
     }
 
@@ -202,27 +206,31 @@ impl SnapshotStore {
     }
 
     /// Whether the current snapshot was written under `key`. True without a snapshot.
-    pub(crate) fn is_under(&self, key: &Key) -> bool {
-        self.current().as_ref().is_none_or(|current| current.is_under(key))
+    pub(crate) fn is_authentic(&self, key: &Key) -> bool {
+        self.current().as_ref().is_none_or(|current| current.is_authentic(key))
     }
 
     /// Durably renames a finished file, and removes the older snapshots. Discards the file instead
     /// if the current snapshot is at least as new.
-    pub(super) fn adopt(&self, unnamed: &Path, mut current: Current) -> Result<(), SnapshotError> {
-        let mut counting = self.current();
-        if counting.as_ref().is_some_and(|counts| counts.index() >= current.index()) {
-            return Ok(fs::remove_file(unnamed).on(unnamed)?);
+    pub(super) fn make_current(
+        &self,
+        temp_path: &Path,
+        mut current: CheckedSnapshot,
+    ) -> Result<(), SnapshotError> {
+        let mut slot = self.current();
+        if slot.as_ref().is_some_and(|existing| existing.index() >= current.index()) {
+            return Ok(fs::remove_file(temp_path).on(temp_path)?);
         }
         current.path = self.dir.join(current.file_name(self.mac.key().as_deref()));
-        fs::rename(unnamed, &current.path).on(&current.path)?;
+        fs::rename(temp_path, &current.path).on(&current.path)?;
         sync_dir(&self.dir).on(&self.dir)?;
-        *counting = Some(current);
-        drop(counting);
+        *slot = Some(current);
+        drop(slot);
         self.remove_others()
     }
 
     /// Renames the current snapshot, so that the name has a MAC under the current key.
-    pub(crate) fn rename(&self) -> Result<(), FileError> {
+    pub(crate) fn update_mac(&self) -> Result<(), FileError> {
         let mut current = self.current();
         let Some(current) = current.as_mut() else { return Ok(()) };
         let path = self.dir.join(current.file_name(self.mac.key().as_deref()));
@@ -245,11 +253,11 @@ impl SnapshotStore {
         Ok(())
     }
 
-    pub(super) fn alone(&self) -> MutexGuard<'_, ()> {
+    pub(super) fn lock_exclusive(&self) -> MutexGuard<'_, ()> {
         self.working.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn current(&self) -> MutexGuard<'_, Option<Current>> {
+    pub(super) fn current(&self) -> MutexGuard<'_, Option<CheckedSnapshot>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

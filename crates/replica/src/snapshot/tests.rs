@@ -6,21 +6,21 @@ use std::sync::Arc;
 use super::error::SnapshotError;
 use super::store::{BUILDING, RECEIVING, SnapshotStore};
 use crate::disk::DiskMac;
-use crate::state_machine::tests::Bench;
+use crate::state_machine::tests::Fixture;
 
 /// A store with one snapshot, and the bytes of this snapshot. The only record has this value.
-fn store_with(value: &str) -> (Bench, SnapshotStore, Vec<u8>) {
-    let mut bench = Bench::new();
-    bench.write(&[(1, Some(value))]);
-    let (store, _) = SnapshotStore::open(&bench.config, Arc::new(DiskMac::without())).unwrap();
-    store.build(&bench.applied).unwrap();
+fn store_with(value: &str) -> (Fixture, SnapshotStore, Vec<u8>) {
+    let mut fixture = Fixture::new();
+    fixture.write(&[(1, Some(value))]);
+    let (store, _) = SnapshotStore::open(&fixture.config, Arc::new(DiskMac::disabled())).unwrap();
+    store.build(&fixture.applied).unwrap();
     let bytes = fs::read(&store.current().as_ref().unwrap().path).unwrap();
-    (bench, store, bytes)
+    (fixture, store, bytes)
 }
 
 #[test]
 fn records_come_only_from_the_checked_file() {
-    let ((_bench, store, _), (.., forged)) = (store_with("disabled"), store_with("enabled"));
+    let ((_fixture, store, _), (.., forged)) = (store_with("disabled"), store_with("enabled"));
     assert!(store.records().unwrap().all(|record| record.is_ok()));
     fs::write(&store.current().as_ref().unwrap().path, forged).unwrap();
     assert!(matches!(store.records().unwrap().last(), Some(Err(SnapshotError::Changed { .. }))));
@@ -28,21 +28,21 @@ fn records_come_only_from_the_checked_file() {
 
 #[test]
 fn only_the_received_file_is_installed() {
-    let ((bench, store, sent), (.., forged)) = (store_with("disabled"), store_with("enabled"));
-    let mut receiving = store.receive().unwrap();
-    receiving.write(&sent).unwrap();
-    let arrived = store.arrived(receiving).unwrap();
-    let steps = store.stage_entries(arrived.chain_end, arrived.chain_end).unwrap();
-    let received = arrived.with_steps(steps.finish().unwrap()).unwrap();
+    let ((fixture, store, sent), (.., forged)) = (store_with("disabled"), store_with("enabled"));
+    let mut incoming = store.receive().unwrap();
+    incoming.write(&sent).unwrap();
+    let received = store.finish_receive(incoming).unwrap();
+    let entries = store.stage_entries(received.chain_end, received.chain_end).unwrap();
+    let received = received.with_entries(entries.finish().unwrap()).unwrap();
     fs::write(store.dir.join(RECEIVING), forged).unwrap();
-    let installed = store.install(&bench.applied, received.snapshot);
+    let installed = store.install(&fixture.applied, received.snapshot);
     assert!(matches!(installed, Err(SnapshotError::Changed { .. })), "{installed:?}");
 }
 
 #[test]
 fn a_link_to_another_file_is_neither_sent_nor_overwritten() {
-    let (bench, store, _) = store_with("disabled");
-    let pin = bench.config.data_dir.join("pin");
+    let (fixture, store, _) = store_with("disabled");
+    let pin = fixture.config.data_dir.join("pin");
     fs::write(&pin, "secret").unwrap();
     let snapshot = store.current().as_ref().unwrap().path.clone();
     fs::remove_file(&snapshot).unwrap();
@@ -50,7 +50,7 @@ fn a_link_to_another_file_is_neither_sent_nor_overwritten() {
         std::os::unix::fs::symlink(&pin, link).unwrap();
     }
     assert!(
-        store.get().is_err() && store.receive().is_err() && store.build(&bench.applied).is_err()
+        store.get().is_err() && store.receive().is_err() && store.build(&fixture.applied).is_err()
     );
     assert_eq!(fs::read(pin).unwrap(), b"secret");
 }

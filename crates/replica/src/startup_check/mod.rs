@@ -15,46 +15,50 @@ mod voters;
 use std::sync::Arc;
 use std::time::Duration;
 
-use self::disk::{compare_disk, hear_silent};
-use self::state::compare_states;
-use self::voters::others;
+use self::disk::{check_disk, check_disk_late};
+use self::state::check_state;
+use self::voters::other_voters;
 use crate::core::Core;
-use crate::rollback::Held;
+use crate::rollback::DiskPosition;
 use crate::types::Types;
 
 pub(crate) use self::audit::{stop_if_damaged, verify_audit_files};
 pub(crate) use self::state::propose_checkpoint;
 
-const SAVE_EVERY: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until Raft stops. `position` and `last_log_index` describe the disk at the start of the
 /// node.
-pub(crate) async fn run_startup_checks(core: Arc<Core>, held_at_start: Held, floor: u64) {
+pub(crate) async fn run_startup_checks(
+    core: Arc<Core>,
+    position: DiskPosition,
+    last_log_index: u64,
+) {
     let silent = loop {
-        core.standing.until_taking_part().await;
+        core.readiness.wait_until_participating().await;
         // Read from Raft's state, since Raft's metrics are empty during the first moments.
         let membership = |state: &openraft::RaftState<Types>| {
             state.membership_state.effective().membership().clone()
         };
         let Ok(membership) = core.raft.with_raft_state(membership).await else { return };
-        let silent = others(&core, &membership);
-        let Ok(silent) = compare_disk(&core, held_at_start, silent).await else { return };
-        if core.standing.disk_is_compared() {
+        let silent = other_voters(&core, &membership);
+        let Ok(silent) = check_disk(&core, position, silent).await else { return };
+        if core.readiness.finish_disk_check() {
             break silent;
         }
     };
     tokio::join!(
-        hear_silent(&core, held_at_start, silent),
-        compare_states(&core, floor),
-        save_sightings(&core)
+        check_disk_late(&core, position, silent),
+        check_state(&core, last_log_index),
+        save_peer_positions(&core)
     );
 }
 
-async fn save_sightings(core: &Arc<Core>) {
+async fn save_peer_positions(core: &Arc<Core>) {
     while !core.is_stopped() {
-        tokio::time::sleep(SAVE_EVERY).await;
-        let witness = core.witness.clone();
-        let saved = tokio::task::spawn_blocking(move || witness.save()).await;
+        tokio::time::sleep(SAVE_INTERVAL).await;
+        let rollback = core.rollback.clone();
+        let saved = tokio::task::spawn_blocking(move || rollback.save()).await;
         if let Ok(Err(error)) = saved {
             tracing::warn!(%error, "cannot save the rollback detector's file: check this node's disk");
         }

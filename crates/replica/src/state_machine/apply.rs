@@ -13,11 +13,11 @@ use conclave_proto::store::{self as proto, outcome};
 use conclave_store::{CheckpointNote, Registered};
 use tokio::sync::{mpsc, watch};
 
-use super::content::{Content, Record, Restored};
+use super::content::{AppliedContent, Record, RestoredState};
 use super::error::{ApplyError, RecordError};
-use super::index::{Index, IndexBatch};
+use super::index::{BlobIndex, IndexBatch};
 use super::view::AppliedView;
-use crate::audit_log::{Segments, SegmentsError};
+use crate::audit_log::{AuditLog, SegmentsError};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
@@ -27,15 +27,15 @@ use crate::types::{ApplyReply, Entry, LogId, StoredMembership};
 pub(crate) const CHECKPOINTS_KEPT: usize = 64;
 
 /// The applied state, shared by apply, readers and the snapshot builder.
-pub(crate) struct Applied {
-    pub(super) content: RwLock<Content>,
-    segments: Mutex<Segments>,
+pub(crate) struct AppliedState {
+    pub(super) content: RwLock<AppliedContent>,
+    audit_log: Mutex<AuditLog>,
     applied_index: watch::Sender<u64>,
     checkpoints: Mutex<VecDeque<CheckpointNote>>,
     /// The id of the proposer's client session. The proposer gets only the outcomes of this
     /// session.
-    own_writer: AtomicU64,
-    notices: mpsc::UnboundedSender<Notice>,
+    own_session: AtomicU64,
+    events: mpsc::UnboundedSender<ProposerEvent>,
     /// Bytes of commands applied since the last snapshot began.
     pub(super) unsnapshotted_bytes: AtomicU64,
     clock: Arc<ClusterClock>,
@@ -44,7 +44,7 @@ pub(crate) struct Applied {
 
 /// A message from apply to this node's proposer.
 #[derive(Debug)]
-pub(crate) enum Notice {
+pub(crate) enum ProposerEvent {
     /// A client session was registered.
     Registered(Registered),
     /// Txns of the proposer's session were applied.
@@ -53,33 +53,33 @@ pub(crate) enum Notice {
     Stop,
 }
 
-impl Applied {
+impl AppliedState {
     /// Starts from a restored state. The index is empty until [`AppliedState::fill`].
     pub(crate) fn open(
         config: &ReplicaConfig,
-        restored: Restored,
-        notices: mpsc::UnboundedSender<Notice>,
+        restored: RestoredState,
+        events: mpsc::UnboundedSender<ProposerEvent>,
         clock: Arc<ClusterClock>,
         counters: Arc<Counters>,
     ) -> Result<Self, ApplyError> {
         let end = restored.chain_end();
-        let segments = Segments::open(&config.audit_dir(), config.domain_id, end)?;
-        let Restored { state, last_applied, membership } = restored;
+        let audit_log = AuditLog::open(&config.audit_dir(), config.domain_id, end)?;
+        let RestoredState { state, last_applied, membership } = restored;
         let applied_index = watch::Sender::new(state.applied().0);
-        let index = Index::create(&config.index_dir)?;
+        let index = BlobIndex::create(&config.index_dir)?;
         Ok(Self {
-            content: RwLock::new(Content {
+            content: RwLock::new(AppliedContent {
                 state,
                 last_applied,
                 membership,
                 index,
                 pre_images: None,
             }),
-            segments: Mutex::new(segments),
+            audit_log: Mutex::new(audit_log),
             applied_index,
             checkpoints: Mutex::default(),
-            own_writer: AtomicU64::new(0),
-            notices,
+            own_session: AtomicU64::new(0),
+            events,
             unsnapshotted_bytes: AtomicU64::new(0),
             clock,
             counters,
@@ -97,27 +97,27 @@ impl Applied {
 
     /// Reads verified chain entries from the disk. Entries beyond the applied head belong to an
     /// unfinished snapshot install, and are not trusted.
-    pub(crate) fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
+    pub(crate) fn chain_entries(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
         let have = self.read(|content| content.state.head().size);
         if end > have {
             return Err(SegmentsError::Absent { first, end, have });
         }
-        let reading = self.segments().plan_verified(first, end)?;
-        reading.run()
+        let plan = self.audit_log().plan_verified(first, end)?;
+        plan.run()
     }
 
-    pub(crate) fn segments(&self) -> MutexGuard<'_, Segments> {
+    pub(crate) fn audit_log(&self) -> MutexGuard<'_, AuditLog> {
         // A poisoned lock is harmless: a half-appended round is beyond the range of every reader,
         // and the node stops.
-        self.segments.lock().unwrap_or_else(PoisonError::into_inner)
+        self.audit_log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn checkpoints(&self) -> Vec<CheckpointNote> {
         self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
     }
 
-    pub(crate) fn set_own_writer(&self, writer: u64) {
-        self.own_writer.store(writer, Ordering::Relaxed);
+    pub(crate) fn set_own_session(&self, session: u64) {
+        self.own_session.store(session, Ordering::Relaxed);
     }
 
     /// Bytes of commands that a restart would have to replay.
@@ -127,11 +127,11 @@ impl Applied {
 
     pub(crate) fn stop_proposer(&self) {
         // The proposer may have stopped already.
-        let _ = self.notices.send(Notice::Stop);
+        let _ = self.events.send(ProposerEvent::Stop);
     }
 
     /// Calls `read` under the read lock.
-    pub(crate) fn read<T>(&self, read: impl FnOnce(&Content) -> T) -> T {
+    pub(crate) fn read<T>(&self, read: impl FnOnce(&AppliedContent) -> T) -> T {
         read(&self.content.read().expect(UNPOISONED))
     }
 
@@ -141,33 +141,33 @@ impl Applied {
 
     /// Applies a round of entries in order. Returns one reply for each entry.
     pub(crate) fn apply(&self, entries: &[Entry]) -> Result<Vec<ApplyReply>, ApplyError> {
-        let mut round = Round::default();
+        let mut round = ApplyRound::default();
         {
             let mut content = self.content.write().expect(UNPOISONED);
-            let mut segments = self.segments();
+            let mut audit_log = self.audit_log();
             let mut batch = IndexBatch::new();
             for entry in entries {
                 round.apply(&mut content, entry, &mut batch)?;
             }
-            for (segment, step) in &round.steps {
-                segments.append(*segment, step)?;
+            for (segment, chain_entry) in &round.chain_entries {
+                audit_log.append(*segment, chain_entry)?;
             }
-            segments.write()?;
+            audit_log.write()?;
             content.index.apply(batch)?;
             round.applied_index = content.state.applied().0;
         }
         Ok(self.publish(round, entries.len()))
     }
 
-    fn publish(&self, round: Round, entries: usize) -> Vec<ApplyReply> {
+    fn publish(&self, round: ApplyRound, entries: usize) -> Vec<ApplyReply> {
         if let Some(time_ms) = round.time_ms {
-            self.clock.applied(time_ms);
+            self.clock.record_timestamp(time_ms);
         }
         self.counters.applied_entries.add(entries as u64);
         self.unsnapshotted_bytes.fetch_add(round.bytes, Ordering::Relaxed);
         let outcomes = round.replies.iter().flat_map(|reply| &reply.outcomes);
         outcomes.clone().for_each(|outcome| self.count(outcome));
-        let own = self.own_writer.load(Ordering::Relaxed);
+        let own = self.own_session.load(Ordering::Relaxed);
         let own: Vec<_> = outcomes.filter(|outcome| outcome.writer == own).cloned().collect();
         self.applied_index.send_replace(round.applied_index);
         {
@@ -178,20 +178,20 @@ impl Applied {
         }
         // Sending fails only if the proposer has stopped.
         for registered in round.registered {
-            let _ = self.notices.send(Notice::Registered(registered));
+            let _ = self.events.send(ProposerEvent::Registered(registered));
         }
         if !own.is_empty() {
-            let _ = self.notices.send(Notice::Outcomes(own));
+            let _ = self.events.send(ProposerEvent::Outcomes(own));
         }
         round.replies
     }
 
     fn count(&self, outcome: &proto::Outcome) {
         match outcome.result {
-            Some(outcome::Result::Committed(_)) => self.counters.committed_txns.one(),
-            Some(outcome::Result::Conflict(_)) => self.counters.conflicts.one(),
-            Some(outcome::Result::Known(_)) => self.counters.known.one(),
-            Some(outcome::Result::Rejected(_)) | None => self.counters.rejections.one(),
+            Some(outcome::Result::Committed(_)) => self.counters.committed_txns.increment(),
+            Some(outcome::Result::Conflict(_)) => self.counters.conflicts.increment(),
+            Some(outcome::Result::Known(_)) => self.counters.already_applied.increment(),
+            Some(outcome::Result::Rejected(_)) | None => self.counters.rejections.increment(),
         }
     }
 
@@ -220,7 +220,7 @@ impl Applied {
     /// the disk already.
     pub(crate) fn replace(
         &self,
-        restored: Restored,
+        restored: RestoredState,
         records: impl Iterator<Item = Result<Record, RecordError>>,
     ) -> Result<(), ApplyError> {
         let applied_index = restored.state.applied().0;
@@ -233,7 +233,7 @@ impl Applied {
             content.membership = restored.membership;
             content.fill(records)?;
         }
-        self.clock.applied(time_ms);
+        self.clock.record_timestamp(time_ms);
         self.applied_index.send_replace(applied_index);
         Ok(())
     }
@@ -244,9 +244,9 @@ pub(super) const UNPOISONED: &str =
 
 /// The accumulated results of one round of entries.
 #[derive(Default)]
-struct Round {
+struct ApplyRound {
     replies: Vec<ApplyReply>,
-    steps: Vec<(u64, Step)>,
+    chain_entries: Vec<(u64, Step)>,
     checkpoints: Vec<CheckpointNote>,
     registered: Vec<Registered>,
     time_ms: Option<u64>,
@@ -254,10 +254,10 @@ struct Round {
     bytes: u64,
 }
 
-impl Round {
+impl ApplyRound {
     fn apply(
         &mut self,
-        content: &mut Content,
+        content: &mut AppliedContent,
         entry: &Entry,
         batch: &mut IndexBatch,
     ) -> Result<(), ApplyError> {
@@ -275,7 +275,7 @@ impl Round {
                     content.keep_pre_image(record)?;
                     batch.set(record, blob.as_deref(), index)?;
                 }
-                self.steps.extend(applied.steps);
+                self.chain_entries.extend(applied.steps);
                 self.checkpoints.extend(applied.checkpoint);
                 self.registered.extend(applied.registered);
                 let time_ms = content.state.time().0;

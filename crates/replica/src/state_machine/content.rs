@@ -7,7 +7,7 @@ use conclave_planted_bugs::Bug;
 use conclave_store::{RecordId, State};
 
 use super::error::{ApplyError, RecordError};
-use super::index::{Index, IndexBatch, IndexError};
+use super::index::{BlobIndex, IndexBatch, IndexError};
 use crate::audit_log::ChainEnd;
 use crate::config::ReplicaConfig;
 use crate::types::{LogId, StoredMembership};
@@ -19,25 +19,25 @@ const REBUILD_BATCH: usize = 256;
 pub(super) type PreImages = BTreeMap<RecordId, Arc<[u8]>>;
 
 /// The parts of the applied state that change together under one lock.
-pub(crate) struct Content {
+pub(crate) struct AppliedContent {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
-    pub(super) index: Index,
+    pub(super) index: BlobIndex,
     /// `Some` while a snapshot is being built.
     pub(super) pre_images: Option<PreImages>,
 }
 
 /// The content of a snapshot, without the blobs.
-pub(crate) struct Restored {
+pub(crate) struct RestoredState {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
 }
 
-impl Restored {
+impl RestoredState {
     /// The state of a domain before its first log entry.
-    pub(crate) fn nothing(config: &ReplicaConfig) -> Self {
+    pub(crate) fn initial(config: &ReplicaConfig) -> Self {
         Self {
             state: State::with_segment_bytes(config.domain_id, config.segment_bytes),
             last_applied: None,
@@ -51,9 +51,9 @@ impl Restored {
 }
 
 /// A record and its blob.
-pub(crate) type Record = (conclave_store::RecordId, Vec<u8>);
+pub(crate) type Record = (RecordId, Vec<u8>);
 
-impl Content {
+impl AppliedContent {
     pub(super) fn fill(
         &mut self,
         records: impl Iterator<Item = Result<Record, RecordError>>,
@@ -72,9 +72,7 @@ impl Content {
         }
         Ok(self.index.apply(batch)?)
     }
-}
 
-impl Content {
     /// Saves the current blob of `record` before a change, if a frozen state needs the blob.
     pub(super) fn keep_pre_image(&mut self, record: &RecordId) -> Result<(), IndexError> {
         let Some(images) = &mut self.pre_images else { return Ok(()) };

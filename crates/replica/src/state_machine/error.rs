@@ -20,9 +20,9 @@ pub enum ApplyError {
     )]
     Command { index: u64, source: prost::DecodeError },
     #[error(transparent)]
-    Segments(#[from] SegmentsError),
+    AuditLog(#[from] SegmentsError),
     #[error(transparent)]
-    Index(#[from] IndexError),
+    BlobIndex(#[from] IndexError),
     /// A record cannot be read from the snapshot.
     #[error(transparent)]
     Record(#[from] RecordError),

@@ -9,24 +9,24 @@ use std::sync::atomic::Ordering;
 
 use conclave_store::{ReadError, RecordId, State};
 
-use super::apply::{Applied, UNPOISONED};
+use super::apply::{AppliedState, UNPOISONED};
 use super::content::PreImages;
 use crate::types::{LogId, StoredMembership};
 
 /// The applied state at one moment. The caller must not create two frozen states at a time.
-pub(crate) struct Frozen<'a> {
+pub(crate) struct FrozenState<'a> {
     pub(crate) state: State,
     pub(crate) last_applied: Option<LogId>,
     pub(crate) membership: StoredMembership,
-    applied: &'a Applied,
+    applied: &'a AppliedState,
 }
 
-impl Applied {
-    pub(crate) fn freeze(&self) -> Frozen<'_> {
+impl AppliedState {
+    pub(crate) fn freeze(&self) -> FrozenState<'_> {
         let mut content = self.content.write().expect(UNPOISONED);
         content.pre_images = Some(PreImages::new());
         self.unsnapshotted_bytes.store(0, Ordering::Relaxed);
-        Frozen {
+        FrozenState {
             state: content.state.clone(),
             last_applied: content.last_applied,
             membership: content.membership.clone(),
@@ -35,7 +35,7 @@ impl Applied {
     }
 }
 
-impl Frozen<'_> {
+impl FrozenState<'_> {
     /// The blob of `record` at the moment of the freeze.
     pub(crate) fn blob(&self, record: &RecordId) -> Result<Vec<u8>, ReadError> {
         let content = self.applied.content.read().expect(UNPOISONED);
@@ -48,7 +48,7 @@ impl Frozen<'_> {
     }
 }
 
-impl Drop for Frozen<'_> {
+impl Drop for FrozenState<'_> {
     fn drop(&mut self) {
         // After a panic in apply, the content is never read again.
         if let Ok(mut content) = self.applied.content.write() {

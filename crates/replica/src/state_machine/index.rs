@@ -66,13 +66,13 @@ const RESERVED_BYTES: u64 = 64 << 20;
 const RESERVE_EVERY: u64 = 4 << 20;
 
 /// A map from record id to blob.
-pub(super) struct Index {
+pub(super) struct BlobIndex {
     db: sled::Db,
     file: PathBuf,
     unreserved: AtomicU64,
 }
 
-impl Index {
+impl BlobIndex {
     /// Creates an empty index. Deletes any earlier content of `dir`.
     pub(super) fn create(dir: &Path) -> Result<Self, IndexError> {
         if dir.exists() {

@@ -16,6 +16,6 @@ pub use self::error::ApplyError;
 pub use self::index::IndexError;
 pub use self::view::AppliedView;
 
-pub(crate) use self::apply::{Applied, Notice};
-pub(crate) use self::content::{Record, Restored};
-pub(crate) use self::frozen::Frozen;
+pub(crate) use self::apply::{AppliedState, ProposerEvent};
+pub(crate) use self::content::{Record, RestoredState};
+pub(crate) use self::frozen::FrozenState;

@@ -9,36 +9,37 @@ use conclave_store::{BatchBuilder, Fatal, Kind, ReadError, RecordId, TxnBody, Tx
 use prost::Message;
 use tokio::sync::mpsc;
 
-use super::apply::{Applied, Notice};
-use super::content::Restored;
+use super::apply::{AppliedState, ProposerEvent};
+use super::content::RestoredState;
 use super::error::ApplyError;
 use super::index::IndexBatch;
 use crate::clock::{ClusterClock, SystemClock};
 use crate::config::ReplicaConfig;
 use crate::types::{ApplyReply, Command, Entry, Leader, LogId, Payload};
 
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     pub(crate) config: ReplicaConfig,
-    pub(crate) applied: Arc<Applied>,
+    pub(crate) applied: Arc<AppliedState>,
     next: u64,
     _dir: tempfile::TempDir,
-    _notices: mpsc::UnboundedReceiver<Notice>,
+    _events: mpsc::UnboundedReceiver<ProposerEvent>,
 }
 
-const WRITER: u64 = 1;
+const SESSION: u64 = 1;
 
-impl Bench {
-    pub(crate) fn new() -> Bench {
+impl Fixture {
+    pub(crate) fn new() -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         let config = ReplicaConfig::new(dir.path(), "test", [1; 16], 1, "n");
-        let (notices, _notices) = mpsc::unbounded_channel();
+        let (events, _events) = mpsc::unbounded_channel();
         let clock = Arc::new(ClusterClock::new(Arc::new(SystemClock)));
-        let nothing = Restored::nothing(&config);
-        let applied = Applied::open(&config, nothing, notices, clock, Arc::default()).unwrap();
-        let mut bench = Bench { config, applied: Arc::new(applied), next: 1, _dir: dir, _notices };
+        let nothing = RestoredState::initial(&config);
+        let applied = AppliedState::open(&config, nothing, events, clock, Arc::default()).unwrap();
+        let mut fixture =
+            Fixture { config, applied: Arc::new(applied), next: 1, _dir: dir, _events };
         let register = proto::RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
-        bench.apply(Op::RegisterWriter(register));
-        bench
+        fixture.apply(Op::RegisterWriter(register));
+        fixture
     }
 
     fn apply(&mut self, op: Op) -> ApplyReply {
@@ -58,7 +59,7 @@ impl Bench {
         let audit = SealedEntry { key: 1, commitment: vec![0; 32], sealed: vec![1] };
         let body = TxnBody { writes: writes.collect(), ..TxnBody::new(10, audit) };
         let mut batch = BatchBuilder::new();
-        batch.push(TxnId { writer: WRITER, sequence: self.next }, &body).unwrap();
+        batch.push(TxnId { writer: SESSION, sequence: self.next }, &body).unwrap();
         let reply = self.apply(Op::Batch(batch.finish(0, [0; 32])));
         assert!(matches!(reply.outcomes[0].result, Some(outcome::Result::Committed(_))));
     }
@@ -75,12 +76,12 @@ fn record(id: u64) -> RecordId {
 
 #[test]
 fn a_frozen_state_keeps_its_blobs_while_apply_goes_on() {
-    let mut bench = Bench::new();
-    bench.write(&[(1, Some("a")), (2, Some("b")), (3, Some("c"))]);
-    let applied = bench.applied.clone();
+    let mut fixture = Fixture::new();
+    fixture.write(&[(1, Some("a")), (2, Some("b")), (3, Some("c"))]);
+    let applied = fixture.applied.clone();
     let frozen = applied.freeze();
-    bench.write(&[(1, Some("a2")), (2, None), (4, Some("d"))]);
-    bench.write(&[(1, Some("a3")), (2, Some("b3"))]);
+    fixture.write(&[(1, Some("a2")), (2, None), (4, Some("d"))]);
+    fixture.write(&[(1, Some("a3")), (2, Some("b3"))]);
     let items = frozen.state.snapshot_items(Vec::new(), |id| frozen.blob(id));
     let items = items.collect::<Result<Vec<_>, _>>().unwrap();
     let blobs: Vec<_> = items
@@ -93,36 +94,36 @@ fn a_frozen_state_keeps_its_blobs_while_apply_goes_on() {
     assert_eq!(blobs, [b"a", b"b", b"c"]);
     drop(frozen);
     assert!(applied.read(|content| content.pre_images.is_none()));
-    assert_eq!(bench.blob(1).unwrap().as_deref(), Some("a3"));
-    assert_eq!(bench.blob(2).unwrap().as_deref(), Some("b3"));
-    assert_eq!(bench.blob(4).unwrap().as_deref(), Some("d"));
+    assert_eq!(fixture.blob(1).unwrap().as_deref(), Some("a3"));
+    assert_eq!(fixture.blob(2).unwrap().as_deref(), Some("b3"));
+    assert_eq!(fixture.blob(4).unwrap().as_deref(), Some("d"));
 }
 
 #[test]
 fn a_blob_that_changed_on_disk_is_not_served() {
-    let mut bench = Bench::new();
-    bench.write(&[(1, Some("a")), (2, Some("b"))]);
-    bench.applied.read(|content| {
+    let mut fixture = Fixture::new();
+    fixture.write(&[(1, Some("a")), (2, Some("b"))]);
+    fixture.applied.read(|content| {
         let mut batch = IndexBatch::new();
         batch.set(&record(1), Some(b"x"), 2).unwrap();
         batch.set(&record(2), None, 2).unwrap();
         content.index.apply(batch).unwrap();
     });
-    assert!(matches!(bench.blob(1), Err(ReadError::Damaged { .. })));
-    assert!(matches!(bench.blob(2), Err(ReadError::Missing { .. })));
-    assert_eq!(bench.blob(3).unwrap(), None);
+    assert!(matches!(fixture.blob(1), Err(ReadError::Damaged { .. })));
+    assert!(matches!(fixture.blob(2), Err(ReadError::Missing { .. })));
+    assert_eq!(fixture.blob(3).unwrap(), None);
 }
 
 #[test]
 fn an_entry_that_is_no_command_or_out_of_order_is_fatal() {
-    let bench = Bench::new();
+    let fixture = Fixture::new();
     let entry = |index, bytes: &'static [u8]| Entry {
         log_id: LogId::new(Leader { term: 1, node_id: 1 }, index),
         payload: Payload { command: Some(Command::from_bytes(bytes.into())), membership: None },
     };
-    assert!(matches!(bench.applied.apply(&[entry(2, b"\xff")]), Err(ApplyError::Command { .. })));
-    assert!(matches!(bench.applied.apply(&[entry(2, b"")]), Err(ApplyError::Fatal(_))));
+    assert!(matches!(fixture.applied.apply(&[entry(2, b"\xff")]), Err(ApplyError::Command { .. })));
+    assert!(matches!(fixture.applied.apply(&[entry(2, b"")]), Err(ApplyError::Fatal(_))));
     let blank = Entry { payload: Payload::default(), ..entry(7, b"") };
-    let answer = bench.applied.apply(&[blank]);
-    assert!(matches!(answer, Err(ApplyError::Fatal(Fatal::OutOfOrder { .. }))));
+    let result = fixture.applied.apply(&[blank]);
+    assert!(matches!(result, Err(ApplyError::Fatal(Fatal::OutOfOrder { .. }))));
 }

@@ -6,14 +6,14 @@ use conclave_store::{
     BlobDigest, Family, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId, State, View,
 };
 
-use super::content::Content;
+use super::content::AppliedContent;
 
 /// A consistent view of this node's applied state.
 ///
 /// A view blocks apply, so keep the view for one decision only. A view is not `Send`, and cannot be
 /// held across an await in a spawned task.
 pub struct AppliedView<'a> {
-    pub(super) content: RwLockReadGuard<'a, Content>,
+    pub(super) content: RwLockReadGuard<'a, AppliedContent>,
 }
 
 impl AppliedView<'_> {

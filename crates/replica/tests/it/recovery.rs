@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Cluster, DOMAIN, Tweak, all_steps, number_of, record};
+use crate::common::{Cluster, DOMAIN, Tweak, all_chain_entries, number_of, record};
 use crate::log_support::append;
 use conclave_crypto::Key;
 use conclave_replica::log::{LogStore, Owner};
-use conclave_replica::recovery::{FAR, RecoveryError, Source, read, rebuild};
+use conclave_replica::recovery::{INDEX_GAP, RecoveryError, Source, read, rebuild};
 use conclave_replica::types::{Entry, Leader, LogId, Payload};
 use conclave_replica::{PeerNode, Standing};
 use conclave_store::View;
@@ -43,7 +43,7 @@ fn lone() -> PeerNode {
 
 /// Three replicas that have committed `count` numbers, and are stopped.
 async fn stopped(tweak: Tweak, count: u64) -> Cluster {
-    let mut cluster = Cluster::founded(3, tweak).await;
+    let mut cluster = Cluster::initialized(3, tweak).await;
     for number in 0..count {
         cluster.commit(number % 3 + 1, number).await;
     }
@@ -58,17 +58,19 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     let mut cluster = stopped(tweak, count).await;
     let source = source(&cluster, 2);
     let as_it_was = content(&cluster.data_dir(2));
-    let holding = read(&source).await.unwrap();
-    assert_eq!(holding.snapshot_index.is_some(), has_snapshot);
-    assert_eq!((holding.audit_size, holding.records as u64), (count, count));
+    let summary = read(&source).await.unwrap();
+    assert_eq!(summary.snapshot_index.is_some(), has_snapshot);
+    assert_eq!((summary.audit_size, summary.records as u64), (count, count));
 
     let made = cluster.data_dir(1 << 50);
-    let raft_id = rebuild(&source, &holding, &made, lone(), key()).await.unwrap();
-    assert!(raft_id > holding.last.index + FAR && raft_id < holding.last.index + 2 * FAR);
+    let raft_id = rebuild(&source, &summary, &made, lone(), key()).await.unwrap();
+    assert!(
+        raft_id > summary.last.index + INDEX_GAP && raft_id < summary.last.index + 2 * INDEX_GAP
+    );
     assert!(content(&cluster.data_dir(2)) == as_it_was, "the source was changed");
     // A second recovery from the same disk creates a different group.
     let twin = cluster.data_dir(1 << 51);
-    assert_ne!(rebuild(&source, &holding, &twin, lone(), key()).await.unwrap(), raft_id);
+    assert_ne!(rebuild(&source, &summary, &twin, lone(), key()).await.unwrap(), raft_id);
 
     fs::rename(&made, cluster.data_dir(raft_id)).unwrap();
     cluster.start(raft_id).await;
@@ -78,7 +80,7 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     let node = cluster.node(raft_id);
     assert_eq!(node.standing(), Standing::Proven);
     assert_eq!(node.status().voters, [raft_id]);
-    let numbers: Vec<u64> = all_steps(node).iter().map(number_of).collect();
+    let numbers: Vec<u64> = all_chain_entries(node).iter().map(number_of).collect();
     assert_eq!(numbers, (0..=count).collect::<Vec<_>>());
     for number in 0..=count {
         let blob = node.view().blob(&record(number)).unwrap().unwrap();
@@ -88,7 +90,7 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     cluster.stop(raft_id).await;
     cluster.start(raft_id).await;
     cluster.commit(raft_id, count + 1).await;
-    assert_eq!(all_steps(cluster.node(raft_id)).len() as u64, count + 2);
+    assert_eq!(all_chain_entries(cluster.node(raft_id)).len() as u64, count + 2);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -106,11 +108,11 @@ async fn damage_is_refused_and_what_is_left_can_be_used_by_itself() {
     let cluster = stopped(SNAPSHOTS, 150).await;
     let dir = cluster.data_dir(3);
     let files = content(&dir);
-    let one = |folder: &str| {
-        let within = dir.join(folder);
+    let one = |name: &str| {
+        let within = dir.join(name);
         files.keys().rfind(|path| path.starts_with(&within)).unwrap().clone()
     };
-    let holding = read(&source(&cluster, 3)).await.unwrap();
+    let summary = read(&source(&cluster, 3)).await.unwrap();
 
     // A bit in the middle of the log's written part.
     let log = files.keys().find(|path| path.starts_with(dir.join("raft"))).unwrap();
@@ -122,8 +124,8 @@ async fn damage_is_refused_and_what_is_left_can_be_used_by_itself() {
     // Recover from the snapshot and the audit log, without the Raft log.
     let snapshot = Source::Snapshot { file: one("snapshot"), audit: dir.join("audit") };
     let older = read(&snapshot).await.unwrap();
-    assert_eq!(Some(older.last.index), holding.snapshot_index);
-    assert!(older.last.index <= holding.last.index);
+    assert_eq!(Some(older.last.index), summary.snapshot_index);
+    assert!(older.last.index <= summary.last.index);
     rebuild(&snapshot, &older, &cluster.data_dir(1 << 50), lone(), key()).await.unwrap();
 
     let mut bytes = files[&one("audit")].clone();
@@ -158,18 +160,18 @@ async fn a_link_in_the_source_copies_no_secret() {
 async fn a_log_of_another_history_does_not_continue_a_snapshot() {
     let cluster = stopped(SNAPSHOTS, 150).await;
     let (source, path) = (source(&cluster, 1), cluster.data_dir(1).join("raft"));
-    let holding = read(&source).await.unwrap();
+    let summary = read(&source).await.unwrap();
     fs::remove_dir_all(&path).unwrap();
     let mut log = LogStore::open(&path, Owner { domain: DOMAIN, raft_id: 1 }).unwrap();
     let entry = |index| Entry {
         log_id: LogId::new(Leader { term: 0, node_id: 1 }, index),
         payload: Payload::default(),
     };
-    append(&mut log, (0..=holding.last.index).map(entry).collect()).await.unwrap();
+    append(&mut log, (0..=summary.last.index).map(entry).collect()).await.unwrap();
     drop(log);
 
     let refused = read(&source).await.unwrap_err();
     assert!(refused.to_string().contains("different times"), "{refused}");
-    let refused = rebuild(&source, &holding, &cluster.data_dir(1 << 50), lone(), key()).await;
+    let refused = rebuild(&source, &summary, &cluster.data_dir(1 << 50), lone(), key()).await;
     assert!(matches!(refused, Err(RecoveryError::Changed)), "{refused:?}");
 }

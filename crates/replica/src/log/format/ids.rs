@@ -4,6 +4,7 @@ const SUFFIX: &str = ".seg";
 
 /// The replica that a log belongs to. Files of another owner are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+//> Owner LogOwner
 pub struct Owner {
     /// The domain's id.
     pub domain: [u8; 16],

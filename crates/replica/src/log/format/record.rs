@@ -7,12 +7,12 @@ use bytes::Bytes;
 use conclave_proto::raft as proto;
 use prost::Message;
 
-use super::history::History;
+use super::history::HistoryDigest;
 use crate::codec::{
     CodecError, append_entry, decode_entry, entry_len, log_id_from_proto, log_id_to_proto,
     vote_from_proto, vote_to_proto,
 };
-use crate::disk::{TAG_BYTES, Tag};
+use crate::disk::{MacTag, TAG_BYTES};
 use crate::log::error::Damage;
 use crate::types::{Entry, LogId, Vote};
 
@@ -20,7 +20,7 @@ use crate::types::{Entry, LogId, Vote};
 const FRAME: usize = 9;
 
 /// One change to the log.
-pub(crate) enum Change {
+pub(crate) enum LogChange {
     Append(Entry),
     /// Removes all entries after the given entry.
     Truncate(Option<LogId>),
@@ -89,39 +89,39 @@ impl Bounds {
 
 /// The state of the log, except the entries.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct LogMeta {
     pub(crate) bounds: Bounds,
     pub(crate) vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
 }
 
-impl Head {
+impl LogMeta {
     /// The caller must check that an appended entry continues the log.
-    pub(crate) fn apply(&mut self, change: &Change) {
+    pub(crate) fn apply(&mut self, change: &LogChange) {
         match change {
-            Change::Append(entry) => self.bounds.append(entry.log_id),
-            Change::Truncate(last) => self.bounds.truncate_after(*last),
-            Change::Purge(upto) => self.bounds.purge(*upto),
-            Change::Vote(vote) => self.vote = Some(*vote),
-            Change::Committed(committed) => self.committed = *committed,
+            LogChange::Append(entry) => self.bounds.append(entry.log_id),
+            LogChange::Truncate(last) => self.bounds.truncate_after(*last),
+            LogChange::Purge(upto) => self.bounds.purge(*upto),
+            LogChange::Vote(vote) => self.vote = Some(*vote),
+            LogChange::Committed(committed) => self.committed = *committed,
         }
     }
 }
 
 /// The first record of a segment. Summarizes all earlier segments, so that they can be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Opening {
-    pub(crate) head: Head,
+pub(crate) struct Prologue {
+    pub(crate) meta: LogMeta,
     /// The digest of the earlier segments.
-    pub(crate) history: History,
+    pub(crate) history: HistoryDigest,
 }
 
 /// A decoded record.
 pub(crate) enum Record {
-    Opening(Opening),
-    Change(Change),
+    Prologue(Prologue),
+    LogChange(LogChange),
     /// The last record of a batch: the MAC over the whole log so far.
-    Tag(Tag),
+    MacTag(MacTag),
 }
 
 const END: u8 = 0;
@@ -144,20 +144,20 @@ pub(crate) const SMALL_FRAME_MAX: usize = FRAME + 192;
 pub(crate) const TAG_FRAME: usize = FRAME + TAG_BYTES;
 
 /// Appends a change to a batch.
-pub(crate) fn encode_change(change: &Change, out: &mut Vec<u8>) {
+pub(crate) fn encode_change(change: &LogChange, out: &mut Vec<u8>) {
     match change {
-        Change::Append(entry) => frame(ENTRY, out, |out| append_entry(entry, out)),
-        Change::Truncate(last) => frame_message(TRUNCATE, out, &Position::of(last.as_ref())),
-        Change::Purge(upto) => frame_message(PURGE, out, &Position::of(Some(upto))),
-        Change::Vote(vote) => frame_message(VOTE, out, &vote_to_proto(vote)),
-        Change::Committed(id) => frame_message(COMMITTED, out, &Position::of(id.as_ref())),
+        LogChange::Append(entry) => frame(ENTRY, out, |out| append_entry(entry, out)),
+        LogChange::Truncate(last) => frame_message(TRUNCATE, out, &Position::of(last.as_ref())),
+        LogChange::Purge(upto) => frame_message(PURGE, out, &Position::of(Some(upto))),
+        LogChange::Vote(vote) => frame_message(VOTE, out, &vote_to_proto(vote)),
+        LogChange::Committed(id) => frame_message(COMMITTED, out, &Position::of(id.as_ref())),
     }
 }
 
 /// Appends a prologue to a batch.
-pub(crate) fn encode_opening(opening: &Opening, out: &mut Vec<u8>) {
-    let Opening { head: Head { bounds, vote, committed }, history } = opening;
-    let message = OpeningRecord {
+pub(crate) fn encode_prologue(prologue: &Prologue, out: &mut Vec<u8>) {
+    let Prologue { meta: LogMeta { bounds, vote, committed }, history } = prologue;
+    let message = PrologueRecord {
         purged: bounds.purged.as_ref().map(log_id_to_proto),
         first: bounds.first,
         last: bounds.last.as_ref().map(log_id_to_proto),
@@ -169,7 +169,7 @@ pub(crate) fn encode_opening(opening: &Opening, out: &mut Vec<u8>) {
 }
 
 /// Appends the MAC that ends a batch.
-pub(crate) fn encode_tag(tag: &Tag, out: &mut Vec<u8>) {
+pub(crate) fn encode_tag(tag: &MacTag, out: &mut Vec<u8>) {
     frame(TAG, out, |out| out.extend_from_slice(tag));
 }
 
@@ -192,25 +192,29 @@ pub(crate) fn frame(kind: u8, out: &mut Vec<u8>, body: impl FnOnce(&mut Vec<u8>)
 
 /// Decodes the first record of `payload`, and also returns the record's length. `None` if only zero
 /// padding remains.
-pub(crate) fn decode(payload: &Bytes) -> Result<Option<(Record, usize)>, RecordFault> {
+pub(crate) fn decode(payload: &Bytes) -> Result<Option<(Record, usize)>, RecordError> {
     if payload.first().is_none_or(|kind| *kind == END) {
         let is_blank = payload.iter().all(|byte| *byte == 0);
-        return if is_blank { Ok(None) } else { Err(RecordFault::Checksum) };
+        return if is_blank { Ok(None) } else { Err(RecordError::Checksum) };
     }
-    let (kind, body) = unframe(payload).ok_or(RecordFault::Checksum)?;
+    let (kind, body) = unframe(payload).ok_or(RecordError::Checksum)?;
     let len = FRAME + body.len();
     let record = match kind {
-        ENTRY => Record::Change(Change::Append(decode_entry(body).map_err(RecordFault::Entry)?)),
-        TRUNCATE => Record::Change(Change::Truncate(position(body)?)),
-        PURGE => Record::Change(Change::Purge(position(body)?.ok_or(RecordFault::Content)?)),
-        VOTE => {
-            let vote = proto::Vote::decode(body).map_err(|_| RecordFault::Content)?;
-            Record::Change(Change::Vote(vote_from_proto(&vote)))
+        ENTRY => {
+            Record::LogChange(LogChange::Append(decode_entry(body).map_err(RecordError::Entry)?))
         }
-        COMMITTED => Record::Change(Change::Committed(position(body)?)),
-        OPENING => Record::Opening(opening(body)?),
-        TAG => Record::Tag(body.as_ref().try_into().map_err(|_| RecordFault::Content)?),
-        unknown => return Err(RecordFault::Kind(unknown)),
+        TRUNCATE => Record::LogChange(LogChange::Truncate(decode_position(body)?)),
+        PURGE => {
+            Record::LogChange(LogChange::Purge(decode_position(body)?.ok_or(RecordError::Content)?))
+        }
+        VOTE => {
+            let vote = proto::Vote::decode(body).map_err(|_| RecordError::Content)?;
+            Record::LogChange(LogChange::Vote(vote_from_proto(&vote)))
+        }
+        COMMITTED => Record::LogChange(LogChange::Committed(decode_position(body)?)),
+        OPENING => Record::Prologue(decode_prologue(body)?),
+        TAG => Record::MacTag(body.as_ref().try_into().map_err(|_| RecordError::Content)?),
+        unknown => return Err(RecordError::Kind(unknown)),
     };
     Ok(Some((record, len)))
 }
@@ -232,7 +236,7 @@ fn unframe(payload: &Bytes) -> Option<(u8, Bytes)> {
 }
 
 /// Why a record in valid sectors cannot be decoded.
-pub(crate) enum RecordFault {
+pub(crate) enum RecordError {
     Checksum,
     Content,
     Kind(u8),
@@ -251,13 +255,13 @@ impl Position {
     }
 }
 
-fn position(body: Bytes) -> Result<Option<LogId>, RecordFault> {
-    let position = Position::decode(body).map_err(|_| RecordFault::Content)?;
+fn decode_position(body: Bytes) -> Result<Option<LogId>, RecordError> {
+    let position = Position::decode(body).map_err(|_| RecordError::Content)?;
     Ok(position.id.as_ref().map(log_id_from_proto))
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct OpeningRecord {
+struct PrologueRecord {
     #[prost(message, optional, tag = "1")]
     purged: Option<proto::LogId>,
     #[prost(uint64, tag = "2")]
@@ -272,18 +276,18 @@ struct OpeningRecord {
     history: Vec<u8>,
 }
 
-fn opening(body: Bytes) -> Result<Opening, RecordFault> {
-    let record = OpeningRecord::decode(body).map_err(|_| RecordFault::Content)?;
+fn decode_prologue(body: Bytes) -> Result<Prologue, RecordError> {
+    let record = PrologueRecord::decode(body).map_err(|_| RecordError::Content)?;
     let bounds = Bounds {
         purged: record.purged.as_ref().map(log_id_from_proto),
         first: record.first,
         last: record.last.as_ref().map(log_id_from_proto),
     };
-    let head = Head {
+    let meta = LogMeta {
         bounds,
         vote: record.vote.as_ref().map(vote_from_proto),
         committed: record.committed.as_ref().map(log_id_from_proto),
     };
-    let history = record.history.try_into().map_err(|_| RecordFault::Content)?;
-    Ok(Opening { head, history: History(history) })
+    let history = record.history.try_into().map_err(|_| RecordError::Content)?;
+    Ok(Prologue { meta, history: HistoryDigest(history) })
 }

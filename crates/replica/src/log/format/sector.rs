@@ -9,9 +9,9 @@ use super::ids::{Owner, SegmentNumber};
 /// The unit of atomic writes, in bytes. Every disk promises at least 512.
 pub(crate) const SECTOR: usize = 512;
 /// Checksum [4], batch [8], position [2], count [2].
-const HEAD: usize = 16;
+const HEADER: usize = 16;
 /// Payload bytes per sector.
-pub(crate) const PAYLOAD: usize = SECTOR - HEAD;
+pub(crate) const PAYLOAD: usize = SECTOR - HEADER;
 /// Each batch begins on a new page. The kernel writes whole pages, and would otherwise rewrite
 /// acknowledged sectors of the previous batch.
 pub(crate) const PAGE_SECTORS: u32 = 8;
@@ -41,7 +41,7 @@ impl Salt {
     }
 
     /// The checksum of a sector. `rest` is the sector without the checksum field.
-    pub(crate) fn sum(self, sector: u32, rest: &[u8]) -> u32 {
+    pub(crate) fn checksum(self, sector: u32, rest: &[u8]) -> u32 {
         crc32c::crc32c_append(crc32c::crc32c_append(self.0, &sector.to_be_bytes()), rest)
     }
 }
@@ -59,11 +59,11 @@ pub(crate) fn page_from(sector: u32) -> u32 {
 /// Converts an offset in a batch's payload to an offset in the file.
 pub(crate) fn file_offset(first_sector: u32, payload_offset: usize) -> u64 {
     let sector = u64::from(first_sector) + (payload_offset / PAYLOAD) as u64;
-    sector * SECTOR as u64 + (HEAD + payload_offset % PAYLOAD) as u64
+    sector * SECTOR as u64 + (HEADER + payload_offset % PAYLOAD) as u64
 }
 
 /// Spreads the parts of a payload over sectors, padded with zeros.
-pub(crate) fn seal(
+pub(crate) fn encode_sectors(
     salt: Salt,
     first_sector: u32,
     batch: BatchNumber,
@@ -90,7 +90,7 @@ pub(crate) fn seal(
             part = rest;
         }
         out.resize(end, 0);
-        let sum = salt.sum(first_sector + position as u32, &out[start + 4..]);
+        let sum = salt.checksum(first_sector + position as u32, &out[start + 4..]);
         out[start..start + 4].copy_from_slice(&sum.to_be_bytes());
     }
 }
@@ -114,17 +114,17 @@ pub(crate) struct Written<'a> {
 }
 
 /// Decodes a sector. `number` is the sector's position in the segment.
-pub(crate) fn judge(salt: Salt, number: u32, sector: &[u8]) -> Sector<'_> {
+pub(crate) fn decode_sector(salt: Salt, number: u32, sector: &[u8]) -> Sector<'_> {
     if sector == [0; SECTOR] {
         return Sector::Blank;
     }
-    written(salt, number, sector).map_or(Sector::Damaged, Sector::Written)
+    decode_written(salt, number, sector).map_or(Sector::Damaged, Sector::Written)
 }
 
-fn written(salt: Salt, number: u32, sector: &[u8]) -> Option<Written<'_>> {
+fn decode_written(salt: Salt, number: u32, sector: &[u8]) -> Option<Written<'_>> {
     let (sum, rest) = sector.split_first_chunk::<4>()?;
     let sum = u32::from_be_bytes(*sum);
-    if sum != salt.sum(number, rest) {
+    if sum != salt.checksum(number, rest) {
         return None;
     }
     let (batch, rest) = rest.split_first_chunk::<8>()?;
@@ -138,7 +138,7 @@ fn written(salt: Salt, number: u32, sector: &[u8]) -> Option<Written<'_>> {
 
 /// Extracts `len` payload bytes at the file offset `offset`. `bytes` contains whole sectors,
 /// beginning with sector `first`. `None` if a sector is missing or damaged.
-pub(crate) fn unseal(
+pub(crate) fn extract_payload(
     salt: Salt,
     bytes: &[u8],
     first: u32,
@@ -146,11 +146,11 @@ pub(crate) fn unseal(
     len: usize,
 ) -> Option<Vec<u8>> {
     let mut number = u32::try_from(offset / SECTOR as u64).ok()?;
-    let mut within = (offset % SECTOR as u64).checked_sub(HEAD as u64)? as usize;
+    let mut within = (offset % SECTOR as u64).checked_sub(HEADER as u64)? as usize;
     let mut payload = Vec::with_capacity(len);
     while payload.len() < len {
         let at = number.checked_sub(first)? as usize * SECTOR;
-        let written = written(salt, number, bytes.get(at..at + SECTOR)?)?;
+        let written = decode_written(salt, number, bytes.get(at..at + SECTOR)?)?;
         let rest = &written.payload[within..];
         payload.extend_from_slice(&rest[..rest.len().min(len - payload.len())]);
         (number, within) = (number + 1, 0);
@@ -161,6 +161,6 @@ pub(crate) fn unseal(
 /// The half-open range of sectors that contains `len` payload bytes at the file offset `offset`.
 pub(crate) fn span(offset: u64, len: usize) -> (u32, u32) {
     let first = offset / SECTOR as u64;
-    let within = ((offset % SECTOR as u64) as usize).saturating_sub(HEAD);
+    let within = ((offset % SECTOR as u64) as usize).saturating_sub(HEADER);
     (first as u32, (first + (within + len).div_ceil(PAYLOAD).max(1) as u64) as u32)
 }

@@ -22,7 +22,7 @@ pub(crate) struct Header {
 }
 
 /// Why a header cannot be decoded.
-pub(crate) enum HeaderFault {
+pub(crate) enum HeaderError {
     Damaged,
     /// The header is intact, but has another format version.
     Format(u32),
@@ -47,13 +47,13 @@ impl Header {
     }
 
     /// Future formats must keep only the magic, the format version and the checksum in place.
-    pub(crate) fn decode(sector: &[u8]) -> Result<Self, HeaderFault> {
-        let fields = Fields::of(sector).ok_or(HeaderFault::Damaged)?;
+    pub(crate) fn decode(sector: &[u8]) -> Result<Self, HeaderError> {
+        let fields = Fields::of(sector).ok_or(HeaderError::Damaged)?;
         if fields.format != FORMAT {
-            return Err(HeaderFault::Format(fields.format));
+            return Err(HeaderError::Format(fields.format));
         }
         if fields.header.encode() != sector {
-            return Err(HeaderFault::Damaged);
+            return Err(HeaderError::Damaged);
         }
         Ok(fields.header)
     }
@@ -67,8 +67,8 @@ struct Fields {
 impl Fields {
     fn of(sector: &[u8]) -> Option<Self> {
         let (body, sum) = sector.split_last_chunk::<4>()?;
-        let sound = sector.len() == SECTOR && crc32c::crc32c(body).to_be_bytes() == *sum;
-        let body = body.strip_prefix(&MAGIC).filter(|_| sound)?;
+        let is_intact = sector.len() == SECTOR && crc32c::crc32c(body).to_be_bytes() == *sum;
+        let body = body.strip_prefix(&MAGIC).filter(|_| is_intact)?;
         let (format, body) = body.split_first_chunk()?;
         let (domain, body) = body.split_first_chunk()?;
         let (raft_id, body) = body.split_first_chunk()?;

@@ -38,10 +38,10 @@ const WINDOW_WAIT_MAX: Duration = Duration::from_millis(10);
 /// followers lag so much that their requests read outdated records.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(2);
 /// Includes the follower's fsync.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(3);
 
 type Request = AppendEntriesRequest<Types>;
-pub(crate) type Appended = Result<StreamAppendResult<Types>, RPCError<Types>>;
+pub(crate) type AppendResult = Result<StreamAppendResult<Types>, RPCError<Types>>;
 
 /// Runs one replication session: sends the requests of `input` until the input ends or an append
 /// fails.
@@ -49,108 +49,118 @@ pub(crate) fn send_pipelined<S>(
     network: PeerNetwork,
     input: S,
     option: RPCOption,
-) -> impl Stream<Item = Appended> + Send
+) -> impl Stream<Item = AppendResult> + Send
 where
     S: Stream<Item = Request> + Send + Unpin + 'static,
 {
-    unfold(Stage::First(input), move |stage| {
+    unfold(SessionState::FirstCall(input), move |state| {
         let (network, option) = (network.clone(), option.clone());
-        async move { stage.step(network, option).await }
+        async move { state.step(network, option).await }
     })
 }
 
-enum Stage<S> {
-    First(S),
-    More(S),
-    Open(Box<Open>),
+enum SessionState<S> {
+    FirstCall(S),
+    NeedsStream(S),
+    Open(Box<ReplicationStream>),
     Ended,
 }
 
-impl<S> Stage<S>
+impl<S> SessionState<S>
 where
     S: Stream<Item = Request> + Send + Unpin + 'static,
 {
-    async fn step(self, network: PeerNetwork, option: RPCOption) -> Option<(Appended, Self)> {
+    async fn step(self, network: PeerNetwork, option: RPCOption) -> Option<(AppendResult, Self)> {
         let mut open = match self {
-            Stage::First(mut input) => {
+            SessionState::FirstCall(mut input) => {
                 let request = input.next().await?;
-                let (before, last) = (request.prev_log_id, last_of(&request));
+                let (prev, last) = (request.prev_log_id, last_log_id(&request));
                 let appended = match network.send_append(request, option).await {
-                    Ok(answer) => result_of(answer, before, last),
+                    Ok(response) => to_append_result(response, prev, last),
                     Err(error) => Err(error),
                 };
                 // If only some of the entries were sent, openraft sends the rest in a new session.
-                let goes_on = matches!(&appended, Ok(Ok(reached)) if *reached == last);
-                return Some((appended, if goes_on { Stage::More(input) } else { Stage::Ended }));
+                let should_continue = matches!(&appended, Ok(Ok(reached)) if *reached == last);
+                return Some((
+                    appended,
+                    if should_continue {
+                        SessionState::NeedsStream(input)
+                    } else {
+                        SessionState::Ended
+                    },
+                ));
             }
-            Stage::More(mut input) => {
+            SessionState::NeedsStream(mut input) => {
                 let next = input.next().await?;
                 let input = join_commit_notices(iter([next]).chain(input));
-                match Open::open(network, input.boxed()).await {
+                match ReplicationStream::open(network, input.boxed()).await {
                     Ok(open) => Box::new(open),
-                    Err(error) => return Some((Err(error.into()), Stage::Ended)),
+                    Err(error) => return Some((Err(error.into()), SessionState::Ended)),
                 }
             }
-            Stage::Open(open) => open,
-            Stage::Ended => return None,
+            SessionState::Open(open) => open,
+            SessionState::Ended => return None,
         };
         let appended = open.next().await?;
-        let goes_on = matches!(appended, Ok(Ok(_)));
-        Some((appended, if goes_on { Stage::Open(open) } else { Stage::Ended }))
+        let should_continue = matches!(appended, Ok(Ok(_)));
+        Some((
+            appended,
+            if should_continue { SessionState::Open(open) } else { SessionState::Ended },
+        ))
     }
 }
 
 /// An open stream to one follower, with the requests in flight.
-struct Open {
+struct ReplicationStream {
     network: PeerNetwork,
-    answers: Streaming<proto::AppendEntriesResponse>,
-    unanswered: mpsc::UnboundedReceiver<Sent>,
+    responses: Streaming<proto::AppendEntriesResponse>,
+    in_flight: mpsc::UnboundedReceiver<PendingRequest>,
 }
 
 /// A request that waits for its response.
-struct Sent {
-    before: Option<LogId>,
+struct PendingRequest {
+    prev: Option<LogId>,
     last: Option<LogId>,
-    until: Instant,
+    deadline: Instant,
     /// The request's place in the window.
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Open {
+impl ReplicationStream {
     async fn open(
         network: PeerNetwork,
         input: BoxStream<'static, Request>,
     ) -> Result<Self, Unreachable<Types>> {
         let mut client = network.client()?;
-        let (sent, unanswered) = mpsc::unbounded_channel();
-        let sending = Sending {
+        let (sent, in_flight) = mpsc::unbounded_channel();
+        let sender = RequestSender {
             network: network.clone(),
             input,
             rest: None,
             window: Arc::new(Semaphore::new(WINDOW)),
             sent,
         };
-        let requests = unfold(sending, |mut sending| async move {
-            let request = sending.next().await?;
-            Some((request, sending))
+        let requests = unfold(sender, |mut sender| async move {
+            let request = sender.next().await?;
+            Some((request, sender))
         });
         let opening = client.append_stream(requests);
-        let answers = match tokio::time::timeout(ANSWER_TIMEOUT, opening).await {
+        let responses = match tokio::time::timeout(RESPONSE_TIMEOUT, opening).await {
             Ok(opened) => opened.map_err(|status| Unreachable::new(&status))?.into_inner(),
             Err(elapsed) => return Err(Unreachable::new(&elapsed)),
         };
-        Ok(Self { network, answers, unanswered })
+        Ok(Self { network, responses, in_flight })
     }
 
     /// The result of the oldest request in flight. `None` at the normal end of the session.
-    async fn next(&mut self) -> Option<Appended> {
-        let Some(sent) = self.unanswered.recv().await else {
+    async fn next(&mut self) -> Option<AppendResult> {
+        let Some(sent) = self.in_flight.recv().await else {
             // Either openraft has nothing more to send, or the connection has failed.
-            let end = self.answers.try_next().await.err()?;
+            let end = self.responses.try_next().await.err()?;
             return Some(Err(Unreachable::new(&end).into()));
         };
-        let answer = match timeout_at(sent.until, self.answers.message()).await {
-            Ok(Ok(Some(answer))) => answer,
+        let response = match timeout_at(sent.deadline, self.responses.message()).await {
+            Ok(Ok(Some(response))) => response,
             Ok(Ok(None)) => {
                 let closed = Status::unavailable("the peer closed the stream");
                 return Some(Err(Unreachable::new(&closed).into()));
@@ -158,44 +168,44 @@ impl Open {
             Ok(Err(status)) => return Some(Err(Unreachable::new(&status).into())),
             Err(elapsed) => return Some(Err(Unreachable::new(&elapsed).into())),
         };
-        let answer = self.network.hear_append(answer);
-        Some(match answer {
-            Ok(answer) => result_of(answer, sent.before, sent.last),
+        let response = self.network.process_append_response(response);
+        Some(match response {
+            Ok(response) => to_append_result(response, sent.prev, sent.last),
             Err(error) => Err(error.into()),
         })
     }
 }
 
 /// Produces the messages of the stream.
-struct Sending {
+struct RequestSender {
     network: PeerNetwork,
     input: BoxStream<'static, Request>,
     /// The entries that did not fit into the previous message.
     rest: Option<Request>,
     window: Arc<Semaphore>,
-    sent: mpsc::UnboundedSender<Sent>,
+    sent: mpsc::UnboundedSender<PendingRequest>,
 }
 
-impl Sending {
+impl RequestSender {
     async fn next(&mut self) -> Option<proto::AppendEntriesRequest> {
         // End the request body together with the session. The transport keeps an unfinished body
         // alive, and openraft's next session waits until `input` is dropped.
         let (permit, request) = tokio::select! {
             () = self.sent.closed() => return None,
-            next = Self::take(&self.window, &mut self.rest, &mut self.input) => next?,
+            next = Self::next_in_window(&self.window, &mut self.rest, &mut self.input) => next?,
         };
-        let before = request.prev_log_id;
-        let (request, entries, rest) = fitting(request, APPEND_BYTES);
-        let last = last_of(&request);
+        let prev = request.prev_log_id;
+        let (request, entries, rest) = split_request(request, APPEND_BYTES);
+        let last = last_log_id(&request);
         let message = self.network.append_message(&request, entries);
         self.rest = rest;
-        let until = Instant::now() + ANSWER_TIMEOUT;
-        self.sent.send(Sent { before, last, until, _permit: permit }).ok()?;
+        let deadline = Instant::now() + RESPONSE_TIMEOUT;
+        self.sent.send(PendingRequest { prev, last, deadline, _permit: permit }).ok()?;
         Some(message)
     }
 
     /// Waits for a place in the window, then for the next request.
-    async fn take(
+    async fn next_in_window(
         window: &Arc<Semaphore>,
         rest: &mut Option<Request>,
         input: &mut BoxStream<'static, Request>,
@@ -218,9 +228,9 @@ fn join_commit_notices(
 ) -> impl Stream<Item = Request> + Send {
     unfold(input.fuse(), |mut input| async move {
         let mut request = input.next().await?;
-        let until = Instant::now() + COMMIT_NOTICE_DELAY;
+        let deadline = Instant::now() + COMMIT_NOTICE_DELAY;
         while request.entries.is_empty()
-            && let Ok(Some(next)) = timeout_at(until, input.next()).await
+            && let Ok(Some(next)) = timeout_at(deadline, input.next()).await
         {
             request = next;
         }
@@ -230,7 +240,7 @@ fn join_commit_notices(
 
 /// Splits a request at `bytes_max`. Returns the first part, the encoded entries of the first part,
 /// and the remainder.
-fn fitting(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>, Option<Request>) {
+fn split_request(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>, Option<Request>) {
     let (encoded, cut) = encode_within(&request, bytes_max);
     let rest = cut.map(|last| AppendEntriesRequest {
         entries: request.entries.split_off(encoded.len()),
@@ -242,23 +252,23 @@ fn fitting(mut request: Request, bytes_max: usize) -> (Request, Vec<Bytes>, Opti
 }
 
 /// The log id up to which the follower matches the leader after a successful `request`.
-fn last_of(request: &Request) -> Option<LogId> {
+fn last_log_id(request: &Request) -> Option<LogId> {
     request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id)
 }
 
-fn result_of(
-    answer: AppendEntriesResponse<Types>,
-    before: Option<LogId>,
+fn to_append_result(
+    response: AppendEntriesResponse<Types>,
+    prev: Option<LogId>,
     last: Option<LogId>,
-) -> Appended {
-    match (answer, before) {
+) -> AppendResult {
+    match (response, prev) {
         (AppendEntriesResponse::Conflict, None) => {
-            let nonsense = Status::internal(
+            let invalid = Status::internal(
                 "the follower reported a conflict for an append without a previous entry",
             );
-            Err(Unreachable::new(&nonsense).into())
+            Err(Unreachable::new(&invalid).into())
         }
-        (answer, before) => Ok(answer.into_stream_result(before, last)),
+        (response, prev) => Ok(response.into_stream_result(prev, last)),
     }
 }
 
@@ -303,14 +313,14 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_fit_follows_whole_and_in_order() {
+    fn a_split_request_sends_all_entries_in_order() {
         let mut left = Some(request(7, 12, 6));
         let mut sent = Vec::new();
         while let Some(request) = left {
-            let (cut, encoded, rest) = fitting(request, 1_500);
+            let (cut, encoded, rest) = split_request(request, 1_500);
             assert_eq!(cut.entries.len(), encoded.len());
-            let before = cut.prev_log_id.map(|id| id.index);
-            sent.push((before, last_of(&cut).map(|id| id.index)));
+            let prev = cut.prev_log_id.map(|id| id.index);
+            sent.push((prev, last_log_id(&cut).map(|id| id.index)));
             left = rest;
         }
         assert_eq!(sent, [(Some(6), Some(8)), (Some(8), Some(10)), (Some(10), Some(11))]);

@@ -13,9 +13,9 @@ use super::*;
 use crate::clock::ClusterClock;
 use crate::disk::DiskMac;
 use crate::network::peers::{PeerDialer, Peers};
-use crate::network::raft_network::Network;
-use crate::readiness::Standings;
-use crate::rollback::Witness;
+use crate::network::raft_network::NetworkFactory;
+use crate::readiness::ReadinessTracker;
+use crate::rollback::RollbackDetector;
 use crate::types::{Leader, PeerNode, Vote};
 use crate::{Replica, ReplicaConfig, Standing, SystemClock};
 
@@ -55,7 +55,7 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
     let config = ReplicaConfig::new(folder.path().join("member"), "test", [7; 16], 1, "member");
     let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
     let member = Replica::start(config, Arc::new(Dialer(channel))).await.unwrap();
-    while member.standing() == Standing::Returning {
+    while member.standing() == Standing::CheckingDisk {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -65,16 +65,16 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
 
     let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
     let config = ReplicaConfig::new(folder.path().join("leader"), "test", [7; 16], 2, "leader");
-    let mut network = Network {
+    let mut network = NetworkFactory {
         peers: Arc::new(Peers::new(&config, Arc::new(Dialer(channel)))),
         clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
-        witness: Arc::new(Witness::open(
+        rollback: Arc::new(RollbackDetector::open(
             folder.path(),
             1,
             Arc::default(),
-            Arc::new(DiskMac::without()),
+            Arc::new(DiskMac::disabled()),
         )),
-        standing: Arc::new(Standings::new(false)),
+        readiness: Arc::new(ReadinessTracker::new(false)),
     };
     let node = PeerNode { name: "member".to_owned(), peer: address.to_string() };
     let network = network.new_client(1, &node).await;
@@ -82,16 +82,16 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
     // More sessions than the window has places, to detect a leaked permit.
     for session in 0..3 * WINDOW {
         let (requests, held) = idle_after(3);
-        let mut answers = send_pipelined(network.clone(), requests, RPCOption::new(LONG)).boxed();
+        let mut responses = send_pipelined(network.clone(), requests, RPCOption::new(LONG)).boxed();
         // The last two requests have no entries and are sent as one.
         for number in 0..2 {
-            let answer = tokio::time::timeout(LONG, answers.next()).await.unwrap().unwrap();
-            assert!(matches!(answer, Ok(Ok(_))), "{session}, {number}: {answer:?}");
+            let response = tokio::time::timeout(LONG, responses.next()).await.unwrap().unwrap();
+            assert!(matches!(response, Ok(Ok(_))), "{session}, {number}: {response:?}");
         }
-        let more = tokio::time::timeout(Duration::from_millis(20), answers.next()).await;
+        let more = tokio::time::timeout(Duration::from_millis(20), responses.next()).await;
         assert!(more.is_err(), "nothing was sent: {more:?}");
         assert!(held.upgrade().is_some(), "the session goes on");
-        drop(answers);
+        drop(responses);
         let given_up = async {
             while held.upgrade().is_some() {
                 tokio::time::sleep(Duration::from_millis(5)).await;

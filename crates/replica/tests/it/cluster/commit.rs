@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use crate::common::{self, Cluster, all_steps, body, commit, number_of, record, soon, try_commit};
+use crate::common::{
+    self, Cluster, all_chain_entries, body, commit, number_of, record, soon, try_commit,
+};
 use conclave_replica::{Decided, WallClock as _};
 use conclave_store::{Family, Guarded, Kind, RecordId, View};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_commits() {
-    let cluster = Cluster::founded(1, |_| {}).await;
+    let cluster = Cluster::initialized(1, |_| {}).await;
     let node = cluster.node(1);
     let first = cluster.commit(1, 7).await;
     let siblings = Family::new(RecordId::numbered(Kind::Alias, 1), Kind::Key);
@@ -42,22 +44,22 @@ async fn a_single_node_commits() {
     let known = node.propose(again, soon()).await.unwrap();
     assert_eq!(known, Decided::Known { revision: at, answer: b"sealed".to_vec() });
 
-    assert_eq!(all_steps(node).iter().map(number_of).collect::<Vec<_>>(), [7, 9]);
+    assert_eq!(all_chain_entries(node).iter().map(number_of).collect::<Vec<_>>(), [7, 9]);
     assert!(node.read_index(soon()).await.unwrap() >= at.log_index.0);
     common::eventually("a checkpoint is applied", async || node.checkpoints().pop()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn three_nodes_commit_from_every_node_at_once() {
-    let cluster = Cluster::founded(3, |_| {}).await;
+    let cluster = Cluster::initialized(3, |_| {}).await;
     let each = 200;
     let mut tasks = Vec::new();
     for id in 1..=3 {
-        for lane in 0..10 {
+        for client in 0..10 {
             let node = cluster.node(id).clone();
             tasks.push(tokio::spawn(async move {
                 for n in 0..each / 10 {
-                    commit(&node, id * 10_000 + lane * 1_000 + n).await;
+                    commit(&node, id * 10_000 + client * 1_000 + n).await;
                 }
             }));
         }
@@ -67,12 +69,12 @@ async fn three_nodes_commit_from_every_node_at_once() {
     }
     let (size, _) = cluster.converge().await;
     assert_eq!(size, 3 * each);
-    let steps = all_steps(cluster.node(1));
-    assert_eq!(steps.iter().map(number_of).collect::<BTreeSet<_>>().len() as u64, 3 * each);
-    assert_eq!(all_steps(cluster.node(2)), steps);
-    assert_eq!(all_steps(cluster.node(3)), steps);
-    let entries = cluster.node(1).status().applied_index;
-    assert!(entries < 2 * each, "{entries} entries: nothing was gathered into batches");
+    let entries = all_chain_entries(cluster.node(1));
+    assert_eq!(entries.iter().map(number_of).collect::<BTreeSet<_>>().len() as u64, 3 * each);
+    assert_eq!(all_chain_entries(cluster.node(2)), entries);
+    assert_eq!(all_chain_entries(cluster.node(3)), entries);
+    let applied = cluster.node(1).status().applied_index;
+    assert!(applied < 2 * each, "{applied} log entries: nothing was gathered into batches");
     for id in 1..=3 {
         let node = cluster.node(id);
         let read = node.read_index(soon()).await.unwrap();
@@ -88,7 +90,7 @@ async fn three_nodes_commit_from_every_node_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_call_for_another_raft_id_or_domain_is_refused() {
     use conclave_proto::peer::{ReadIndexRequest, replication_client::ReplicationClient};
-    let cluster = Cluster::founded(1, |_| {}).await;
+    let cluster = Cluster::initialized(1, |_| {}).await;
     let channel = cluster.links.dialer(9).dial("node-1", &cluster.peer(1).peer);
     let mut client = ReplicationClient::new(channel);
     for (domain, id, ok) in [("d0", "1", true), ("d1", "1", false), ("d0", "2", false)] {
@@ -115,7 +117,7 @@ async fn a_call_for_another_raft_id_or_domain_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nothing_is_acknowledged() {
-    let cluster = Cluster::founded(3, |_| {}).await;
+    let cluster = Cluster::initialized(3, |_| {}).await;
     let leader = cluster.leader().await;
     cluster.commit(leader, 1).await;
     cluster.links.isolate(leader, true);
@@ -137,7 +139,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
         Ok(Decided::Committed(_) | Decided::Conflict { .. })
     ));
     cluster.converge().await;
-    let numbers: Vec<u64> = all_steps(node).iter().map(number_of).collect();
+    let numbers: Vec<u64> = all_chain_entries(node).iter().map(number_of).collect();
     assert!(numbers.starts_with(&[1]) && numbers.contains(&3), "{numbers:?}");
     assert!(numbers.iter().filter(|n| **n == 2).count() <= 1);
 }
@@ -150,7 +152,7 @@ async fn a_clock_two_years_ahead_moves_nothing() {
             conclave_replica::SystemClock.now_ms() + 2 * 365 * 86_400_000
         }
     }
-    let cluster = Cluster::founded(3, |config| {
+    let cluster = Cluster::initialized(3, |config| {
         if config.raft_id == 2 {
             config.wall_clock = std::sync::Arc::new(Ahead);
         }

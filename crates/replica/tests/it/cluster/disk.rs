@@ -12,7 +12,7 @@ use conclave_replica::log::{LogStore, Owner};
 use conclave_replica::types::{Entry, Payload};
 use openraft::storage::RaftLogStorage;
 
-const SILENT: Tweak = |config| {
+const SEALED: Tweak = |config| {
     config.starts_silent = true;
     config.snapshot_every = 10;
 };
@@ -23,7 +23,7 @@ fn key(byte: u8) -> Key {
 
 /// A stopped single-node domain with a snapshot and a log.
 async fn stopped() -> Cluster {
-    let mut cluster = Cluster::empty(SILENT);
+    let mut cluster = Cluster::empty(SEALED);
     cluster.start(1).await;
     let node = cluster.node(1);
     assert!(node.was_blank());
@@ -39,7 +39,7 @@ async fn stopped() -> Cluster {
 }
 
 /// Starts the replica, calls `question`, and stops the replica.
-async fn ask<T>(cluster: &mut Cluster, question: impl FnOnce(&Replica) -> T) -> T {
+async fn inspect<T>(cluster: &mut Cluster, question: impl FnOnce(&Replica) -> T) -> T {
     cluster.start(1).await;
     let answer = question(cluster.node(1));
     cluster.stop(1).await;
@@ -47,12 +47,12 @@ async fn ask<T>(cluster: &mut Cluster, question: impl FnOnce(&Replica) -> T) -> 
 }
 
 async fn wrote_disk(cluster: &mut Cluster) -> bool {
-    is_under(cluster, &[7]).await
+    is_authentic(cluster, &[7]).await
 }
 
-async fn is_under(cluster: &mut Cluster, keys: &[u8]) -> bool {
+async fn is_authentic(cluster: &mut Cluster, keys: &[u8]) -> bool {
     let keys = keys.iter().map(|byte| key(*byte)).collect();
-    ask(cluster, |node| !node.was_blank() && node.wrote_disk(keys).is_some()).await
+    inspect(cluster, |node| !node.was_blank() && node.wrote_disk(keys).is_some()).await
 }
 
 async fn log(dir: &Path) -> LogStore {
@@ -64,7 +64,7 @@ async fn log(dir: &Path) -> LogStore {
 async fn a_disk_is_recognized_by_its_key_only() {
     let mut cluster = stopped().await;
     assert!(wrote_disk(&mut cluster).await);
-    assert!(!is_under(&mut cluster, &[8]).await);
+    assert!(!is_authentic(&mut cluster, &[8]).await);
     // A sealed replica writes nothing, so the disk is still authentic.
     assert!(wrote_disk(&mut cluster).await);
 }
@@ -76,14 +76,14 @@ async fn a_disk_gets_another_key_and_a_crash_on_the_way_does_no_harm() {
     cluster.node(1).set_disk_key(key(7)).unwrap();
     cluster.node(1).set_disk_key(key(8)).unwrap();
     cluster.stop(1).await;
-    assert!(is_under(&mut cluster, &[8, 7]).await);
-    assert!(!is_under(&mut cluster, &[7]).await);
+    assert!(is_authentic(&mut cluster, &[8, 7]).await);
+    assert!(!is_authentic(&mut cluster, &[7]).await);
 
     cluster.start(1).await;
     cluster.node(1).set_disk_key(key(8)).unwrap();
     cluster.node(1).write_code().await.unwrap();
     cluster.stop(1).await;
-    assert!(is_under(&mut cluster, &[8]).await);
+    assert!(is_authentic(&mut cluster, &[8]).await);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -108,7 +108,7 @@ async fn a_planted_entry_is_recognized() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_deleted_log_or_memory_of_the_others_is_noticed() {
+async fn a_deleted_log_or_rollback_file_is_detected() {
     for what in ["raft", "witness"] {
         let mut cluster = stopped().await;
         drop(log(&cluster.data_dir(1)).await);

@@ -10,7 +10,7 @@ const IDLE: Duration = Duration::from_millis(2_500);
 /// The round trip is longer than the heartbeat interval.
 #[tokio::test(flavor = "multi_thread")]
 async fn distant_nodes_serve_after_they_were_idle() {
-    let cluster = Cluster::founded(3, |_| {}).await;
+    let cluster = Cluster::initialized(3, |_| {}).await;
     let mut number = 0;
     for round_trip in [110, 300] {
         cluster.links.delay(1..=3, Duration::from_millis(round_trip / 2)).await;
@@ -32,8 +32,8 @@ async fn distant_nodes_serve_after_they_were_idle() {
 
 /// Three of four nodes are connected, and the old leader reaches only one of the three.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_majority_elects_although_one_of_it_hears_the_old_leader() {
-    let cluster = Cluster::founded(4, |_| {}).await;
+async fn a_majority_elects_although_one_voter_still_reaches_the_old_leader() {
+    let cluster = Cluster::initialized(4, |_| {}).await;
     cluster.commit(1, 1).await;
     let old = cluster.leader().await;
     let others: Vec<u64> = (1..=4).filter(|id| *id != old).collect();
@@ -50,7 +50,7 @@ async fn a_majority_elects_although_one_of_it_hears_the_old_leader() {
 /// Only the links of one drained node remain, including the link to the old leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_drained_node_leads_if_no_other_node_reaches_a_majority() {
-    let cluster = Cluster::founded(5, |_| {}).await;
+    let cluster = Cluster::initialized(5, |_| {}).await;
     cluster.commit(1, 1).await;
     cluster.converge().await;
     let hub = cluster.leader().await % 5 + 1;
@@ -67,7 +67,7 @@ async fn a_drained_node_leads_if_no_other_node_reaches_a_majority() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_cut_off_has_no_quorum_until_the_links_heal() {
-    let cluster = Cluster::founded(3, |_| {}).await;
+    let cluster = Cluster::initialized(3, |_| {}).await;
     let leader = cluster.leader().await;
     for victim in [leader % 3 + 1, leader] {
         for is_cut_off in [false, true, false] {

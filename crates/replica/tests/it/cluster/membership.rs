@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{Cluster, all_steps, eventually, sealed, soon};
+use crate::common::{Cluster, all_chain_entries, eventually, sealed, soon};
 use conclave_proto::store::MemberChange;
 use conclave_replica::{MembersError, PeerNode};
 use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
@@ -36,8 +36,8 @@ async fn change_voters(cluster: &Cluster, via: u64, voters: &[u64], text: &str) 
         match cluster.node(via).change_members(voters, change(text), &BTreeMap::new(), soon()).await
         {
             Ok(index) => Some(index),
-            Err(MembersError::Refused(why)) => {
-                tracing::info!(%why, "refused");
+            Err(MembersError::Refused(reason)) => {
+                tracing::info!(%reason, "refused");
                 None
             }
             Err(error) => panic!("{error}"),
@@ -48,7 +48,7 @@ async fn change_voters(cluster: &Cluster, via: u64, voters: &[u64], text: &str) 
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn one_to_three_to_five_to_three() {
-    let mut cluster = Cluster::founded(1, |config| config.snapshot_every = 40).await;
+    let mut cluster = Cluster::initialized(1, |config| config.snapshot_every = 40).await;
     for number in 0..120 {
         cluster.commit(1, number).await;
     }
@@ -68,8 +68,8 @@ async fn one_to_three_to_five_to_three() {
     assert_eq!(record_of(&cluster, 5).as_deref(), Some("five"));
     // An admission writes its records in the final entry.
     assert_eq!(cluster.node(5).status().nodes.len(), 5);
-    let last_step = all_steps(cluster.node(4)).pop().unwrap();
-    assert_eq!((last_step.log_index, last_step.writer), (index, 0));
+    let last_entry = all_chain_entries(cluster.node(4)).pop().unwrap();
+    assert_eq!((last_entry.log_index, last_entry.writer), (index, 0));
 
     // The leader transfers the leadership, and is removed together with another node.
     let old = cluster.leader().await;
@@ -95,8 +95,8 @@ async fn one_to_three_to_five_to_three() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_not_planned_on_this_state_is_refused() {
-    let mut cluster = Cluster::founded(1, |_| {}).await;
+async fn a_stale_or_invalid_membership_change_is_refused() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
     add_learners(&mut cluster, 1, &[2]).await;
     let node = cluster.node(1);
     let asked = async |voters: &[u64], planned_on: Option<GuardDigest>| {
@@ -106,8 +106,8 @@ async fn what_was_not_planned_on_this_state_is_refused() {
     };
     let refused = async |voters: &[u64], planned_on| {
         let answer = asked(voters, planned_on).await;
-        let Err(MembersError::Refused(why)) = answer else { panic!("{answer:?}") };
-        why
+        let Err(MembersError::Refused(reason)) = answer else { panic!("{answer:?}") };
+        reason
     };
     let overtaken = asked(&[1, 2], Some(GuardDigest([1; 16]))).await;
     assert!(matches!(overtaken, Err(MembersError::Overtaken)), "{overtaken:?}");
@@ -119,7 +119,7 @@ async fn what_was_not_planned_on_this_state_is_refused() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_half_done_admission_is_taken_back() {
-    let mut cluster = Cluster::founded(1, |_| {}).await;
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
     cluster.commit(1, 1).await;
     add_learners(&mut cluster, 1, &[2, 3]).await;
     // The new voters vanish just when they would be needed: the joint entry cannot commit.
@@ -151,8 +151,8 @@ async fn a_half_done_admission_is_taken_back() {
 
 /// A removed node gets no entries, heartbeats or other calls, whether or not the node still runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_removed_is_sent_nothing_more() {
-    let mut cluster = Cluster::founded(5, |_| {}).await;
+async fn a_removed_node_gets_no_more_messages() {
+    let mut cluster = Cluster::initialized(5, |_| {}).await;
     let stays = cluster.leader().await;
     let mut left: Vec<u64> = (1..=5).filter(|id| *id != stays).collect();
     left.insert(0, stays);
@@ -187,8 +187,8 @@ async fn who_was_removed_is_sent_nothing_more() {
 /// A learner empties its data directory and joins again. The old Raft id is dead and must be
 /// removed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_learner_that_begins_anew_takes_the_place_of_its_former_self() {
-    let mut cluster = Cluster::founded(1, |_| {}).await;
+async fn a_learner_that_joins_again_replaces_its_old_raft_id() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
     add_learners(&mut cluster, 1, &[2, 3]).await;
     cluster.stop(2).await;
     cluster.start(4).await;

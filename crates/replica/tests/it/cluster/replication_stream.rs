@@ -20,7 +20,7 @@ use tonic::{Code, Request, Status, Streaming};
 struct Stream {
     replica: Replica,
     requests: mpsc::UnboundedSender<AppendEntriesRequest>,
-    answers: Streaming<AppendEntriesResponse>,
+    responses: Streaming<AppendEntriesResponse>,
     admitted: Arc<AtomicBool>,
     _cluster: Cluster,
 }
@@ -30,7 +30,7 @@ impl Stream {
         let cluster = Cluster::empty(|_| {});
         let config = cluster.config(1, &cluster.data_dir(1));
         let replica = Replica::start(config, cluster.links.dialer(1)).await.unwrap();
-        let returned = async || (replica.standing() != Standing::Returning).then_some(());
+        let returned = async || (replica.standing() != Standing::CheckingDisk).then_some(());
         eventually("the disk check ends", returned).await;
         let admitted = Arc::new(AtomicBool::new(true));
         let asked = Arc::clone(&admitted);
@@ -53,12 +53,12 @@ impl Stream {
         let channel = channel.unwrap().connect().await.unwrap();
         let addressed = Identity::new("test", DOMAIN).addressed_to(1).unwrap();
         let (requests, receiver) = mpsc::unbounded_channel();
-        let answers = ReplicationClient::with_interceptor(channel, addressed)
+        let responses = ReplicationClient::with_interceptor(channel, addressed)
             .append_stream(UnboundedReceiverStream::new(receiver))
             .await
             .unwrap()
             .into_inner();
-        Self { replica, requests, answers, admitted, _cluster: cluster }
+        Self { replica, requests, responses, admitted, _cluster: cluster }
     }
 
     fn send(&self, term: u64, prev: Option<LogId>) {
@@ -67,13 +67,13 @@ impl Stream {
     }
 
     async fn next(&mut self) -> Result<Option<Outcome>, Status> {
-        let answer = self.answers.message().await?;
+        let answer = self.responses.message().await?;
         Ok(answer.map(|answer| answer.result.unwrap()))
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn answers_come_in_order_and_the_first_that_is_no_success_ends_it() {
+async fn responses_come_in_order_and_the_first_failure_ends_the_stream() {
     let mut stream = Stream::open().await;
     for term in 3..13 {
         stream.send(term, None);
@@ -96,7 +96,7 @@ async fn answers_come_in_order_and_the_first_that_is_no_success_ends_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn whoever_is_removed_is_not_heard_in_a_stream_opened_before() {
+async fn a_removed_node_is_refused_in_an_open_stream() {
     let mut stream = Stream::open().await;
     stream.send(3, None);
     assert_eq!(stream.next().await.unwrap(), Some(Outcome::Success(true)));
@@ -104,13 +104,13 @@ async fn whoever_is_removed_is_not_heard_in_a_stream_opened_before() {
     stream.send(9, None);
     assert_eq!(stream.next().await.unwrap_err().code(), Code::PermissionDenied);
     // The status may lag behind the responses.
-    let told = async || Some(stream.replica.status().term).filter(|term| *term != 0);
-    assert_eq!(eventually("the status shows a term", told).await, 3);
+    let acks = async || Some(stream.replica.status().term).filter(|term| *term != 0);
+    assert_eq!(eventually("the status shows a term", acks).await, 3);
     stream.replica.shutdown().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_cannot_be_read_is_refused_after_the_answers_to_what_came_before() {
+async fn a_malformed_request_is_refused_after_the_earlier_responses() {
     let mut stream = Stream::open().await;
     stream.send(3, None);
     stream.requests.send(AppendEntriesRequest::default()).unwrap();

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::common::{self, Cluster, all_steps, number_of, soon, try_commit};
+use crate::common::{self, Cluster, all_chain_entries, number_of, soon, try_commit};
 use conclave_proto::audit::Step;
 use conclave_replica::{Decided, Replica, ReplicaConfig};
 use conclave_store::Revision;
@@ -30,10 +30,10 @@ async fn load(node: Replica, first: u64, acknowledged: Acknowledged, stop: Arc<A
 
 /// Each acknowledged number must be in exactly one chain entry, at its revision. No txn id may
 /// appear twice.
-fn check_exactly_once(steps: &[Step], acknowledged: &BTreeMap<u64, Revision>) {
+fn check_exactly_once(entries: &[Step], acknowledged: &BTreeMap<u64, Revision>) {
     let mut by_number = BTreeMap::<u64, Vec<&Step>>::new();
-    for step in steps {
-        by_number.entry(number_of(step)).or_default().push(step);
+    for entry in entries {
+        by_number.entry(number_of(entry)).or_default().push(entry);
     }
     for (number, revision) in acknowledged {
         let found = by_number.get(number).map(Vec::as_slice).unwrap_or_default();
@@ -43,21 +43,21 @@ fn check_exactly_once(steps: &[Step], acknowledged: &BTreeMap<u64, Revision>) {
             (revision.log_index.0, revision.position)
         );
     }
-    let mut ids: Vec<_> = steps.iter().map(|step| (step.writer, step.sequence)).collect();
+    let mut ids: Vec<_> = entries.iter().map(|entry| (entry.writer, entry.sequence)).collect();
     ids.sort_unstable();
     ids.dedup();
-    assert_eq!(ids.len(), steps.len(), "a txn took effect twice");
+    assert_eq!(ids.len(), entries.len(), "a txn took effect twice");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_lost_under_load_loses_nothing_acknowledged() {
-    let mut cluster = Cluster::founded(3, |config| config.segment_bytes = 20_000).await;
+    let mut cluster = Cluster::initialized(3, |config| config.segment_bytes = 20_000).await;
     let acknowledged = Acknowledged::default();
     let stop = Arc::new(AtomicBool::new(false));
     let mut tasks = Vec::new();
     for (id, node) in &cluster.nodes {
-        for lane in 0..10 {
-            let (node, first) = (node.replica.clone(), (id * 10 + lane) * 1_000_000);
+        for client in 0..10 {
+            let (node, first) = (node.replica.clone(), (id * 10 + client) * 1_000_000);
             tasks.push(tokio::spawn(load(node, first, acknowledged.clone(), stop.clone())));
         }
     }
@@ -84,13 +84,13 @@ async fn a_leader_lost_under_load_loses_nothing_acknowledged() {
     cluster.converge().await;
     let acknowledged = acknowledged.lock().unwrap();
     for id in 1..=3 {
-        check_exactly_once(&all_steps(cluster.node(id)), &acknowledged);
+        check_exactly_once(&all_chain_entries(cluster.node(id)), &acknowledged);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn all_nodes_restart() {
-    let mut cluster = Cluster::founded(3, |config| {
+    let mut cluster = Cluster::initialized(3, |config| {
         config.segment_bytes = 5_000;
         config.snapshot_every = 30;
     })
@@ -113,7 +113,7 @@ async fn all_nodes_restart() {
         cluster.commit(number % 3 + 1, number).await;
     }
     cluster.converge().await;
-    let numbers: Vec<u64> = all_steps(cluster.node(3)).iter().map(number_of).collect();
+    let numbers: Vec<u64> = all_chain_entries(cluster.node(3)).iter().map(number_of).collect();
     assert_eq!(numbers, (0..110).collect::<Vec<_>>());
 }
 
@@ -141,12 +141,12 @@ async fn child() {
     let Some(dir) = std::env::var_os(CHILD) else { return };
     let node = alone(dir.as_ref()).await;
     let base = node.own_clock_ms() * 1_000;
-    let mut lanes = Vec::new();
-    for lane in 0..4 {
+    let mut clients = Vec::new();
+    for client in 0..4 {
         let node = node.clone();
-        lanes.push(tokio::spawn(async move {
+        clients.push(tokio::spawn(async move {
             for n in 0.. {
-                let number = base + lane * 100_000 + n;
+                let number = base + client * 100_000 + n;
                 if let Ok(Decided::Committed(at)) = try_commit(&node, number).await {
                     let line =
                         format!("acknowledged {number} {} {}\n", at.log_index.0, at.position);
@@ -155,8 +155,8 @@ async fn child() {
             }
         }));
     }
-    for lane in lanes {
-        lane.await.unwrap();
+    for client in clients {
+        client.await.unwrap();
     }
 }
 
@@ -190,7 +190,7 @@ async fn a_node_killed_at_any_moment_opens_again() {
             if count == 37 + round * 29 {
                 child.kill().unwrap();
             }
-            assert!(begun.elapsed() < common::PATIENCE);
+            assert!(begun.elapsed() < common::TIMEOUT);
         }
         child.wait().unwrap();
         assert!(count > 0, "the child did nothing in round {round}");
@@ -203,6 +203,6 @@ async fn a_node_killed_at_any_moment_opens_again() {
     let node = alone(&dir).await;
     let read = node.read_index(soon()).await.unwrap();
     node.wait_applied(read, soon()).await.unwrap();
-    check_exactly_once(&all_steps(&node), &acknowledged);
+    check_exactly_once(&all_chain_entries(&node), &acknowledged);
     node.shutdown().await;
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Cluster, Tweak, all_steps, commit, eventually, number_of};
+use crate::common::{Cluster, Tweak, all_chain_entries, commit, eventually, number_of};
 use conclave_replica::Replica;
 
 const SMALL: Tweak = |config| {
@@ -13,12 +13,12 @@ const SMALL: Tweak = |config| {
 
 /// Commits `count` numbers concurrently through two nodes.
 async fn commit_many(cluster: &Cluster, via: [u64; 2], first: u64, count: u64) {
-    let lanes = 20;
+    let clients = 20;
     let mut tasks = Vec::new();
-    for lane in 0..lanes {
-        let node = cluster.node(via[(lane % 2) as usize]).clone();
+    for client in 0..clients {
+        let node = cluster.node(via[(client % 2) as usize]).clone();
         tasks.push(tokio::spawn(async move {
-            for number in (first + lane..first + count).step_by(lanes as usize) {
+            for number in (first + client..first + count).step_by(clients as usize) {
                 commit(&node, number).await;
             }
         }));
@@ -36,8 +36,8 @@ fn segment_files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_laggard_catches_up_by_snapshot_and_audit_steps() {
-    let mut cluster = Cluster::founded(3, SMALL).await;
+async fn a_laggard_catches_up_by_snapshot_and_chain_entries() {
+    let mut cluster = Cluster::initialized(3, SMALL).await;
     let leader = cluster.leader().await;
     let laggard = leader % 3 + 1;
     let other = laggard % 3 + 1;
@@ -60,8 +60,8 @@ async fn a_laggard_catches_up_by_snapshot_and_audit_steps() {
         cluster.node(laggard).counters().snapshots_installed.get().checked_sub(1)
     })
     .await;
-    let steps = all_steps(cluster.node(laggard));
-    assert_eq!(steps, all_steps(cluster.node(leader)));
+    let entries = all_chain_entries(cluster.node(laggard));
+    assert_eq!(entries, all_chain_entries(cluster.node(leader)));
     // The segment files are identical.
     let files = segment_files(&cluster.data_dir(laggard));
     assert!(files.len() > 10);
@@ -71,12 +71,12 @@ async fn a_laggard_catches_up_by_snapshot_and_audit_steps() {
     cluster.start(laggard).await;
     cluster.commit(laggard, 5_000).await;
     cluster.converge().await;
-    assert_eq!(all_steps(cluster.node(laggard)).last().map(number_of), Some(5_000));
+    assert_eq!(all_chain_entries(cluster.node(laggard)).last().map(number_of), Some(5_000));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_laggard_catches_up_by_log() {
-    let cluster = Cluster::founded(3, |_| {}).await;
+    let cluster = Cluster::initialized(3, |_| {}).await;
     let leader = cluster.leader().await;
     let laggard = leader % 3 + 1;
     cluster.links.isolate(laggard, true);
@@ -84,12 +84,12 @@ async fn a_laggard_catches_up_by_log() {
     cluster.links.isolate(laggard, false);
     cluster.converge().await;
     assert_eq!(cluster.node(laggard).counters().snapshots_installed.get(), 0);
-    assert_eq!(all_steps(cluster.node(laggard)).len(), 300);
+    assert_eq!(all_chain_entries(cluster.node(laggard)).len(), 300);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_history_or_snapshot_stops_the_node() {
-    let mut cluster = Cluster::founded(1, SMALL).await;
+    let mut cluster = Cluster::initialized(1, SMALL).await;
     commit_many(&cluster, [1, 1], 0, 600).await;
     eventually("a snapshot is there", async || cluster.node(1).status().snapshot_index).await;
     cluster.stop(1).await;
@@ -134,7 +134,7 @@ fn newest_snapshot(dir: &Path) -> std::path::PathBuf {
 /// Otherwise the leader would send the same file forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_whose_snapshot_has_changed_stops_and_the_laggard_catches_up() {
-    let mut cluster = Cluster::founded(3, |_| {}).await;
+    let mut cluster = Cluster::initialized(3, |_| {}).await;
     let leader = cluster.leader().await;
     let (laggard, node) = (leader % 3 + 1, cluster.node(leader).clone());
     cluster.commit(laggard, 0).await;

@@ -9,7 +9,7 @@ use conclave_replica::Standing;
 
 const PLAIN: Tweak = |_| {};
 /// For tests in which a voter does not respond to the disk check.
-const HASTY: Tweak = |config| config.witness_wait = Duration::from_millis(300);
+const SHORT_DISK_CHECK: Tweak = |config| config.disk_check_timeout = Duration::from_millis(300);
 
 fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
@@ -28,7 +28,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 /// Restores a node's data directory from a copy.
-fn put_back(cluster: &Cluster, id: u64, image: &Path) {
+fn restore(cluster: &Cluster, id: u64, image: &Path) {
     fs::remove_dir_all(cluster.data_dir(id)).unwrap();
     copy(image, &cluster.data_dir(id));
 }
@@ -39,7 +39,7 @@ async fn commit_from(cluster: &Cluster, via: u64, numbers: std::ops::Range<u64>)
     }
 }
 
-async fn proven(cluster: &Cluster) {
+async fn wait_until_ready(cluster: &Cluster) {
     for (id, node) in &cluster.nodes {
         eventually("every node is ready", async || {
             let standing = node.replica.standing();
@@ -51,15 +51,15 @@ async fn proven(cluster: &Cluster) {
 }
 
 async fn stops(cluster: &Cluster, id: u64, because: &str) {
-    let stopped = tokio::time::timeout(common::PATIENCE, cluster.node(id).stopped());
+    let stopped = tokio::time::timeout(common::TIMEOUT, cluster.node(id).stopped());
     let reason = stopped.await.unwrap();
     assert!(reason.contains(because), "{reason}");
     assert!(reason.contains("conclave node replace"), "says what to do: {reason}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_went_back_neither_votes_nor_acknowledges() {
-    let mut cluster = Cluster::founded(3, PLAIN).await;
+async fn a_rolled_back_node_neither_votes_nor_acknowledges() {
+    let mut cluster = Cluster::initialized(3, PLAIN).await;
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
     let third = follower % 3 + 1;
@@ -77,23 +77,23 @@ async fn a_disk_that_went_back_neither_votes_nor_acknowledges() {
         cluster.stop(back).await;
         copy(&cluster.data_dir(back), &newest);
 
-        put_back(&cluster, back, &image);
+        restore(&cluster, back, &image);
         cluster.start(back).await;
         stops(&cluster, back, "rolled back").await;
         assert!(cluster.node(back).status().stopped.is_some());
         // The other nodes continue, and the node can return with its newest disk.
         commit_from(&cluster, via, 40..60).await;
         cluster.stop(back).await;
-        put_back(&cluster, back, &newest);
+        restore(&cluster, back, &newest);
         cluster.start(back).await;
-        proven(&cluster).await;
+        wait_until_ready(&cluster).await;
         cluster.converge().await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_disk_that_went_back_while_all_were_down_is_caught() {
-    let mut cluster = Cluster::founded(3, PLAIN).await;
+async fn a_rollback_while_all_nodes_were_down_is_detected() {
+    let mut cluster = Cluster::initialized(3, PLAIN).await;
     let via = cluster.leader().await;
     commit_from(&cluster, via, 0..20).await;
     cluster.converge().await;
@@ -107,7 +107,7 @@ async fn a_disk_that_went_back_while_all_were_down_is_caught() {
     for id in 1..=3 {
         cluster.stop(id).await;
     }
-    put_back(&cluster, 3, images.path());
+    restore(&cluster, 3, images.path());
     for id in [3, 1, 2] {
         cluster.start(id).await;
     }
@@ -121,8 +121,8 @@ async fn a_disk_that_went_back_while_all_were_down_is_caught() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_silent_witness_is_heard_when_it_returns() {
-    let mut cluster = Cluster::founded(3, HASTY).await;
+async fn a_voter_that_returns_late_still_reveals_a_rollback() {
+    let mut cluster = Cluster::initialized(3, SHORT_DISK_CHECK).await;
     let leader = cluster.leader().await;
     let (back, other) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     cluster.converge().await;
@@ -142,21 +142,22 @@ async fn a_silent_witness_is_heard_when_it_returns() {
     cluster.links.isolate(leader, true);
     cluster.links.cut(back, other, false);
     cluster.links.cut(other, back, false);
-    put_back(&cluster, back, images.path());
+    restore(&cluster, back, images.path());
     cluster.start(back).await;
     eventually("the disk check ends", async || {
-        (cluster.node(back).standing() != Standing::Returning).then_some(())
+        (cluster.node(back).standing() != Standing::CheckingDisk).then_some(())
     })
     .await;
     cluster.links.isolate(leader, false);
     stops(&cluster, back, "rolled back").await;
 }
 
-/// An attacker rolls one disk back while the only other holder of a write is cut off. Two histories must not both serve.
+/// An attacker rolls one disk back while the only other holder of a write is cut off. Two histories
+/// must not both serve.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_replicas_with_different_histories_stop_serving() {
-    let mut cluster = Cluster::founded(3, HASTY).await;
-    proven(&cluster).await;
+    let mut cluster = Cluster::initialized(3, SHORT_DISK_CHECK).await;
+    wait_until_ready(&cluster).await;
     let holder = cluster.leader().await;
     let (back, away) = (holder % 3 + 1, (holder + 1) % 3 + 1);
     cluster.converge().await;
@@ -168,7 +169,7 @@ async fn two_replicas_with_different_histories_stop_serving() {
     cluster.commit(holder, 1).await;
     cluster.stop(back).await;
     cluster.links.isolate(holder, true);
-    put_back(&cluster, back, image.path());
+    restore(&cluster, back, image.path());
     cluster.start(back).await;
     cluster.start(away).await;
     commit_from(&cluster, away, 2..20).await;
@@ -186,8 +187,8 @@ async fn two_replicas_with_different_histories_stop_serving() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_serves_only_with_a_majority_of_its_state() {
-    let mut cluster = Cluster::founded(3, HASTY).await;
-    proven(&cluster).await;
+    let mut cluster = Cluster::initialized(3, SHORT_DISK_CHECK).await;
+    wait_until_ready(&cluster).await;
     cluster.commit(1, 1).await;
     cluster.converge().await;
     for id in 1..=3 {
@@ -195,7 +196,7 @@ async fn a_node_serves_only_with_a_majority_of_its_state() {
     }
     cluster.start(1).await;
     eventually("the disk check times out", async || {
-        matches!(cluster.node(1).standing(), Standing::Unproven { .. }).then_some(())
+        matches!(cluster.node(1).standing(), Standing::CheckingState { .. }).then_some(())
     })
     .await;
     let soon = std::time::Instant::now() + Duration::from_millis(300);
@@ -203,7 +204,7 @@ async fn a_node_serves_only_with_a_majority_of_its_state() {
     let proposed = cluster.node(1).propose(common::body(2, now), soon).await;
     assert_eq!(proposed, Err(conclave_replica::ProposeError::Unavailable));
     cluster.start(2).await;
-    proven(&cluster).await;
+    wait_until_ready(&cluster).await;
     cluster.commit(1, 3).await;
 }
 
@@ -211,7 +212,7 @@ async fn a_node_serves_only_with_a_majority_of_its_state() {
 /// the two histories.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_replica_of_another_state_is_stopped_by_the_majority() {
-    let mut cluster = Cluster::founded(3, HASTY).await;
+    let mut cluster = Cluster::initialized(3, SHORT_DISK_CHECK).await;
     loop {
         commit_from(&cluster, 1, 0..40).await;
         cluster.converge().await;
@@ -230,7 +231,7 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         let members = (1..=3).map(|id| (id, cluster.peer(id))).collect();
         cluster.node(1).initialize(members).await.unwrap();
         cluster.leader().await;
-        proven(&cluster).await;
+        wait_until_ready(&cluster).await;
         cluster.stop(3).await;
         commit_from(&cluster, 1, 1_000..1_080).await;
         let second = cluster.node(1).status();
@@ -240,7 +241,7 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
             cluster.start(3).await;
             continue;
         }
-        put_back(&cluster, 3, images.path());
+        restore(&cluster, 3, images.path());
         // One against one: the intact node cannot know that it is right, and stops serving until
         // the third node is back.
         let leader = cluster.leader().await;
@@ -248,7 +249,7 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         cluster.stop(third).await;
         cluster.start(3).await;
         eventually("the leader stops serving", async || {
-            matches!(cluster.node(leader).standing(), Standing::Unproven { .. }).then_some(())
+            matches!(cluster.node(leader).standing(), Standing::CheckingState { .. }).then_some(())
         })
         .await;
         cluster.start(third).await;

@@ -98,8 +98,8 @@ impl PeerDialer for Dialer {
                     Duration::ZERO => Box::new(tcp),
                     one_way => Box::new(delayed(tcp, one_way)),
                 };
-                let mended = Box::pin(tokio::time::sleep(POLL));
-                Ok(TokioIo::new(Link { tcp, links, from, to, mended }))
+                let next_check = Box::pin(tokio::time::sleep(POLL));
+                Ok(TokioIo::new(Link { tcp, links, from, to, next_check }))
             }
         });
         Endpoint::from_shared(format!("http://{addr}"))
@@ -150,7 +150,7 @@ struct Link {
     links: Arc<Links>,
     from: u64,
     to: u64,
-    mended: Pin<Box<tokio::time::Sleep>>,
+    next_check: Pin<Box<tokio::time::Sleep>>,
 }
 
 impl Link {
@@ -159,8 +159,8 @@ impl Link {
         if self.links.is_cut(self.from, self.to) {
             return Err(io::Error::from(io::ErrorKind::ConnectionReset));
         }
-        while self.mended.as_mut().poll(cx).is_ready() {
-            self.mended.as_mut().reset(tokio::time::Instant::now() + POLL);
+        while self.next_check.as_mut().poll(cx).is_ready() {
+            self.next_check.as_mut().reset(tokio::time::Instant::now() + POLL);
         }
         Ok(())
     }

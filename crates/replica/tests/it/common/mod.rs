@@ -20,7 +20,7 @@ use self::links::Links;
 
 pub const DOMAIN: [u8; 16] = [0xd0; 16];
 /// Generous: the machine may be busy with other things.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub type Tweak = fn(&mut ReplicaConfig);
 
@@ -40,7 +40,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Nodes 1 to `count`, all of them voters, with a leader.
-    pub async fn founded(count: u64, tweak: Tweak) -> Cluster {
+    pub async fn initialized(count: u64, tweak: Tweak) -> Cluster {
         let mut cluster = Cluster::empty(tweak);
         for id in 1..=count {
             cluster.start(id).await;
@@ -161,7 +161,7 @@ impl Cluster {
 
 /// Repeats `attempt` until there is a value. Panics after [`TIMEOUT`].
 pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = attempt().await {
             return value;
@@ -172,7 +172,7 @@ pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<
 }
 
 pub fn soon() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TIMEOUT
 }
 
 pub fn record(number: u64) -> RecordId {
@@ -213,22 +213,22 @@ pub async fn try_commit(node: &Replica, number: u64) -> Result<Decided, ProposeE
 }
 
 /// Reads and verifies all chain entries of a node.
-pub fn all_steps(node: &Replica) -> Vec<Step> {
+pub fn all_chain_entries(node: &Replica) -> Vec<Step> {
     let size = node.status().audit_size;
-    let mut steps = Vec::new();
-    while (steps.len() as u64) < size {
-        steps.extend(node.steps(steps.len() as u64, size).unwrap());
+    let mut entries = Vec::new();
+    while (entries.len() as u64) < size {
+        entries.extend(node.steps(entries.len() as u64, size).unwrap());
     }
     let mut hash = conclave_audit::Head::genesis(&DOMAIN).hash;
-    for (index, step) in (0..).zip(&steps) {
-        hash = conclave_audit::check_step(&hash, index, step).unwrap();
+    for (index, entry) in (0..).zip(&entries) {
+        hash = conclave_audit::check_step(&hash, index, entry).unwrap();
     }
     assert_eq!(hash, node.status().audit_head);
-    steps
+    entries
 }
 
 /// The number in the entry's commitment.
-pub fn number_of(step: &Step) -> u64 {
-    let commitment = &step.entry.as_ref().unwrap().commitment;
+pub fn number_of(entry: &Step) -> u64 {
+    let commitment = &entry.entry.as_ref().unwrap().commitment;
     u64::from_be_bytes(commitment[..8].try_into().unwrap())
 }

@@ -60,7 +60,7 @@ const GOLDEN: &str = concat!(
 );
 
 #[test]
-fn what_is_wrong_is_refused() {
+fn invalid_input_is_refused() {
     let wire = |membership: &Membership| membership_to_proto(membership);
     let good = wire(&member_entry(1).payload.membership.unwrap());
     let bad = |change: &dyn Fn(&mut proto::Membership)| {

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::log_support::disk::SimFolder;
+use crate::log_support::disk::SimDir;
 use crate::log_support::{
     OWNER, SMALL, all, append, entry, id, member_entry, open, open_small, runtime, vote,
 };
@@ -22,7 +22,7 @@ const SECTOR: usize = 512;
 /// The files of a small log after each write: full segments, the active segment, and perhaps a
 /// blank segment.
 fn history() -> Vec<Files> {
-    let disk = SimFolder::new(0);
+    let disk = SimDir::new(0);
     let mut log = open_small(&disk).unwrap();
     let files = || {
         let mut files = disk.files();
@@ -65,7 +65,7 @@ fn is_blank(file: &[u8]) -> bool {
 
 /// Whether the log refuses to open. Panics if the log opens with wrong content.
 fn refused(files: &Files) -> bool {
-    let Ok(mut log) = open_small(&SimFolder::with(0, files)) else { return true };
+    let Ok(mut log) = open_small(&SimDir::with(0, files)) else { return true };
     runtime().block_on(async {
         let expected = (1..ENTRIES).map(entry).chain([member_entry(ENTRIES)]).collect::<Vec<_>>();
         assert_eq!(all(&mut log).await, expected);
@@ -199,7 +199,7 @@ fn one_segment_put_back_to_an_older_image_is_refused() {
             refusals += u64::from(refused(&mixed));
             continue;
         }
-        let Ok(mut log) = open_small(&SimFolder::with(0, &mixed)) else { continue };
+        let Ok(mut log) = open_small(&SimDir::with(0, &mixed)) else { continue };
         back += 1;
         let found = runtime().block_on(all(&mut log));
         assert_eq!(found, (1..).map(entry).take(found.len()).collect::<Vec<_>>());
@@ -213,7 +213,7 @@ fn one_segment_put_back_to_an_older_image_is_refused() {
 fn a_segment_of_another_history_is_refused() {
     let files = image();
     let other = |first: Entry, ballot: Option<Vote>| {
-        let disk = SimFolder::new(0);
+        let disk = SimDir::new(0);
         let mut log = open_small(&disk).unwrap();
         runtime().block_on(async {
             append(&mut log, vec![first]).await.unwrap();
@@ -235,7 +235,7 @@ fn a_segment_of_another_history_is_refused() {
 fn the_log_of_another_member_is_refused() {
     let files = image();
     for owner in [Owner { raft_id: 2, ..OWNER }, Owner { domain: [7; 16], ..OWNER }] {
-        let disk = Arc::new(SimFolder::with(0, &files));
+        let disk = Arc::new(SimDir::with(0, &files));
         let error = LogStore::open_on(disk, owner, SMALL).err().unwrap();
         assert!(error.to_string().contains("rejoin under a new Raft id"), "{error}");
         let damage = OpenError::Damaged { path: "(simulated)".into(), damage: Damage::NoSegment };
@@ -245,9 +245,9 @@ fn the_log_of_another_member_is_refused() {
 
 #[test]
 fn a_folder_that_lost_its_segments_is_not_a_new_log() {
-    let folder = tempfile::tempdir().unwrap();
-    drop(open(folder.path()));
-    let path = folder.path().join("raft");
+    let dir = tempfile::tempdir().unwrap();
+    drop(open(dir.path()));
+    let path = dir.path().join("raft");
     for file in std::fs::read_dir(&path).unwrap() {
         std::fs::remove_file(file.unwrap().path()).unwrap();
     }
@@ -255,8 +255,8 @@ fn a_folder_that_lost_its_segments_is_not_a_new_log() {
     assert!(matches!(error, OpenError::Damaged { damage: Damage::NoSegment, .. }), "{error}");
     // The log file of an earlier build is detected too.
     std::fs::remove_dir(&path).unwrap();
-    std::fs::write(folder.path().join("raft.redb"), "").unwrap();
-    assert!(matches!(LogStore::open(&path, OWNER), Err(OpenError::Earlier { .. })));
+    std::fs::write(dir.path().join("raft.redb"), "").unwrap();
+    assert!(matches!(LogStore::open(&path, OWNER), Err(OpenError::LegacyFormat { .. })));
 }
 
 /// An attacker overwrites the files of an open log with another log, whose checksums are all valid.
@@ -264,28 +264,28 @@ fn a_folder_that_lost_its_segments_is_not_a_new_log() {
 async fn an_entry_that_changes_while_the_log_is_open_is_refused() {
     // 16 MiB, so that the first entries are only on the disk.
     let filled_with = async |byte: u8| {
-        let folder = tempfile::tempdir().unwrap();
-        let mut log = open(folder.path());
+        let dir = tempfile::tempdir().unwrap();
+        let mut log = open(dir.path());
         for index in 1..=32 {
             let command = Some(Command::from_bytes(vec![byte; 512 << 10].into()));
             let payload = Payload { command, membership: None };
             append(&mut log, vec![Entry { log_id: id(index), payload }]).await.unwrap();
         }
-        (folder, log)
+        (dir, log)
     };
-    let first_segment = |folder: &tempfile::TempDir| {
-        let files = std::fs::read_dir(folder.path().join("raft")).unwrap();
+    let first_segment = |dir: &tempfile::TempDir| {
+        let files = std::fs::read_dir(dir.path().join("raft")).unwrap();
         files.map(|file| file.unwrap().path()).min().unwrap()
     };
     let (forged, _) = filled_with(2).await;
     for reopens in [false, true] {
-        let (folder, mut log) = filled_with(1).await;
+        let (dir, mut log) = filled_with(1).await;
         if reopens {
             drop(log);
-            log = open(folder.path());
+            log = open(dir.path());
         }
         log.try_get_log_entries(1..2).await.unwrap();
-        std::fs::copy(first_segment(&forged), first_segment(&folder)).unwrap();
+        std::fs::copy(first_segment(&forged), first_segment(&dir)).unwrap();
         let refused = log.try_get_log_entries(1..2).await.map(drop).unwrap_err();
         assert!(refused.to_string().contains("entry 1 changed"), "{refused}");
     }

@@ -4,7 +4,7 @@
 use std::pin::pin;
 use std::time::Duration;
 
-use crate::log_support::disk::SimFolder;
+use crate::log_support::disk::SimDir;
 use crate::log_support::{all, append, begin_append, entry, id, open_small, vote};
 use conclave_replica::log::{LogStore, Room};
 use futures::FutureExt;
@@ -12,20 +12,20 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
 /// Generous: the machine may be busy with other things.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn reach(log: &LogStore, room: Room) {
-    let mut watch = log.room();
-    let reached = watch.wait_for(|now| *now == room);
-    tokio::time::timeout(PATIENCE, reached).await.expect("the disk space changes").unwrap();
+async fn reach(log: &LogStore, space: Room) {
+    let mut watch = log.disk_space();
+    let reached = watch.wait_for(|now| *now == space);
+    tokio::time::timeout(TIMEOUT, reached).await.expect("the disk space changes").unwrap();
 }
 
 /// Appends entries until the disk is full. Returns the number of acknowledged entries.
 async fn fill(log: &mut LogStore) -> u64 {
     for index in 1.. {
         let mut flushed = pin!(begin_append(log, vec![entry(index)]).await.unwrap());
-        let mut room = log.room();
-        let full = room.wait_for(|room| *room == Room::Exhausted).map(drop);
+        let mut space = log.disk_space();
+        let full = space.wait_for(|space| *space == Room::Exhausted).map(drop);
         tokio::select! {
             answer = &mut flushed => answer.unwrap(),
             () = full => return index - 1,
@@ -36,11 +36,11 @@ async fn fill(log: &mut LogStore) -> u64 {
 
 #[tokio::test]
 async fn a_full_disk_only_delays() {
-    let disk = SimFolder::new(1);
+    let disk = SimDir::new(1);
     let mut log = open_small(&disk).unwrap();
     append(&mut log, vec![entry(0)]).await.unwrap();
     log.purge(id(0)).await.unwrap();
-    disk.set_room(Some(3 * 16384));
+    disk.set_free_space(Some(3 * 16384));
     let acked = fill(&mut log).await;
     assert!(acked >= 6, "what was there was used: {acked}");
 
@@ -53,9 +53,9 @@ async fn a_full_disk_only_delays() {
     assert!(!saved.is_finished());
     assert_eq!(all(&mut log).await, (1..=next).map(entry).collect::<Vec<_>>());
     assert_eq!(log.read_vote().await.unwrap(), None, "no vote that is not durable");
-    assert_eq!(*log.room().borrow(), Room::Exhausted);
+    assert_eq!(*log.disk_space().borrow(), Room::Exhausted);
 
-    disk.set_room(None);
+    disk.set_free_space(None);
     flushed.await.unwrap();
     saved.await.unwrap().unwrap();
     reach(&log, Room::Enough).await;
@@ -68,9 +68,9 @@ async fn a_full_disk_only_delays() {
 
 // The warning comes while the active segment still has space.
 #[tokio::test]
-async fn room_is_short_before_it_is_gone() {
-    let disk = SimFolder::new(2);
-    disk.set_room(Some(2 * 16384));
+async fn disk_space_is_low_before_it_is_exhausted() {
+    let disk = SimDir::new(2);
+    disk.set_free_space(Some(2 * 16384));
     let mut log = open_small(&disk).unwrap();
     // The first segment has space for two batches after the prologue, and the second for three.
     for index in 1..4 {
@@ -89,9 +89,9 @@ async fn room_is_short_before_it_is_gone() {
 // Closing does not wait for space, and drops the unacknowledged writes.
 #[tokio::test]
 async fn a_full_log_can_be_closed_and_opened() {
-    let disk = SimFolder::new(3);
+    let disk = SimDir::new(3);
     let mut log = open_small(&disk).unwrap();
-    disk.set_room(Some(0));
+    disk.set_free_space(Some(0));
     let acked = fill(&mut log).await;
     let flushed = begin_append(&mut log, vec![entry(acked + 2)]).await.unwrap();
     tokio::task::spawn_blocking(move || drop(log)).await.unwrap();
@@ -99,6 +99,6 @@ async fn a_full_log_can_be_closed_and_opened() {
 
     let mut log = open_small(&disk).unwrap();
     assert_eq!(all(&mut log).await, (1..=acked).map(entry).collect::<Vec<_>>());
-    disk.set_room(None);
+    disk.set_free_space(None);
     append(&mut log, vec![entry(acked + 1)]).await.unwrap();
 }

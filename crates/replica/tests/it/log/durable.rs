@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::log_support::disk::SimFolder;
+use crate::log_support::disk::SimDir;
 use crate::log_support::{
     OWNER, all, append, begin_append, entry, id, member_entry, open, open_small, vote,
 };
@@ -15,7 +15,7 @@ use openraft::storage::RaftLogStorage;
 // Commands, memberships, both in one entry, blanks and empty commands come back as they were.
 #[tokio::test]
 async fn everything_comes_back_after_reopening() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let blank = Entry { log_id: id(4), payload: Payload::default() };
     let empty = Entry {
         log_id: id(5),
@@ -26,7 +26,7 @@ async fn everything_comes_back_after_reopening() {
     };
     let written = vec![entry(1), entry(2), member_entry(3), blank, empty];
 
-    let mut log = open(folder.path());
+    let mut log = open(dir.path());
     append(&mut log, written.clone()).await.unwrap();
     log.save_vote(&vote(7)).await.unwrap();
     log.save_committed(Some(id(3))).await.unwrap();
@@ -34,7 +34,7 @@ async fn everything_comes_back_after_reopening() {
     let bytes = log.bytes_since_purge();
     drop(log);
 
-    let mut log = open(folder.path());
+    let mut log = open(dir.path());
     assert_eq!(all(&mut log).await, written);
     assert_eq!(log.read_vote().await.unwrap(), Some(vote(7)));
     assert_eq!(log.read_committed().await.unwrap(), Some(id(3)));
@@ -44,9 +44,9 @@ async fn everything_comes_back_after_reopening() {
 }
 
 #[tokio::test]
-async fn what_was_committed_is_not_truncated() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+async fn committed_entries_are_not_truncated() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path());
     append(&mut log, (1..=10).map(entry).collect()).await.unwrap();
     log.save_committed(Some(id(7))).await.unwrap();
     assert!(log.truncate_after(Some(id(6))).await.is_err());
@@ -58,14 +58,14 @@ async fn what_was_committed_is_not_truncated() {
 
 #[tokio::test]
 async fn truncation_and_purge_survive_reopening() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path());
     append(&mut log, (1..=2000).map(entry).collect()).await.unwrap();
     log.truncate_after(Some(id(1900))).await.unwrap();
     log.purge(id(1500)).await.unwrap();
     drop(log);
 
-    let mut log = open(folder.path());
+    let mut log = open(dir.path());
     let state = log.log_state().unwrap();
     assert_eq!(state.last_purged_log_id, Some(id(1500)));
     assert_eq!(state.last_log_id, Some(id(1900)));
@@ -80,21 +80,21 @@ async fn truncation_and_purge_survive_reopening() {
     append(&mut log, vec![entry(5001)]).await.unwrap();
     drop(log);
 
-    let mut log = open(folder.path());
+    let mut log = open(dir.path());
     assert_eq!(all(&mut log).await, vec![entry(5001)]);
     log.truncate_after(Some(id(5000))).await.unwrap();
     drop(log);
 
-    let mut log = open(folder.path());
+    let mut log = open(dir.path());
     let state = log.log_state().unwrap();
     assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(id(5000)), Some(id(5000))));
     append(&mut log, vec![entry(5001)]).await.unwrap();
 }
 
 #[tokio::test]
-async fn what_leaves_a_hole_or_exceeds_a_bound_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+async fn a_hole_or_an_oversized_entry_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path());
     append(&mut log, vec![entry(1), entry(2)]).await.unwrap();
     for bad in [vec![entry(4)], vec![entry(2)], vec![entry(3), entry(5)]] {
         assert!(append(&mut log, bad).await.is_err());
@@ -103,7 +103,7 @@ async fn what_leaves_a_hole_or_exceeds_a_bound_is_refused() {
     large.payload.command = Some(Command::from_bytes(vec![0; 5 << 20].into()));
     assert!(append(&mut log, vec![large]).await.is_err());
     assert!(matches!(
-        LogStore::open(&folder.path().join("raft"), OWNER),
+        LogStore::open(&dir.path().join("raft"), OWNER),
         Err(OpenError::InUse { .. })
     ));
     append(&mut log, vec![entry(3)]).await.unwrap();
@@ -112,8 +112,8 @@ async fn what_leaves_a_hole_or_exceeds_a_bound_is_refused() {
 // 24 MB of log against 8 MB of memory: old entries come from disk, and reads are bounded.
 #[tokio::test]
 async fn reads_join_disk_and_memory_within_bounds() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut log = open(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut log = open(dir.path());
     let wide = |index: u64| {
         let mut entry = entry(index);
         entry.payload.command = Some(Command::from_bytes(vec![index as u8; 300_000].into()));
@@ -138,7 +138,7 @@ async fn reads_join_disk_and_memory_within_bounds() {
 #[tokio::test]
 async fn a_failed_fsync_is_the_end() {
     for syncs in 0..6 {
-        let disk = SimFolder::new(syncs);
+        let disk = SimDir::new(syncs);
         let mut log = LogStore::open_on(Arc::new(disk.clone()), OWNER, 1 << 20).unwrap();
         append(&mut log, vec![entry(1)]).await.unwrap();
         // Wait for the allocator, whose syncs would count too.
@@ -172,8 +172,8 @@ async fn a_failed_fsync_is_the_end() {
 // After a failed fsync, the kernel keeps the pages and marks them clean. The next start must not
 // trust the cache.
 #[tokio::test]
-async fn what_a_failed_fsync_left_in_the_cache_is_not_durable() {
-    let disk = SimFolder::new(0);
+async fn the_page_cache_is_not_trusted_after_a_failed_fsync() {
+    let disk = SimDir::new(0);
     let mut log = open_small(&disk).unwrap();
     append(&mut log, vec![entry(1)]).await.unwrap();
     while !disk.files().contains_key("00000002.seg") {
@@ -190,9 +190,9 @@ async fn what_a_failed_fsync_left_in_the_cache_is_not_durable() {
 // A killed process may leave an unsynced batch. The next process may acknowledge the batch, so
 // opening must make the batch durable.
 #[tokio::test]
-async fn what_a_start_finds_is_durable() {
+async fn opening_makes_unsynced_batches_durable() {
     for steps in 1..60 {
-        let disk = SimFolder::new(steps);
+        let disk = SimDir::new(steps);
         let mut log = open_small(&disk).unwrap();
         disk.lose_power_after(steps);
         for index in 1.. {
@@ -203,7 +203,7 @@ async fn what_a_start_finds_is_durable() {
         let mut log = open_small(&disk).unwrap();
         let found = all(&mut log).await;
         let image = disk.after_power_loss();
-        let mut lost = open_small(&SimFolder::with(0, &image)).unwrap();
+        let mut lost = open_small(&SimDir::with(0, &image)).unwrap();
         assert_eq!(all(&mut lost).await, found, "killed at step {steps}");
 
         // Later writes must not depend on an unsynced file name either.
@@ -211,7 +211,7 @@ async fn what_a_start_finds_is_durable() {
         for index in next..next + 9 {
             append(&mut log, vec![entry(index)]).await.unwrap();
             let image = disk.after_power_loss();
-            let mut lost = open_small(&SimFolder::with(0, &image)).unwrap();
+            let mut lost = open_small(&SimDir::with(0, &image)).unwrap();
             let expected = (1..=index).map(entry).collect::<Vec<_>>();
             assert_eq!(all(&mut lost).await, expected, "killed at step {steps}");
         }
@@ -219,8 +219,8 @@ async fn what_a_start_finds_is_durable() {
 }
 
 #[tokio::test]
-async fn what_gathers_goes_in_one_sync() {
-    let disk = SimFolder::new(0);
+async fn queued_appends_share_one_sync() {
+    let disk = SimDir::new(0);
     let mut log = LogStore::open_on(Arc::new(disk.clone()), OWNER, 1 << 20).unwrap();
     while !disk.files().contains_key("00000002.seg") {
         tokio::task::yield_now().await;

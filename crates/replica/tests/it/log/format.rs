@@ -1,6 +1,6 @@
 //! Golden bytes of the log's format, which must never change. See docs/formats.md.
 
-use crate::log_support::disk::SimFolder;
+use crate::log_support::disk::SimDir;
 use crate::log_support::{append, id, member_entry, open_small, runtime, vote};
 use bytes::Bytes;
 use conclave_replica::types::Command;
@@ -10,7 +10,7 @@ const SECTOR: usize = 512;
 
 #[test]
 fn golden_segments() {
-    let disk = SimFolder::new(0);
+    let disk = SimDir::new(0);
     let mut log = open_small(&disk).unwrap();
     let first = runtime().block_on(async {
         let mut golden = member_entry(3);

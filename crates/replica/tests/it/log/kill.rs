@@ -15,8 +15,8 @@ const ROUNDS: u64 = 20;
 
 #[test]
 fn acknowledged_entries_survive_kill_9() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path();
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path();
     let (mut acked, mut voted) = (0, 0);
     for round in 0..ROUNDS {
         let mut child = Command::new(std::env::current_exe().unwrap())

@@ -1,6 +1,6 @@
 //! The log against a model of a few lines: any order of operations, reopened at any point.
 
-use crate::log_support::disk::SimFolder;
+use crate::log_support::disk::SimDir;
 use crate::log_support::{all, append, entry, id, open_small, runtime, vote};
 use conclave_replica::types::{Entry, LogId, Vote};
 use openraft::RaftLogReader;
@@ -8,7 +8,7 @@ use openraft::storage::RaftLogStorage;
 use proptest::prelude::*;
 
 #[derive(Clone, Debug)]
-enum Op {
+enum LogOperation {
     Append(u64),
     /// The percentage of entries to keep.
     Truncate(u64),
@@ -20,15 +20,15 @@ enum Op {
     Reopen,
 }
 
-fn op() -> impl Strategy<Value = Op> {
+fn op() -> impl Strategy<Value = LogOperation> {
     prop_oneof![
-        6 => (1..12u64).prop_map(Op::Append),
-        2 => (0..=100u64).prop_map(Op::Truncate),
-        2 => (0..=100u64).prop_map(Op::Purge),
-        1 => (1..5u64).prop_map(Op::Skip),
-        1 => Just(Op::Vote),
-        1 => (0..=100u64).prop_map(Op::Committed),
-        2 => Just(Op::Reopen),
+        6 => (1..12u64).prop_map(LogOperation::Append),
+        2 => (0..=100u64).prop_map(LogOperation::Truncate),
+        2 => (0..=100u64).prop_map(LogOperation::Purge),
+        1 => (1..5u64).prop_map(LogOperation::Skip),
+        1 => Just(LogOperation::Vote),
+        1 => (0..=100u64).prop_map(LogOperation::Committed),
+        2 => Just(LogOperation::Reopen),
     ]
 }
 
@@ -56,18 +56,18 @@ impl Model {
     }
 }
 
-async fn run(ops: Vec<Op>) {
-    let disk = SimFolder::new(0);
+async fn run(ops: Vec<LogOperation>) {
+    let disk = SimDir::new(0);
     let mut log = open_small(&disk).unwrap();
     let mut model = Model::default();
     for op in ops {
         match op {
-            Op::Append(count) => {
+            LogOperation::Append(count) => {
                 let entries: Vec<_> = (model.next()..model.next() + count).map(entry).collect();
                 append(&mut log, entries.clone()).await.unwrap();
                 model.entries.extend(entries);
             }
-            Op::Truncate(percent) => {
+            LogOperation::Truncate(percent) => {
                 let last = model.at(percent);
                 let committed = model.committed.map(|id| id.index);
                 if last.map(|id| id.index) < committed {
@@ -77,28 +77,28 @@ async fn run(ops: Vec<Op>) {
                 log.truncate_after(last).await.unwrap();
                 model.entries.retain(|entry| Some(entry.log_id) <= last);
             }
-            Op::Purge(percent) => {
+            LogOperation::Purge(percent) => {
                 let Some(upto) = model.at(percent) else { continue };
                 log.purge(upto).await.unwrap();
                 model.entries.retain(|entry| entry.log_id > upto);
                 model.purged = Some(upto);
             }
-            Op::Skip(by) => {
+            LogOperation::Skip(by) => {
                 let upto = id(model.next() + by);
                 log.purge(upto).await.unwrap();
                 model.entries.clear();
                 model.purged = Some(upto);
             }
-            Op::Vote => {
+            LogOperation::Vote => {
                 let term = model.vote.map_or(1, |vote| vote.leader_id.term + 1);
                 log.save_vote(&vote(term)).await.unwrap();
                 model.vote = Some(vote(term));
             }
-            Op::Committed(percent) => {
+            LogOperation::Committed(percent) => {
                 model.committed = model.at(percent);
                 log.save_committed(model.committed).await.unwrap();
             }
-            Op::Reopen => {
+            LogOperation::Reopen => {
                 drop(log);
                 log = open_small(&disk).unwrap();
             }

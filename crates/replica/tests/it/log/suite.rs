@@ -2,7 +2,7 @@
 
 use std::io;
 
-use crate::log_support::disk::SimFolder;
+use crate::log_support::disk::SimDir;
 use crate::log_support::open_small;
 use conclave_replica::log::LogStore;
 use conclave_replica::types::{ApplyReply, LogId, SnapshotMeta, StoredMembership, Types};
@@ -11,7 +11,8 @@ use openraft::storage::{EntryResponder, RaftStateMachine, Snapshot};
 use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::{OptionalSend, RaftSnapshotBuilder, StorageError};
 
-type Kept = Snapshot<conclave_replica::types::Leader, u64, conclave_replica::types::PeerNode, ()>;
+type TestSnapshot =
+    Snapshot<conclave_replica::types::Leader, u64, conclave_replica::types::PeerNode, ()>;
 
 #[derive(Clone, Default)]
 struct Machine {
@@ -23,7 +24,7 @@ struct Machine {
 impl RaftSnapshotBuilder<Types> for Machine {
     type SnapshotData = ();
 
-    async fn build_snapshot(&mut self) -> io::Result<Kept> {
+    async fn build_snapshot(&mut self) -> io::Result<TestSnapshot> {
         let meta =
             SnapshotMeta { last_log_id: self.applied, last_membership: self.membership.clone() };
         *self.snapshot.lock().unwrap() = Some(meta.clone());
@@ -67,7 +68,7 @@ impl RaftStateMachine<Types> for Machine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> io::Result<Option<Kept>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<TestSnapshot>> {
         Ok(self.snapshot.lock().unwrap().clone().map(|meta| Snapshot { meta, snapshot: () }))
     }
 }
@@ -76,7 +77,7 @@ struct Stores;
 
 impl StoreBuilder<Types, LogStore, Machine> for Stores {
     async fn build(&self) -> Result<((), LogStore, Machine), StorageError<Types>> {
-        let log = open_small(&SimFolder::new(0)).unwrap();
+        let log = open_small(&SimDir::new(0)).unwrap();
         Ok(((), log, Machine::default()))
     }
 }

@@ -5,15 +5,15 @@ use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use conclave_replica::log::{Folder, SegmentFile};
+use conclave_replica::log::{LogDir, SegmentFile};
 
 const SECTOR: usize = 512;
 
 /// A directory on the simulated disk. Clones share the state.
 #[derive(Clone)]
-pub(crate) struct SimFolder(Arc<Mutex<State>>);
+pub(crate) struct SimDir(Arc<Mutex<State>>);
 
-impl fmt::Debug for SimFolder {
+impl fmt::Debug for SimDir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(simulated)")
     }
@@ -32,9 +32,9 @@ struct State {
     /// Successful file syncs before a single failure.
     good_syncs: Option<u64>,
     /// Bytes left on the disk.
-    room: Option<u64>,
+    space: Option<u64>,
     syncs: u64,
-    chance: u64,
+    random: u64,
 }
 
 #[derive(Default, Clone)]
@@ -69,9 +69,9 @@ fn no_power() -> io::Error {
 }
 
 impl State {
-    fn chance(&mut self) -> u64 {
-        self.chance = self.chance.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.chance ^ (self.chance >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    fn random(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let z = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         (z ^ (z >> 27)) >> 7
     }
 
@@ -88,23 +88,23 @@ impl State {
     }
 
     fn rename(&mut self, change: Rename) -> io::Result<()> {
-        let goes_on = self.step()?;
+        let should_continue = self.step()?;
         self.pending_names.push(change.clone());
         change.apply(&mut self.names);
-        if goes_on { Ok(()) } else { Err(no_power()) }
+        if should_continue { Ok(()) } else { Err(no_power()) }
     }
 }
 
-impl SimFolder {
+impl SimDir {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(State { chance: seed, ..State::default() })))
+        Self(Arc::new(Mutex::new(State { random: seed, ..State::default() })))
     }
 
     /// A healthy disk with the given files.
     pub(crate) fn with(seed: u64, files: &BTreeMap<String, Vec<u8>>) -> Self {
-        let folder = Self::new(seed);
+        let dir = Self::new(seed);
         {
-            let mut state = folder.0.lock().unwrap();
+            let mut state = dir.0.lock().unwrap();
             for (name, bytes) in files {
                 let inode = state.files.len();
                 let (seen, kept) = (bytes.clone(), bytes.clone());
@@ -113,7 +113,7 @@ impl SimFolder {
                 state.kept_names.insert(name.clone(), inode);
             }
         }
-        folder
+        dir
     }
 
     pub(crate) fn lose_power_after(&self, steps: u64) {
@@ -139,8 +139,8 @@ impl SimFolder {
     }
 
     /// Sets the free space. `None` is unlimited.
-    pub(crate) fn set_room(&self, bytes: Option<u64>) {
-        self.0.lock().unwrap().room = bytes;
+    pub(crate) fn set_free_space(&self, bytes: Option<u64>) {
+        self.0.lock().unwrap().space = bytes;
     }
 
     /// Syncs of files so far.
@@ -166,7 +166,7 @@ impl SimFolder {
         let mut state = self.0.lock().unwrap();
         let mut names = state.kept_names.clone();
         for change in state.pending_names.clone() {
-            if state.chance().is_multiple_of(2) {
+            if state.random().is_multiple_of(2) {
                 change.apply(&mut names);
             }
         }
@@ -174,13 +174,13 @@ impl SimFolder {
         for (name, inode) in names {
             let Inode { seen, kept, pending } = state.files[inode].clone();
             let mut image = kept;
-            if state.chance().is_multiple_of(2) {
+            if state.random().is_multiple_of(2) {
                 image.resize(seen.len(), 0);
             }
-            let all = state.chance().is_multiple_of(4);
+            let all = state.random().is_multiple_of(4);
             for (offset, sector) in pending {
                 let end = offset + sector.len();
-                if end <= image.len() && (all || state.chance().is_multiple_of(2)) {
+                if end <= image.len() && (all || state.random().is_multiple_of(2)) {
                     image[offset..end].copy_from_slice(&sector);
                 }
             }
@@ -195,11 +195,11 @@ impl SimFolder {
     }
 
     fn file(&self, inode: usize) -> Arc<dyn SegmentFile> {
-        Arc::new(SimFile { folder: self.clone(), inode })
+        Arc::new(SimFile { dir: self.clone(), inode })
     }
 }
 
-impl Folder for SimFolder {
+impl LogDir for SimDir {
     fn names(&self) -> io::Result<Vec<String>> {
         Ok(self.0.lock().unwrap().names.keys().cloned().collect())
     }
@@ -229,7 +229,7 @@ impl Folder for SimFolder {
         let mut state = self.0.lock().unwrap();
         state.rename(Rename::Remove(name.to_owned()))?;
         let freed = state.files[inode].seen.len() as u64;
-        state.room = state.room.map(|room| room + freed);
+        state.space = state.space.map(|space| space + freed);
         Ok(())
     }
 
@@ -247,22 +247,22 @@ impl Folder for SimFolder {
 
 #[derive(Debug)]
 struct SimFile {
-    folder: SimFolder,
+    dir: SimDir,
     inode: usize,
 }
 
 impl SimFile {
     /// Writes to the cache.
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut state = self.folder.0.lock().unwrap();
-        let goes_on = state.step()?;
+        let mut state = self.dir.0.lock().unwrap();
+        let should_continue = state.step()?;
         let mut offset = at as usize;
         let end = offset + bytes.len();
         let grows = end.saturating_sub(state.files[self.inode].seen.len()) as u64;
-        if state.room.is_some_and(|room| room < grows) {
+        if state.space.is_some_and(|space| space < grows) {
             return Err(io::Error::from_raw_os_error(28));
         }
-        state.room = state.room.map(|room| room - grows);
+        state.space = state.space.map(|space| space - grows);
         let file = &mut state.files[self.inode];
         file.seen.resize(end.max(file.seen.len()), 0);
         file.seen[offset..end].copy_from_slice(bytes);
@@ -272,17 +272,17 @@ impl SimFile {
             file.pending.push((offset, sector.to_vec()));
             (offset, bytes) = (offset + sector.len(), rest);
         }
-        if goes_on { Ok(()) } else { Err(no_power()) }
+        if should_continue { Ok(()) } else { Err(no_power()) }
     }
 }
 
 impl SegmentFile for SimFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.folder.0.lock().unwrap().files[self.inode].seen.len() as u64)
+        Ok(self.dir.0.lock().unwrap().files[self.inode].seen.len() as u64)
     }
 
     fn read_at(&self, at: u64, out: &mut [u8]) -> io::Result<()> {
-        let state = self.folder.0.lock().unwrap();
+        let state = self.dir.0.lock().unwrap();
         let bytes = &state.files[self.inode].seen;
         let found = bytes.get(at as usize..at as usize + out.len());
         out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
@@ -300,7 +300,7 @@ impl SegmentFile for SimFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut state = self.folder.0.lock().unwrap();
+        let mut state = self.dir.0.lock().unwrap();
         if !state.step()? {
             return Err(no_power());
         }
@@ -324,8 +324,8 @@ impl SegmentFile for SimFile {
         Ok(())
     }
 
-    fn forget(&self) -> io::Result<()> {
-        let mut state = self.folder.0.lock().unwrap();
+    fn drop_cache(&self) -> io::Result<()> {
+        let mut state = self.dir.0.lock().unwrap();
         let file = &mut state.files[self.inode];
         // Dirty pages cannot be dropped.
         if file.pending.is_empty() {

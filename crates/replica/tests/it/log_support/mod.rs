@@ -17,16 +17,16 @@ use openraft::type_config::TypeConfigExt;
 pub(crate) const OWNER: Owner = Owner { domain: [0xd0; 16], raft_id: 1 };
 
 /// Opens or creates a log on the real file system.
-pub(crate) fn open(folder: &Path) -> LogStore {
-    LogStore::open(&folder.join("raft"), OWNER).expect("an intact log")
+pub(crate) fn open(dir: &Path) -> LogStore {
+    LogStore::open(&dir.join("raft"), OWNER).expect("an intact log")
 }
 
 /// The smallest segment size, to get many segments. Each segment holds three batches.
 pub(crate) const SMALL: u32 = 16 << 10;
 
 /// Opens or creates the log on a simulated disk, in [`SMALL`] segments.
-pub(crate) fn open_small(folder: &disk::SimFolder) -> Result<LogStore, OpenError> {
-    LogStore::open_on(Arc::new(folder.clone()), OWNER, SMALL)
+pub(crate) fn open_small(dir: &disk::SimDir) -> Result<LogStore, OpenError> {
+    LogStore::open_on(Arc::new(dir.clone()), OWNER, SMALL)
 }
 
 /// The log id of an index, in term 1 under leader 1.
