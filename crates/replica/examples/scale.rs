@@ -1,8 +1,7 @@
-//! What size costs: one replica of its own with many records and a long audit history. Prints how
-//! fast they came, what a snapshot delays, how long a start takes until the replica is proven, and
-//! the memory at each point.
+//! Measures a single replica with many records and a long audit log: throughput, commit latency
+//! during a snapshot, startup time, and memory.
 //!
-//!     cargo run --release -p conclave-replica --example scale -- 100000 5000000 [DIR]
+//! `cargo run --release -p conclave-replica --example scale -- 100000 5000000 [DIR]`
 
 #![allow(clippy::print_stdout, reason = "what it measures is for a person to read")]
 
@@ -18,23 +17,23 @@ use conclave_replica::{Decided, PeerDialer, PeerNode, Replica, ReplicaConfig, St
 use conclave_store::{Kind, RecordId, TxnBody, Write};
 use tonic::transport::{Channel, Endpoint};
 
-/// A blob and a sealed entry as they usually are, in bytes.
+/// Typical sizes of a blob and an encrypted audit entry, in bytes.
 const BLOB: usize = 500;
 const ENTRY: usize = 600;
-/// Txns on their way at once.
-const LANES: u64 = 4_000;
-const PATIENCE: Duration = Duration::from_secs(60);
+/// The number of txns in flight.
+const CLIENTS: u64 = 4_000;
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// As a node has it.
+/// The same allocator as in a real node.
 #[global_allocator]
 static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
-/// There is nobody to dial.
-struct Nobody;
+/// A dialer for a replica without peers.
+struct NoPeers;
 
-impl PeerDialer for Nobody {
+impl PeerDialer for NoPeers {
     fn dial(&self, _: &str, _: &str) -> Channel {
         Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
     }
@@ -56,19 +55,21 @@ fn body(record: Option<u64>, number: u64, now_ms: u64) -> TxnBody {
 async fn commit(node: &Replica, record: Option<u64>, number: u64) -> Result<(), Failure> {
     loop {
         let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
-        match node.propose(body(record, number, now_ms), Instant::now() + PATIENCE).await? {
+        match node.propose(body(record, number, now_ms), Instant::now() + TIMEOUT).await? {
             Decided::Committed(_) => return Ok(()),
             Decided::Conflict { .. } => {}
-            Decided::Known { .. } => return Err("a txn without a token was known".into()),
+            Decided::Known { .. } => {
+                return Err("a txn without an idempotency key was already applied".into());
+            }
         }
     }
 }
 
-/// Commits `count` txns, the first `records` of them with a record of their own.
+/// Commits `count` txns. The first `records` txns each write a new record.
 async fn fill(node: &Replica, records: u64, count: u64) -> Result<Duration, Failure> {
     let begun = Instant::now();
     let next = Arc::new(AtomicU64::new(0));
-    let lanes = (0..LANES).map(|_| {
+    let clients = (0..CLIENTS).map(|_| {
         let (node, next) = (node.clone(), next.clone());
         tokio::spawn(async move {
             loop {
@@ -80,22 +81,23 @@ async fn fill(node: &Replica, records: u64, count: u64) -> Result<Duration, Fail
             }
         })
     });
-    for lane in lanes.collect::<Vec<_>>() {
-        lane.await??;
+    for client in clients.collect::<Vec<_>>() {
+        client.await??;
     }
     Ok(begun.elapsed())
 }
 
-/// Commits one after another until a snapshot of all this is there; the longest that one took.
+/// Commits txns while a snapshot is built. Returns the slowest commit and the duration of the
+/// snapshot.
 async fn during_a_snapshot(node: &Replica) -> Result<(Duration, Duration), Failure> {
     let before = node.counters().snapshots_built.get();
     let begun = Instant::now();
     node.trigger_snapshot().await?;
     let mut longest = Duration::ZERO;
     while node.counters().snapshots_built.get() == before {
-        let asked = Instant::now();
+        let sent_at = Instant::now();
         commit(node, Some(1), 0).await?;
-        longest = longest.max(asked.elapsed());
+        longest = longest.max(sent_at.elapsed());
     }
     Ok((longest, begun.elapsed()))
 }
@@ -116,7 +118,7 @@ async fn main() -> Result<(), Failure> {
     let scratch = tempfile::tempdir()?;
     let dir = kept.unwrap_or_else(|| scratch.path().join("replica"));
 
-    let node = Replica::start(config(&dir), Arc::new(Nobody)).await?;
+    let node = Replica::start(config(&dir), Arc::new(NoPeers)).await?;
     let own = PeerNode { name: "alone".into(), peer: "127.0.0.1:1".into() };
     node.initialize(BTreeMap::from([(1, own)])).await?;
     let took = fill(&node, records, entries.max(records)).await?;
@@ -129,7 +131,7 @@ async fn main() -> Result<(), Failure> {
 
     let begun = Instant::now();
     let node = loop {
-        match Replica::start(config(&dir), Arc::new(Nobody)).await {
+        match Replica::start(config(&dir), Arc::new(NoPeers)).await {
             Ok(node) => break node,
             // The log closes a moment after its replica.
             Err(_) if begun.elapsed() < Duration::from_secs(2) => {

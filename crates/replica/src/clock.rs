@@ -1,9 +1,9 @@
-//! Cluster time: the lower median of the voters' own clocks, which no single clock can move.
+//! Cluster time: the lower median of the voters' wall clocks, which no single clock can move.
 //!
-//! The leader hears each voter's wall clock with every answer to AppendEntries and stamps batches
-//! by it; everyone else knows the last stamp applied and how long ago that was. A wall clock is
-//! read in one place only, [`WallClock`]; everything in between runs on the monotonic clock.
-//! Nobody changes leader because of a clock.
+//! Every AppendEntries response carries the voter's wall clock, and the leader timestamps each
+//! batch with the median. Other nodes extrapolate from the last applied timestamp. Only
+//! [`WallClock`] reads a wall clock; all intervals use the monotonic clock. A wrong clock never
+//! causes a leader change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use crate::types::RaftId;
 
-/// A voter's clock counts for this long after it was heard.
-pub const HEARD_MAX: Duration = Duration::from_secs(2);
-/// Clocks remembered; a domain has fewer members.
+/// How long a sample of a voter's clock is valid.
+pub const SAMPLE_AGE_MAX: Duration = Duration::from_secs(2);
+/// The number of samples at which expired samples are dropped. A domain has fewer members.
 const PEERS_MAX: usize = 64;
 
 /// The node's own wall clock.
@@ -32,23 +32,23 @@ impl WallClock for SystemClock {
     }
 }
 
-/// What this node knows of the time, its own and everyone's.
+/// A node's own clock, its samples of the other clocks, and the last applied timestamp.
 pub struct ClusterClock {
     wall: Arc<dyn WallClock>,
-    heard: Mutex<BTreeMap<RaftId, Reading>>,
-    stamped: Mutex<Option<Reading>>,
-    steady: Mutex<Steady>,
+    samples: Mutex<BTreeMap<RaftId, ClockSample>>,
+    last_timestamp: Mutex<Option<ClockSample>>,
+    steady: Mutex<WindowedMin>,
 }
 
-/// A clock's value and the moment, on our monotonic clock, at which it had it.
+/// The value of a wall clock at an instant of this node's monotonic clock.
 #[derive(Clone, Copy)]
-struct Reading {
+struct ClockSample {
     ms: u64,
     at: Instant,
 }
 
-impl Reading {
-    fn carried_to(self, now: Instant) -> u64 {
+impl ClockSample {
+    fn extrapolate(self, now: Instant) -> u64 {
         let passed = now.saturating_duration_since(self.at).as_millis();
         self.ms.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
@@ -56,46 +56,53 @@ impl Reading {
 
 impl ClusterClock {
     pub(crate) fn new(wall: Arc<dyn WallClock>) -> Self {
-        Self { wall, heard: Mutex::default(), stamped: Mutex::default(), steady: Mutex::default() }
+        Self {
+            wall,
+            samples: Mutex::default(),
+            last_timestamp: Mutex::default(),
+            steady: Mutex::default(),
+        }
     }
 
-    /// This node's own wall clock, as it tells it to a leader.
+    /// The local wall clock, as reported to the leader.
     pub(crate) fn own_ms(&self) -> u64 {
         self.wall.now_ms()
     }
 
-    /// Notes that `peer` said its clock is at `ms`.
-    pub(crate) fn hear(&self, peer: RaftId, ms: u64, at: Instant) {
-        let mut heard = lock(&self.heard);
-        if heard.len() >= PEERS_MAX {
-            heard.retain(|_, reading| at.saturating_duration_since(reading.at) < HEARD_MAX);
+    /// Records the wall clock that `peer` has reported.
+    pub(crate) fn record_sample(&self, peer: RaftId, ms: u64, at: Instant) {
+        let mut samples = lock(&self.samples);
+        if samples.len() >= PEERS_MAX {
+            samples.retain(|_, sample| at.saturating_duration_since(sample.at) < SAMPLE_AGE_MAX);
         }
-        heard.insert(peer, Reading { ms, at });
+        samples.insert(peer, ClockSample { ms, at });
     }
 
-    /// Whether `peer` was heard lately.
-    pub(crate) fn hears(&self, peer: RaftId, now: Instant) -> bool {
-        lock(&self.heard).get(&peer).is_some_and(|reading| is_fresh(reading, now))
+    /// Whether `peer` has responded within [`SAMPLE_AGE_MAX`].
+    pub(crate) fn has_fresh_sample(&self, peer: RaftId, now: Instant) -> bool {
+        lock(&self.samples).get(&peer).is_some_and(|sample| is_fresh(sample, now))
     }
 
-    /// The stamp a leader `me` gives a batch now, under a configuration of one voter set, or two
-    /// while it is joint. `None`: the clocks of a majority of a set are not known.
-    pub(crate) fn stamp(
+    /// The timestamp for a new batch of the leader `me`. `configs` has one voter set, or two sets
+    /// in a joint configuration. `None` if a set lacks fresh samples from a majority.
+    pub(crate) fn timestamp(
         &self,
         me: RaftId,
         configs: &[BTreeSet<RaftId>],
         now: Instant,
     ) -> Option<u64> {
-        let heard = lock(&self.heard);
+        let samples = lock(&self.samples);
         let own = self.wall.now_ms();
-        let read = |voter: &RaftId| read(&heard, (me, own), voter, now);
-        // Of two sets, the earlier time: neither may be moved ahead by the other's clocks.
+        let read = |voter: &RaftId| voter_time(&samples, (me, own), voter, now);
+        // Take the earlier of two times, so that the clocks of one set cannot advance the other
+        // set.
         configs.iter().map(|voters| lower_median(voters, read)).min().flatten()
     }
 
-    /// The latest time that a majority of each voter set say their own clocks have passed. What destroys
-    /// something goes by this and not by the stamp, which goes by those of a majority that were heard; and
-    /// by what is [steady](Self::steady) of it.
+    /// The latest time that a majority of each voter set has passed.
+    ///
+    /// Destructive actions use this time, filtered by [`Self::steady`]. The timestamp of a batch is
+    /// weaker, because the median covers only the voters that responded.
     pub(crate) fn passed(
         &self,
         me: RaftId,
@@ -103,45 +110,47 @@ impl ClusterClock {
         now: Instant,
     ) -> Option<u64> {
         let own = self.wall.now_ms();
-        let heard = lock(&self.heard);
-        let read = |voter: &RaftId| read(&heard, (me, own), voter, now);
+        let samples = lock(&self.samples);
+        let read = |voter: &RaftId| voter_time(&samples, (me, own), voter, now);
         configs.iter().map(|voters| passed_by_majority(voters, read)).min().flatten()
     }
 
-    /// What was passed at this look and at every one since one at least [`HEARD_MAX`] ago. A reading counts
-    /// for that long, so two clocks that are wrong one after the other may look wrong together once; by
-    /// then the first has been heard again. `None` begins anew.
+    /// The minimum of `passed` over all calls during at least the last [`SAMPLE_AGE_MAX`]. `None`
+    /// resets the history.
+    ///
+    /// Two clocks that are wrong one after the other can appear wrong together while the first
+    /// sample is valid. The minimum hides the overlap.
     pub(crate) fn steady(&self, passed: Option<u64>, now: Instant) -> Option<u64> {
-        lock(&self.steady).look(passed, now)
+        lock(&self.steady).update(passed, now)
     }
 
-    /// Notes the stamp of an applied batch.
-    pub(crate) fn applied(&self, stamp_ms: u64) {
-        *lock(&self.stamped) = Some(Reading { ms: stamp_ms, at: Instant::now() });
+    /// Records the timestamp of an applied batch.
+    pub(crate) fn record_timestamp(&self, stamp_ms: u64) {
+        *lock(&self.last_timestamp) = Some(ClockSample { ms: stamp_ms, at: Instant::now() });
     }
 
-    /// Cluster time as a proposer sees it: the last stamp applied and what has passed since. `None`
-    /// before any stamp.
+    /// The estimated cluster time: the last applied timestamp plus the time since. `None` before
+    /// the first timestamp.
     pub(crate) fn now_ms(&self) -> Option<u64> {
-        lock(&self.stamped).map(|reading| reading.carried_to(Instant::now()))
+        lock(&self.last_timestamp).map(|sample| sample.extrapolate(Instant::now()))
     }
 }
 
-/// The least of what was passed, in the window that goes on and in the one before.
+/// The minimum of a value over the current and the previous time window.
 #[derive(Default)]
-struct Steady {
+struct WindowedMin {
     before: Option<u64>,
     window: Option<(Instant, u64)>,
 }
 
-impl Steady {
-    fn look(&mut self, passed: Option<u64>, now: Instant) -> Option<u64> {
+impl WindowedMin {
+    fn update(&mut self, passed: Option<u64>, now: Instant) -> Option<u64> {
         let Some(passed) = passed else {
             *self = Self::default();
             return None;
         };
         let least = match self.window {
-            Some((began, least)) if now.saturating_duration_since(began) < HEARD_MAX => {
+            Some((began, least)) if now.saturating_duration_since(began) < SAMPLE_AGE_MAX => {
                 self.window = Some((began, least.min(passed)));
                 least.min(passed)
             }
@@ -155,19 +164,19 @@ impl Steady {
     }
 }
 
-fn is_fresh(reading: &Reading, now: Instant) -> bool {
-    now.saturating_duration_since(reading.at) <= HEARD_MAX
+fn is_fresh(sample: &ClockSample, now: Instant) -> bool {
+    now.saturating_duration_since(sample.at) <= SAMPLE_AGE_MAX
 }
 
-fn read(
-    heard: &BTreeMap<RaftId, Reading>,
+fn voter_time(
+    samples: &BTreeMap<RaftId, ClockSample>,
     (me, own_ms): (RaftId, u64),
     voter: &RaftId,
     now: Instant,
 ) -> Option<u64> {
-    match heard.get(voter) {
+    match samples.get(voter) {
         _ if *voter == me => Some(own_ms),
-        Some(reading) if is_fresh(reading, now) => Some(reading.carried_to(now)),
+        Some(sample) if is_fresh(sample, now) => Some(sample.extrapolate(now)),
         _ => None,
     }
 }
@@ -191,7 +200,7 @@ fn lower_median(voters: &BTreeSet<RaftId>, read: impl Fn(&RaftId) -> Option<u64>
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    // Nothing panics while it holds one of these, and the value is whole at every point.
+    // No code panics under these locks, and the values are consistent at every point.
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -219,27 +228,28 @@ mod tests {
 
     const TWO_YEARS: u64 = 2 * 365 * 86_400_000;
 
-    /// A voter that is not heard has passed nothing; of those that are, one ahead moves nothing.
+    /// A silent voter has passed no time, and a single fast clock has no effect.
     #[test]
     fn a_majority_of_all_voters_must_have_passed_a_time() {
         let now = Instant::now();
         let set = [voters(&[1, 2, 3, 4, 5])];
         let two_years_ahead = clock(1_000_000);
         assert_eq!(two_years_ahead.passed(1, &set, now), None);
-        two_years_ahead.hear(2, 1_000, now);
+        two_years_ahead.record_sample(2, 1_000, now);
         assert_eq!(two_years_ahead.passed(1, &set, now), None);
-        two_years_ahead.hear(3, 1_010, now);
+        two_years_ahead.record_sample(3, 1_010, now);
         assert_eq!(two_years_ahead.passed(1, &set, now), Some(1_000));
-        assert_eq!(two_years_ahead.stamp(1, &set, now), Some(1_010));
-        two_years_ahead.hear(4, 1_020, now);
-        two_years_ahead.hear(5, 5, now);
+        assert_eq!(two_years_ahead.timestamp(1, &set, now), Some(1_010));
+        two_years_ahead.record_sample(4, 1_020, now);
+        two_years_ahead.record_sample(5, 5, now);
         assert_eq!(two_years_ahead.passed(1, &set, now), Some(1_010));
         assert_eq!(two_years_ahead.passed(1, &[voters(&[1])], now), Some(1_000_000));
         let joint = [voters(&[1, 2, 3]), voters(&[1, 5])];
         assert_eq!(two_years_ahead.passed(1, &joint, now), Some(5));
     }
 
-    /// One voter's clock is put right, then the leader's own goes wrong, before the other is heard again.
+    /// A voter's clock is corrected, and the leader's clock goes wrong before the voter's next
+    /// response.
     #[test]
     fn clocks_that_are_wrong_one_after_the_other_have_passed_nothing() {
         let set = [voters(&[1, 2, 3])];
@@ -248,8 +258,8 @@ mod tests {
         let mut now = Instant::now();
         let mut look = |second_says: Option<u64>| {
             now += Duration::from_millis(900);
-            second_says.into_iter().for_each(|ms| clock.hear(2, ms, now));
-            clock.hear(3, 1_000, now);
+            second_says.into_iter().for_each(|ms| clock.record_sample(2, ms, now));
+            clock.record_sample(3, 1_000, now);
             clock.steady(clock.passed(1, &set, now), now)
         };
         assert_eq!([look(Some(TWO_YEARS)), look(Some(TWO_YEARS))], [None, None]);
@@ -258,7 +268,7 @@ mod tests {
         for second_says in [None, Some(1_000), Some(1_000), Some(1_000), Some(1_000), None] {
             assert!(look(second_says).is_some_and(|passed| passed < 10_000));
         }
-        // Two that stay wrong are a majority.
+        // Two clocks that stay wrong are a majority.
         let two_wrong: Vec<_> = (0..7).map(|_| look(Some(TWO_YEARS))).collect();
         assert!(two_wrong[..3].iter().flatten().all(|passed| *passed < 10_000), "{two_wrong:?}");
         assert_eq!(two_wrong[6], Some(TWO_YEARS));
@@ -270,46 +280,49 @@ mod tests {
     fn one_clock_two_years_ahead_moves_nothing() {
         let now = Instant::now();
         let set = [voters(&[1, 2, 3])];
-        // A follower's.
+        // A follower's clock is wrong.
         let follower = clock(1_000);
-        follower.hear(2, TWO_YEARS, now);
-        assert_eq!(follower.stamp(1, &set, now), Some(1_000));
-        follower.hear(3, 1_010, now);
-        assert_eq!(follower.stamp(1, &set, now), Some(1_010));
-        // The leader's own.
+        follower.record_sample(2, TWO_YEARS, now);
+        assert_eq!(follower.timestamp(1, &set, now), Some(1_000));
+        follower.record_sample(3, 1_010, now);
+        assert_eq!(follower.timestamp(1, &set, now), Some(1_010));
+        // The leader's clock is wrong.
         let leader = clock(TWO_YEARS);
-        leader.hear(2, 1_000, now);
-        assert_eq!(leader.stamp(1, &set, now), Some(1_000));
+        leader.record_sample(2, 1_000, now);
+        assert_eq!(leader.timestamp(1, &set, now), Some(1_000));
     }
 
     #[test]
     fn no_majority_no_stamp() {
         let now = Instant::now();
         let clock = clock(1_000);
-        assert_eq!(clock.stamp(1, &[voters(&[1])], now), Some(1_000));
-        assert_eq!(clock.stamp(1, &[voters(&[1, 2, 3])], now), None);
-        clock.hear(2, 5, now);
-        let late = now + HEARD_MAX + Duration::from_millis(1);
-        assert_eq!(clock.stamp(1, &[voters(&[1, 2, 3])], late), None);
+        assert_eq!(clock.timestamp(1, &[voters(&[1])], now), Some(1_000));
+        assert_eq!(clock.timestamp(1, &[voters(&[1, 2, 3])], now), None);
+        clock.record_sample(2, 5, now);
+        let late = now + SAMPLE_AGE_MAX + Duration::from_millis(1);
+        assert_eq!(clock.timestamp(1, &[voters(&[1, 2, 3])], late), None);
         // A joint configuration needs a majority of both.
-        assert_eq!(clock.stamp(1, &[voters(&[1, 2]), voters(&[1, 4, 5])], now), None);
-        // A leader that votes no more still stamps by those who do.
-        assert_eq!(clock.stamp(9, &[voters(&[2])], now), Some(5));
+        assert_eq!(clock.timestamp(1, &[voters(&[1, 2]), voters(&[1, 4, 5])], now), None);
+        // A leader that is no longer a voter uses the clocks of the voters.
+        assert_eq!(clock.timestamp(9, &[voters(&[2])], now), Some(5));
     }
 
     #[test]
-    fn a_heard_clock_is_carried() {
+    fn a_sample_is_extrapolated() {
         let now = Instant::now();
         let clock = clock(0);
-        clock.hear(2, 1_000, now);
-        assert_eq!(clock.stamp(9, &[voters(&[2])], now + Duration::from_millis(700)), Some(1_700));
+        clock.record_sample(2, 1_000, now);
+        assert_eq!(
+            clock.timestamp(9, &[voters(&[2])], now + Duration::from_millis(700)),
+            Some(1_700)
+        );
     }
 
     #[test]
     fn a_proposer_knows_no_time_before_the_first_stamp() {
         let clock = clock(7);
         assert_eq!(clock.now_ms(), None);
-        clock.applied(5_000);
+        clock.record_timestamp(5_000);
         assert!((5_000..6_000).contains(&clock.now_ms().unwrap()));
     }
 }

@@ -1,10 +1,10 @@
-//! The log's records, for `conclave-fuzz`: what is read must be written as it was.
+//! Round-trip checks of the log's records, for `conclave-fuzz`.
 
 use bytes::Bytes;
 
-use super::record::{Record, decode, encode_change, encode_opening, encode_tag, frame};
+use super::format::record::{Record, decode, encode_change, encode_prologue, encode_tag, frame};
 
-/// A record of this kind and body, with the right checksum around them.
+/// Decodes `body` inside a frame with a valid checksum.
 pub(crate) fn record(kind: u8, body: &[u8]) -> bool {
     let mut framed = Vec::new();
     frame(kind, &mut framed, |out| out.extend_from_slice(body));
@@ -12,13 +12,13 @@ pub(crate) fn record(kind: u8, body: &[u8]) -> bool {
     assert!(len >= body.len());
     let written = encode(&record);
     let Ok(Some((again, _))) = decode(&Bytes::from(written.clone())) else {
-        panic!("what was written is not read")
+        panic!("an encoded record cannot be decoded")
     };
     assert_eq!(encode(&again), written);
     true
 }
 
-/// Records without a checksum of their own that fits.
+/// Decodes raw bytes, whose checksums may be invalid.
 pub(crate) fn payload(bytes: Bytes) -> bool {
     matches!(decode(&bytes), Ok(Some(_)))
 }
@@ -26,9 +26,9 @@ pub(crate) fn payload(bytes: Bytes) -> bool {
 fn encode(record: &Record) -> Vec<u8> {
     let mut written = Vec::new();
     match record {
-        Record::Change(change) => encode_change(change, &mut written),
-        Record::Opening(opening) => encode_opening(opening, &mut written),
-        Record::Tag(tag) => encode_tag(tag, &mut written),
+        Record::LogChange(change) => encode_change(change, &mut written),
+        Record::Prologue(prologue) => encode_prologue(prologue, &mut written),
+        Record::MacTag(tag) => encode_tag(tag, &mut written),
     }
     written
 }

@@ -7,27 +7,27 @@ use std::sync::{Arc, PoisonError, RwLock};
 use bytes::Bytes;
 use conclave_crypto::sha256;
 
+use super::dir::SegmentFile;
 use super::error::Damage;
-use super::folder::SegmentFile;
+use super::format::ids::{Owner, SegmentNumber};
+use super::format::record::decode_entry_record;
+use super::format::sector::{SECTOR, Salt, extract_payload, span};
 use super::memory::Slot;
-use super::record::decode_entry_record;
-use super::sector::{SECTOR, Salt, span, unseal};
-use super::segment::{Owner, SegmentNumber};
 use crate::types::Entry;
 
-/// Bytes of file that one system call reads at most, unless one entry is larger.
+/// The size limit of one read call. A single entry may be larger.
 const CALL_BYTES_MAX: u32 = 1 << 20;
-/// Bytes between two entries over which it is better to read than to skip.
+/// Up to this size, reading a gap between two entries is cheaper than skipping the gap.
 const GAP_BYTES_MAX: u32 = 16 << 10;
 
-/// The segments that readers may need, open.
+/// The open segment files, shared with the readers.
 #[derive(Debug)]
-pub(super) struct Files {
+pub(super) struct OpenFiles {
     owner: Owner,
     open: RwLock<BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>>,
 }
 
-impl Files {
+impl OpenFiles {
     pub(super) fn new(owner: Owner, open: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>) -> Self {
         Self { owner, open: RwLock::new(open) }
     }
@@ -40,7 +40,7 @@ impl Files {
         self.open.write().unwrap_or_else(PoisonError::into_inner).remove(&number);
     }
 
-    /// The entries in these slots; the first one has index `start`. Fails if any is not intact.
+    /// Reads the entries in `slots`, beginning with index `start`. Fails if any entry is damaged.
     pub(super) fn read(&self, start: u64, slots: &[Slot]) -> io::Result<Vec<Entry>> {
         let mut entries = Vec::with_capacity(slots.len());
         let mut bytes = Vec::new();
@@ -67,14 +67,15 @@ impl Files {
             let open = self.open.read().unwrap_or_else(PoisonError::into_inner);
             open.get(&segment).cloned()
         };
-        let file = file.ok_or_else(|| damaged(Damage::NoFile { segment: segment.0 }))?;
+        let file = file.ok_or_else(|| damaged(Damage::MissingSegment { segment: segment.0 }))?;
         let (first, _) = slot_span(first_slot);
         let (_, end) = slot_span(last_slot);
         bytes.resize((end - first) as usize * SECTOR, 0);
         file.read_at(u64::from(first) * SECTOR as u64, bytes)?;
         let salt = Salt::of(&self.owner, segment);
         for (index, slot) in (start..).zip(run) {
-            let record = unseal(salt, bytes, first, slot.offset.into(), slot.bytes as usize);
+            let record =
+                extract_payload(salt, bytes, first, slot.offset.into(), slot.bytes as usize);
             let record = record.ok_or_else(|| damaged(Damage::Checksum { index }))?;
             if sha256(&[&record]) != slot.sha256 {
                 return Err(damaged(Damage::Changed { index }));
@@ -85,7 +86,7 @@ impl Files {
     }
 }
 
-/// How many of the first slots one system call reads.
+/// The number of leading slots that one system call can read.
 fn run_len(slots: &[Slot]) -> usize {
     let joins = |pair: &[Slot]| {
         let (_, end) = slot_span(&pair[0]);

@@ -1,4 +1,4 @@
-//! Receiving a snapshot into a file, checking it, and putting it in place of what is applied.
+//! Writes an incoming snapshot to a file, verifies the file, and replaces the applied state.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -9,29 +9,31 @@ use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_store::{SegmentPosition, State};
 use prost::Message;
 
-use super::{
-    Current, RECEIVING, Received, Snapshot, SnapshotData, SnapshotError, SnapshotStore, StagedSteps,
+use super::error::SnapshotError;
+use super::staging::{EntryStager, STAGED_ENTRIES, StagedEntries};
+use super::store::{
+    CheckedSnapshot, PendingInstall, RECEIVING, Snapshot, SnapshotData, SnapshotStore,
 };
-use crate::applied::{Applied, Restored};
+use crate::audit_log::ChainEnd;
 use crate::disk::{OnFile, create_file};
-use crate::segments::ChainEnd;
+use crate::state_machine::{AppliedState, RestoredState};
 use crate::types::SnapshotMeta;
 
-/// A snapshot file that is coming in.
-pub(crate) struct Receiving {
+/// A partly received snapshot file.
+pub(crate) struct IncomingSnapshot {
     path: PathBuf,
     file: File,
     bytes: u64,
 }
 
-/// A snapshot that came in whole and makes a state.
-pub(crate) struct Arrived {
-    current: Current,
+/// A completely received and verified snapshot.
+pub(crate) struct ReceivedSnapshot {
+    current: CheckedSnapshot,
     pub(crate) chain_end: ChainEnd,
 }
 
-impl Receiving {
-    /// How many bytes came so far.
+impl IncomingSnapshot {
+    /// The number of bytes received so far.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
     }
@@ -43,7 +45,7 @@ impl Receiving {
     }
 }
 
-impl Arrived {
+impl ReceivedSnapshot {
     pub(crate) fn meta(&self) -> &SnapshotMeta {
         &self.current.meta
     }
@@ -52,77 +54,91 @@ impl Arrived {
         self.current.fingerprint.sha256
     }
 
-    /// Makes it something to install, with the audit steps that lead to it.
-    pub(crate) fn with_steps(self, steps: StagedSteps) -> Result<Snapshot, SnapshotError> {
-        let Current { meta, path, fingerprint } = self.current;
+    /// Adds the missing chain entries, which makes the snapshot ready to install.
+    pub(crate) fn with_entries(self, entries: StagedEntries) -> Result<Snapshot, SnapshotError> {
+        let CheckedSnapshot { meta, path, fingerprint } = self.current;
         let file = File::open(&path).on(&path)?;
-        let received = Some(Received { path, steps });
+        let received = Some(PendingInstall { path, entries });
         Ok(Snapshot { meta, snapshot: SnapshotData { file, fingerprint, received } })
     }
 }
 
 impl SnapshotStore {
-    pub(crate) fn receive(&self) -> Result<Receiving, SnapshotError> {
+    pub(crate) fn receive(&self) -> Result<IncomingSnapshot, SnapshotError> {
         let path = self.dir.join(RECEIVING);
         let file = create_file(&path).on(&path)?;
-        Ok(Receiving { path, file, bytes: 0 })
+        Ok(IncomingSnapshot { path, file, bytes: 0 })
     }
 
-    /// Makes the file's content durable and reads it through.
-    pub(crate) fn arrived(&self, receiving: Receiving) -> Result<Arrived, SnapshotError> {
-        receiving.file.sync_all().on(&receiving.path)?;
-        let (restored, current) = self.check(&receiving.path)?;
-        Ok(Arrived { current, chain_end: restored.chain_end() })
+    /// Starts to collect the chain entries that an incoming snapshot needs.
+    pub(crate) fn stage_entries(
+        &self,
+        from: ChainEnd,
+        target: ChainEnd,
+    ) -> Result<EntryStager, SnapshotError> {
+        EntryStager::create(&self.dir, from, target)
     }
 
-    /// Installs a received snapshot: its steps durable first, then its name, then the state.
+    /// Syncs and verifies the received file.
+    pub(crate) fn finish_receive(
+        &self,
+        incoming: IncomingSnapshot,
+    ) -> Result<ReceivedSnapshot, SnapshotError> {
+        incoming.file.sync_all().on(&incoming.path)?;
+        let (restored, current) = self.check(&incoming.path)?;
+        Ok(ReceivedSnapshot { current, chain_end: restored.chain_end() })
+    }
+
+    /// Installs a received snapshot: syncs the chain entries, renames the file, then replaces the
+    /// state.
     pub(crate) fn install(
         &self,
-        applied: &Applied,
+        applied: &AppliedState,
         data: SnapshotData,
     ) -> Result<(), SnapshotError> {
-        let _alone = self.alone();
+        let _exclusive = self.lock_exclusive();
         let received = data.received.ok_or(SnapshotError::NotReceived)?;
         let (restored, current) = self.check(&received.path)?;
         if current.fingerprint != data.fingerprint {
             return Err(SnapshotError::Changed { file: received.path });
         }
-        append_steps(applied, &restored, &received.steps)?;
-        self.adopt(&received.path, current)?;
+        append_entries(applied, &restored, &received.entries)?;
+        self.make_current(&received.path, current)?;
         let records = self.records()?.map(|record| record.map_err(Into::into));
         applied.replace(restored, records).map_err(|error| SnapshotError::Blob(Box::new(error)))?;
-        let steps = self.dir.join(super::STAGED_STEPS);
-        Ok(fs::remove_file(&steps).on(&steps)?)
+        let entries = self.dir.join(STAGED_ENTRIES);
+        Ok(fs::remove_file(&entries).on(&entries)?)
     }
 }
 
-fn append_steps(
-    applied: &Applied,
-    restored: &Restored,
-    staged: &StagedSteps,
+fn append_entries(
+    applied: &AppliedState,
+    restored: &RestoredState,
+    staged: &StagedEntries,
 ) -> Result<(), SnapshotError> {
     let (mut at, mut position) = applied.read(|content| end_of(&content.state));
-    let mut segments = applied.segments();
-    staged.each(at.size, |step| {
-        let hash = check_step(&at.hash, at.size, &step).map_err(|_| SnapshotError::Steps)?;
+    let mut audit_log = applied.audit_log();
+    staged.for_each(at.size, |entry| {
+        let hash =
+            check_step(&at.hash, at.size, &entry).map_err(|_| SnapshotError::ChainMismatch)?;
         at = ChainEnd { size: at.size + 1, hash };
-        place(&mut position, step.index, (FRAME_OVERHEAD + step.encoded_len()) as u64);
-        segments.append(position.number, &step)?;
-        if segments.pending_bytes() >= WRITE_BYTES {
-            segments.write()?;
+        advance_position(&mut position, entry.index, (FRAME_OVERHEAD + entry.encoded_len()) as u64);
+        audit_log.append(position.number, &entry)?;
+        if audit_log.pending_bytes() >= WRITE_BYTES {
+            audit_log.write()?;
         }
         Ok(())
     })?;
-    segments.sync()?;
-    // What apply counted on the snapshot's maker and what was counted here must agree, or segments
-    // would roll at different steps on different nodes.
+    audit_log.sync()?;
+    // The segment position must match the position on the snapshot's creator. Otherwise segments
+    // would begin at different entries on different nodes.
     if (at, position) != end_of(&restored.state) {
-        return Err(SnapshotError::Steps);
+        return Err(SnapshotError::ChainMismatch);
     }
     Ok(())
 }
 
-/// Fetched steps are handed to the system in pieces of this size.
+/// The size of one write of fetched chain entries.
 const WRITE_BYTES: usize = 1 << 20;
 
 fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
@@ -130,8 +146,9 @@ fn end_of(state: &State) -> (ChainEnd, SegmentPosition) {
     (ChainEnd { size: head.size, hash: head.hash }, state.segment())
 }
 
-/// Where the store's apply put this step. Checked against the snapshot once all are placed.
-fn place(position: &mut SegmentPosition, index: u64, frame_bytes: u64) {
+/// Advances `position` by one chain entry, like the store's apply. The caller checks the result
+/// against the snapshot.
+fn advance_position(position: &mut SegmentPosition, index: u64, frame_bytes: u64) {
     if position.bytes > 0 && position.bytes + frame_bytes > position.bytes_max {
         position.number += 1;
         position.first = index;

@@ -20,7 +20,7 @@ use self::links::Links;
 
 pub const DOMAIN: [u8; 16] = [0xd0; 16];
 /// Generous: the machine may be busy with other things.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
 pub type Tweak = fn(&mut ReplicaConfig);
 
@@ -40,7 +40,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Nodes 1 to `count`, all of them voters, with a leader.
-    pub async fn founded(count: u64, tweak: Tweak) -> Cluster {
+    pub async fn initialized(count: u64, tweak: Tweak) -> Cluster {
         let mut cluster = Cluster::empty(tweak);
         for id in 1..=count {
             cluster.start(id).await;
@@ -63,7 +63,7 @@ impl Cluster {
         self.dir.path().join(format!("node-{id}"))
     }
 
-    /// Starts a node, new or as its disk has it.
+    /// Starts a new node, or restarts a node from its disk.
     pub async fn start(&mut self, id: u64) {
         let address = self.addresses.get(&id).copied();
         let address = address.unwrap_or_else(|| SocketAddr::from(([127, 0, 0, 1], 0)));
@@ -137,7 +137,8 @@ impl Cluster {
         commit(self.node(via), number).await
     }
 
-    /// Waits until all running nodes have applied the same, and checks that it is the same.
+    /// Waits until all running nodes have applied the whole log, and checks that their states are
+    /// equal.
     pub async fn converge(&self) -> (u64, [u8; 32]) {
         eventually("all nodes have applied the same", async || {
             let statuses: Vec<_> = self.nodes.values().map(|node| node.replica.status()).collect();
@@ -158,20 +159,20 @@ impl Cluster {
     }
 }
 
-/// Tries until there is a value; panics when patience ends.
+/// Repeats `attempt` until there is a value. Panics after [`TIMEOUT`].
 pub async fn eventually<T>(what: &str, mut attempt: impl AsyncFnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         if let Some(value) = attempt().await {
             return value;
         }
-        assert!(Instant::now() < deadline, "in vain: {what}");
+        assert!(Instant::now() < deadline, "timed out waiting for: {what}");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 pub fn soon() -> Instant {
-    Instant::now() + PATIENCE
+    Instant::now() + TIMEOUT
 }
 
 pub fn record(number: u64) -> RecordId {
@@ -186,8 +187,8 @@ pub fn sealed(number: u64) -> SealedEntry {
 }
 
 pub fn body(number: u64, now_ms: u64) -> TxnBody {
-    // Under one of three parents, now this and now that, and used: all of it has to survive snapshots
-    // and starts, and to be the same on every node, as checkpoints will tell.
+    // Changing parents and recorded uses must survive snapshots and restarts too. The checkpoints
+    // compare both across the nodes.
     let (record, parent) = (record(number % 500), RecordId::numbered(Kind::Alias, number % 3));
     let write = Write::put(record, number.to_be_bytes().repeat(16)).under(parent);
     let touches = vec![Touch { record, operation: number as u32 }];
@@ -205,29 +206,29 @@ pub async fn commit(node: &Replica, number: u64) -> Revision {
     }
 }
 
-/// Once, with the time that the node knows; a first txn brings the first stamp.
+/// Proposes once. Uses the node's own clock before the first cluster timestamp.
 pub async fn try_commit(node: &Replica, number: u64) -> Result<Decided, ProposeError> {
     let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
     node.propose(body(number, now_ms), soon()).await
 }
 
-/// All audit steps of a node, read from its disk.
-pub fn all_steps(node: &Replica) -> Vec<Step> {
+/// Reads and verifies all chain entries of a node.
+pub fn all_chain_entries(node: &Replica) -> Vec<Step> {
     let size = node.status().audit_size;
-    let mut steps = Vec::new();
-    while (steps.len() as u64) < size {
-        steps.extend(node.steps(steps.len() as u64, size).unwrap());
+    let mut entries = Vec::new();
+    while (entries.len() as u64) < size {
+        entries.extend(node.steps(entries.len() as u64, size).unwrap());
     }
     let mut hash = conclave_audit::Head::genesis(&DOMAIN).hash;
-    for (index, step) in (0..).zip(&steps) {
-        hash = conclave_audit::check_step(&hash, index, step).unwrap();
+    for (index, entry) in (0..).zip(&entries) {
+        hash = conclave_audit::check_step(&hash, index, entry).unwrap();
     }
     assert_eq!(hash, node.status().audit_head);
-    steps
+    entries
 }
 
-/// The number that the step's entry names.
-pub fn number_of(step: &Step) -> u64 {
-    let commitment = &step.entry.as_ref().unwrap().commitment;
+/// The number in the entry's commitment.
+pub fn number_of(entry: &Step) -> u64 {
+    let commitment = &entry.entry.as_ref().unwrap().commitment;
     u64::from_be_bytes(commitment[..8].try_into().unwrap())
 }

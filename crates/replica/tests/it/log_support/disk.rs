@@ -1,19 +1,19 @@
-//! A disk in memory that loses power, fails or fills up when told to.
+//! An in-memory disk with injected power losses, I/O errors and space limits.
 
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::sync::{Arc, Mutex};
 
-use conclave_replica::log::{Folder, SegmentFile};
+use conclave_replica::log::{LogDir, SegmentFile};
 
 const SECTOR: usize = 512;
 
-/// A folder on such a disk. Clones share it.
+/// A directory on the simulated disk. Clones share the state.
 #[derive(Clone)]
-pub(crate) struct SimFolder(Arc<Mutex<State>>);
+pub(crate) struct SimDir(Arc<Mutex<State>>);
 
-impl fmt::Debug for SimFolder {
+impl fmt::Debug for SimDir {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("(simulated)")
     }
@@ -22,19 +22,19 @@ impl fmt::Debug for SimFolder {
 #[derive(Default)]
 struct State {
     files: Vec<Inode>,
-    /// What the process sees.
+    /// The names that the process sees.
     names: BTreeMap<String, usize>,
-    /// What survives for certain.
+    /// The durable names.
     kept_names: BTreeMap<String, usize>,
     pending_names: Vec<Rename>,
-    /// Steps until the power goes; every step after that fails.
+    /// Operations until the power fails. All later operations fail.
     power: Option<u64>,
-    /// Syncs of files until one fails, once.
+    /// Successful file syncs before a single failure.
     good_syncs: Option<u64>,
     /// Bytes left on the disk.
-    room: Option<u64>,
+    space: Option<u64>,
     syncs: u64,
-    chance: u64,
+    random: u64,
 }
 
 #[derive(Default, Clone)]
@@ -69,13 +69,13 @@ fn no_power() -> io::Error {
 }
 
 impl State {
-    fn chance(&mut self) -> u64 {
-        self.chance = self.chance.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let z = (self.chance ^ (self.chance >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+    fn random(&mut self) -> u64 {
+        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let z = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         (z ^ (z >> 27)) >> 7
     }
 
-    /// One step; false: the power goes in the middle of it.
+    /// Counts an operation. Returns false if the power fails during the operation.
     fn step(&mut self) -> io::Result<bool> {
         match &mut self.power {
             None => Ok(true),
@@ -88,23 +88,23 @@ impl State {
     }
 
     fn rename(&mut self, change: Rename) -> io::Result<()> {
-        let goes_on = self.step()?;
+        let should_continue = self.step()?;
         self.pending_names.push(change.clone());
         change.apply(&mut self.names);
-        if goes_on { Ok(()) } else { Err(no_power()) }
+        if should_continue { Ok(()) } else { Err(no_power()) }
     }
 }
 
-impl SimFolder {
+impl SimDir {
     pub(crate) fn new(seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(State { chance: seed, ..State::default() })))
+        Self(Arc::new(Mutex::new(State { random: seed, ..State::default() })))
     }
 
-    /// A sound disk with these files.
+    /// A healthy disk with the given files.
     pub(crate) fn with(seed: u64, files: &BTreeMap<String, Vec<u8>>) -> Self {
-        let folder = Self::new(seed);
+        let dir = Self::new(seed);
         {
-            let mut state = folder.0.lock().unwrap();
+            let mut state = dir.0.lock().unwrap();
             for (name, bytes) in files {
                 let inode = state.files.len();
                 let (seen, kept) = (bytes.clone(), bytes.clone());
@@ -113,14 +113,14 @@ impl SimFolder {
                 state.kept_names.insert(name.clone(), inode);
             }
         }
-        folder
+        dir
     }
 
     pub(crate) fn lose_power_after(&self, steps: u64) {
         self.0.lock().unwrap().power = Some(steps);
     }
 
-    /// A process was killed, not the machine: what it wrote is still in the cache.
+    /// Turns the power loss into a process kill, so unsynced writes stay in the cache.
     pub(crate) fn only_killed(&self) {
         self.0.lock().unwrap().power = None;
     }
@@ -129,7 +129,7 @@ impl SimFolder {
         self.0.lock().unwrap().power != Some(0)
     }
 
-    /// The sync after so many good ones fails; later ones report success again.
+    /// Fails one sync after `syncs` successes. Later syncs succeed again.
     pub(crate) fn fail_sync_after(&self, syncs: u64) {
         self.0.lock().unwrap().good_syncs = Some(syncs);
     }
@@ -138,9 +138,9 @@ impl SimFolder {
         self.0.lock().unwrap().good_syncs.is_none()
     }
 
-    /// Leaves this much room for new bytes.
-    pub(crate) fn set_room(&self, bytes: Option<u64>) {
-        self.0.lock().unwrap().room = bytes;
+    /// Sets the free space. `None` is unlimited.
+    pub(crate) fn set_free_space(&self, bytes: Option<u64>) {
+        self.0.lock().unwrap().space = bytes;
     }
 
     /// Syncs of files so far.
@@ -148,12 +148,12 @@ impl SimFolder {
         self.0.lock().unwrap().syncs
     }
 
-    /// A disk that hangs until the answer is dropped.
+    /// Blocks the disk until the returned guard is dropped.
     pub(crate) fn hold(&self) -> impl Sized + '_ {
         self.0.lock().unwrap()
     }
 
-    /// What a process reads.
+    /// The files as the process sees them.
     pub(crate) fn files(&self) -> BTreeMap<String, Vec<u8>> {
         let state = self.0.lock().unwrap();
         let read =
@@ -161,13 +161,12 @@ impl SimFolder {
         state.names.iter().map(read).collect()
     }
 
-    /// The files after the power came back: of the sectors and names that were not synced, any may
-    /// be there and any may not.
+    /// The files after a power loss, with a random subset of the unsynced sectors and names.
     pub(crate) fn after_power_loss(&self) -> BTreeMap<String, Vec<u8>> {
         let mut state = self.0.lock().unwrap();
         let mut names = state.kept_names.clone();
         for change in state.pending_names.clone() {
-            if state.chance().is_multiple_of(2) {
+            if state.random().is_multiple_of(2) {
                 change.apply(&mut names);
             }
         }
@@ -175,13 +174,13 @@ impl SimFolder {
         for (name, inode) in names {
             let Inode { seen, kept, pending } = state.files[inode].clone();
             let mut image = kept;
-            if state.chance().is_multiple_of(2) {
+            if state.random().is_multiple_of(2) {
                 image.resize(seen.len(), 0);
             }
-            let all = state.chance().is_multiple_of(4);
+            let all = state.random().is_multiple_of(4);
             for (offset, sector) in pending {
                 let end = offset + sector.len();
-                if end <= image.len() && (all || state.chance().is_multiple_of(2)) {
+                if end <= image.len() && (all || state.random().is_multiple_of(2)) {
                     image[offset..end].copy_from_slice(&sector);
                 }
             }
@@ -196,11 +195,11 @@ impl SimFolder {
     }
 
     fn file(&self, inode: usize) -> Arc<dyn SegmentFile> {
-        Arc::new(SimFile { folder: self.clone(), inode })
+        Arc::new(SimFile { dir: self.clone(), inode })
     }
 }
 
-impl Folder for SimFolder {
+impl LogDir for SimDir {
     fn names(&self) -> io::Result<Vec<String>> {
         Ok(self.0.lock().unwrap().names.keys().cloned().collect())
     }
@@ -230,7 +229,7 @@ impl Folder for SimFolder {
         let mut state = self.0.lock().unwrap();
         state.rename(Rename::Remove(name.to_owned()))?;
         let freed = state.files[inode].seen.len() as u64;
-        state.room = state.room.map(|room| room + freed);
+        state.space = state.space.map(|space| space + freed);
         Ok(())
     }
 
@@ -248,22 +247,22 @@ impl Folder for SimFolder {
 
 #[derive(Debug)]
 struct SimFile {
-    folder: SimFolder,
+    dir: SimDir,
     inode: usize,
 }
 
 impl SimFile {
     /// Writes to the cache.
     fn write(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
-        let mut state = self.folder.0.lock().unwrap();
-        let goes_on = state.step()?;
+        let mut state = self.dir.0.lock().unwrap();
+        let should_continue = state.step()?;
         let mut offset = at as usize;
         let end = offset + bytes.len();
         let grows = end.saturating_sub(state.files[self.inode].seen.len()) as u64;
-        if state.room.is_some_and(|room| room < grows) {
+        if state.space.is_some_and(|space| space < grows) {
             return Err(io::Error::from_raw_os_error(28));
         }
-        state.room = state.room.map(|room| room - grows);
+        state.space = state.space.map(|space| space - grows);
         let file = &mut state.files[self.inode];
         file.seen.resize(end.max(file.seen.len()), 0);
         file.seen[offset..end].copy_from_slice(bytes);
@@ -273,24 +272,24 @@ impl SimFile {
             file.pending.push((offset, sector.to_vec()));
             (offset, bytes) = (offset + sector.len(), rest);
         }
-        if goes_on { Ok(()) } else { Err(no_power()) }
+        if should_continue { Ok(()) } else { Err(no_power()) }
     }
 }
 
 impl SegmentFile for SimFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.folder.0.lock().unwrap().files[self.inode].seen.len() as u64)
+        Ok(self.dir.0.lock().unwrap().files[self.inode].seen.len() as u64)
     }
 
     fn read_at(&self, at: u64, out: &mut [u8]) -> io::Result<()> {
-        let state = self.folder.0.lock().unwrap();
+        let state = self.dir.0.lock().unwrap();
         let bytes = &state.files[self.inode].seen;
         let found = bytes.get(at as usize..at as usize + out.len());
         out.copy_from_slice(found.ok_or(io::ErrorKind::UnexpectedEof)?);
         Ok(())
     }
 
-    /// Two steps, so that the power can go between the write and its end on the disk.
+    /// Counts as two operations, so that the power can fail between the write and the sync.
     fn write_at(&self, at: u64, bytes: &[u8]) -> io::Result<()> {
         self.write(at, bytes)?;
         self.sync()
@@ -301,7 +300,7 @@ impl SegmentFile for SimFile {
     }
 
     fn sync(&self) -> io::Result<()> {
-        let mut state = self.folder.0.lock().unwrap();
+        let mut state = self.dir.0.lock().unwrap();
         if !state.step()? {
             return Err(no_power());
         }
@@ -309,8 +308,7 @@ impl SegmentFile for SimFile {
         match state.good_syncs {
             None => {}
             Some(0) => {
-                // Only once: as with a real fsync, the next one reports success, and what was not
-                // written is still in the cache.
+                // Like a real fsync, fail only once, and keep the unwritten data in the cache.
                 state.good_syncs = None;
                 state.files[self.inode].pending.clear();
                 return Err(io::Error::from_raw_os_error(5));
@@ -326,10 +324,10 @@ impl SegmentFile for SimFile {
         Ok(())
     }
 
-    fn forget(&self) -> io::Result<()> {
-        let mut state = self.folder.0.lock().unwrap();
+    fn drop_cache(&self) -> io::Result<()> {
+        let mut state = self.dir.0.lock().unwrap();
         let file = &mut state.files[self.inode];
-        // What waits to be written cannot be forgotten.
+        // Dirty pages cannot be dropped.
         if file.pending.is_empty() {
             file.seen = file.kept.clone();
         }

@@ -1,0 +1,258 @@
+//! Tests of truncation, segment changes, reads and damage detection.
+
+use std::fs::{self, File};
+use std::path::Path;
+
+use conclave_audit::{DomainId, Head, StepData, segment};
+use conclave_proto::audit::{SealedEntry, Step};
+
+use super::error::SegmentsError;
+use super::files::AuditLog;
+use super::layout::{ChainEnd, segment_path};
+
+const DOMAIN: DomainId = [7; 16];
+
+/// A chain of `count` entries, and the chain end of each prefix.
+fn chain(count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+    chain_of(1, count)
+}
+
+fn chain_of(byte: u8, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+    let mut head = Head::genesis(&DOMAIN);
+    let mut ends = vec![ChainEnd { size: 0, hash: head.hash }];
+    let mut entries = Vec::new();
+    for index in 0..count {
+        let mut entry = Step {
+            index,
+            sequence: index + 1,
+            log_index: index,
+            entry: Some(SealedEntry { key: 1, commitment: vec![byte; 32], sealed: vec![9; 40] }),
+            ..Step::default()
+        };
+        entry.hash = head.append(&StepData::from_proto(&entry).unwrap()).to_vec();
+        ends.push(ChainEnd { size: head.size, hash: head.hash });
+        entries.push(entry);
+    }
+    (entries, ends)
+}
+
+/// Writes ten entries per segment.
+fn write(audit_log: &mut AuditLog, entries: &[Step]) {
+    for entry in entries {
+        audit_log.append(entry.index / 10 + 1, entry).unwrap();
+    }
+    audit_log.write().unwrap();
+}
+
+fn read(audit_log: &AuditLog, first: u64, end: u64) -> Vec<Step> {
+    audit_log.plan(first, end).unwrap().run().unwrap()
+}
+
+fn written(dir: &Path, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+    let (entries, ends) = chain(count);
+    let mut audit_log = AuditLog::open(dir, DOMAIN, ends[0]).unwrap();
+    write(&mut audit_log, &entries);
+    assert_eq!(read(&audit_log, 0, count), entries);
+    (entries, ends)
+}
+
+/// The disk became full in the middle of an entry.
+#[test]
+fn complete_entries_are_readable_before_a_partly_written_entry() {
+    let dir = tempfile::tempdir().unwrap();
+    let (entries, ends) = written(dir.path(), 5);
+    let audit_log = AuditLog::open(dir.path(), DOMAIN, ends[5]).unwrap();
+    let file = File::options().write(true).open(segment_path(dir.path(), 1)).unwrap();
+    file.set_len(file.metadata().unwrap().len() - 9).unwrap();
+    assert_eq!(read(&audit_log, 0, 4), &entries[..4]);
+    assert!(audit_log.plan(0, 5).unwrap().run().is_err());
+}
+
+#[test]
+fn reads_any_range_across_segments() {
+    let dir = tempfile::tempdir().unwrap();
+    let (entries, ends) = written(dir.path(), 205);
+    let audit_log = AuditLog::open(dir.path(), DOMAIN, ends[205]).unwrap();
+    for (first, end) in [(0, 0), (0, 1), (9, 11), (63, 66), (100, 205), (204, 205), (205, 205)] {
+        assert_eq!(read(&audit_log, first, end), &entries[first as usize..end as usize]);
+    }
+    assert!(matches!(audit_log.plan(0, 206), Err(SegmentsError::Absent { have: 205, .. })));
+}
+
+#[test]
+fn cut_back_to_the_snapshot_and_written_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let (entries, ends) = written(dir.path(), 35);
+    for keep in [35, 34, 30, 21, 20, 1, 0] {
+        let mut audit_log = AuditLog::open(dir.path(), DOMAIN, ends[keep]).unwrap();
+        assert_eq!(audit_log.end(), keep as u64);
+        write(&mut audit_log, &entries[keep..]);
+        assert_eq!(read(&audit_log, 0, 35), entries);
+    }
+}
+
+#[test]
+fn a_torn_end_beyond_the_snapshot_is_cut() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, ends) = written(dir.path(), 15);
+    let file = segment_path(dir.path(), 2);
+    let bytes = fs::read(&file).unwrap();
+    fs::write(&file, &bytes[..bytes.len() - 3]).unwrap();
+    assert_eq!(AuditLog::open(dir.path(), DOMAIN, ends[14]).unwrap().end(), 14);
+}
+
+/// Runs all checks of a start.
+fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, SegmentsError> {
+    let mut audit_log = AuditLog::open(dir, DOMAIN, keep)?;
+    audit_log.finish_scrub(audit_log.scrub().run(|| true)?);
+    Ok(audit_log)
+}
+
+#[test]
+fn older_files_are_read_on_trust_and_scrubbed_after() {
+    let dir = tempfile::tempdir().unwrap();
+    let (entries, ends) = written(dir.path(), 205);
+    let unread = AuditLog::open(dir.path(), DOMAIN, ends[205]).unwrap();
+    assert_eq!(unread.scrub().files(), 20);
+    assert_eq!(read(&unread, 37, 62), &entries[37..62]);
+    let checked = open_and_scrub(dir.path(), ends[205]).unwrap();
+    assert_eq!(checked.scrub().files(), 0);
+    assert_eq!(read(&checked, 37, 62), &entries[37..62]);
+}
+
+#[test]
+fn damage_below_the_snapshot_is_found() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, ends) = written(dir.path(), 35);
+    for number in 1..=4 {
+        let file = segment_path(dir.path(), number);
+        let bytes = fs::read(&file).unwrap();
+        // Any byte, in any file.
+        for place in 0..bytes.len() {
+            let mut flipped = bytes.clone();
+            flipped[place] ^= 1;
+            fs::write(&file, flipped).unwrap();
+            let found = open_and_scrub(dir.path(), ends[35]);
+            assert!(found.is_err(), "byte {place} of file {number}");
+        }
+        // Cut short below the snapshot, or gone.
+        fs::write(&file, &bytes[..bytes.len() - 3]).unwrap();
+        assert!(open_and_scrub(dir.path(), ends[35]).is_err());
+        fs::remove_file(&file).unwrap();
+        assert!(matches!(
+            AuditLog::open(dir.path(), DOMAIN, ends[35]),
+            Err(SegmentsError::Differs { named: 35, .. })
+        ));
+        fs::write(&file, &bytes).unwrap();
+    }
+    // Another history of the same length.
+    let other = ChainEnd { hash: [0; 32], ..ends[35] };
+    assert!(matches!(
+        AuditLog::open(dir.path(), DOMAIN, other),
+        Err(SegmentsError::Differs { found: 35, .. })
+    ));
+    assert!(open_and_scrub(dir.path(), ends[35]).is_ok());
+}
+
+#[test]
+fn files_of_two_histories_do_not_join() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, ends) = written(dir.path(), 25);
+    let first = segment_path(dir.path(), 1);
+    let mut bytes = fs::read(&first).unwrap()[..segment::HEADER_LEN].to_vec();
+    bytes.extend(chain_of(2, 10).0.iter().flat_map(segment::encode_frame));
+    fs::write(&first, bytes).unwrap();
+    assert!(matches!(
+        open_and_scrub(dir.path(), ends[25]),
+        Err(SegmentsError::Chain { file, .. }) if file == segment_path(dir.path(), 2)
+    ));
+}
+
+#[test]
+fn verified_reads_cover_any_range_after_the_scrub() {
+    let dir = tempfile::tempdir().unwrap();
+    let (entries, ends) = written(dir.path(), 600);
+    let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[305]).unwrap();
+    assert!(matches!(unchecked.plan_verified(300, 305), Err(SegmentsError::Unchecked)));
+    let mut audit_log = open_and_scrub(dir.path(), ends[305]).unwrap();
+    write(&mut audit_log, &entries[305..]);
+    let edges = [0, 1, 10, 255, 256, 257, 300, 301, 305, 306, 512, 599, 600];
+    for first in edges {
+        for end in edges.into_iter().filter(|end| *end >= first) {
+            let read = audit_log.plan_verified(first, end).unwrap().run().unwrap();
+            assert_eq!(read, &entries[first as usize..end as usize]);
+        }
+    }
+}
+
+/// An attacker replaces all files with another valid chain.
+#[test]
+fn a_history_that_changes_after_the_start_is_refused() {
+    let dir = tempfile::tempdir().unwrap();
+    let (_, ends) = written(dir.path(), 25);
+    let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[25]).unwrap();
+    let checked = open_and_scrub(dir.path(), ends[25]).unwrap();
+    write(&mut AuditLog::open(dir.path(), DOMAIN, ends[0]).unwrap(), &chain_of(2, 25).0);
+    assert!(matches!(unchecked.scrub().run(|| true), Err(SegmentsError::Changed { .. })));
+    for first in 0..25 {
+        let read = checked.plan_verified(first, first + 1).unwrap().run();
+        assert!(matches!(read, Err(SegmentsError::Changed { .. })));
+    }
+}
+
+/// An in-memory file system with a limited number of files.
+struct SmallDisk(tempfile::TempDir);
+
+impl SmallDisk {
+    fn mounted(files: usize) -> Option<Self> {
+        if std::env::var_os("CONCLAVE_NO_FAULTS").is_some() {
+            eprintln!("!! CONCLAVE_NO_FAULTS is set: a full disk is not tested");
+            return None;
+        }
+        let disk = Self(tempfile::tempdir().unwrap());
+        disk.mount(&format!("size=1m,nr_inodes={}", files + 1));
+        Some(disk)
+    }
+
+    fn grow(&self, files: usize) {
+        self.mount(&format!("remount,nr_inodes={}", files + 1));
+    }
+
+    fn mount(&self, options: &str) {
+        let mut mount = std::process::Command::new("mount");
+        let mounted =
+            mount.args(["-t", "tmpfs", "-o", options, "none"]).arg(self.0.path()).status();
+        assert!(
+            mounted.unwrap().success(),
+            "mounting needs root; CONCLAVE_NO_FAULTS=1 leaves it out"
+        );
+    }
+}
+
+impl Drop for SmallDisk {
+    fn drop(&mut self) {
+        let _ = std::process::Command::new("umount").arg("-l").arg(self.0.path()).status();
+    }
+}
+
+#[test]
+fn a_new_segment_waits_for_disk_space() {
+    let Some(disk) = SmallDisk::mounted(2) else { return };
+    let (entries, ends) = chain(45);
+    let mut audit_log = AuditLog::open(disk.0.path(), DOMAIN, ends[0]).unwrap();
+    write(&mut audit_log, &entries[..15]);
+    write(&mut audit_log, &entries[15..35]);
+    assert!(audit_log.pending_bytes() > 0, "the disk was to be full");
+    assert!(audit_log.unsynced().is_err(), "no snapshot may name what is not on the disk");
+    assert!(matches!(audit_log.plan(0, 35), Err(SegmentsError::Absent { have: 15, .. })));
+    assert_eq!(audit_log.plan_verified(0, 15).unwrap().run().unwrap(), &entries[..15]);
+
+    disk.grow(100);
+    write(&mut audit_log, &entries[35..]);
+    assert_eq!(audit_log.pending_bytes(), 0);
+    assert_eq!(read(&audit_log, 0, 45), entries);
+    audit_log.sync().unwrap();
+    drop(audit_log);
+    let audit_log = AuditLog::open(disk.0.path(), DOMAIN, ends[45]).unwrap();
+    assert_eq!(read(&audit_log, 0, 45), entries);
+}

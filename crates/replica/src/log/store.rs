@@ -1,0 +1,461 @@
+//! The handle of the Raft log, and its implementation of openraft's storage traits.
+
+use std::fmt::Debug;
+use std::ops::{Bound, Range, RangeBounds};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::thread::JoinHandle;
+use std::{fs, io};
+
+use futures::{Stream, TryStreamExt, stream};
+use openraft::storage::{LogState, RaftLogStorage};
+use openraft::{OptionalSend, RaftLogReader};
+use tokio::sync::{oneshot, watch};
+
+use super::allocator::{Room, SegmentAllocator};
+use super::dir::{LogDir, OsDir};
+use super::error::OpenError;
+use super::format::history::LogEnd;
+use super::format::ids::Owner;
+use super::format::record::{Bounds, framed_len};
+use super::format::segment::{FORMAT, SEGMENT_BYTES, SEGMENT_BYTES_MIN};
+use super::journal::{Journal, create_first_segment, record_bytes_max};
+use super::memory::MemoryLog;
+use super::read::OpenFiles;
+use super::replay::{ReplayError, segment_numbers};
+use super::writer::{Backlog, DoneSender, WriteRequest, Writer};
+use crate::codec::ENTRY_BYTES_MAX;
+use crate::disk::{DiskMac, sync_dir};
+use crate::rollback::DurablePosition;
+use crate::types::{Entry, Flushed, LogId, Types, Vote};
+
+/// The size limit of one read for replication or apply. A larger entry is read alone.
+pub const READ_BYTES_MAX: usize = 1 << 20;
+/// `append` waits while more bytes are queued for the disk. Only a full or hanging disk reaches the
+/// limit.
+const BACKLOG_BYTES_MAX: usize = 64 << 20;
+
+/// The log file of an earlier build, in the parent directory.
+const LEGACY_FILE: &str = "raft.redb";
+
+/// A handle of one replica's Raft log. Dropping the last clone closes the log. Closing waits for
+/// the queued writes, but not for space on a full disk.
+#[derive(Clone)]
+pub struct LogStore {
+    inner: Arc<Inner>,
+}
+
+struct Inner {
+    log_end: LogEnd,
+    mac: Arc<DiskMac>,
+    files: Arc<OpenFiles>,
+    allocator: Arc<SegmentAllocator>,
+    memory: Arc<Mutex<MemoryLog>>,
+    durable: Arc<DurablePosition>,
+    backlog: Arc<Backlog>,
+    entry_bytes_max: usize,
+    /// Taken when the log closes.
+    requests: Option<Sender<WriteRequest>>,
+    writer: Option<JoinHandle<()>>,
+}
+
+/// A weak handle that can append a MAC under the current key.
+pub(crate) struct MacWriter(Weak<Inner>);
+
+impl MacWriter {
+    /// Returns when the MAC is durable.
+    pub(crate) async fn write_mac(&self) -> io::Result<()> {
+        let closed = || io::Error::other("the Raft log is closed");
+        let log = LogStore { inner: self.0.upgrade().ok_or_else(closed)? };
+        log.durable(|done| WriteRequest::Mac { done }).await
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.requests.take();
+        self.mac.close();
+        self.allocator.close();
+        if let Some(writer) = self.writer.take() {
+            // A panic of the writer was already reported to all waiting callers.
+            drop(writer.join());
+        }
+        self.allocator.stop();
+    }
+}
+
+impl LogStore {
+    /// Opens and checks the log in the directory `path`, or creates a log if the directory is
+    /// missing. The log has no MACs. Blocks the thread.
+    pub fn open(path: &Path, owner: Owner) -> Result<Self, OpenError> {
+        Self::open_with(path, owner, Arc::new(DiskMac::disabled()))
+    }
+
+    /// Like [`LogStore::open`], for a log with MACs. Nothing is written before the key is known.
+    pub(crate) fn open_with(
+        path: &Path,
+        owner: Owner,
+        mac: Arc<DiskMac>,
+    ) -> Result<Self, OpenError> {
+        let failed = |source| OpenError::Io { path: path.to_owned(), source };
+        let legacy = path.with_file_name(LEGACY_FILE);
+        if legacy.try_exists().map_err(failed)? {
+            return Err(OpenError::LegacyFormat { path: legacy });
+        }
+        if !path.try_exists().map_err(failed)? {
+            create_log_dir(path, owner).map_err(failed)?;
+        }
+        // Sync an existing directory too: its creator may have been killed before the sync.
+        sync_dir(parent(path)).map_err(failed)?;
+        let dir = OsDir::lock(path).map_err(failed)?;
+        let dir = dir.ok_or_else(|| OpenError::InUse { path: path.to_owned() })?;
+        Self::start(Arc::new(dir), owner, SEGMENT_BYTES, path, mac)
+    }
+
+    /// Like [`LogStore::open`], with a custom directory and segment size, so that tests can inject
+    /// faults. An empty directory is a new log.
+    pub fn open_on(
+        dir: Arc<dyn LogDir>,
+        owner: Owner,
+        segment_bytes: u32,
+    ) -> Result<Self, OpenError> {
+        let path = PathBuf::from(format!("{dir:?}"));
+        let failed = |source| OpenError::Io { path: path.clone(), source };
+        let segment_bytes = segment_bytes.max(SEGMENT_BYTES_MIN).next_multiple_of(4096);
+        if segment_numbers(&*dir).map_err(failed)?.is_empty() {
+            create_first_segment(&*dir, owner, segment_bytes).map_err(failed)?;
+        }
+        Self::start(dir, owner, segment_bytes, &path, Arc::new(DiskMac::disabled()))
+    }
+
+    pub(super) fn start(
+        dir: Arc<dyn LogDir>,
+        owner: Owner,
+        segment_bytes: u32,
+        path: &Path,
+        mac: Arc<DiskMac>,
+    ) -> Result<Self, OpenError> {
+        let mut memory = MemoryLog::default();
+        let path = || path.to_owned();
+        let journal = Journal::open(dir, owner, segment_bytes, &mut memory);
+        let (journal, log_end) = journal.map_err(|error| match error {
+            ReplayError::Io(source) => OpenError::Io { path: path(), source },
+            ReplayError::Damage(damage) => OpenError::Damaged { path: path(), damage },
+            ReplayError::Format(found) => OpenError::Format { path: path(), found, known: FORMAT },
+        })?;
+        let (files, allocator) = (journal.files(), journal.allocator());
+        let memory = Arc::new(Mutex::new(memory));
+        let durable = Arc::new(DurablePosition::default());
+        let meta = journal.durable();
+        durable.set(meta.vote, meta.bounds.last);
+        let backlog = Arc::new(Backlog::default());
+        let (requests, queue) = channel();
+        let writer = Writer {
+            journal,
+            memory: memory.clone(),
+            durable: durable.clone(),
+            backlog: backlog.clone(),
+            requests: queue,
+            mac: mac.clone(),
+            committed: None,
+        };
+        let thread = std::thread::Builder::new().name("raft-log".to_owned());
+        let writer = thread
+            .spawn(move || writer.run())
+            .map_err(|source| OpenError::Io { path: path(), source })?;
+        let entry_bytes_max = record_bytes_max(segment_bytes);
+        let (requests, writer) = (Some(requests), Some(writer));
+        let inner = Inner {
+            log_end,
+            mac,
+            files,
+            allocator,
+            memory,
+            durable,
+            backlog,
+            entry_bytes_max,
+            requests,
+            writer,
+        };
+        Ok(Self { inner: Arc::new(inner) })
+    }
+
+    /// The end of the log at the time of opening.
+    pub fn log_end(&self) -> LogEnd {
+        self.inner.log_end
+    }
+
+    /// Checks that the log and a snapshot that ends at `last` have one history. The two files have
+    /// separate MACs, so an attacker could pair a snapshot with entries that the node has since
+    /// truncated.
+    pub(crate) async fn check_snapshot(&self, last: Option<LogId>) -> io::Result<()> {
+        let Some(last) = last else { return Ok(()) };
+        match self.read(last.index..last.index.saturating_add(1), 0).await?.first() {
+            Some(Entry { log_id, .. }) if *log_id != last => Err(refused(format!(
+                "the snapshot ends at {last}, but the log has {log_id}: the files come from different times; use another disk"
+            ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// The shared position of the disk, which advances with each commit.
+    pub fn disk_position(&self) -> Arc<DurablePosition> {
+        self.inner.durable.clone()
+    }
+
+    /// Subscribes to the state of the free disk space.
+    pub fn disk_space(&self) -> watch::Receiver<Room> {
+        self.inner.allocator.disk_space()
+    }
+
+    /// The returned handle does not keep the log open.
+    pub(crate) fn mac_writer(&self) -> MacWriter {
+        MacWriter(Arc::downgrade(&self.inner))
+    }
+
+    /// Bytes on disk of the entries since the last purge.
+    pub fn bytes_since_purge(&self) -> u64 {
+        self.memory().bytes()
+    }
+
+    /// The last purged log id and the last log id.
+    pub fn log_state(&self) -> io::Result<LogState<Types>> {
+        let memory = self.memory();
+        memory.check_healthy()?;
+        let Bounds { purged, last, .. } = memory.bounds();
+        Ok(LogState { last_purged_log_id: purged, last_log_id: last })
+    }
+
+    /// The durable vote.
+    pub fn vote(&self) -> io::Result<Option<Vote>> {
+        let memory = self.memory();
+        memory.check_healthy()?;
+        Ok(memory.meta().vote)
+    }
+
+    fn memory(&self) -> MutexGuard<'_, MemoryLog> {
+        // A panic under the lock leaves the bounds consistent: a step is either done or not begun.
+        self.inner.memory.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Reads the existing entries of `range`, as far as they fit into `bytes_max`.
+    async fn read(&self, range: Range<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        loop {
+            let plan = {
+                let memory = self.memory();
+                memory.check_healthy()?;
+                memory.plan(range.clone(), bytes_max)
+            };
+            if plan.disk.is_empty() {
+                return Ok(plan.recent);
+            }
+            let files = self.inner.files.clone();
+            let reading = move || files.read(plan.start, &plan.disk);
+            let older = tokio::task::spawn_blocking(reading).await;
+            if self.memory().removals() != plan.removals {
+                // A truncation or purge came in between: the two parts may not fit together.
+                continue;
+            }
+            let mut entries = older.map_err(io::Error::other)??;
+            entries.extend(plan.recent);
+            return Ok(entries);
+        }
+    }
+
+    fn queue(&self, request: WriteRequest) -> io::Result<()> {
+        let requests = self.inner.requests.as_ref();
+        let sent = requests.is_some_and(|requests| requests.send(request).is_ok());
+        if sent { Ok(()) } else { Err(io::Error::other("the Raft log's writer has stopped")) }
+    }
+
+    async fn durable(&self, request: impl FnOnce(DoneSender) -> WriteRequest) -> io::Result<()> {
+        let (done, result) = oneshot::channel();
+        self.queue(request(done))?;
+        let lost = |_| io::Error::other("the Raft log's writer has stopped");
+        result.await.map_err(lost)?
+    }
+}
+
+impl RaftLogStorage<Types> for LogStore {
+    type LogReader = Self;
+
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        self.log_state()
+    }
+
+    async fn get_log_reader(&mut self) -> Self {
+        self.clone()
+    }
+
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.memory().check_healthy()?;
+        let vote = *vote;
+        self.durable(|done| WriteRequest::Vote { vote, done }).await
+    }
+
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        let mut memory = self.memory();
+        memory.check_healthy()?;
+        memory.set_committed(committed);
+        self.queue(WriteRequest::Committed(committed))
+    }
+
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        let memory = self.memory();
+        memory.check_healthy()?;
+        Ok(memory.meta().committed)
+    }
+
+    async fn append<I>(&mut self, entries: I, callback: Flushed) -> io::Result<()>
+    where
+        I: IntoIterator<Item = Entry> + OptionalSend,
+        I::IntoIter: OptionalSend,
+    {
+        let mut total = 0;
+        let mut sized = Vec::new();
+        for entry in entries {
+            let bytes = framed_len(&entry);
+            let max = ENTRY_BYTES_MAX.min(self.inner.entry_bytes_max);
+            if bytes > max {
+                let id = entry.log_id;
+                return Err(refused(format!("entry {id} has {bytes} bytes, more than {max}")));
+            }
+            total += bytes;
+            sized.push((entry, bytes));
+        }
+        if sized.is_empty() {
+            callback.io_completed(Ok(()));
+            return Ok(());
+        }
+        self.inner.backlog.wait_until_below(BACKLOG_BYTES_MAX).await;
+        let mut memory = self.memory();
+        memory.check_healthy()?;
+        let mut bounds = memory.bounds();
+        for (entry, _) in &sized {
+            if !bounds.continues_with(entry.log_id) {
+                let (id, last) = (entry.log_id, bounds.last);
+                return Err(refused(format!("entry {id} does not follow {last:?}")));
+            }
+            bounds.append(entry.log_id);
+        }
+        let entries = sized.iter().map(|(entry, _)| entry.clone()).collect();
+        let number = memory.append(sized);
+        self.inner.backlog.add(total);
+        // Queued under the lock, so that the queue has the operations in the order of the bounds.
+        self.queue(WriteRequest::Append { entries, bytes: total, number, flushed: callback })
+    }
+
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        // Raft never truncates committed entries unless a member's disk was altered. The error
+        // stops this node.
+        let committed = self.memory().meta().committed;
+        if let Some(committed) = committed.filter(|id| last.is_none_or(|it| it.index < id.index)) {
+            return Err(refused(format!("{committed} was committed and cannot be truncated")));
+        }
+        if let Some(last) = last {
+            let found = self.read(last.index..last.index.saturating_add(1), 0).await?;
+            if found.first().is_some_and(|entry| entry.log_id != last) {
+                return Err(refused(format!("cannot truncate after {last}: it is not in the log")));
+            }
+        }
+        self.durable(|done| {
+            let mut memory = self.memory();
+            memory.truncate_after(last);
+            WriteRequest::Truncate { last, done }
+        })
+        .await
+    }
+
+    /// Does not wait for the disk, because openraft purges during its start, when writes are not
+    /// allowed yet. If a crash undoes a purge, openraft repeats the purge.
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        let mut memory = self.memory();
+        memory.check_healthy()?;
+        memory.purge(upto);
+        let (done, _) = oneshot::channel();
+        self.queue(WriteRequest::Purge { upto, done })
+    }
+}
+
+impl RaftLogReader<Types> for LogStore {
+    async fn try_get_log_entries<R>(&mut self, range: R) -> io::Result<Vec<Entry>>
+    where
+        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        self.read(half_open(&range), usize::MAX).await
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        self.vote()
+    }
+
+    /// Reads the entries for one replication message.
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        let found = self.read(start..end, READ_BYTES_MAX).await?;
+        // openraft assumes that the result begins at `start`. After a concurrent purge, later
+        // entries would leave a hole in the follower's log. An empty result is sent as a heartbeat.
+        let joins = found.first().is_none_or(|first| first.log_id.index == start);
+        Ok(if joins { found } else { Vec::new() })
+    }
+
+    /// Reads the entries for apply in pages, so that a long backlog is never in memory at once.
+    /// Stops at the end of the log, and fails instead of skipping a purged entry.
+    async fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
+    where
+        R: RangeBounds<u64> + Clone + Debug + OptionalSend,
+    {
+        let whole = (self.clone(), half_open(&range));
+        let steps = stream::try_unfold(whole, |(log, range)| async move {
+            let found = log.read(range.clone(), READ_BYTES_MAX).await?;
+            let (Some(first), Some(last)) = (found.first(), found.last()) else { return Ok(None) };
+            if first.log_id.index != range.start {
+                return Err(refused(format!(
+                    "entry {} was purged before it was read",
+                    range.start
+                )));
+            }
+            let rest = last.log_id.index + 1..range.end;
+            Ok(Some((stream::iter(found.into_iter().map(Ok)), (log, rest))))
+        });
+        Box::pin(steps.try_flatten())
+    }
+}
+
+/// Creates a log atomically, so that a directory without segments always means damage.
+fn create_log_dir(path: &Path, owner: Owner) -> io::Result<()> {
+    let unfinished = path.with_added_extension("tmp");
+    match fs::remove_dir_all(&unfinished) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => fs::create_dir(&unfinished)?,
+    }
+    let dir = OsDir::lock(&unfinished)?;
+    let dir = dir.ok_or_else(|| io::Error::from(io::ErrorKind::ResourceBusy))?;
+    create_first_segment(&dir, owner, SEGMENT_BYTES)?;
+    fs::rename(&unfinished, path)
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."))
+}
+
+fn half_open(range: &impl RangeBounds<u64>) -> Range<u64> {
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1),
+        Bound::Excluded(end) => *end,
+        Bound::Unbounded => u64::MAX,
+    };
+    start..end
+}
+
+fn refused(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidInput, reason)
+}

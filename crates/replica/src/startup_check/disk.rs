@@ -1,0 +1,118 @@
+//! The disk check: asks the other voters whether this node's disk was rolled back.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_proto::peer::WitnessRequest;
+use futures::future::join_all;
+use tonic::{Code, Status};
+
+use super::voters::{RETRY_INTERVAL, RPC_TIMEOUT, Voters};
+use crate::core::{Core, stop_replica};
+use crate::network::is_connection_refused;
+use crate::rollback::DiskPosition;
+use crate::types::{PeerNode, RaftId};
+
+/// Shortens the wait if all silent voters refuse connections. Such voters are down or sealed, and
+/// an operator may be unsealing the nodes one by one.
+const REFUSED_WAIT_DIVISOR: u32 = 5;
+/// The retry interval after this node has begun to vote.
+const LATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The check has failed, or the node is shutting down.
+pub(super) struct Stopped;
+
+/// Compares `position` with the records of the other voters. Returns the voters that did not
+/// respond in time.
+pub(super) async fn check_disk(
+    core: &Arc<Core>,
+    position: DiskPosition,
+    mut silent: Voters,
+) -> Result<Voters, Stopped> {
+    let began = Instant::now();
+    loop {
+        let all_refuse = check_disk_once(core, position, &mut silent).await?;
+        if silent.is_empty() {
+            return Ok(silent);
+        }
+        let wait =
+            core.config.disk_check_timeout / if all_refuse { REFUSED_WAIT_DIVISOR } else { 1 };
+        if began.elapsed() >= wait {
+            let names: Vec<_> = silent.values().map(|node| node.name.as_str()).collect();
+            tracing::warn!(nodes = ?names, "rollback check is incomplete: these nodes did not answer and will be asked again");
+            return Ok(silent);
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Continues the disk check with the voters that were unreachable at the start.
+pub(super) async fn check_disk_late(core: &Arc<Core>, position: DiskPosition, mut silent: Voters) {
+    while !silent.is_empty() {
+        tokio::time::sleep(LATE_RETRY_INTERVAL).await;
+        core.readiness.wait_until_participating().await;
+        if check_disk_once(core, position, &mut silent).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Asks all `silent` voters in parallel, and removes the voters that respond. Returns whether all
+/// remaining voters refused the connection.
+async fn check_disk_once(
+    core: &Arc<Core>,
+    position: DiskPosition,
+    silent: &mut Voters,
+) -> Result<bool, Stopped> {
+    if core.is_stopped() {
+        return Err(Stopped);
+    }
+    let calls =
+        silent.iter().map(|(id, node)| async { (*id, get_peer_position(core, *id, node).await) });
+    let responses = join_all(calls).await;
+    let mut all_refuse = true;
+    for (id, response) in responses {
+        let seen = match response {
+            Ok(seen) => seen,
+            Err(status) => {
+                all_refuse &= is_connection_refused(&status);
+                continue;
+            }
+        };
+        let node = silent.remove(&id);
+        if seen > position {
+            let voter = node.map(|node| node.name).unwrap_or_default();
+            let reason = format!(
+                "this node's disk was rolled back to {position}, but {voter} has seen {seen}. \
+                 The node must not vote again, or acknowledged writes could be lost. Keep the disk \
+                 until the other nodes serve. Then start this node with an empty data directory, \
+                 and run `conclave node replace`"
+            );
+            stop_replica(core, reason);
+            return Err(Stopped);
+        }
+    }
+    Ok(all_refuse)
+}
+
+/// The highest position of this node's disk that a voter has seen.
+async fn get_peer_position(
+    core: &Core,
+    id: RaftId,
+    node: &PeerNode,
+) -> Result<DiskPosition, Status> {
+    let request = WitnessRequest { raft_id: core.own_id(), start: core.rollback.run_id() };
+    let mut client = core.peers.client(id, node)?;
+    match tokio::time::timeout(RPC_TIMEOUT, client.witness(request)).await {
+        Ok(Ok(response)) => {
+            let seen = response.into_inner().held;
+            Ok(seen.as_ref().map(DiskPosition::from_proto).unwrap_or_default())
+        }
+        Ok(Err(status)) => match status.code() {
+            // The voter was replaced, or has removed this node, so there is nothing to compare.
+            Code::FailedPrecondition | Code::PermissionDenied => Ok(DiskPosition::default()),
+            _ => Err(status),
+        },
+        Err(elapsed) => Err(Status::deadline_exceeded(elapsed.to_string())),
+    }
+}

@@ -1,0 +1,157 @@
+//! The blobs of the applied records, in a sled database that is rebuilt at every start.
+//!
+//! sled's `flush` does not reach the disk on Linux, so durability never depends on the index. Blobs
+//! from the index are checked against their digests in memory.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bincode::config::{Configuration, standard};
+use conclave_store::{BlobDigest, ReadError, RecordId};
+use rustix::fs::{FallocateFlags, fallocate};
+
+use crate::disk::{FileError, OnFile, no_follow};
+
+const CACHE_BYTES: u64 = 32 << 20;
+const ENCODING: Configuration = standard();
+
+/// The prefix of each blob. The format needs no version, because the index does not outlive the
+/// process.
+#[derive(bincode::Encode, bincode::Decode)]
+struct ValueHeader {
+    /// The index of the log entry that wrote the blob; 0 for a blob from a snapshot.
+    written_at: u64,
+}
+
+/// Changes that are applied atomically.
+#[derive(Default)]
+pub(super) struct IndexBatch {
+    batch: sled::Batch,
+    is_empty: bool,
+    bytes: u64,
+}
+
+impl IndexBatch {
+    pub(super) fn new() -> Self {
+        Self { batch: sled::Batch::default(), is_empty: true, bytes: 0 }
+    }
+
+    pub(super) fn set(
+        &mut self,
+        record: &RecordId,
+        blob: Option<&[u8]>,
+        written_at: u64,
+    ) -> Result<(), IndexError> {
+        self.is_empty = false;
+        let key = record.to_bytes();
+        let Some(blob) = blob else {
+            self.batch.remove(key.as_slice());
+            return Ok(());
+        };
+        let mut value = bincode::encode_to_vec(ValueHeader { written_at }, ENCODING)
+            .map_err(|error| IndexError::Value(error.to_string()))?;
+        value.extend_from_slice(blob);
+        self.bytes += (key.len() + value.len()) as u64;
+        self.batch.insert(key.as_slice(), value);
+        Ok(())
+    }
+}
+
+/// Disk space reserved beyond the end of sled's file, because a full disk is fatal for sled. A Raft
+/// log on the same disk stops accepting entries before the reserve is used up.
+const RESERVED_BYTES: u64 = 64 << 20;
+/// The reserve is renewed after this many written bytes.
+const RESERVE_EVERY: u64 = 4 << 20;
+
+/// A map from record id to blob.
+pub(super) struct BlobIndex {
+    db: sled::Db,
+    file: PathBuf,
+    unreserved: AtomicU64,
+}
+
+impl BlobIndex {
+    /// Creates an empty index. Deletes any earlier content of `dir`.
+    pub(super) fn create(dir: &Path) -> Result<Self, IndexError> {
+        if dir.exists() {
+            fs::remove_dir_all(dir).on(dir)?;
+        }
+        let config = sled::Config::new().path(dir).cache_capacity(CACHE_BYTES);
+        let index =
+            Self { db: config.open()?, file: dir.join("db"), unreserved: AtomicU64::new(0) };
+        index.reserve();
+        Ok(index)
+    }
+
+    /// Reserves disk space in advance. A failure is no error, because the Raft log reports a full
+    /// disk.
+    fn reserve(&self) {
+        let reserved = no_follow().write(true).open(&self.file).and_then(|file| {
+            let end = file.metadata()?.len();
+            Ok(fallocate(&file, FallocateFlags::KEEP_SIZE, end, RESERVED_BYTES)?)
+        });
+        if let Err(error) = reserved {
+            tracing::debug!(%error, "cannot reserve disk space for the blob index");
+        }
+    }
+
+    pub(super) fn apply(&self, batch: IndexBatch) -> Result<(), IndexError> {
+        if !batch.is_empty {
+            self.db.apply_batch(batch.batch)?;
+            if self.unreserved.fetch_add(batch.bytes, Ordering::Relaxed) > RESERVE_EVERY {
+                self.unreserved.store(0, Ordering::Relaxed);
+                self.reserve();
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn clear(&self) -> Result<(), IndexError> {
+        Ok(self.db.clear()?)
+    }
+
+    /// The stored blob of `record`, without a digest check.
+    pub(super) fn unchecked_blob(
+        &self,
+        record: &RecordId,
+    ) -> Result<Option<Arc<[u8]>>, IndexError> {
+        let value = self.db.get(record.to_bytes())?;
+        Ok(value.as_deref().and_then(blob_of).map(Arc::from))
+    }
+
+    /// The blob of `record`, which must have `digest`.
+    pub(super) fn blob(
+        &self,
+        record: &RecordId,
+        digest: BlobDigest,
+    ) -> Result<Arc<[u8]>, ReadError> {
+        let record = *record;
+        let value = match self.db.get(record.to_bytes()) {
+            Ok(value) => value.ok_or(ReadError::Missing { record })?,
+            Err(source) => return Err(ReadError::Storage { record, source: Box::new(source) }),
+        };
+        match blob_of(&value) {
+            Some(blob) if BlobDigest::of(blob) == digest => Ok(blob.into()),
+            _ => Err(ReadError::Damaged { record }),
+        }
+    }
+}
+
+fn blob_of(value: &[u8]) -> Option<&[u8]> {
+    let (_, read) = bincode::decode_from_slice::<ValueHeader, _>(value, ENCODING).ok()?;
+    value.get(read..)
+}
+
+/// A failure of the blob index. The node stops, and rebuilds the index at the next start.
+#[derive(Debug, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages describe the variants and their fields")]
+pub enum IndexError {
+    #[error("blob index: {0}")]
+    File(#[from] FileError),
+    #[error("blob index: {0}")]
+    Sled(#[from] sled::Error),
+    #[error("blob index: {0}")]
+    Value(String),
+}

@@ -1,0 +1,157 @@
+//! A lagging node catches up by log or by snapshot, and gets the whole audit log.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::common::{Cluster, Tweak, all_chain_entries, commit, eventually, number_of};
+use conclave_replica::Replica;
+
+const SMALL: Tweak = |config| {
+    config.snapshot_every = 10;
+    config.segment_bytes = 10_000;
+};
+
+/// Commits `count` numbers concurrently through two nodes.
+async fn commit_many(cluster: &Cluster, via: [u64; 2], first: u64, count: u64) {
+    let clients = 20;
+    let mut tasks = Vec::new();
+    for client in 0..clients {
+        let node = cluster.node(via[(client % 2) as usize]).clone();
+        tasks.push(tokio::spawn(async move {
+            for number in (first + client..first + count).step_by(clients as usize) {
+                commit(&node, number).await;
+            }
+        }));
+    }
+    for task in tasks {
+        task.await.unwrap();
+    }
+}
+
+fn segment_files(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    let files = std::fs::read_dir(dir.join("audit")).unwrap().map(|entry| entry.unwrap());
+    files
+        .map(|file| (file.file_name().into_string().unwrap(), std::fs::read(file.path()).unwrap()))
+        .collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_laggard_catches_up_by_snapshot_and_chain_entries() {
+    let mut cluster = Cluster::initialized(3, SMALL).await;
+    let leader = cluster.leader().await;
+    let laggard = leader % 3 + 1;
+    let other = laggard % 3 + 1;
+    cluster.commit(laggard, 0).await;
+    cluster.converge().await;
+    cluster.links.isolate(laggard, true);
+    let had = cluster.node(laggard).status().last_log_index;
+    commit_many(&cluster, [leader, other], 1, 2_000).await;
+    // Either may lead when the laggard comes back.
+    eventually("the logs are purged beyond what the laggard has", async || {
+        let purged = |id: u64| cluster.node(id).status().purged_index > had;
+        [leader, other].into_iter().all(purged).then_some(())
+    })
+    .await;
+    cluster.links.isolate(laggard, false);
+    let (size, _) = cluster.converge().await;
+    assert_eq!(size, 2_001);
+    // The counter grows only after the content is visible.
+    eventually("a snapshot to count", async || {
+        cluster.node(laggard).counters().snapshots_installed.get().checked_sub(1)
+    })
+    .await;
+    let entries = all_chain_entries(cluster.node(laggard));
+    assert_eq!(entries, all_chain_entries(cluster.node(leader)));
+    // The segment files are identical.
+    let files = segment_files(&cluster.data_dir(laggard));
+    assert!(files.len() > 10);
+    assert!(files == segment_files(&cluster.data_dir(leader)));
+    // The laggard can restart from its disk.
+    cluster.stop(laggard).await;
+    cluster.start(laggard).await;
+    cluster.commit(laggard, 5_000).await;
+    cluster.converge().await;
+    assert_eq!(all_chain_entries(cluster.node(laggard)).last().map(number_of), Some(5_000));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_laggard_catches_up_by_log() {
+    let cluster = Cluster::initialized(3, |_| {}).await;
+    let leader = cluster.leader().await;
+    let laggard = leader % 3 + 1;
+    cluster.links.isolate(laggard, true);
+    commit_many(&cluster, [leader, laggard % 3 + 1], 0, 300).await;
+    cluster.links.isolate(laggard, false);
+    cluster.converge().await;
+    assert_eq!(cluster.node(laggard).counters().snapshots_installed.get(), 0);
+    assert_eq!(all_chain_entries(cluster.node(laggard)).len(), 300);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_history_or_snapshot_stops_the_node() {
+    let mut cluster = Cluster::initialized(1, SMALL).await;
+    commit_many(&cluster, [1, 1], 0, 600).await;
+    eventually("a snapshot is there", async || cluster.node(1).status().snapshot_index).await;
+    cluster.stop(1).await;
+    let dir = cluster.data_dir(1);
+    // Find each file just before its use, because the stopping node may have been building another
+    // snapshot.
+    let segment: fn(&Path) -> PathBuf = |dir| dir.join("audit/0000000000000001.seg");
+    for find in [segment, |dir| newest_snapshot(&dir.join("snapshot"))] {
+        let file = find(&dir);
+        let bytes = std::fs::read(&file).unwrap();
+        let mut flipped = bytes.clone();
+        flipped[bytes.len() / 2] ^= 0x40;
+        std::fs::write(&file, &flipped).unwrap();
+        let message = eventually("the log is closed", async || {
+            let mut config = cluster.config(1, &dir);
+            config.snapshot_every = 1_000_000;
+            let message = match Replica::start(config, cluster.links.dialer(1)).await {
+                Err(error) => error.to_string(),
+                Ok(replica) => {
+                    let stopped = replica.stopped().await;
+                    replica.shutdown().await;
+                    stopped
+                }
+            };
+            message.contains(file.file_name().unwrap().to_str().unwrap()).then_some(message)
+        })
+        .await;
+        assert!(message.contains("damaged"), "{message}");
+        std::fs::write(&file, &bytes).unwrap();
+    }
+    cluster.start(1).await;
+    cluster.leader().await;
+    cluster.commit(1, 1_000).await;
+}
+
+/// The current snapshot. A stop may also leave an older or an unfinished file.
+fn newest_snapshot(dir: &Path) -> std::path::PathBuf {
+    let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
+    files.filter(|path| path.extension().is_some_and(|kind| kind == "snap")).max().unwrap()
+}
+
+/// Otherwise the leader would send the same file forever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_whose_snapshot_has_changed_stops_and_the_laggard_catches_up() {
+    let mut cluster = Cluster::initialized(3, |_| {}).await;
+    let leader = cluster.leader().await;
+    let (laggard, node) = (leader % 3 + 1, cluster.node(leader).clone());
+    cluster.commit(laggard, 0).await;
+    cluster.stop(laggard).await;
+    let missed = cluster.commit(leader, 1).await.log_index.0;
+    node.trigger_snapshot().await.unwrap();
+    eventually("the log is purged", async || {
+        node.purge_log(missed).await.unwrap();
+        (node.status().purged_index >= Some(missed)).then_some(())
+    })
+    .await;
+    for file in std::fs::read_dir(cluster.data_dir(leader).join("snapshot")).unwrap() {
+        let file = std::fs::File::options().write(true).open(file.unwrap().path());
+        std::io::Write::write_all(&mut file.unwrap(), b"rot").unwrap();
+    }
+    cluster.start(laggard).await;
+    let reason = eventually("the leader stops", async || node.status().stopped).await;
+    assert!(reason.contains("the snapshot changed"), "{reason}");
+    cluster.commit(laggard, 2).await;
+}
