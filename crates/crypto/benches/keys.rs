@@ -1,4 +1,5 @@
-//! What one operation costs with a key that is kept parsed. `cargo bench -p conclave-crypto --bench keys`
+//! The cost of each operation with an already parsed key.
+//! `cargo bench -p conclave-crypto --bench keys`
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 
 use std::hint::black_box;
@@ -9,7 +10,7 @@ use conclave_crypto::rsa::{Oaep, Scheme, Size};
 use conclave_crypto::{SeededEntropy, SigningKey, ToSign, ecdh, ecdsa, ml_dsa, ml_kem, rsa};
 use criterion::{Criterion, criterion_group, criterion_main};
 
-/// What is signed: what a caller sends who lets the node digest it.
+/// A typical message from a caller that leaves the hashing to the node.
 const MESSAGE: [u8; 256] = [b'x'; 256];
 const OVER: ToSign<'_> = ToSign::Message(&MESSAGE);
 

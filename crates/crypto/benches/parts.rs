@@ -1,4 +1,4 @@
-//! What the algorithms cost, one at a time. `cargo bench -p conclave-crypto`
+//! The cost of each primitive. `cargo bench -p conclave-crypto`
 #![allow(missing_docs, reason = "criterion's macro makes a public function")]
 
 use std::hint::black_box;
@@ -8,7 +8,7 @@ use conclave_crypto::{
 };
 use criterion::{Criterion, criterion_group, criterion_main};
 
-/// Bytes of plaintext: what `conclave bench` encrypts.
+/// The plaintext has the size that `conclave bench` uses.
 const PLAINTEXT: [u8; 1024] = [b'x'; 1024];
 
 fn algorithms(c: &mut Criterion) {

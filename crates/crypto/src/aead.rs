@@ -1,8 +1,8 @@
-//! XAES-256-GCM (C2SP), the only symmetric encryption in Conclave: its 192-bit nonces are drawn at
-//! random, so nobody has to count messages under a key.
+//! XAES-256-GCM (C2SP), the only symmetric encryption in Conclave. The 192-bit nonces are random,
+//! so callers need not count the messages under a key.
 //!
-//! A sealed message is nonce (24 bytes) ‖ ciphertext ‖ tag (16 bytes). It carries neither key id nor
-//! version; the formats around it do. Specification: <https://c2sp.org/XAES-256-GCM>.
+//! An encrypted message is nonce (24 bytes) ‖ ciphertext ‖ tag (16 bytes). The key id and the
+//! version belong to the enclosing format. Specification: <https://c2sp.org/XAES-256-GCM>.
 
 use xaes_256_gcm::aead::{AeadInOut, KeyInit};
 use xaes_256_gcm::{Nonce, Tag, Xaes256Gcm};
@@ -13,7 +13,7 @@ use crate::secret::{Key, Secret};
 const NONCE_LEN: usize = 24;
 const TAG_LEN: usize = 16;
 
-/// How much longer a sealed message is than its plaintext, in bytes.
+/// The number of bytes that encryption adds to a plaintext.
 pub const OVERHEAD: usize = NONCE_LEN + TAG_LEN;
 
 /// Encrypts `plaintext` and authenticates it together with `aad`.
@@ -36,17 +36,16 @@ pub fn seal(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) 
     sealed
 }
 
-/// Decrypts what [`seal`] made with the same key and `aad`.
+/// Decrypts a message from [`encrypt`], given the same key and `aad`.
 ///
 /// # Errors
-/// [`OpenError`]; it does not tell a wrong key from wrong associated data or a changed message,
-/// because nobody can.
+/// [`AeadError`]. A wrong key, wrong associated data and a modified message are indistinguishable.
 pub fn open(key: &Key, aad: &[u8], sealed: &[u8]) -> Result<Secret, OpenError> {
     let too_short = OpenError::TooShort { found: sealed.len() };
     let (nonce, rest) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(too_short)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;
 
-    // Decrypted in place, the plaintext is only ever in the secret.
+    // Decrypt in place, so the plaintext never exists outside secret memory.
     let mut secret = Secret::copy_from(ciphertext);
     cipher(key)
         .decrypt_inout_detached(
@@ -63,16 +62,16 @@ fn cipher(key: &Key) -> Xaes256Gcm {
     Xaes256Gcm::new(key.expose().into())
 }
 
-/// Why a sealed message did not open.
+/// Why a message could not be decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
-    /// There is no room for a nonce and a tag: this is not a sealed message.
+    /// The input is shorter than a nonce and a tag.
     #[error("a sealed message has at least 40 bytes, this has {found}")]
     TooShort {
-        /// How many bytes there were.
+        /// The actual length, in bytes.
         found: usize,
     },
-    /// Key, associated data or message are not those that were sealed.
+    /// The key or the associated data is wrong, or the message was modified.
     #[error("the message was sealed under another key or context, or was changed")]
     NotAuthentic,
 }

@@ -1,14 +1,13 @@
-//! The little DER that keys come in: the outer layers of PKCS#8 (RFC 5208, RFC 5958) and of
-//! SubjectPublicKeyInfo (RFC 5280), read strictly, and written for keys that are a seed.
+//! A minimal DER codec for the outer layers of PKCS#8 (RFC 5208, RFC 5958) and SubjectPublicKeyInfo
+//! (RFC 5280). Parsing is strict. Encoding covers seed-based keys only.
 //!
-//! aws-lc parses what is inside. These layers are read here as well because aws-lc takes bytes after
-//! the structure silently, and because an import must hear whether its key is of another algorithm
-//! or no key at all.
+//! aws-lc parses the inner key. We also parse the outer layers for two reasons: aws-lc silently
+//! accepts trailing bytes, and an import must distinguish a wrong algorithm from malformed input.
 
 use crate::keys::KeyError;
 use crate::secret::Secret;
 
-/// Tags of DER, as far as keys have them.
+/// The DER tags that occur in keys.
 pub(crate) const SEQUENCE: u8 = 0x30;
 pub(crate) const INTEGER: u8 = 0x02;
 pub(crate) const BIT_STRING: u8 = 0x03;
@@ -16,14 +15,14 @@ pub(crate) const OCTET_STRING: u8 = 0x04;
 /// `[0]`, primitive: the seed of ML-DSA and ML-KEM (RFC 9881, RFC 9935).
 pub(crate) const SEED: u8 = 0x80;
 
-/// An algorithm, by its `AlgorithmIdentifier`'s content, with its name for errors.
+/// The content of an `AlgorithmIdentifier`, with the algorithm's name for error messages.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct AlgorithmId {
     pub(crate) name: &'static str,
     pub(crate) der: &'static [u8],
 }
 
-/// Elements of DER, one after another.
+/// A cursor over consecutive DER elements.
 pub(crate) struct Reader<'a>(&'a [u8]);
 
 impl<'a> Reader<'a> {
@@ -35,7 +34,7 @@ impl<'a> Reader<'a> {
         self.0.is_empty()
     }
 
-    /// The tag of the next element, if there is one.
+    /// The tag of the next element, if any.
     pub(crate) fn peek(&self) -> Option<u8> {
         self.0.first().copied()
     }
@@ -48,8 +47,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Tag, content and what follows. Lengths are definite, minimal, and at most 64 KiB, which no key
-/// comes near.
+/// Splits off the first element and returns `(tag, content, rest)`. Lengths must be definite,
+/// minimal and at most 64 KiB, far more than any key needs.
 fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = bytes.split_first_chunk()?;
     let (len, rest) = match first {
@@ -69,16 +68,17 @@ fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     Some((tag, content, rest))
 }
 
-/// The content of the one element that `bytes` are.
+/// The content of an element that spans all of `bytes`.
 fn only(bytes: &[u8], tag: u8) -> Option<&[u8]> {
     let mut reader = Reader::new(bytes);
     let content = reader.next(tag)?;
     reader.is_empty().then_some(content)
 }
 
-/// The private key inside a PKCS#8 of `algorithm`: what its OCTET STRING holds.
+/// Extracts the private key (the OCTET STRING) from a PKCS#8 of `algorithm`.
 ///
-/// Attributes and a public key may follow it (RFC 5958); nothing may follow the whole.
+/// Attributes and a public key may follow the private key (RFC 5958). Bytes after the outer
+/// structure are an error.
 pub(crate) fn private_key<'a>(
     pkcs8: &'a [u8],
     algorithm: &AlgorithmId,
@@ -93,7 +93,7 @@ fn pkcs8_parts(pkcs8: &[u8]) -> Option<(&[u8], &[u8])> {
     Some((parts.next(SEQUENCE)?, parts.next(OCTET_STRING)?))
 }
 
-/// The public key inside a SubjectPublicKeyInfo of `algorithm`: what its BIT STRING holds.
+/// Extracts the public key (the BIT STRING) from a SubjectPublicKeyInfo of `algorithm`.
 pub(crate) fn public_key<'a>(
     spki: &'a [u8],
     algorithm: &AlgorithmId,
@@ -113,7 +113,7 @@ fn other_than(algorithm: &AlgorithmId) -> KeyError {
     KeyError::OtherAlgorithm { expected: algorithm.name }
 }
 
-/// The SubjectPublicKeyInfo of a public key that is raw bytes.
+/// Encodes a raw public key as SubjectPublicKeyInfo.
 pub(crate) fn spki(algorithm: &AlgorithmId, key: &[u8]) -> Vec<u8> {
     let bits = [&[0], key].concat();
     let content = [encoded(SEQUENCE, algorithm.der), encoded(BIT_STRING, &bits)].concat();
@@ -131,9 +131,9 @@ fn encoded(tag: u8, content: &[u8]) -> Vec<u8> {
     [head, content].concat()
 }
 
-/// The PKCS#8 (version 1) of a private key that is a seed: `seed` under `tag`.
+/// Encodes `seed`, tagged with `tag`, as a PKCS#8 (version 1) private key.
 ///
-/// It is written in place, for the seed must leave no copy behind.
+/// The output is written directly into secret memory, so no copy of the seed remains elsewhere.
 pub(crate) fn seed_pkcs8(algorithm: &AlgorithmId, tag: u8, seed: &[u8]) -> Secret {
     let short = |len: usize| u8::try_from(len).ok().filter(|len| *len < 0x80);
     let len = |len| short(len).expect("a seed is at most 64 bytes, and what is around it 30");

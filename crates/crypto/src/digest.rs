@@ -5,9 +5,9 @@ use aws_lc_rs::digest::{self, Context, SHA256, SHA384, SHA512};
 /// Length of a SHA-256 digest, in bytes.
 pub const DIGEST_LEN: usize = 32;
 
-/// The digest of `parts` one after another.
+/// Hashes the concatenation of `parts`.
 ///
-/// Nothing separates the parts: where their lengths vary, the caller writes the lengths down too.
+/// There is no separator, so the caller must include the length of any variable-length part.
 pub fn sha256(parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
     let mut context = Context::new(&SHA256);
     for part in parts {
@@ -18,7 +18,7 @@ pub fn sha256(parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
     out
 }
 
-/// The hash functions that signatures are made over.
+/// A hash function for signatures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Hash {
     /// SHA-256.

@@ -1,5 +1,5 @@
-//! The curves, and the one form that keys on them have: PKCS#8 in private, SubjectPublicKeyInfo in
-//! public, the same for signing ([`ecdsa`](crate::ecdsa)) and agreeing ([`ecdh`](crate::ecdh)).
+//! The supported elliptic curves. Keys for [`ecdsa`](crate::ecdsa) and [`ecdh`](crate::ecdh) share
+//! their encodings: PKCS#8 for private keys, SubjectPublicKeyInfo for public keys.
 
 use std::fmt;
 
@@ -15,20 +15,20 @@ pub enum Curve {
     P384,
     /// NIST P-521.
     P521,
-    /// secp256k1 (SEC 2), which is offered for signatures alone.
+    /// secp256k1 (SEC 2), supported for signatures only.
     Secp256k1,
 }
 
 impl Curve {
-    /// All of them.
+    /// All supported curves.
     pub const ALL: [Self; 4] = [Self::P256, Self::P384, Self::P521, Self::Secp256k1];
 
-    /// The name in messages.
+    /// The name for error messages.
     pub const fn name(self) -> &'static str {
         self.id().name
     }
 
-    /// The hash function that signatures on this curve are made over.
+    /// The hash function for signatures on this curve.
     pub const fn hash(self) -> Hash {
         match self {
             Self::P256 | Self::Secp256k1 => Hash::Sha256,

@@ -1,7 +1,7 @@
 //! ECDH (NIST SP 800-56A, 5.7.1.2) on P-256, P-384 and P-521, by aws-lc-rs.
 //!
-//! What comes out is the raw shared secret, the x coordinate: whoever uses it derives a key from it
-//! first. Keys have the form that [`ecdsa`](crate::ecdsa) keys have. aws-lc draws new ones itself.
+//! The result is the raw shared secret (the x coordinate), which must go through a key derivation
+//! function before use. Keys are encoded like [`ecdsa`](crate::ecdsa) keys.
 
 use std::fmt;
 
@@ -15,7 +15,8 @@ use crate::ec::Curve;
 use crate::keys::{GenerateError, KeyError};
 use crate::secret::Secret;
 
-/// Agrees. The private key is held, and wiped, by aws-lc; keep it parsed.
+/// An ECDH private key. The key material is held and wiped by aws-lc. Parsing is slow, so reuse the
+/// key.
 pub struct PrivateKey {
     curve: Curve,
     key: agreement::PrivateKey,
@@ -23,10 +24,11 @@ pub struct PrivateKey {
 }
 
 impl PrivateKey {
-    /// Makes a new pair and tests it. aws-lc draws it from the operating system.
+    /// Generates and tests a key pair. aws-lc takes the randomness from the operating system.
     ///
     /// # Errors
-    /// [`GenerateError`] if the pair does not fit together, or the curve is not offered for this.
+    /// [`GenerateError`] if the pairwise consistency test fails, or the curve is not supported for
+    /// key agreement.
     pub fn generate(curve: Curve) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: curve.name() };
         let algorithm = algorithm(curve).map_err(|_| failed)?;
@@ -36,10 +38,10 @@ impl PrivateKey {
         Ok(key)
     }
 
-    /// A key from its PKCS#8 DER. Where it carries the public point too, that must be its own.
+    /// Parses a PKCS#8 in DER. An embedded public point must match the private key.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_pkcs8(curve: Curve, pkcs8: &[u8]) -> Result<Self, KeyError> {
         let algorithm = algorithm(curve)?;
         der::private_key(pkcs8, curve.id())?;
@@ -54,13 +56,15 @@ impl PrivateKey {
         Ok(Self { curve, key, public })
     }
 
-    /// Its PKCS#8 (version 1) DER, as [`ecdsa::SigningKey`](crate::ecdsa::SigningKey) has it.
+    /// Encodes the key as PKCS#8 (version 1) DER, exactly like
+    /// [`ecdsa::SigningKey`](crate::ecdsa::SigningKey).
     ///
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
         const WRITES: &str = "a key that was parsed or made can be written";
-        // As aws-lc keeps a key it writes it: made anew of its number it always carries its point.
+        // aws-lc writes a key in the form it was parsed from. Rebuild the key from the scalar, so
+        // the output always includes the public point.
         let private: EcPrivateKeyBin<'_> = self.key.as_be_bytes().expect(WRITES);
         let algorithm = algorithm(self.curve).expect(WRITES);
         let whole = agreement::PrivateKey::from_private_key(algorithm, private.as_ref());
@@ -69,24 +73,25 @@ impl PrivateKey {
         Secret::copy_from(der.as_ref())
     }
 
-    /// The secret that this key and `peer`'s owner share: [`Curve::field_len`] bytes.
+    /// Computes the secret shared with `peer`, [`Curve::field_len`] bytes long.
     ///
     /// # Errors
-    /// [`AgreementError`] if `peer` is on another curve.
+    /// [`AgreementError`] if `peer` is on a different curve.
     pub fn agree(&self, peer: &PublicKey) -> Result<Secret, AgreementError> {
         let secret = |shared: &[u8]| Ok(Secret::copy_from(shared));
         agree(&self.key, peer.key.clone(), AgreementError, secret)
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> &PublicKey {
         &self.public
     }
 
-    /// Agrees with a new pair both ways: what a new pair has passed, and an imported one should.
+    /// Runs the pairwise consistency test. `generate` does so already; call it after an import too.
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if the two sides do not get the same secret.
+    /// [`KeyError::Inconsistent`] if an agreement with an ephemeral key gives the two sides
+    /// different secrets.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let other = agreement::PrivateKey::generate(algorithm(self.curve)?);
         let other = Self::of_key(self.curve, other.map_err(|_| KeyError::Inconsistent)?)?;
@@ -102,7 +107,7 @@ impl fmt::Debug for PrivateKey {
     }
 }
 
-/// What a peer shows: a point of the curve, and not the one at infinity.
+/// An ECDH public key: any point on the curve except the point at infinity.
 pub struct PublicKey {
     curve: Curve,
     key: ParsedPublicKey,
@@ -110,10 +115,10 @@ pub struct PublicKey {
 }
 
 impl PublicKey {
-    /// A key from its SubjectPublicKeyInfo DER: a point of this curve.
+    /// Parses a SubjectPublicKeyInfo in DER. The point must be on `curve`.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_spki(curve: Curve, spki: &[u8]) -> Result<Self, KeyError> {
         let algorithm = algorithm(curve)?;
         der::public_key(spki, curve.id())?;
@@ -122,12 +127,12 @@ impl PublicKey {
         Ok(Self { curve, key, spki: spki.to_vec() })
     }
 
-    /// Its SubjectPublicKeyInfo DER, as it came.
+    /// The SubjectPublicKeyInfo DER that the key was parsed from.
     pub fn spki(&self) -> &[u8] {
         &self.spki
     }
 
-    /// The curve it is a point of.
+    /// The curve of the key.
     pub fn curve(&self) -> Curve {
         self.curve
     }
@@ -139,7 +144,7 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// No secret came out: the peer's key is on another curve.
+/// Key agreement failed because the peer's key is on a different curve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no shared secret with this public key")]
 pub struct AgreementError;

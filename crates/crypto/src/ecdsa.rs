@@ -1,6 +1,6 @@
 //! ECDSA (FIPS 186-5) on the curves of [`ec`](crate::ec), by aws-lc-rs. Signatures are DER.
 //!
-//! aws-lc draws the keys and the nonces itself, from the operating system.
+//! aws-lc takes the randomness for keys and nonces directly from the operating system.
 
 use std::fmt;
 
@@ -19,7 +19,8 @@ use crate::keys::{GenerateError, KeyError, PAIRWISE};
 use crate::secret::Secret;
 use crate::signature::{SignError, ToSign, VerifyError, digest};
 
-/// Signs. The private key is held, and wiped, by aws-lc; keep it parsed.
+/// An ECDSA private key. The key material is held and wiped by aws-lc. Parsing is slow, so reuse
+/// the key.
 pub struct SigningKey {
     curve: Curve,
     pair: EcdsaKeyPair,
@@ -27,10 +28,10 @@ pub struct SigningKey {
 }
 
 impl SigningKey {
-    /// Makes a new pair and tests it. aws-lc draws it from the operating system.
+    /// Generates and tests a key pair.
     ///
     /// # Errors
-    /// [`GenerateError`] if the pair does not fit together.
+    /// [`GenerateError`] if the pairwise consistency test fails.
     pub fn generate(curve: Curve) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: curve.name() };
         let pair = EcdsaKeyPair::generate(signing(curve)).map_err(|_| failed)?;
@@ -39,10 +40,10 @@ impl SigningKey {
         Ok(key)
     }
 
-    /// A key from its PKCS#8 DER. Where it carries the public point too, that must be its own.
+    /// Parses a PKCS#8 in DER. An embedded public point must match the private key.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_pkcs8(curve: Curve, pkcs8: &[u8]) -> Result<Self, KeyError> {
         der::private_key(pkcs8, curve.id())?;
         let pair = EcdsaKeyPair::from_pkcs8(signing(curve), pkcs8);
@@ -55,14 +56,15 @@ impl SigningKey {
         Ok(Self { curve, pair, public })
     }
 
-    /// Its PKCS#8 (version 1) DER, which [`Self::from_pkcs8`] takes and
-    /// [`ecdh::PrivateKey`](crate::ecdh::PrivateKey) too.
+    /// Encodes the key as PKCS#8 (version 1) DER. Both [`Self::from_pkcs8`] and
+    /// [`ecdh::PrivateKey`](crate::ecdh::PrivateKey) accept the result.
     ///
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
         const WRITES: &str = "a key that was parsed or made can be written";
-        // As aws-lc keeps a key it writes it: made anew of its halves it always carries its point.
+        // aws-lc writes a key in the form it was parsed from. Rebuild the key from scalar and
+        // point, so the output always includes the public point.
         let private = self.pair.private_key().as_be_bytes().expect(WRITES);
         let whole = EcdsaKeyPair::from_private_key_and_public_key(
             signing(self.curve),
@@ -73,10 +75,10 @@ impl SigningKey {
         Secret::copy_from(document.as_ref())
     }
 
-    /// Signs. Two signatures of one message differ: aws-lc draws a nonce for each.
+    /// Signs a message or digest. The nonce is random, so two signatures of a message differ.
     ///
     /// # Errors
-    /// [`SignError::Digest`] if what is given is no digest of the curve's hash function.
+    /// [`SignError::Digest`] if a digest has the wrong length for the curve's hash function.
     pub fn sign(&self, over: ToSign<'_>) -> Result<Vec<u8>, SignError> {
         let signature = match over {
             ToSign::Message(message) => self.pair.sign(&SystemRandom::new(), message),
@@ -85,15 +87,15 @@ impl SigningKey {
         Ok(signature.map_err(|_| SignError::Failed)?.as_ref().to_vec())
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> &VerifyingKey {
         &self.public
     }
 
-    /// Signs and verifies once: what a new pair has passed, and an imported one should.
+    /// Runs the pairwise consistency test. `generate` does so already; call it after an import too.
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if its own signature does not verify.
+    /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let over = ToSign::Message(PAIRWISE);
         let signature = self.sign(over).map_err(|_| KeyError::Inconsistent)?;
@@ -107,24 +109,24 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// Verifies. Keep it parsed.
+/// An ECDSA public key. Parsing is slow, so reuse the key.
 pub struct VerifyingKey {
     curve: Curve,
     key: ParsedPublicKey,
 }
 
 impl VerifyingKey {
-    /// A key from its SubjectPublicKeyInfo DER: a point of this curve.
+    /// Parses a SubjectPublicKeyInfo in DER. The point must be on `curve`.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_spki(curve: Curve, spki: &[u8]) -> Result<Self, KeyError> {
         der::public_key(spki, curve.id())?;
         let key = ParsedPublicKey::new(verification(curve), spki);
         Ok(Self { curve, key: key.map_err(|_| KeyError::Inconsistent)? })
     }
 
-    /// Its SubjectPublicKeyInfo DER, the point uncompressed.
+    /// The key as SubjectPublicKeyInfo DER, with an uncompressed point.
     ///
     /// # Panics
     /// If memory runs out.
@@ -132,16 +134,16 @@ impl VerifyingKey {
         self.key.as_der().expect("a key that was parsed can be written").as_ref().to_vec()
     }
 
-    /// The curve it is a point of.
+    /// The curve of the key.
     pub fn curve(&self) -> Curve {
         self.curve
     }
 
-    /// Checks `signature`.
+    /// Verifies `signature` over a message or digest.
     ///
     /// # Errors
-    /// [`VerifyError::Digest`] if what is given is no digest of the curve's hash function;
-    /// [`VerifyError::BadSignature`] if the signature is not this key's over this.
+    /// [`VerifyError::Digest`] if a digest has the wrong length for the curve's hash function;
+    /// [`VerifyError::BadSignature`] if the signature does not match the key and the input.
     pub fn verify(&self, over: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
         let verified = match over {
             ToSign::Message(message) => self.key.verify_sig(message, signature),

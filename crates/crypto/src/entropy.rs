@@ -1,7 +1,8 @@
-//! Where randomness comes from: an argument, so that the core replays from a seed.
+//! Sources of randomness. The core takes randomness as an argument, so a run can be replayed from a
+//! seed.
 //!
-//! [`SystemEntropy`] is the only code of the pure crates that reaches the operating system. The
-//! shell makes one and passes it in; nothing in the core makes its own.
+//! [`SystemEntropy`] is the only code in the pure crates that calls the operating system. The shell
+//! creates the source and passes it to the core.
 
 use std::convert::Infallible;
 use std::fmt;
@@ -20,17 +21,17 @@ pub struct SystemEntropy;
 
 impl Entropy for SystemEntropy {
     /// # Panics
-    /// If the operating system has no randomness to give: going on would mean guessable keys.
+    /// If the operating system provides no randomness. Continuing would produce guessable keys.
     fn fill(&mut self, out: &mut [u8]) {
         SystemRandom::new().fill(out).expect("the operating system gives randomness");
     }
 }
 
-/// A stream fixed by its seed, for tests, simulation and keys that derive from another: whoever knows the seed knows
-/// every key.
+/// A deterministic stream for tests, simulations and derived keys. The seed reveals every key
+/// generated from the stream.
 ///
-/// Block n is HMAC-SHA256(seed, n as 8 bytes big-endian), counted from 0. How a caller slices the
-/// stream into calls does not change it.
+/// Block n is HMAC-SHA256(seed, n as 8 bytes big-endian), counted from 0. The stream does not
+/// depend on the sizes of the reads.
 pub struct SeededEntropy {
     seed: Key,
     next_block: u64,
@@ -44,7 +45,7 @@ impl SeededEntropy {
         Self { seed: Key::from_array(Box::new(seed)), next_block: 0, block: [0; 32], used: 32 }
     }
 
-    /// The stream of a short seed, as a simulation prints it.
+    /// The stream of a numeric seed, as printed by a simulation.
     pub fn from_number(seed: u64) -> Self {
         let mut bytes = [0; 32];
         bytes[24..].copy_from_slice(&seed.to_be_bytes());
@@ -80,7 +81,7 @@ impl fmt::Debug for SeededEntropy {
     }
 }
 
-/// An [`Entropy`] as the random generator that rand_core's users ask for.
+/// Adapts an [`Entropy`] for libraries that take a rand_core generator.
 pub(crate) struct EntropyRng<'a>(pub(crate) &'a mut dyn Entropy);
 
 impl TryRng for EntropyRng<'_> {

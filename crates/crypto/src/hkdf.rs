@@ -1,18 +1,18 @@
 //! HKDF-SHA256 (RFC 5869): extraction by HMAC, expansion by aws-lc-rs.
 //!
-//! Labels are the callers'. The parts of `info` are put one after another with nothing between, so
-//! whoever passes more than one part of varying length must write the lengths down too.
+//! Callers choose the labels. The parts of `info` are concatenated without a separator, so a caller
+//! with several variable-length parts must include the lengths.
 
 use aws_lc_rs::hkdf::{HKDF_SHA256, KeyType, Prk};
 use aws_lc_rs::hmac::{self, HMAC_SHA256};
 
 use crate::secret::Key;
 
-/// The most that one key expands to, in bytes (RFC 5869: 255 digests).
+/// The maximum output of [`expand`], in bytes (RFC 5869: 255 digests).
 pub const EXPAND_LEN_MAX: usize = 255 * 32;
 
-/// HKDF-Extract: a uniform key out of `ikm`, which may be of any length and structure. An empty salt
-/// stands for 32 zeros, as the RFC has it.
+/// HKDF-Extract: derives a uniform key from input of any length and structure. An empty salt stands
+/// for 32 zeros, as in the RFC.
 pub fn extract(salt: &[u8], ikm: &[u8]) -> Key {
     let salt = hmac::Key::new(HMAC_SHA256, salt);
     let mut prk = Key::zeroed();
@@ -37,14 +37,14 @@ pub fn expand(prk: &Key, info: &[&[u8]], out: &mut [u8]) -> Result<(), ExpandErr
     Ok(())
 }
 
-/// HKDF-Expand to one more key.
+/// Derives a 256-bit key with HKDF-Expand.
 pub fn derive(key: &Key, info: &[&[u8]]) -> Key {
     let mut derived = Key::zeroed();
     expand_bounded(key, info, derived.expose_mut());
     derived
 }
 
-/// Expands to between 1 and [`EXPAND_LEN_MAX`] bytes, a length the library cannot refuse.
+/// Fills `out`. The length must be 1 to [`EXPAND_LEN_MAX`] bytes, so the library cannot fail.
 fn expand_bounded(prk: &Key, info: &[&[u8]], out: &mut [u8]) {
     Prk::new_less_safe(HKDF_SHA256, prk.expose())
         .expand(info, OutputLen(out.len()))
@@ -60,10 +60,10 @@ impl KeyType for OutputLen {
     }
 }
 
-/// More bytes were asked for than HKDF gives from one key.
+/// The requested output is longer than [`EXPAND_LEN_MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("HKDF-SHA256 gives at most 8160 bytes from one key, {wanted} were asked for")]
 pub struct ExpandError {
-    /// How many bytes were asked for.
+    /// The requested length, in bytes.
     pub wanted: usize,
 }

@@ -1,7 +1,7 @@
 //! HMAC (RFC 2104, FIPS 198-1) with SHA-2, by aws-lc-rs.
 //!
-//! [`hmac_sha256`] is what Conclave itself is built on; [`MacKey`] is what callers have keys of.
-//! To check a tag, let it be checked here, in constant time, never with `==`.
+//! Conclave uses [`hmac_sha256`] internally, and [`MacKey`] for the HMAC keys of users. Always
+//! check a tag with the constant-time functions of this module, never with `==`.
 
 use std::fmt;
 
@@ -12,9 +12,9 @@ use crate::digest::DIGEST_LEN;
 use crate::secret::{Key, Secret};
 use crate::source::Entropy;
 
-/// The tag of `parts` one after another under `key`.
+/// Computes the tag over the concatenation of `parts`.
 ///
-/// Nothing separates the parts: where their lengths vary, the caller writes the lengths down too.
+/// There is no separator, so the caller must include the length of any variable-length part.
 pub fn hmac_sha256(key: &Key, parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
     let mut context = hmac::Context::with_key(&hmac::Key::new(HMAC_SHA256, key.expose()));
     for part in parts {
@@ -25,12 +25,12 @@ pub fn hmac_sha256(key: &Key, parts: &[&[u8]]) -> [u8; DIGEST_LEN] {
     out
 }
 
-/// Whether `tag` is the whole tag of `parts` under `key`, found out in constant time.
+/// Verifies the tag of `parts` in constant time. A truncated tag is invalid.
 pub fn hmac_sha256_verify(key: &Key, parts: &[&[u8]], tag: &[u8]) -> bool {
     hmac_sha256(key, parts).as_slice().ct_eq(tag).into()
 }
 
-/// HMAC with one of the hash functions.
+/// An HMAC variant, named after the hash function.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum MacAlgorithm {
     /// HMAC-SHA-224.
@@ -44,7 +44,7 @@ pub enum MacAlgorithm {
 }
 
 impl MacAlgorithm {
-    /// All of them.
+    /// All supported variants.
     pub const ALL: [Self; 4] =
         [Self::HmacSha224, Self::HmacSha256, Self::HmacSha384, Self::HmacSha512];
 
@@ -58,12 +58,12 @@ impl MacAlgorithm {
         }
     }
 
-    /// Length of a key that is made here, in bytes: as long as a tag, which is the strength of both.
+    /// Length of a generated key, in bytes. Key and tag have equal length, and so equal strength.
     pub const fn key_len(self) -> usize {
         self.tag_len()
     }
 
-    /// Draws new key material of [`Self::key_len`] bytes.
+    /// Generates [`Self::key_len`] bytes of key material.
     pub fn generate(self, entropy: &mut dyn Entropy) -> Secret {
         let mut key = Secret::zeroed(self.key_len());
         entropy.fill(key.expose_mut());
@@ -80,33 +80,32 @@ impl MacAlgorithm {
     }
 }
 
-/// A key ready for use: aws-lc holds what the key's two hashings begin with, and wipes it.
+/// An HMAC key, ready for use. aws-lc holds and wipes the precomputed inner and outer hash states.
 pub struct MacKey {
     algorithm: MacAlgorithm,
     key: hmac::Key,
 }
 
 impl MacKey {
-    /// Makes `key` ready. Any length is a key of HMAC; which lengths are acceptable is the caller's
-    /// to say.
+    /// Prepares `key` for use. HMAC accepts keys of any length, so the caller must enforce limits.
     pub fn new(algorithm: MacAlgorithm, key: &Secret) -> Self {
         Self { algorithm, key: hmac::Key::new(algorithm.algorithm(), key.expose()) }
     }
 
-    /// With which hash function.
+    /// The HMAC variant of the key.
     pub fn algorithm(&self) -> MacAlgorithm {
         self.algorithm
     }
 
-    /// The tag of `message`, of the algorithm's [`MacAlgorithm::tag_len`].
+    /// Computes the tag of `message`, [`MacAlgorithm::tag_len`] bytes long.
     pub fn mac(&self, message: &[u8]) -> Vec<u8> {
         hmac::sign(&self.key, message).as_ref().to_vec()
     }
 
-    /// Checks that `tag` is the whole tag of `message`, in constant time.
+    /// Verifies the tag of `message` in constant time.
     ///
     /// # Errors
-    /// [`BadMac`] if it is not: another key's, another message's, or cut.
+    /// [`BadMac`] if the tag is wrong or truncated.
     pub fn verify(&self, message: &[u8], tag: &[u8]) -> Result<(), BadMac> {
         hmac::verify(&self.key, message, tag).map_err(|_| BadMac)
     }
@@ -118,7 +117,7 @@ impl fmt::Debug for MacKey {
     }
 }
 
-/// A tag is not this key's, or not over this message.
+/// A tag does not match the key and the message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the MAC is not valid for this key and message")]
 pub struct BadMac;

@@ -1,8 +1,11 @@
-//! HPKE (RFC 9180): encryption to a public key, for shares on their way and for the intake key.
+//! HPKE (RFC 9180): public-key encryption for shares in transit and for the intake key.
 //!
-//! One suite, base mode, one message per encapsulation: DHKEM(X25519, HKDF-SHA256), HKDF-SHA256,
-//! AES-256-GCM. A sealed message is the encapsulated key (32 bytes) ‖ ciphertext ‖ tag (16 bytes).
-//! Base mode says nothing about the sender; whoever needs that signs (see [`crate::ed25519`]).
+//! The only suite is DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM, in single-shot base
+//! mode. *Seal* and *open* are the RFC's terms for encrypt and decrypt. An encrypted message is the
+//! encapsulated key (32 bytes) ‖ ciphertext ‖ tag (16 bytes).
+//!
+//! Base mode does not authenticate the sender. Add a [signature](crate::ed25519) where the sender
+//! matters.
 
 use std::fmt;
 
@@ -20,17 +23,17 @@ use crate::secret::{Key, Secret};
 const ENCAPSULATED_LEN: usize = 32;
 const TAG_LEN: usize = 16;
 
-/// How much longer a sealed message is than its plaintext, in bytes.
+/// The number of bytes that encryption adds to a plaintext.
 pub const OVERHEAD: usize = ENCAPSULATED_LEN + TAG_LEN;
 
-/// The private half of an X25519 key pair.
+/// An X25519 private key.
 pub struct HpkePrivateKey {
     private: Key,
     public: HpkePublicKey,
 }
 
 impl HpkePrivateKey {
-    /// Draws 32 bytes of entropy and derives a key pair from them (RFC 9180, DeriveKeyPair).
+    /// Derives a key pair from 32 bytes of entropy (RFC 9180, DeriveKeyPair).
     pub fn generate(entropy: &mut dyn Entropy) -> Self {
         let (private, public) = X25519HkdfSha256::gen_keypair_with_rng(&mut EntropyRng(entropy));
         let mut bytes = Key::zeroed();
@@ -38,7 +41,7 @@ impl HpkePrivateKey {
         Self { private: bytes, public: HpkePublicKey::of(&public) }
     }
 
-    /// A stored private key back again.
+    /// Loads a stored private key.
     ///
     /// # Errors
     /// [`HpkeError::KeyLength`] unless there are exactly 32 bytes.
@@ -49,12 +52,12 @@ impl HpkePrivateKey {
         Ok(Self { private, public })
     }
 
-    /// A copy of the private bytes, to be sealed and stored.
+    /// Copies the raw private key, to be encrypted and stored.
     pub fn to_secret(&self) -> Secret {
         Secret::copy_from(self.private.expose())
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> HpkePublicKey {
         self.public
     }
@@ -66,14 +69,14 @@ impl fmt::Debug for HpkePrivateKey {
     }
 }
 
-/// The public half of an X25519 key pair.
+/// An X25519 public key.
 ///
-/// Any 32 bytes are one; sealing refuses those of small order.
+/// Any 32 bytes are accepted here. [`hpke_seal`] rejects points of small order.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct HpkePublicKey([u8; 32]);
 
 impl HpkePublicKey {
-    /// A public key as it came over the wire or from a record.
+    /// Parses a raw public key from the wire or from a record.
     ///
     /// # Errors
     /// [`HpkeError::KeyLength`] unless there are exactly 32 bytes.
@@ -81,7 +84,7 @@ impl HpkePublicKey {
         bytes.try_into().map(Self).map_err(|_| HpkeError::KeyLength { found: bytes.len() })
     }
 
-    /// The bytes to publish.
+    /// The raw public key.
     pub fn as_bytes(&self) -> &[u8; 32] {
         &self.0
     }
@@ -101,7 +104,7 @@ impl fmt::Debug for HpkePublicKey {
     }
 }
 
-/// Encrypts `plaintext` to the holder of `to`'s private half, bound to `info` and `aad`.
+/// Encrypts `plaintext` to the public key `to`, bound to `info` and `aad`.
 ///
 /// Draws 32 bytes of entropy.
 ///
@@ -136,7 +139,7 @@ pub fn hpke_seal(
     Ok(sealed)
 }
 
-/// Decrypts what [`hpke_seal`] made for `key`'s public half with the same `info` and `aad`.
+/// Decrypts a message from [`hpke_seal`], given the recipient's key and the same `info` and `aad`.
 ///
 /// # Errors
 /// [`HpkeError::TooShort`] or [`HpkeError::NotAuthentic`].
@@ -153,7 +156,7 @@ pub fn hpke_open(
         .expect("32 bytes are an encapsulated key of X25519");
     let tag = AeadTag::<AesGcm256>::from_bytes(tag).expect("16 bytes are a tag of AES-GCM");
 
-    // Decrypted in place, the plaintext is only ever in the secret.
+    // Decrypt in place, so the plaintext never exists outside secret memory.
     let mut secret = Secret::copy_from(ciphertext);
     single_shot_open_inout_detached::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
         &OpModeR::Base,
@@ -168,38 +171,38 @@ pub fn hpke_open(
     Ok(secret)
 }
 
-/// The library's own form, wiped by the library on drop.
+/// Converts to the library's key type, which wipes itself on drop.
 fn decode(private: &Key) -> <X25519HkdfSha256 as Kem>::PrivateKey {
     <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(private.expose())
         .expect("32 bytes are a private key of X25519")
 }
 
-/// Why HPKE refused.
+/// Why an HPKE operation failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HpkeError {
-    /// A key of either half has 32 bytes.
+    /// A public or private key is not 32 bytes long.
     #[error("an X25519 key is 32 bytes, these are {found}")]
     KeyLength {
-        /// How many bytes there were.
+        /// The actual length, in bytes.
         found: usize,
     },
-    /// The shared secret would be zero, whatever the private key: nobody makes such a key by honest
-    /// means.
+    /// The shared secret would be zero for every private key. Honest key generation never yields
+    /// such a public key.
     #[error("the public key is a point of small order; ask its owner for a real one")]
     WeakPublicKey,
-    /// The plaintext is beyond what AES-GCM takes (64 GiB).
+    /// The plaintext exceeds the limit of AES-GCM (64 GiB).
     #[error("{found} bytes are more than one message holds")]
     TooLong {
-        /// How many bytes there were.
+        /// The actual length, in bytes.
         found: usize,
     },
-    /// There is no room for an encapsulated key and a tag: this is not a sealed message.
+    /// The input is shorter than an encapsulated key and a tag.
     #[error("a sealed message has at least 48 bytes, this has {found}")]
     TooShort {
-        /// How many bytes there were.
+        /// The actual length, in bytes.
         found: usize,
     },
-    /// Key, info, associated data or message are not those that were sealed.
+    /// The key, the info or the associated data is wrong, or the message was modified.
     #[error("the message was sealed to another key or context, or was changed")]
     NotAuthentic,
 }

@@ -4,13 +4,13 @@ use aws_lc_rs::key_wrap::{AES_256, AesKek, KeyWrapPadded};
 
 use crate::secret::{Key, Secret};
 
-/// What wrapping adds at most: the integrity block, and the padding to whole blocks.
+/// The most bytes that wrapping adds: the integrity block and the padding to whole blocks.
 const OVERHEAD_MAX: usize = 15;
 
-/// Wraps `material` under `kek`. The same material always gives the same bytes.
+/// Wraps `material` under `kek`. The output is deterministic.
 ///
 /// # Errors
-/// [`WrapError`] if there is nothing to wrap.
+/// [`WrapError`] if `material` is empty.
 pub fn wrap(kek: &Key, material: &[u8]) -> Result<Vec<u8>, WrapError> {
     let mut out = vec![0; material.len() + OVERHEAD_MAX];
     let len = aes(kek).wrap_with_padding(material, &mut out).map_err(|_| WrapError)?.len();
@@ -18,10 +18,10 @@ pub fn wrap(kek: &Key, material: &[u8]) -> Result<Vec<u8>, WrapError> {
     Ok(out)
 }
 
-/// Opens what [`wrap`] made under the same `kek`.
+/// Unwraps the output of [`wrap`].
 ///
 /// # Errors
-/// [`UnwrapError`] if it was made under another key, was changed, or never was.
+/// [`UnwrapError`] if `kek` is wrong, or the input is modified or malformed.
 pub fn unwrap(kek: &Key, wrapped: &[u8]) -> Result<Secret, UnwrapError> {
     let mut out = Secret::zeroed(wrapped.len());
     let opened = aes(kek).unwrap_with_padding(wrapped, out.expose_mut());
@@ -32,12 +32,12 @@ fn aes(kek: &Key) -> AesKek {
     AesKek::new(&AES_256, kek.expose()).expect("a key has 32 bytes")
 }
 
-/// There is nothing to wrap.
+/// The key material to wrap is empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("no bytes to wrap")]
 pub struct WrapError;
 
-/// Wrapped bytes do not open under this key: nothing says why.
+/// Unwrapping failed. The error does not reveal the cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the wrapped key does not open under this wrapping key")]
 pub struct UnwrapError;

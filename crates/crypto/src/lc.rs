@@ -1,9 +1,9 @@
-//! What aws-lc can do and aws-lc-rs does not show: Ed25519ph, ML-DSA over a µ computed elsewhere,
-//! and ML-KEM keys expanded from their seed.
+//! Bindings to aws-lc functions that aws-lc-rs does not wrap: Ed25519ph, ML-DSA over an external µ,
+//! and the expansion of ML-KEM seeds.
 //!
-//! **Architecture invariant:** the only `unsafe` of this crate. Every pointer that goes in comes
-//! from a reference or an array that outlives the call, with a length checked before; every object
-//! that comes out is owned by a type that frees it. Failing calls say nothing but that they failed.
+//! **Architecture invariant:** this module has the only `unsafe` code of the crate. Every pointer
+//! argument comes from a reference or array that outlives the call, and has a checked length. Every
+//! returned object is owned by a type with a `Drop`. A failed call reports no details.
 
 #![expect(unsafe_code, reason = "aws-lc-sys is functions of C; aws-lc-rs wraps none of these")]
 
@@ -19,10 +19,10 @@ const ED25519_SIGNATURE_LEN: usize = 64;
 /// Length of ML-DSA's µ, in bytes (FIPS 204, Algorithm 7).
 pub const MU_LEN: usize = 64;
 
-/// Ed25519ph (RFC 8032, 5.1) of a message whose SHA-512 is `digest`, with an empty context, under
-/// the key of `seed` whose public half is `public`.
+/// Signs a SHA-512 `digest` with Ed25519ph (RFC 8032, 5.1) and an empty context.
 ///
-/// `public` must belong to `seed`: a signature under another one would give the key away.
+/// `public` must be the public key of `seed`. Signing with a different public key would leak the
+/// private key.
 pub(crate) fn ed25519ph_sign(
     seed: &[u8; 32],
     public: &[u8; 32],
@@ -34,9 +34,9 @@ pub(crate) fn ed25519ph_sign(
     seed_half.copy_from_slice(seed);
     public_half.copy_from_slice(public);
     let mut signature = [0; ED25519_SIGNATURE_LEN];
-    // SAFETY: the function writes 64 bytes to `out_sig` and reads 64 of `digest`, 64 of
-    // `private_key` (the seed, then the public key) and none of a context of length 0. These are
-    // arrays of that length, and `private` was made with it.
+    // SAFETY: the function writes 64 bytes to `out_sig`. It reads 64 bytes of `digest`, 64 bytes of
+    // `private_key` (the seed, then the public key) and no bytes of the empty context. All three
+    // buffers are 64 bytes long.
     let done = unsafe {
         sys::ED25519ph_sign_digest(
             signature.as_mut_ptr(),
@@ -49,15 +49,15 @@ pub(crate) fn ed25519ph_sign(
     succeeded(done).then_some(signature)
 }
 
-/// Whether `signature` is Ed25519ph of `public`'s owner over the message whose SHA-512 is `digest`.
+/// Verifies an Ed25519ph signature over a SHA-512 `digest`.
 pub(crate) fn ed25519ph_verify(
     public: &[u8; 32],
     digest: &[u8; 64],
     signature: &[u8; ED25519_SIGNATURE_LEN],
 ) -> bool {
     sys::init();
-    // SAFETY: the function reads 64 bytes of `digest`, 64 of `signature`, 32 of `public_key` and
-    // none of a context of length 0: arrays of that length.
+    // SAFETY: the function reads 64 bytes of `digest`, 64 of `signature`, 32 of `public_key` and no
+    // bytes of the empty context. The arrays have exactly these lengths.
     let done = unsafe {
         sys::ED25519ph_verify_digest(
             digest.as_ptr(),
@@ -70,7 +70,7 @@ pub(crate) fn ed25519ph_verify(
     succeeded(done)
 }
 
-/// A parameter set of ML-DSA or ML-KEM, by aws-lc's number of it.
+/// aws-lc's numeric id of an ML-DSA or ML-KEM parameter set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Nid(i32);
 
@@ -87,18 +87,18 @@ impl Nid {
 pub(crate) struct MuKey(Pkey);
 
 impl MuKey {
-    /// The private key of `seed`.
+    /// Expands `seed` to a private key.
     pub(crate) fn private(parameters: Nid, seed: &[u8; 32]) -> Option<Self> {
         sys::init();
-        // SAFETY: the function reads as many bytes as are said to be there, copies them, and gives
-        // a new object to the caller, or null.
+        // SAFETY: the function copies `seed.len()` bytes from `seed`, and returns null or a new
+        // object owned by the caller.
         let key = unsafe {
             sys::EVP_PKEY_pqdsa_new_raw_private_key(parameters.0, seed.as_ptr(), seed.len())
         };
         Pkey::owned(key).map(Self)
     }
 
-    /// The public key that is these bytes.
+    /// Parses a raw public key.
     pub(crate) fn public(parameters: Nid, raw: &[u8]) -> Option<Self> {
         sys::init();
         // SAFETY: as in `private`.
@@ -108,14 +108,14 @@ impl MuKey {
         Pkey::owned(key).map(Self)
     }
 
-    /// A signature of `len` bytes, which must be the parameter set's own length.
+    /// Signs `mu`. `len` must be the signature length of the parameter set.
     pub(crate) fn sign(&self, mu: &[u8; MU_LEN], len: usize) -> Option<Vec<u8>> {
         let context = Context::new(&self.0)?;
         let mut signature = vec![0; len];
         let mut written = signature.len();
-        // SAFETY: `context` is a live context of a live key, used by this thread alone. The second
-        // function reads `MU_LEN` bytes of `mu` and writes at most `written` bytes, or fails if the
-        // signature is longer.
+        // SAFETY: `context` and its key are live, and only this thread uses `context`.
+        // `EVP_PKEY_sign` reads `MU_LEN` bytes of `mu` and writes at most `written` bytes, or fails
+        // if the signature is longer.
         let done = unsafe {
             sys::EVP_PKEY_sign_init(context.0.as_ptr()) == 1
                 && sys::EVP_PKEY_sign(
@@ -129,11 +129,11 @@ impl MuKey {
         (succeeded(done.into()) && written == len).then_some(signature)
     }
 
-    /// Whether `signature` is this key's over what gave `mu`.
+    /// Verifies `signature` over `mu`.
     pub(crate) fn verify(&self, mu: &[u8; MU_LEN], signature: &[u8]) -> bool {
         let Some(context) = Context::new(&self.0) else { return false };
-        // SAFETY: `context` is a live context of a live key, used by this thread alone. The second
-        // function reads as many bytes of both slices as they have.
+        // SAFETY: `context` and its key are live, and only this thread uses `context`.
+        // `EVP_PKEY_verify` reads both slices within the given lengths.
         let done = unsafe {
             sys::EVP_PKEY_verify_init(context.0.as_ptr()) == 1
                 && sys::EVP_PKEY_verify(
@@ -148,9 +148,8 @@ impl MuKey {
     }
 }
 
-/// The two raw keys that the seed in an ML-KEM private key's PKCS#8 expands to: the encapsulation
-/// key, and the decapsulation key (FIPS 203, Algorithm 16). None if the PKCS#8 is of another
-/// parameter set, or the keys are not of these lengths.
+/// Expands the seed in an ML-KEM PKCS#8 to the raw encapsulation and decapsulation keys (FIPS 203,
+/// Algorithm 16). Returns `None` if the parameter set or a key length differs from the arguments.
 pub(crate) fn expand_ml_kem(
     parameters: Nid,
     pkcs8: &[u8],
@@ -159,14 +158,14 @@ pub(crate) fn expand_ml_kem(
 ) -> Option<(Vec<u8>, Secret)> {
     sys::init();
     let mut reader = MaybeUninit::<sys::CBS>::uninit();
-    // SAFETY: `CBS_init` writes all of the reader it is given; the parser then reads within
-    // `pkcs8`, which outlives both, and gives a new object to the caller, or null.
+    // SAFETY: `CBS_init` fully initializes `reader`. The parser reads only within `pkcs8`, which
+    // outlives both calls, and returns null or a new object owned by the caller.
     let key = unsafe {
         sys::CBS_init(reader.as_mut_ptr(), pkcs8.as_ptr(), pkcs8.len());
         sys::EVP_parse_private_key(reader.as_mut_ptr())
     };
     let key = Pkey::owned(key)?;
-    // SAFETY: both functions look at a live key alone; that of a key of another kind is refused.
+    // SAFETY: both functions only read a live key, and a key of a different type is rejected.
     let is_right = unsafe {
         sys::EVP_PKEY_id(key.0.as_ptr()) == sys::EVP_PKEY_KEM
             && sys::EVP_PKEY_kem_get_type(key.0.as_ptr()) == parameters.0
@@ -176,8 +175,8 @@ pub(crate) fn expand_ml_kem(
     let mut public = vec![0; encapsulation_len];
     let mut private = Secret::zeroed(decapsulation_len);
     let (mut public_len, mut private_len) = (public.len(), private.len());
-    // SAFETY: each function writes at most as many bytes as its length says there is room for, and
-    // fails if the raw key is longer.
+    // SAFETY: both functions write at most the given buffer length, and fail if the raw key is
+    // longer.
     let done = unsafe {
         sys::EVP_PKEY_get_raw_public_key(key.0.as_ptr(), public.as_mut_ptr(), &mut public_len) == 1
             && sys::EVP_PKEY_get_raw_private_key(
@@ -190,18 +189,18 @@ pub(crate) fn expand_ml_kem(
     (succeeded(done.into()) && is_whole).then_some((public, private))
 }
 
-/// A key object of aws-lc, owned.
+/// An owned `EVP_PKEY`.
 struct Pkey(NonNull<sys::EVP_PKEY>);
 
-// SAFETY: evp.h says of EVP_PKEY that it "may be used concurrently on multiple threads by
-// non-mutating functions"; nothing in here mutates one after it was made, and its count of
-// references, which contexts change, is atomic.
+// SAFETY: according to evp.h, an EVP_PKEY "may be used concurrently on multiple threads by
+// non-mutating functions". This module never mutates a key after creation. Contexts change the
+// key's reference count, but the count is atomic.
 unsafe impl Send for Pkey {}
 // SAFETY: as for `Send`.
 unsafe impl Sync for Pkey {}
 
 impl Pkey {
-    /// Takes over what a function gave to its caller.
+    /// Takes ownership of a key returned by aws-lc. Null means failure.
     fn owned(key: *mut sys::EVP_PKEY) -> Option<Self> {
         let key = NonNull::new(key).map(Self);
         if key.is_none() {
@@ -213,18 +212,19 @@ impl Pkey {
 
 impl Drop for Pkey {
     fn drop(&mut self) {
-        // SAFETY: the object is owned and live; nothing uses it after this.
+        // SAFETY: the object is owned and live, and is never used again.
         unsafe { sys::EVP_PKEY_free(self.0.as_ptr()) }
     }
 }
 
-/// A context for one operation with a key, owned. It never leaves the function that made it.
+/// An owned `EVP_PKEY_CTX` for a single operation. A context never leaves the function that created
+/// it.
 struct Context(NonNull<sys::EVP_PKEY_CTX>);
 
 impl Context {
     fn new(key: &Pkey) -> Option<Self> {
-        // SAFETY: the key is live, and the context counts itself among its users; no engine is
-        // given. The new object is the caller's, or null.
+        // SAFETY: the key is live, and the context takes a counted reference to the key. No engine
+        // is passed. The result is null or a new object owned by the caller.
         let context = unsafe { sys::EVP_PKEY_CTX_new(key.0.as_ptr(), ptr::null_mut()) };
         NonNull::new(context).map(Self)
     }
@@ -232,12 +232,12 @@ impl Context {
 
 impl Drop for Context {
     fn drop(&mut self) {
-        // SAFETY: the object is owned and live; nothing uses it after this.
+        // SAFETY: the object is owned and live, and is never used again.
         unsafe { sys::EVP_PKEY_CTX_free(self.0.as_ptr()) }
     }
 }
 
-/// Whether a function says that it did it. What it says otherwise is forgotten.
+/// Whether `code` means success. Clears the error queue after a failure.
 fn succeeded(code: i32) -> bool {
     if code != 1 {
         forget_errors();
@@ -245,8 +245,8 @@ fn succeeded(code: i32) -> bool {
     code == 1
 }
 
-/// Empties this thread's queue of errors: nobody reads it.
+/// Clears aws-lc's thread-local error queue, which we never read.
 fn forget_errors() {
-    // SAFETY: the function takes nothing and touches what is this thread's own.
+    // SAFETY: the function has no arguments and touches only thread-local state.
     unsafe { sys::ERR_clear_error() }
 }

@@ -1,24 +1,33 @@
-//! The algorithms Conclave is built from, each behind the smallest interface that its callers need.
+//! The cryptographic algorithms of Conclave, behind minimal interfaces.
 //!
-//! Pure: no I/O, no clock. Randomness comes in as an [`Entropy`]; the one implementation that asks
-//! the operating system, [`SystemEntropy`], is the shell's choice and is used by nothing in here.
-//! The exception is what aws-lc draws itself, from the operating system, and takes from nobody: new
-//! keys of [`rsa`], [`ecdsa`] and [`ecdh`], and the salts, paddings, nonces and blinding of single
-//! operations. Keys that are a seed ([`ed25519`], [`ml_dsa`], [`ml_kem`], [`hmac`]) come from an
-//! [`Entropy`]. What aws-lc draws never decides what a record of the state machine is: that is
-//! made once, by whoever makes the proposal, and travels in it.
+//! Start reading at [`secret`]: every key and every decrypted plaintext lives in a [`Key`] or a
+//! [`Secret`].
 //!
-//! Keys that callers have are of one family each: `generate`, or `from_pkcs8` and `from_spki`, which
-//! say what is wrong with an imported key; `to_pkcs8`, a [`Secret`]; and their operations, which say
-//! only that they failed. A new pair has passed a pairwise consistency test. Parsing costs more
-//! than most operations, so keys are meant to be kept parsed: they are `Send` and `Sync`, not `Clone`,
-//! and print no secret.
+//! The crate handles bytes only. Callers define the key hierarchy, labels, associated data and
+//! storage formats. Every module names its specification, and the test vectors are in `tests/`.
 //!
-//! This crate knows bytes, not meanings: which key wraps what, labels, associated data and stored
-//! formats belong to its callers. Each module names the specification it follows; the vectors that
-//! hold it to that specification are in `tests/`.
+//! # Randomness
 //!
-//! Start reading at [`secret`], the types that every key and every opened plaintext lives in.
+//! The crate is pure: no I/O and no clock. Callers pass randomness as an [`Entropy`], and only the
+//! shell chooses [`SystemEntropy`]. Seed-based keys ([`ed25519`], [`ml_dsa`], [`ml_kem`], [`hmac`])
+//! come from an [`Entropy`].
+//!
+//! The exception is aws-lc, which accepts no outside randomness. aws-lc asks the operating system
+//! for new [`rsa`], [`ecdsa`] and [`ecdh`] keys, and for salts, padding, nonces and blinding. The
+//! state machine stays deterministic, because the proposer creates a record once and sends the
+//! finished record in the proposal.
+//!
+//! # Key pairs
+//!
+//! All key types follow a common pattern:
+//!
+//! - `generate` returns a pair that has passed a pairwise consistency test.
+//! - `from_pkcs8` and `from_spki` import a key, and explain why a key is rejected.
+//! - `to_pkcs8` exports a private key as a [`Secret`].
+//! - A failed operation does not reveal the cause.
+//!
+//! Parsing costs more than most operations, so keep parsed keys for reuse. Keys are `Send` and
+//! `Sync` but not `Clone`, and `Debug` prints no secret.
 
 pub mod aead;
 mod der;

@@ -1,7 +1,7 @@
 //! ML-DSA (FIPS 204), hedged and with an empty context, by aws-lc-rs.
 //!
-//! A private key is its 32-byte seed, in memory beside what it expands to and in PKCS#8 alone
-//! (RFC 9881's seed form). aws-lc draws the randomness that hedges a signature itself.
+//! A private key is a 32-byte seed. Memory also holds the expanded key, but PKCS#8 holds only the
+//! seed (the seed form of RFC 9881). aws-lc supplies the randomness for hedging.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -32,10 +32,10 @@ pub enum Parameters {
 }
 
 impl Parameters {
-    /// All of them.
+    /// All parameter sets.
     pub const ALL: [Self; 3] = [Self::MlDsa44, Self::MlDsa65, Self::MlDsa87];
 
-    /// The name in messages.
+    /// The name for error messages.
     pub const fn name(self) -> &'static str {
         self.id().name
     }
@@ -87,21 +87,22 @@ impl Parameters {
     }
 }
 
-/// Signs. The expanded key is held, and wiped, by aws-lc; keep it parsed.
+/// An ML-DSA private key. The expanded key is held and wiped by aws-lc. Parsing is slow, so reuse
+/// the key.
 pub struct SigningKey {
     parameters: Parameters,
     seed: Key,
     pair: PqdsaKeyPair,
-    /// The same key for µ, from when it is first needed.
+    /// The key object for an external µ, created on first use.
     mu: OnceLock<Option<MuKey>>,
     public: VerifyingKey,
 }
 
 impl SigningKey {
-    /// Draws a new pair and tests it.
+    /// Generates and tests a key pair.
     ///
     /// # Errors
-    /// [`GenerateError`] if the pair does not fit together.
+    /// [`GenerateError`] if the pairwise consistency test fails.
     pub fn generate(
         parameters: Parameters,
         entropy: &mut dyn Entropy,
@@ -112,11 +113,10 @@ impl SigningKey {
         Ok(key)
     }
 
-    /// The key of `seed` (ξ in FIPS 204).
+    /// Expands `seed` (ξ in FIPS 204).
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if aws-lc expands it to nothing, which has no known cause but lack
-    /// of memory.
+    /// [`KeyError::Inconsistent`] if aws-lc fails. The only known cause is lack of memory.
     pub fn from_seed(parameters: Parameters, seed: Key) -> Result<Self, KeyError> {
         let pair = PqdsaKeyPair::from_seed(parameters.signing(), seed.expose());
         let pair = pair.map_err(|_| KeyError::Inconsistent)?;
@@ -124,11 +124,12 @@ impl SigningKey {
         Ok(Self { parameters, seed, pair, mu: OnceLock::new(), public })
     }
 
-    /// A key from its PKCS#8 DER, in the seed form or the form of both (RFC 9881), the expanded key
-    /// of which must be the seed's.
+    /// Parses a PKCS#8 in DER, in the `seed` or `both` form of RFC 9881. An embedded expanded key
+    /// must match the seed.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it; [`KeyError::NoSeed`] for an expanded key alone.
+    /// [`KeyError`] if the key is malformed or unsuitable. An expanded key without a seed gives
+    /// [`KeyError::NoSeed`].
     pub fn from_pkcs8(parameters: Parameters, pkcs8: &[u8]) -> Result<Self, KeyError> {
         let key = der::private_key(pkcs8, parameters.id())?;
         let seed = seed(key)?;
@@ -137,15 +138,15 @@ impl SigningKey {
         Self::from_seed(parameters, seed)
     }
 
-    /// Its PKCS#8 (version 1) DER, in the seed form.
+    /// Encodes the key as PKCS#8 (version 1) DER, in the seed form.
     pub fn to_pkcs8(&self) -> Secret {
         der::seed_pkcs8(self.parameters.id(), SEED, self.seed.expose())
     }
 
-    /// Signs a message, or the µ of one, [`MU_LEN`] bytes, which the caller computed.
+    /// Signs a message, or a µ computed by the caller.
     ///
     /// # Errors
-    /// [`SignError::Digest`] if a µ has another length.
+    /// [`SignError::Digest`] if µ is not [`MU_LEN`] bytes long.
     pub fn sign(&self, over: ToSign<'_>) -> Result<Vec<u8>, SignError> {
         let len = self.parameters.signature_len();
         match over {
@@ -164,15 +165,15 @@ impl SigningKey {
         }
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> &VerifyingKey {
         &self.public
     }
 
-    /// Signs and verifies once: what a new pair has passed, and an imported one should.
+    /// Runs the pairwise consistency test. `generate` does so already; call it after an import too.
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if its own signature does not verify.
+    /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let over = ToSign::Message(PAIRWISE);
         let signature = self.sign(over).map_err(|_| KeyError::Inconsistent)?;
@@ -188,20 +189,20 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// Verifies. Keep it parsed.
+/// An ML-DSA public key. Parsing is slow, so reuse the key.
 pub struct VerifyingKey {
     parameters: Parameters,
     raw: Vec<u8>,
     key: ParsedPublicKey,
-    /// The same key for µ, from when it is first needed.
+    /// The key object for an external µ, created on first use.
     mu: OnceLock<Option<MuKey>>,
 }
 
 impl VerifyingKey {
-    /// A key from its SubjectPublicKeyInfo DER.
+    /// Parses a SubjectPublicKeyInfo in DER.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_spki(parameters: Parameters, spki: &[u8]) -> Result<Self, KeyError> {
         Self::from_raw(parameters, der::public_key(spki, parameters.id())?)
     }
@@ -215,21 +216,21 @@ impl VerifyingKey {
         Ok(Self { parameters, raw: raw.to_vec(), key, mu: OnceLock::new() })
     }
 
-    /// Its SubjectPublicKeyInfo DER.
+    /// The key as SubjectPublicKeyInfo DER.
     pub fn to_spki(&self) -> Vec<u8> {
         der::spki(self.parameters.id(), &self.raw)
     }
 
-    /// The parameter set it is of.
+    /// The parameter set of the key.
     pub fn parameters(&self) -> Parameters {
         self.parameters
     }
 
-    /// Checks `signature` over a message, or over the µ of one.
+    /// Verifies `signature` over a message or a µ.
     ///
     /// # Errors
-    /// [`VerifyError::Digest`] if a µ has another length; [`VerifyError::BadSignature`] if the
-    /// signature is not this key's over this.
+    /// [`VerifyError::Digest`] if µ is not [`MU_LEN`] bytes long; [`VerifyError::BadSignature`] if
+    /// the signature does not match the key and the input.
     pub fn verify(&self, over: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
         let is_valid = match over {
             ToSign::Message(message) => self.key.verify_sig(message, signature).is_ok(),
@@ -256,7 +257,7 @@ fn mu(bytes: &[u8]) -> Result<&[u8; MU_LEN], DigestLengthError> {
     bytes.try_into().map_err(|_| DigestLengthError { expected: MU_LEN, found: bytes.len() })
 }
 
-/// The seed in an ML-DSA private key, in either form that has one.
+/// Extracts the seed from a private key in the `seed` or `both` form.
 fn seed(key: &[u8]) -> Result<Key, KeyError> {
     let mut reader = Reader::new(key);
     let seed = match reader.peek() {

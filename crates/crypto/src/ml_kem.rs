@@ -1,7 +1,7 @@
 //! ML-KEM (FIPS 203), by aws-lc-rs.
 //!
-//! A private key is its 64-byte seed (d, then z), in memory beside what it expands to and in PKCS#8
-//! alone (RFC 9935's seed form). aws-lc draws the randomness of an encapsulation itself.
+//! A private key is a 64-byte seed (d ‖ z). Memory also holds the expanded key, but PKCS#8 holds
+//! only the seed (the seed form of RFC 9935). aws-lc supplies the randomness for encapsulation.
 
 use std::fmt;
 
@@ -30,10 +30,10 @@ pub enum Parameters {
 }
 
 impl Parameters {
-    /// All of them.
+    /// All parameter sets.
     pub const ALL: [Self; 3] = [Self::MlKem512, Self::MlKem768, Self::MlKem1024];
 
-    /// The name in messages.
+    /// The name for error messages.
     pub const fn name(self) -> &'static str {
         self.id().name
     }
@@ -55,7 +55,7 @@ impl Parameters {
         }
     }
 
-    /// Of the expanded private key.
+    /// Length of the expanded private key, in bytes.
     const fn private_len(self) -> usize {
         match self {
             Self::MlKem512 => 1632,
@@ -98,7 +98,8 @@ impl Parameters {
     }
 }
 
-/// Decapsulates. The expanded key is held, and wiped, by aws-lc; keep it parsed.
+/// An ML-KEM private key. The expanded key is held and wiped by aws-lc. Parsing is slow, so reuse
+/// the key.
 pub struct DecapsulationKey {
     parameters: Parameters,
     seed: Secret,
@@ -107,10 +108,10 @@ pub struct DecapsulationKey {
 }
 
 impl DecapsulationKey {
-    /// Draws a new pair and tests it.
+    /// Generates and tests a key pair.
     ///
     /// # Errors
-    /// [`GenerateError`] if the pair does not fit together.
+    /// [`GenerateError`] if the pairwise consistency test fails.
     pub fn generate(
         parameters: Parameters,
         entropy: &mut dyn Entropy,
@@ -123,10 +124,10 @@ impl DecapsulationKey {
         Ok(key)
     }
 
-    /// The key of `seed`: [`SEED_LEN`] bytes, d and then z.
+    /// Expands `seed` (d ‖ z).
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if it has another length.
+    /// [`KeyError::Inconsistent`] if the seed is not [`SEED_LEN`] bytes long.
     pub fn from_seed(parameters: Parameters, seed: Secret) -> Result<Self, KeyError> {
         if seed.len() != SEED_LEN {
             return Err(KeyError::Inconsistent);
@@ -140,10 +141,11 @@ impl DecapsulationKey {
         Ok(Self { parameters, seed, key, public: EncapsulationKey::from_raw(parameters, &public)? })
     }
 
-    /// A key from its PKCS#8 DER, in the seed form.
+    /// Parses a PKCS#8 in DER, in the seed form.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it; [`KeyError::NoSeed`] for an expanded key alone.
+    /// [`KeyError`] if the key is malformed or unsuitable. An expanded key without a seed gives
+    /// [`KeyError::NoSeed`].
     pub fn from_pkcs8(parameters: Parameters, pkcs8: &[u8]) -> Result<Self, KeyError> {
         let mut key = Reader::new(der::private_key(pkcs8, parameters.id())?);
         if key.peek() == Some(OCTET_STRING) {
@@ -153,17 +155,18 @@ impl DecapsulationKey {
         Self::from_seed(parameters, Secret::copy_from(seed))
     }
 
-    /// Its PKCS#8 (version 1) DER, in the seed form.
+    /// Encodes the key as PKCS#8 (version 1) DER, in the seed form.
     pub fn to_pkcs8(&self) -> Secret {
         der::seed_pkcs8(self.parameters.id(), SEED, self.seed.expose())
     }
 
-    /// The shared secret inside `ciphertext`, [`SHARED_SECRET_LEN`] bytes. One that was made for
-    /// another key, or changed, gives a secret that nobody else has (implicit rejection): that it
-    /// was is found out where the secret is used.
+    /// Recovers the shared secret, [`SHARED_SECRET_LEN`] bytes long.
+    ///
+    /// A modified ciphertext, or a ciphertext for a different key, yields an unrelated secret and
+    /// no error (implicit rejection). The mismatch shows only when the secret is used.
     ///
     /// # Errors
-    /// [`DecapsulateError`] if it is no ciphertext of this parameter set.
+    /// [`DecapsulateError`] if the ciphertext has the wrong length for the parameter set.
     pub fn decapsulate(&self, ciphertext: &[u8]) -> Result<Secret, DecapsulateError> {
         if ciphertext.len() != self.parameters.ciphertext_len() {
             return Err(DecapsulateError);
@@ -172,15 +175,15 @@ impl DecapsulationKey {
         Ok(Secret::copy_from(shared.as_ref()))
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> &EncapsulationKey {
         &self.public
     }
 
-    /// Encapsulates and decapsulates once: what a new pair has passed, and an imported one should.
+    /// Runs the pairwise consistency test. `generate` does so already; call it after an import too.
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if the two secrets differ.
+    /// [`KeyError::Inconsistent`] if encapsulation and decapsulation give different secrets.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let sent = self.public.encapsulate().map_err(|_| KeyError::Inconsistent)?;
         let received = self.decapsulate(&sent.ciphertext).map_err(|_| KeyError::Inconsistent)?;
@@ -200,27 +203,27 @@ impl fmt::Debug for DecapsulationKey {
     }
 }
 
-/// Encapsulates. Keep it parsed.
+/// An ML-KEM public key. Parsing is slow, so reuse the key.
 pub struct EncapsulationKey {
     parameters: Parameters,
     raw: Vec<u8>,
     key: kem::EncapsulationKey,
 }
 
-/// What an encapsulation gives.
+/// The result of [`EncapsulationKey::encapsulate`].
 #[derive(Debug)]
 pub struct Encapsulated {
-    /// For the owner of the private key.
+    /// The ciphertext to send to the owner of the private key.
     pub ciphertext: Vec<u8>,
-    /// To keep: [`SHARED_SECRET_LEN`] bytes.
+    /// The secret that the sender keeps, [`SHARED_SECRET_LEN`] bytes long.
     pub shared_secret: Secret,
 }
 
 impl EncapsulationKey {
-    /// A key from its SubjectPublicKeyInfo DER. Coefficients must be reduced (FIPS 203, 7.2).
+    /// Parses a SubjectPublicKeyInfo in DER. Coefficients must be reduced (FIPS 203, 7.2).
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_spki(parameters: Parameters, spki: &[u8]) -> Result<Self, KeyError> {
         Self::from_raw(parameters, der::public_key(spki, parameters.id())?)
     }
@@ -229,25 +232,25 @@ impl EncapsulationKey {
         let key = kem::EncapsulationKey::new(parameters.algorithm(), raw);
         let key = key.map_err(|_| KeyError::Inconsistent)?;
         let key = Self { parameters, raw: raw.to_vec(), key };
-        // aws-lc looks at the coefficients when it encapsulates, not before.
+        // aws-lc checks the coefficients only during encapsulation.
         key.encapsulate().map_err(|_| KeyError::Inconsistent)?;
         Ok(key)
     }
 
-    /// Its SubjectPublicKeyInfo DER.
+    /// The key as SubjectPublicKeyInfo DER.
     pub fn to_spki(&self) -> Vec<u8> {
         der::spki(self.parameters.id(), &self.raw)
     }
 
-    /// The parameter set it is of.
+    /// The parameter set of the key.
     pub fn parameters(&self) -> Parameters {
         self.parameters
     }
 
-    /// A new shared secret, and the ciphertext that carries it.
+    /// Generates a shared secret and the matching ciphertext.
     ///
     /// # Errors
-    /// [`EncapsulateError`] if aws-lc gives none, which has no known cause but lack of memory.
+    /// [`EncapsulateError`] if aws-lc fails. The only known cause is lack of memory.
     pub fn encapsulate(&self) -> Result<Encapsulated, EncapsulateError> {
         let (ciphertext, shared_secret) = self.key.encapsulate().map_err(|_| EncapsulateError)?;
         Ok(Encapsulated {
@@ -265,12 +268,12 @@ impl fmt::Debug for EncapsulationKey {
     }
 }
 
-/// There is no ciphertext.
+/// Encapsulation failed inside aws-lc.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("encapsulating failed")]
 pub struct EncapsulateError;
 
-/// There is no secret in this ciphertext: it is none of this parameter set.
+/// The ciphertext does not fit the parameter set of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the ciphertext is not one of this key's parameter set")]
 pub struct DecapsulateError;

@@ -1,10 +1,11 @@
-//! RSA (RFC 8017) with moduli of 2048, 3072 and 4096 bits, by aws-lc-rs: signatures in
-//! [`SigningKey`], OAEP in [`DecryptingKey`]. One key is for one of the two.
+//! RSA (RFC 8017) with moduli of 2048, 3072 and 4096 bits, by aws-lc-rs. A key serves either for
+//! signatures ([`SigningKey`]) or for OAEP ([`DecryptingKey`]).
 //!
-//! aws-lc draws primes, salts and paddings itself, from the operating system. Making a key costs a
-//! processor from a tenth of a second to many seconds, a private operation about a millisecond or
-//! more: whoever runs an event loop does neither on it. Parsing a private key costs too: keep it
-//! parsed.
+//! aws-lc takes the randomness for primes, salts and padding from the operating system.
+//!
+//! Key generation takes between 0.1 s and many seconds of CPU time, and a private-key operation
+//! takes a millisecond or more. Keep both off the event loop. Parsing a private key is slow too, so
+//! reuse parsed keys.
 
 mod oaep;
 mod signing;
@@ -16,7 +17,7 @@ pub use signing::{Padding, Scheme, SigningKey, VerifyingKey};
 use crate::der::{self, AlgorithmId, INTEGER, Reader, SEQUENCE};
 use crate::keys::KeyError;
 
-/// Bits of the modulus.
+/// The size of the modulus.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub enum Size {
     /// 2048 bits.
@@ -28,7 +29,7 @@ pub enum Size {
 }
 
 impl Size {
-    /// All of them.
+    /// All supported sizes.
     pub const ALL: [Self; 3] = [Self::Rsa2048, Self::Rsa3072, Self::Rsa4096];
 
     /// Bits of the modulus.
@@ -45,7 +46,7 @@ impl Size {
         self.bits() / 8
     }
 
-    /// The name in messages.
+    /// The name for error messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Rsa2048 => "RSA-2048",
@@ -77,8 +78,8 @@ const RSA: AlgorithmId = AlgorithmId {
     der: b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01\x05\x00",
 };
 
-/// Looks at a private key before aws-lc does, which checks that the parts fit together: the size
-/// must be the one asked for, the exponent odd and above 65536.
+/// Checks that the modulus has the given size, and the exponent is odd and above 65536. Afterwards,
+/// aws-lc checks the consistency of the components.
 fn check_private(size: Size, pkcs8: &[u8]) -> Result<(), KeyError> {
     let key = der::private_key(pkcs8, &RSA)?;
     let (modulus, exponent) = private_parts(key).ok_or(KeyError::Inconsistent)?;
@@ -90,14 +91,14 @@ fn check_private(size: Size, pkcs8: &[u8]) -> Result<(), KeyError> {
     if odd && bits(exponent) > 16 { Ok(()) } else { Err(KeyError::RsaExponent) }
 }
 
-/// Modulus and public exponent of an RSAPrivateKey (RFC 8017, A.1.2) of two primes.
+/// The modulus and public exponent of a two-prime RSAPrivateKey (RFC 8017, A.1.2).
 fn private_parts(key: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut parts = Reader::new(Reader::new(key).next(SEQUENCE)?);
     (parts.next(INTEGER)? == [0]).then_some(())?;
     Some((parts.next(INTEGER)?, parts.next(INTEGER)?))
 }
 
-/// The size of a public key; aws-lc checks the rest of it.
+/// Reads the size of a public key. aws-lc validates the rest.
 fn public_size(spki: &[u8]) -> Result<Size, KeyError> {
     let key = der::public_key(spki, &RSA)?;
     let modulus =
@@ -107,7 +108,7 @@ fn public_size(spki: &[u8]) -> Result<Size, KeyError> {
     of_that_size.ok_or(KeyError::RsaSize { expected: "2048, 3072 or 4096", found })
 }
 
-/// Bits of a positive INTEGER.
+/// The bit length of a positive INTEGER.
 fn bits(integer: &[u8]) -> usize {
     let leading = integer.iter().take_while(|byte| **byte == 0).count();
     let digits = &integer[leading..];

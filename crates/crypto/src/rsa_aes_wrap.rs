@@ -1,6 +1,8 @@
-//! RSA-AES key wrap (PKCS #11 3.0, `CKM_RSA_AES_KEY_WRAP`): an AES-256 key, new each time, under RSA
-//! OAEP, and behind it what is wrapped, under that key by AES key wrap with padding
-//! ([`key_wrap`]). So what is longer than an RSA modulus travels too.
+//! RSA-AES key wrap (PKCS #11 3.0, `CKM_RSA_AES_KEY_WRAP`), which also carries key material longer
+//! than an RSA modulus.
+//!
+//! The output has two parts: a fresh AES-256 key encrypted with RSA OAEP, then the material wrapped
+//! under the AES key with [`key_wrap`].
 
 use crate::key_wrap;
 use crate::rsa::{DecryptingKey, EncryptError, EncryptingKey, Oaep};
@@ -10,7 +12,7 @@ use crate::source::Entropy;
 /// Wraps `material` for the owner of the private key.
 ///
 /// # Errors
-/// [`WrapError`] if there is nothing to wrap, or encrypting fails.
+/// [`WrapError`] if `material` is empty or encryption fails.
 pub fn wrap(
     recipient: &EncryptingKey,
     oaep: Oaep,
@@ -23,11 +25,11 @@ pub fn wrap(
     Ok(wrapped)
 }
 
-/// Opens what [`wrap`] made for this key with the same `oaep`. What does not open goes the same way
-/// whichever half of it is wrong.
+/// Unwraps the output of [`wrap`], given the same `oaep`. The AES step runs even if the RSA step
+/// fails, so both failures take the same path.
 ///
 /// # Errors
-/// [`UnwrapError`] if it does not open: nothing says why.
+/// [`UnwrapError`] for every kind of failure.
 pub fn unwrap(key: &DecryptingKey, oaep: Oaep, wrapped: &[u8]) -> Result<Secret, UnwrapError> {
     let modulus_len = key.public().size().modulus_len();
     let (kek, material) = wrapped.split_at_checked(modulus_len).ok_or(UnwrapError)?;
@@ -37,10 +39,10 @@ pub fn unwrap(key: &DecryptingKey, oaep: Oaep, wrapped: &[u8]) -> Result<Secret,
     opened.ok().filter(|_| is_key).ok_or(UnwrapError)
 }
 
-/// Why nothing was wrapped.
+/// Why wrapping failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum WrapError {
-    /// There is nothing to wrap.
+    /// The key material is empty.
     #[error(transparent)]
     Empty(#[from] key_wrap::WrapError),
     /// The wrapping key could not be encrypted.
@@ -48,7 +50,7 @@ pub enum WrapError {
     Encrypt(#[from] EncryptError),
 }
 
-/// Wrapped bytes do not open under this key: nothing says why.
+/// Unwrapping failed. The error does not reveal the cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the wrapped key does not open under this private key")]
 pub struct UnwrapError;

@@ -1,8 +1,9 @@
-//! The two types that secrets live in: [`Secret`] for bytes of any length, [`Key`] for 256 bits.
+//! Containers for secrets: [`Secret`] for any length, [`Key`] for 256 bits.
 //!
-//! Both keep their bytes on the pages of [`conclave_memory`], so that moving one leaves no copy
-//! behind and no dump or swap shows them, and wipe them on drop. Neither is `Clone` or `PartialEq`: a
-//! copy is asked for by name, a comparison takes constant time. Neither prints itself.
+//! The bytes live on the protected pages of [`conclave_memory`] and are wiped on drop. A move
+//! leaves no copy behind, and the bytes never reach a core dump or swap. The types are not `Clone`
+//! or `PartialEq`, so copies are explicit and comparisons take constant time. `Debug` hides the
+//! bytes.
 
 use std::fmt;
 
@@ -19,26 +20,27 @@ pub const KEY_LEN: usize = 32;
 pub struct Secret(SecretBytes);
 
 impl Secret {
-    /// Takes `bytes` over: they are copied, and wiped where they were.
+    /// Copies `bytes` into secret memory and wipes the original.
     pub fn from_vec(mut bytes: Vec<u8>) -> Self {
         let secret = Self::copy_from(&bytes);
         bytes.zeroize();
         secret
     }
 
-    /// Copies `bytes`; wiping the original stays with the caller.
+    /// Copies `bytes` into secret memory. The caller must wipe the original.
     pub fn copy_from(bytes: &[u8]) -> Self {
         let mut secret = Self::zeroed(bytes.len());
         secret.expose_mut().copy_from_slice(bytes);
         secret
     }
 
-    /// `len` zeros, to be written in place: a secret built elsewhere would leave a copy there.
+    /// Allocates `len` zero bytes to fill in place. Building a secret elsewhere would leave a copy
+    /// behind.
     pub fn zeroed(len: usize) -> Self {
         Self(SecretBytes::zeroed(len))
     }
 
-    /// The bytes themselves. Do not keep copies of them.
+    /// The secret bytes. Do not keep copies.
     pub fn expose(&self) -> &[u8] {
         &self.0
     }
@@ -53,12 +55,12 @@ impl Secret {
         self.0.len()
     }
 
-    /// Whether there are no bytes at all.
+    /// Whether the length is zero.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Compares in time that depends on the lengths alone.
+    /// Compares in constant time. The timing depends only on the lengths.
     pub fn ct_eq(&self, other: &[u8]) -> bool {
         self.0.ct_eq(other).into()
     }
@@ -74,14 +76,14 @@ impl fmt::Debug for Secret {
 pub struct Key(SecretBytes);
 
 impl Key {
-    /// Draws a new key.
+    /// Generates a random key.
     pub fn generate(entropy: &mut dyn Entropy) -> Self {
         let mut key = Self::zeroed();
         entropy.fill(&mut key.0);
         key
     }
 
-    /// Copies a key out of `bytes`; wiping the original stays with the caller.
+    /// Copies a key into secret memory. The caller must wipe the original.
     ///
     /// # Errors
     /// [`KeyLengthError`] unless there are exactly 32 bytes.
@@ -94,7 +96,7 @@ impl Key {
         Ok(key)
     }
 
-    /// Takes `bytes` over: they are copied, and wiped where they were.
+    /// Copies `bytes` into secret memory and wipes the original.
     #[expect(clippy::boxed_local, reason = "an array by value would stay on the caller's stack")]
     pub fn from_array(mut bytes: Box<[u8; KEY_LEN]>) -> Self {
         let mut key = Self::zeroed();
@@ -103,12 +105,12 @@ impl Key {
         key
     }
 
-    /// The bytes themselves. Do not keep copies of them.
+    /// The secret bytes. Do not keep copies.
     pub fn expose(&self) -> &[u8; KEY_LEN] {
         self.0.first_chunk().expect("made with this length")
     }
 
-    /// A second copy, for the rare place that must own one.
+    /// Copies the key, for the few callers that need ownership.
     pub fn duplicate(&self) -> Self {
         let mut key = Self::zeroed();
         key.0.copy_from_slice(&self.0);
@@ -120,7 +122,7 @@ impl Key {
         self.0.ct_eq(&*other.0).into()
     }
 
-    /// All zeros, to be written in place: a key built elsewhere would leave a copy there.
+    /// Allocates a zero key to fill in place. Building a key elsewhere would leave a copy behind.
     pub(crate) fn zeroed() -> Self {
         Self(SecretBytes::zeroed(KEY_LEN))
     }
@@ -137,10 +139,10 @@ impl fmt::Debug for Key {
     }
 }
 
-/// Bytes meant as a 256-bit key were of another length.
+/// The input for a [`Key`] is not 32 bytes long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a key is 32 bytes, these are {found}")]
 pub struct KeyLengthError {
-    /// How many bytes there were.
+    /// The actual length, in bytes.
     pub found: usize,
 }

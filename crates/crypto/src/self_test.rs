@@ -1,8 +1,7 @@
-//! Power-on self-tests: a known answer for each algorithm, computed anew and compared.
+//! Power-on self-tests: a known-answer test for every algorithm.
 //!
-//! They find a build, a processor or a memory that does not compute what it should, before any key
-//! comes near it. The published vectors in `tests/` are many more; these are those that run at every
-//! start of a node. Whoever runs them decides what a failure means.
+//! The tests run at every start of a node, to detect a faulty build, processor or memory before any
+//! key is used. The caller decides how to react to a failure. `tests/` has many more vectors.
 
 mod keys;
 
@@ -16,7 +15,7 @@ use crate::secret::{Key, Secret};
 use crate::signature::ToSign;
 use crate::{aead, hkdf, hmac_sha256, sha256, sharing};
 
-/// An algorithm that keys or ciphertexts rest on.
+/// An algorithm with a self-test.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Algorithm {
     /// SHA-256.
@@ -25,19 +24,19 @@ pub enum Algorithm {
     HmacSha256,
     /// HKDF-SHA256.
     HkdfSha256,
-    /// XAES-256-GCM, both ways.
+    /// XAES-256-GCM: encrypting and decrypting.
     Xaes256Gcm,
     /// Ed25519 and Ed25519ph: signing and verifying.
     Ed25519,
-    /// HPKE, and in it X25519 and AES-256-GCM, both ways.
+    /// HPKE, including X25519 and AES-256-GCM: encrypting and decrypting.
     Hpke,
     /// Shamir sharing: dealing and combining.
     Sharing,
-    /// HMAC with each hash function that callers have keys for.
+    /// HMAC with every hash function available for user keys.
     Hmac,
     /// RSA signatures, PSS and PKCS #1 v1.5: signing and verifying.
     RsaSignatures,
-    /// RSA OAEP, both ways.
+    /// RSA OAEP: encrypting and decrypting.
     RsaOaep,
     /// ECDSA on each curve: signing and verifying.
     Ecdsa,
@@ -47,7 +46,7 @@ pub enum Algorithm {
     MlDsa,
     /// ML-KEM with each parameter set: from a seed, encapsulating and decapsulating.
     MlKem,
-    /// AES key wrap with padding, both ways.
+    /// AES key wrap with padding: wrapping and unwrapping.
     KeyWrap,
 }
 
@@ -73,30 +72,30 @@ impl fmt::Display for Algorithm {
     }
 }
 
-/// An algorithm with what it must give.
+/// A known-answer test: a computation and the expected output.
 #[derive(Debug, Clone)]
 pub struct KnownAnswer {
-    /// Which one.
+    /// The algorithm under test.
     pub algorithm: Algorithm,
     compute: fn() -> Option<Vec<u8>>,
     expected: Vec<u8>,
 }
 
 impl KnownAnswer {
-    /// The same with another answer, which nothing gives: for tests of what a failure leads to.
+    /// Corrupts the expected output, to test the handling of a failed self-test.
     #[doc(hidden)]
     pub fn spoilt(mut self) -> Self {
         self.expected.push(0);
         self
     }
 
-    /// A panic is a wrong answer too.
+    /// Runs the test. A panic counts as a failure.
     fn holds(&self) -> bool {
         catch_unwind(self.compute).ok().flatten().as_ref() == Some(&self.expected)
     }
 }
 
-/// Every algorithm's.
+/// The tests of all algorithms.
 pub fn known_answers() -> Vec<KnownAnswer> {
     let answer = |algorithm, compute, expected: &[&[u8]]| KnownAnswer {
         algorithm,
@@ -130,21 +129,21 @@ pub fn known_answers() -> Vec<KnownAnswer> {
     ]
 }
 
-/// Computes every answer anew.
+/// Runs the given tests.
 ///
 /// # Errors
-/// [`SelfTestFailed`], with every algorithm that did not give what it must.
+/// [`SelfTestFailed`], with the list of all failed algorithms.
 pub fn check(answers: &[KnownAnswer]) -> Result<(), SelfTestFailed> {
     let failed: Vec<Algorithm> =
         answers.iter().filter(|answer| !answer.holds()).map(|answer| answer.algorithm).collect();
     if failed.is_empty() { Ok(()) } else { Err(SelfTestFailed { failed }) }
 }
 
-/// Algorithms do not compute what they should: this process must not touch a key.
+/// A self-test has failed, so the process must not use any key.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("self-test failed: {}; replace the binary or the machine", list(.failed))]
 pub struct SelfTestFailed {
-    /// Which ones; never none.
+    /// The failed algorithms; never empty.
     pub failed: Vec<Algorithm>,
 }
 
@@ -223,7 +222,7 @@ fn ed25519_both_kinds() -> Option<Vec<u8>> {
     Some([&public.as_bytes()[..], &signature, &prehashed].concat())
 }
 
-/// RFC 9180's vector of our suite, base mode; where it is from stands beside the one in `tests/`.
+/// RFC 9180's base-mode vector for our suite. The copy in `tests/vectors` names the source.
 const HPKE_PRIVATE: [u8; 32] =
     hex("497b4502664cfea5d5af0b39934dac72242a74f8480451e1aee7d6a53320333d");
 const HPKE_EPHEMERAL: [u8; 32] =
@@ -249,8 +248,8 @@ fn hpke_both_ways() -> Option<Vec<u8>> {
     hpke_open(&key, HPKE_INFO, HPKE_AAD, &sealed).is_err().then_some(given)
 }
 
-/// A golden dealing of this project, which a second implementation in `tests/` agrees with: 3 of 5,
-/// coefficients 7·i + 1.
+/// Our own golden dealing: 3 of 5, coefficients 7·i + 1. A second implementation in `tests/`
+/// confirms the values.
 const SHARED: [u8; 32] = hex("000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f");
 const SHARE_AT_2: [u8; 32] =
     hex("2247a89d6da8c77211d96d98b3b682f74421e34da6e38ca2c1240bd36366c9bc");
@@ -267,7 +266,7 @@ fn shared_and_combined() -> Option<Vec<u8>> {
     Some([&shares[1].y.expose()[..], combined.expose()].concat())
 }
 
-/// What a vector prescribes in place of randomness; zeros beyond it.
+/// Supplies the "random" bytes of a test vector, then zeros.
 struct Prescribed(&'static [u8]);
 
 impl Entropy for Prescribed {

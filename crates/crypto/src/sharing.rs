@@ -1,19 +1,22 @@
 //! Shamir secret sharing of a 256-bit key over GF(256), by vsss-rs.
 //!
-//! Dealing is a function: the polynomial's coefficients come in, so whoever knows the secret and the
-//! coefficients computes any one share again, byte for byte.
+//! Dealing is deterministic. The caller supplies the polynomial's coefficients, so any share can be
+//! recomputed exactly from the secret and the coefficients.
 //!
-//! The field is AES's (polynomial 0x11b). Byte i of the share at x is
+//! The field is the AES field (polynomial 0x11b). Byte i of the share at x is
 //!
 //! ```text
-//! y[i] = secret[i] + c(i,1)·x + c(i,2)·x² + … + c(i,t−1)·x^(t−1),   c(i,j) = coefficients[i·(t−1) + (j−1)]
+//! y[i] = secret[i] + c(i,1)·x + c(i,2)·x² + … + c(i,t−1)·x^(t−1)
+//! c(i,j) = coefficients[i·(t−1) + (j−1)]
 //! ```
 //!
-//! and threshold 1, which vsss-rs refuses, is the formula's own case: the share is the secret.
+//! With threshold 1, the formula makes every share equal to the secret. vsss-rs rejects threshold
+//! 1, so this module handles the case.
 //!
-//! What this module cannot do: tell a wrong share from a right one. Too few shares, or a false one,
-//! combine to a wrong key *without an error*; callers check shares and the result against public
-//! check values. vsss-rs leaves the polynomial of the last byte in freed memory: one byte of 32.
+//! Shares are not authenticated. Too few shares, or a wrong share, combine to a wrong key *without
+//! an error*. Callers must verify the shares and the result against public check values.
+//!
+//! vsss-rs leaves the polynomial of the last of the 32 bytes in freed memory.
 
 use std::convert::Infallible;
 
@@ -23,27 +26,28 @@ use zeroize::Zeroize;
 
 use crate::secret::{KEY_LEN, Key, Secret};
 
-/// One point of the polynomials: `y` is as secret as what it shares.
+/// A point on the polynomials. Protect `y` like the secret itself.
 #[derive(Debug)]
 pub struct Share {
-    /// Where the polynomials were evaluated: 1 to 255, no two shares at the same place.
+    /// The index of the share: the x coordinate, 1 to 255, unique within a dealing.
     pub x: u8,
-    /// Their values there, one byte per byte of the secret.
+    /// The values of the polynomials at `x`, one per byte of the secret.
     pub y: Key,
 }
 
-/// How many bytes of coefficients a dealing with `threshold` takes.
+/// The length of the coefficients for a dealing with `threshold`, in bytes.
 pub fn coefficients_len(threshold: u8) -> usize {
     KEY_LEN * usize::from(threshold.saturating_sub(1))
 }
 
-/// Deals one share at each of `xs`; any `threshold` of them combine to `secret`.
+/// Deals a share for every index in `xs`. Any `threshold` shares combine to `secret`.
 ///
-/// `coefficients` must be uniform and used for this dealing alone, in the layout described above.
+/// `coefficients` must be uniformly random and unique to the dealing. See the module documentation
+/// for the layout.
 ///
 /// # Errors
-/// [`SharingError`] if the threshold is 0, there are fewer places than that, a place is 0 or named
-/// twice, or the coefficients have another length than [`coefficients_len`].
+/// [`SharingError`] if the threshold is 0 or exceeds the number of indexes, an index is 0 or
+/// repeated, or the coefficients are not [`coefficients_len`] bytes long.
 pub fn deal(
     secret: &Key,
     threshold: u8,
@@ -84,29 +88,29 @@ pub fn deal(
     shares
 }
 
-/// The one share at `x` of the dealing that [`deal`] would make.
+/// Computes only the share that [`deal`] would return for `x`.
 ///
 /// # Errors
-/// As [`deal`], except that one place is enough.
+/// See [`deal`], except that a single index is enough.
 pub fn share_at(
     secret: &Key,
     threshold: u8,
     x: u8,
     coefficients: &Secret,
 ) -> Result<Share, SharingError> {
-    // The library wants as many places as the threshold; what is dealt to the others is dropped.
+    // The library needs at least `threshold` indexes. The extra shares are dropped.
     let others = (1..=u8::MAX).filter(|&other| other != x);
     let xs: Vec<u8> = std::iter::once(x).chain(others).take(threshold.into()).collect();
     deal(secret, threshold, &xs, coefficients)?.into_iter().next().ok_or(SharingError::Library)
 }
 
-/// The secret that `shares` determine, all of them taken into account.
+/// Reconstructs the secret from all given shares.
 ///
-/// Exactly as many shares as the threshold is what it expects; more do no harm if all are right.
+/// Pass `threshold` shares. Extra shares do no harm if all shares are correct.
 ///
 /// # Errors
-/// [`SharingError`] if there are none, or a place is 0 or named twice. Never for too few or for
-/// wrong shares: check the result.
+/// [`SharingError`] if `shares` is empty, or an index is 0 or repeated. Too few shares or wrong
+/// shares cause no error, so check the result.
 pub fn combine(shares: &[Share]) -> Result<Key, SharingError> {
     check_places(shares.iter().map(|share| share.x))?;
     match shares {
@@ -122,15 +126,15 @@ pub fn combine(shares: &[Share]) -> Result<Key, SharingError> {
     }
 }
 
-/// The share at `x` that `shares` determine, all of them taken into account.
+/// Computes the share at `x` from all given shares. Index 0 yields the secret.
 ///
 /// # Errors
-/// As [`combine`], except that `x` may be 0: the secret itself.
+/// See [`combine`].
 pub fn interpolate(shares: &[Share], x: u8) -> Result<Share, SharingError> {
     if let Some(given) = shares.iter().find(|share| share.x == x) {
         return Ok(Share { x, y: given.y.duplicate() });
     }
-    // In GF(256), a difference is an exclusive or. The polynomial moved by `x` has this share at 0.
+    // Shift the polynomial by `x`, so the wanted share lies at 0. Subtraction in GF(256) is XOR.
     let moved = |share: &Share| Share { x: share.x ^ x, y: share.y.duplicate() };
     let moved: Vec<Share> = shares.iter().map(moved).collect();
     Ok(Share { x, y: combine(&moved)? })
@@ -149,7 +153,7 @@ fn check_places(xs: impl Iterator<Item = u8>) -> Result<(), SharingError> {
     Ok(())
 }
 
-/// vsss-rs writes a share as x ‖ y.
+/// Parses a share in the format of vsss-rs: x ‖ y.
 fn share_of(point: &[u8]) -> Result<Share, SharingError> {
     let (&x, y) = point.split_first().ok_or(SharingError::Library)?;
     Ok(Share { x, y: Key::from_slice(y).map_err(|_| SharingError::Library)? })
@@ -162,11 +166,13 @@ fn point_of(share: &Share) -> Vec<u8> {
     point
 }
 
-/// Gives vsss-rs the caller's coefficients where it asks for randomness. It draws one `u32` per
-/// coefficient, byte by byte of the secret and within a byte from x upwards, and keeps the low byte.
+/// Feeds the caller's coefficients to vsss-rs in place of randomness.
+///
+/// vsss-rs draws a `u32` per coefficient and keeps the low byte. The order is by byte of the
+/// secret, then by ascending power of x.
 struct Replay<'a> {
     bytes: &'a [u8],
-    /// How many were drawn; [`deal`] checks that it was all of them and no more.
+    /// The number of coefficients drawn. [`deal`] checks for exactly `bytes.len()`.
     drawn: usize,
 }
 
@@ -197,41 +203,41 @@ impl TryRng for Replay<'_> {
 
 impl TryCryptoRng for Replay<'_> {}
 
-/// Why shares were not dealt or not combined.
+/// Why dealing or combining failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SharingError {
-    /// A threshold of none would make the secret public.
+    /// Threshold 0 would make the secret public.
     #[error("the threshold is at least 1")]
     ThresholdZero,
     /// Fewer shares than the threshold could never be combined.
     #[error("{places} shares never reach a threshold of {threshold}; deal more or lower it")]
     TooFewPlaces {
-        /// How many shares it takes.
+        /// The number of shares needed to combine.
         threshold: u8,
-        /// How many places were named.
+        /// The number of shares requested.
         places: usize,
     },
-    /// The value at 0 is the secret itself.
+    /// An index is 0. The share at 0 would be the secret itself.
     #[error("a share's x is 1 to 255, never 0")]
     PlaceZero,
-    /// The same share twice counts once.
+    /// An index is repeated. A repeated share does not count towards the threshold.
     #[error("two shares have the same x, {x}; give each share once")]
     PlaceTwice {
-        /// The place that was named twice.
+        /// The repeated index.
         x: u8,
     },
     /// The coefficients do not fit the threshold.
     #[error("the dealing takes {wanted} bytes of coefficients, these are {found}")]
     CoefficientsLength {
-        /// How many bytes the threshold takes.
+        /// The required length, in bytes.
         wanted: usize,
-        /// How many there were.
+        /// The actual length, in bytes.
         found: usize,
     },
-    /// There is nothing to combine.
+    /// The list of shares is empty.
     #[error("no shares were given")]
     NoShares,
-    /// The library behaved otherwise than this module relies on: a defect, not the caller's fault.
+    /// vsss-rs violated an assumption of this module. The cause is a bug, not the caller's input.
     #[error("the secret sharing library broke its contract")]
     Library,
 }

@@ -1,52 +1,52 @@
-//! What signing keys of several families share: what is signed, and what can go wrong.
+//! The input and error types shared by all signature algorithms.
 
 use aws_lc_rs::digest::Digest;
 
 use crate::digest::Hash;
 
-/// What a signature is over.
+/// The data that a signature covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ToSign<'a> {
-    /// A message; it is digested here.
+    /// A message, to be hashed by this crate.
     Message(&'a [u8]),
-    /// The digest of a message, which the caller computed. Whoever signs a digest takes the
-    /// caller's word that a message was digested.
+    /// A digest computed by the caller. The signer must trust the caller to have hashed a message.
     Digest(&'a [u8]),
 }
 
-/// Bytes meant as a digest were of another length than the digest has.
+/// A digest has the wrong length for the algorithm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the digest is {expected} bytes, these are {found}")]
 pub struct DigestLengthError {
-    /// Bytes of the digest that goes with the algorithm.
+    /// The required length, in bytes.
     pub expected: usize,
-    /// How many bytes there were.
+    /// The actual length, in bytes.
     pub found: usize,
 }
 
-/// Why there is no signature.
+/// Why signing failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SignError {
-    /// What was given is no digest of this algorithm.
+    /// The digest has the wrong length.
     #[error(transparent)]
     Digest(#[from] DigestLengthError),
-    /// aws-lc gave none. With a key that was accepted this has no known cause but lack of memory.
+    /// aws-lc failed. For a valid key, the only known cause is lack of memory.
     #[error("signing failed")]
     Failed,
 }
 
-/// Why a signature was not found to be valid.
+/// Why verification failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyError {
-    /// What was given is no digest of this algorithm.
+    /// The digest has the wrong length.
     #[error(transparent)]
     Digest(#[from] DigestLengthError),
-    /// Not by this key, not over this message, or no signature at all: nothing says which.
+    /// The key or the message is wrong, or the signature is malformed. The cases are not
+    /// distinguished.
     #[error("the signature is not valid for this key and message")]
     BadSignature,
 }
 
-/// `bytes` as a digest of `hash`, which somebody else computed.
+/// Imports a digest that the caller computed with `hash`.
 pub(crate) fn digest(hash: Hash, bytes: &[u8]) -> Result<Digest, DigestLengthError> {
     let wrong = DigestLengthError { expected: hash.digest_len(), found: bytes.len() };
     Digest::import_less_safe(bytes, hash.algorithm()).map_err(|_| wrong)

@@ -1,8 +1,9 @@
-//! What asking for randomness looks like; who answers is in `entropy.rs`.
+//! The [`Entropy`] trait. The implementations are in `entropy.rs`, because they depend on modules
+//! that use the trait.
 
 /// A source of uniformly random bytes.
 ///
-/// It cannot fail: an implementation that can get no randomness must not return.
+/// There is no error case: an implementation without randomness must not return.
 pub trait Entropy: Send {
     /// Overwrites all of `out`.
     fn fill(&mut self, out: &mut [u8]);

@@ -1,11 +1,13 @@
-//! Slots of memory for secrets, on as few pages as they fit on.
+//! A slab allocator that packs secrets onto as few protected pages as possible.
 //!
-//! Pages are mapped a *chunk* at a time and cut into *blocks*. A block serves slots of one *class*,
-//! a power of two from 32 bytes to a whole block; when all its slots are free it can serve another
-//! class. A secret longer than a block has pages of its own. Chunks are never given back: what was
-//! needed once is needed again, and is locked memory that nobody else took meanwhile.
+//! Pages are mapped a *chunk* at a time and divided into *blocks*. A block holds slots of a single
+//! size *class*, a power of two from 32 bytes to a whole block. An empty block can be reused for a
+//! different class. A secret longer than a block gets a dedicated mapping.
 //!
-//! What lies in no slot is zero: given back means wiped, and pages are mapped as zeros.
+//! Chunks are never unmapped. Peak demand tends to return, and the allowance of locked memory might
+//! be used up by then.
+//!
+//! Invariant: all free memory is zero. New pages are zero, and a slot is wiped before release.
 
 #![expect(unsafe_code, reason = "hands out slots of mapped memory")]
 
@@ -14,44 +16,47 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use crate::pages::{PageKind, Pages, page_len};
 
-/// A block: the longest slot. Plaintexts and decoded records have a few KiB at most.
+/// The size of a block, and so of the largest slot. Plaintexts and decoded records have a few KiB
+/// at most.
 const BLOCK_LEN: usize = 64 * 1024;
-/// Blocks mapped at a time: a node with few keys needs one chunk.
+/// The number of blocks mapped at a time. A single chunk is enough for a node with few keys.
 const CHUNK_BLOCKS: usize = 4;
-/// The shortest slot: a key.
+/// The smallest slot fits a 256-bit key.
 const SLOT_MIN: usize = 32;
-/// 32, 64, … 65,536 bytes.
+/// The number of size classes: 32, 64, … 65,536 bytes.
 const CLASSES: usize = (BLOCK_LEN / SLOT_MIN).ilog2() as usize + 1;
 
 static ARENA: Mutex<Arena> = Mutex::new(Arena::new());
 
-/// What secrets take up, in this process.
+/// Statistics about the secret memory of the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Usage {
-    /// What the newest pages are; what they will be, as far as that can be told, before the first.
+    /// The kind of the most recently mapped pages, or the preferred kind before the first mapping.
     pub kind: PageKind,
     /// Bytes mapped for secrets.
     pub mapped: usize,
-    /// Secrets that there are now, on whatever memory.
+    /// The number of live secrets, in any kind of memory.
     pub secrets: usize,
-    /// Of these, how many lie on the heap because the system gave no more pages.
+    /// The number of secrets on the heap because the system refused more protected pages.
     pub on_heap: usize,
 }
 
-/// Where a secret's bytes come from, and so where they go back to.
+/// The origin of an allocation, needed to free the allocation.
 #[derive(Clone, Copy)]
 pub(crate) enum Home {
-    /// A slot of that block.
+    /// A slot in the given block.
     Slot { block: u32 },
-    /// Pages of its own.
+    /// A dedicated mapping.
     Pages,
     /// A boxed slice.
     Heap,
 }
 
-/// Maps the first pages, of no better kind than this, and says what they came to be. Those that are
-/// mapped already stay. For a system that hibernates, which it cannot while there are
-/// `memfd_secret` pages, and to hear before there are secrets how well they will lie.
+/// Limits new pages to the kind `best` or weaker, maps the first pages, and returns the kind
+/// obtained. Existing mappings stay.
+///
+/// The result shows the level of protection before any secret exists. The limit is for systems that
+/// hibernate, because `memfd_secret` pages prevent hibernation.
 pub fn prepare(best: PageKind) -> PageKind {
     let mut arena = arena();
     arena.best = best;
@@ -61,7 +66,7 @@ pub fn prepare(best: PageKind) -> PageKind {
     arena.newest.unwrap_or(PageKind::Heap)
 }
 
-/// What secrets take up now.
+/// Returns the current statistics.
 pub fn usage() -> Usage {
     let arena = arena();
     Usage {
@@ -72,7 +77,7 @@ pub fn usage() -> Usage {
     }
 }
 
-/// `len` zeros, more than none.
+/// Allocates `len` zero bytes. `len` must not be 0.
 pub(crate) fn take(len: usize) -> (NonNull<u8>, Home) {
     let mut arena = arena();
     arena.secrets += 1;
@@ -87,11 +92,11 @@ pub(crate) fn take(len: usize) -> (NonNull<u8>, Home) {
     })
 }
 
-/// Takes back what [`take`] gave.
+/// Frees memory from [`allocate`].
 ///
 /// # Safety
-/// `start` and `home` are from one call of [`take`] with this `len`, not given back since; the bytes
-/// are zeros again, and nobody points at them any more.
+/// `start` and `backing` must come from a single call of [`allocate`] with this `len`, and must not
+/// have been freed. The bytes must be zero again, and no reference to the bytes may remain.
 pub(crate) unsafe fn give_back(start: NonNull<u8>, len: usize, home: Home) {
     let mut arena = arena();
     arena.secrets -= 1;
@@ -100,19 +105,22 @@ pub(crate) unsafe fn give_back(start: NonNull<u8>, len: usize, home: Home) {
         Home::Pages => {
             let len = len.next_multiple_of(page_len());
             arena.mapped -= len;
-            // SAFETY: `take` mapped exactly this range for it, and nobody points into it.
+            // SAFETY: `allocate` mapped exactly this range, and no reference into the range
+            // remains.
             unsafe { Pages { start, len }.unmap() };
         }
         Home::Heap => {
             arena.on_heap -= 1;
             let slice = NonNull::slice_from_raw_parts(start, len);
-            // SAFETY: `take` leaked a box of just this length, and nobody points at it.
+            // SAFETY: `allocate` leaked a box of exactly this length, and no reference to the box
+            // remains.
             drop(unsafe { Box::from_raw(slice.as_ptr()) });
         }
     }
 }
 
-/// Nothing panics while it is held, so a poisoned lock guards a whole arena.
+/// Locks the arena. No code panics under the lock, so the arena is consistent even if the lock is
+/// poisoned.
 fn arena() -> MutexGuard<'static, Arena> {
     ARENA.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -129,9 +137,9 @@ struct Arena {
     best: PageKind,
     newest: Option<PageKind>,
     blocks: Vec<Block>,
-    /// Blocks of each class with a free slot.
+    /// The blocks with a free slot, by class.
     open: [Vec<u32>; CLASSES],
-    /// Blocks of no class.
+    /// The blocks not assigned to a class.
     empty: Vec<u32>,
     mapped: usize,
     secrets: usize,
@@ -141,11 +149,11 @@ struct Arena {
 struct Block {
     start: NonNull<u8>,
     class: usize,
-    /// Numbers of the slots that are free.
+    /// The indexes of the free slots.
     free: Vec<u16>,
 }
 
-// SAFETY: a block points at memory that no thread owns; who uses a slot has it alone.
+// SAFETY: a block's memory is not tied to a thread, and every slot has a single owner.
 unsafe impl Send for Block {}
 
 impl Arena {
@@ -172,7 +180,7 @@ impl Arena {
         if found.free.is_empty() {
             self.open[class].pop();
         }
-        // SAFETY: the block is BLOCK_LEN bytes long, and its slots are numbered to fit into it.
+        // SAFETY: the block is BLOCK_LEN bytes long, and all slot indexes lie within the block.
         let start = unsafe { found.start.add(usize::from(slot) * slot_len(class)) };
         Some((start, Home::Slot { block }))
     }
@@ -187,8 +195,8 @@ impl Arena {
             self.open[class].push(number);
         }
         block.free.push(slot);
-        // One block of a class is kept even when it is empty, so that a class used by one secret
-        // after another is not set up again each time.
+        // A class keeps its last block even when empty. Otherwise a series of short-lived secrets
+        // would set up the block again every time.
         let is_empty = block.free.len() == BLOCK_LEN / slot_len(class);
         if is_empty && self.open[class].len() > 1 {
             self.open[class].retain(|open| *open != number);
@@ -196,7 +204,7 @@ impl Arena {
         }
     }
 
-    /// A block for that class, now the last of those open.
+    /// Assigns an empty block to `class` and appends the block to `open[class]`.
     fn dedicate(&mut self, class: usize) -> Option<u32> {
         if self.empty.is_empty() {
             self.grow();
@@ -211,8 +219,8 @@ impl Arena {
         Some(number)
     }
 
-    /// Maps one more chunk, or one block where there is no room for that; none if there is none, or
-    /// not even numbers.
+    /// Maps a new chunk, or a single block if a chunk is refused. Adds no block if both attempts
+    /// fail or the block numbers are exhausted.
     fn grow(&mut self) {
         let chunk = self.pages(CHUNK_BLOCKS * BLOCK_LEN).map(|start| (start, CHUNK_BLOCKS));
         let Some((start, blocks)) = chunk.or_else(|| Some((self.pages(BLOCK_LEN)?, 1))) else {
@@ -220,14 +228,14 @@ impl Arena {
         };
         for number in 0..blocks {
             let Ok(next) = u32::try_from(self.blocks.len()) else { return };
-            // SAFETY: that many blocks have just been mapped there.
+            // SAFETY: the new mapping holds `blocks` blocks, so the offset is in bounds.
             let start = unsafe { start.add(number * BLOCK_LEN) };
             self.blocks.push(Block { start, class: 0, free: Vec::new() });
             self.empty.push(next);
         }
     }
 
-    /// Maps pages of the best kind that the system gives, `len` rounded up.
+    /// Maps `len` bytes, rounded up to whole pages, of the best kind available.
     fn pages(&mut self, len: usize) -> Option<NonNull<u8>> {
         let len = len.next_multiple_of(page_len());
         for kind in [PageKind::Secret, PageKind::Locked] {
@@ -240,7 +248,8 @@ impl Arena {
                 return Some(pages.start);
             }
         }
-        // Once there are pages of a kind, it is the limit that refused, not the system.
+        // After an earlier success, a failure means that the lock limit is reached. The kind is
+        // still supported, so keep reporting it.
         self.newest.get_or_insert(PageKind::Heap);
         None
     }

@@ -1,4 +1,4 @@
-//! The type that secrets are bytes of.
+//! [`SecretBytes`], the owner of an allocation in the arena.
 
 #![expect(unsafe_code, reason = "owns a slot of mapped memory")]
 
@@ -11,24 +11,24 @@ use zeroize::Zeroize;
 
 use crate::arena::{self, Home};
 
-/// A number of bytes on secret pages, fixed when it is made. Wiped on drop.
+/// A fixed-length buffer on protected pages, wiped on drop.
 ///
-/// Moving it moves a pointer, so no copy of the bytes stays behind. It is not `Clone`, and says
-/// nothing in `Debug`.
+/// A move copies only a pointer, so no copy of the bytes stays behind. The type is not `Clone`, and
+/// `Debug` hides the bytes.
 pub struct SecretBytes {
-    /// Dangling if there are none.
+    /// Dangling if `len` is 0.
     start: NonNull<u8>,
     len: usize,
     home: Home,
 }
 
-// SAFETY: it owns its bytes alone, as a boxed slice does.
+// SAFETY: the value is the sole owner of the bytes, like a boxed slice.
 unsafe impl Send for SecretBytes {}
-// SAFETY: as above; shared, it gives out shared slices only.
+// SAFETY: as for `Send`, and a shared reference gives access to shared slices only.
 unsafe impl Sync for SecretBytes {}
 
 impl SecretBytes {
-    /// `len` zeros, to be written in place.
+    /// Allocates `len` zero bytes to fill in place.
     pub fn zeroed(len: usize) -> Self {
         if len == 0 {
             return Self { start: NonNull::dangling(), len, home: Home::Heap };
@@ -42,14 +42,15 @@ impl Deref for SecretBytes {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        // SAFETY: `len` initialised bytes stand there, owned by this value; none if it dangles.
+        // SAFETY: `start` points to `len` initialized bytes owned by `self`. If `start` dangles,
+        // `len` is 0.
         unsafe { slice::from_raw_parts(self.start.as_ptr(), self.len) }
     }
 }
 
 impl DerefMut for SecretBytes {
     fn deref_mut(&mut self) -> &mut [u8] {
-        // SAFETY: as for shared slices, and nobody else has a reference to this value.
+        // SAFETY: as in `deref`, and `&mut self` guarantees exclusive access.
         unsafe { slice::from_raw_parts_mut(self.start.as_ptr(), self.len) }
     }
 }
@@ -60,7 +61,8 @@ impl Drop for SecretBytes {
             return;
         }
         self.zeroize();
-        // SAFETY: the three are as `take` gave them, the bytes are zeros, and this value is gone.
+        // SAFETY: the fields are unchanged since `allocate`, the bytes are zero, and `self` is
+        // never used again.
         unsafe { arena::give_back(self.start, self.len, self.home) };
     }
 }

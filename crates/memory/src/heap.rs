@@ -1,8 +1,8 @@
-//! The heap of the process. Memory is wiped when a library gives it back.
+//! The global allocator, which wipes memory on free.
 //!
-//! Released binaries use jemalloc (feature `jemalloc`), because the heap of the C library slows down once
-//! many keys were created among short-lived buffers. Measured in `docs/performance.md`. Other builds do
-//! without jemalloc, whose C code takes two minutes to compile.
+//! Released binaries use jemalloc (feature `jemalloc`), because the heap of the C library slows
+//! down once many keys were created among short-lived buffers (see `docs/performance.md`).
+//! Development builds omit jemalloc, since the C code takes two minutes to compile.
 
 use zeroizing_alloc::ZeroAlloc;
 
@@ -15,8 +15,8 @@ use std::alloc::System as Allocator;
 /// The type of [`HEAP`].
 pub type Heap = ZeroAlloc<Allocator>;
 
-/// Wipes all memory that is given back: buffers of connections, decoded messages and everything else
-/// that may hold a copy of a secret. A binary uses the heap by `#[global_allocator]`.
+/// An allocator that wipes all freed memory, because connection buffers and decoded messages may
+/// hold copies of secrets. A binary installs the allocator with `#[global_allocator]`.
 pub const HEAP: Heap = ZeroAlloc(Allocator);
 
 /// The settings that jemalloc reads when it starts.
@@ -25,8 +25,8 @@ pub const HEAP: Heap = ZeroAlloc(Allocator);
 ///   locked pages, so a node that locks its memory would never give any back.
 /// - `dirty_decay_ms`: free memory goes back after a second, not ten.
 /// - `narenas`: four arenas, not four times the processors. Each arena keeps free memory of its own.
-// SAFETY: jemalloc declares this symbol, and reads it as a pointer to a C string, which a reference
-// to these bytes is.
+// SAFETY: jemalloc declares this symbol as a pointer to a C string. A reference to a NUL-terminated
+// array is a valid value.
 #[cfg(feature = "jemalloc")]
 #[allow(unsafe_code, reason = "a C library is configured by a symbol of a given name")]
 #[unsafe(export_name = "_rjem_malloc_conf")]

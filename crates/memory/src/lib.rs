@@ -1,23 +1,20 @@
-//! Where secrets lie in memory: on pages that are neither swapped nor dumped, wiped when given back.
+//! Protected memory for secrets: never swapped, never dumped, and wiped on free.
 //!
-//! [`SecretBytes`] is the one type. Its bytes come from an arena of slots on pages that
-//! are mapped for it: `memfd_secret` where the kernel has it, which takes the pages out
-//! of the kernel's own map too; else locked anonymous pages; else, said in [`Usage`], the heap.
+//! - [`SecretBytes`] holds a secret in an arena of protected pages. The arena prefers
+//!   `memfd_secret`, which also removes the pages from the kernel's direct map. The fallbacks are
+//!   locked anonymous pages and then the heap; [`Usage`] reports the outcome.
+//! - [`HEAP`] wipes all ordinary memory on free, including copies made by libraries.
+//! - [`ProcessHardening`] protects the whole process from core dumps, tracing and swapping.
 //!
-//! No library was found that does this: those for locked memory (memsec, secrets, region, memsafe)
-//! map one page or several for each secret, and ten thousand cached keys would be 160 MiB of the
-//! 8 MiB that a process may usually lock.
+//! The existing libraries for locked memory (memsec, secrets, region, memsafe) map at least a page
+//! per secret. Ten thousand cached keys would need 160 MiB, but a process may usually lock only 8
+//! MiB.
 //!
-//! [`HEAP`] is for everything else, and wipes what is given back to it: copies that a library made.
+//! The crate cannot hide a secret from code in the same process, or from a root user who loads
+//! kernel modules. Copies on the stack or on aws-lc's heap are not covered either.
 //!
-//! [`Confinement`] is what the process does for all of its memory.
-//!
-//! What this does not do: hide a secret from the code of its own process, or from a root user who
-//! loads kernel modules. Copies that others make on the stack, or on aws-lc's
-//! heap, are others' business.
-//!
-//! **Architecture invariant:** `unsafe` is in this crate, in one module of `conclave-crypto` that calls
-//! aws-lc, and nowhere else.
+//! **Architecture invariant:** `unsafe` appears only in this crate and in the aws-lc bindings of
+//! `conclave-crypto`.
 
 mod arena;
 mod bytes;

@@ -1,20 +1,20 @@
-//! Pages for the arena, by kind: the system calls.
+//! The system calls that map protected pages for the arena.
 
 #![expect(unsafe_code, reason = "mapping, locking and unmapping memory")]
 
 use std::fmt;
 use std::ptr::NonNull;
 
-/// How well pages are kept from others, the best first.
+/// The level of protection of a page, from strongest to weakest.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum PageKind {
-    /// `memfd_secret`: locked, left out of dumps, and not in the kernel's map of all memory, so that
-    /// neither `/proc/PID/mem` nor most bugs of the kernel reach them. Linux 5.14; from 6.5 on by
-    /// default.
+    /// `memfd_secret`: locked, excluded from dumps, and removed from the kernel's direct map. The
+    /// pages are out of reach of `/proc/PID/mem` and most kernel bugs. Available since Linux 5.14,
+    /// and enabled by default since 6.5.
     Secret,
     /// Anonymous, locked (`mlock`) and left out of dumps (`MADV_DONTDUMP`).
     Locked,
-    /// The heap: wiped when given back, and nothing more.
+    /// Ordinary heap memory. The only protection is wiping on free.
     Heap,
 }
 
@@ -49,41 +49,42 @@ mod system {
     use super::{PageKind, Pages};
 
     impl Pages {
-        /// Maps `len` bytes, a multiple of the page size above zero; `None` if the system refuses:
-        /// it has no such pages, or the limit of locked memory is reached.
+        /// Maps `len` bytes, a positive multiple of the page size. Returns `None` if the system
+        /// does not support `kind`, or the limit of locked memory is reached.
         pub(crate) fn map(kind: PageKind, len: usize) -> Option<Self> {
             let pages = match kind {
                 PageKind::Secret => secret(len),
                 PageKind::Locked => locked(len),
                 PageKind::Heap => None,
             }?;
-            // A child has nothing to do with them; none is made without exec.
-            // SAFETY: the range is this mapping's own, and nobody points into it yet.
+            // Child processes always call exec and never need the pages.
+            // SAFETY: the range is exactly the new mapping, and no reference into the range exists
+            // yet.
             let _ = unsafe { madvise(pages.start.as_ptr().cast(), len, Advice::LinuxDontFork) };
             Some(pages)
         }
 
-        /// Gives the pages back.
+        /// Unmaps the pages.
         ///
         /// # Safety
-        /// Nobody points into them any more.
+        /// No reference into the pages may remain.
         pub(crate) unsafe fn unmap(self) {
-            // SAFETY: the mapping is whole, as `map` made it, and by the caller's word unused. It
-            // cannot fail for such a range.
+            // SAFETY: the range is a whole mapping from `map`, and the caller guarantees that it is
+            // unused. `munmap` cannot fail for a whole mapping.
             let _ = unsafe { munmap(self.start.as_ptr().cast(), self.len) };
         }
     }
 
     fn secret(len: usize) -> Option<Pages> {
-        // SAFETY: the call takes flags alone and reads no memory.
+        // SAFETY: the call takes only flags and reads no memory.
         let fd = unsafe { libc::syscall(libc::SYS_memfd_secret, libc::O_CLOEXEC) };
         let fd = i32::try_from(fd).ok().filter(|fd| *fd >= 0)?;
-        // SAFETY: the kernel has just made this descriptor for us.
+        // SAFETY: the kernel has just created the descriptor, so we are the only owner.
         let file = unsafe { OwnedFd::from_raw_fd(fd) };
         rustix::fs::ftruncate(&file, len.try_into().ok()?).ok()?;
         let protection = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: a new mapping at an address of the kernel's choice touches no other memory. It
-        // outlives the descriptor, and nobody else has that: the file cannot shrink under it.
+        // SAFETY: a new mapping at an address chosen by the kernel touches no existing memory. The
+        // mapping outlives the descriptor. We hold the only descriptor, so the file cannot shrink.
         let start =
             unsafe { mmap(null_mut(), len, protection, MapFlags::SHARED, &file, 0) }.ok()?;
         Some(Pages { start: NonNull::new(start.cast())?, len })
@@ -91,15 +92,15 @@ mod system {
 
     fn locked(len: usize) -> Option<Pages> {
         let protection = ProtFlags::READ | ProtFlags::WRITE;
-        // SAFETY: a new mapping at an address of the kernel's choice touches no other memory.
+        // SAFETY: a new mapping at an address chosen by the kernel touches no existing memory.
         let start =
             unsafe { mmap_anonymous(null_mut(), len, protection, MapFlags::PRIVATE) }.ok()?;
         let pages = Pages { start: NonNull::new(start.cast())?, len };
-        // SAFETY: the range is this mapping's own, and neither call changes its bytes.
+        // SAFETY: the range is exactly the new mapping, and the calls do not change the contents.
         let kept =
             unsafe { madvise(start, len, Advice::LinuxDontDump).and_then(|()| mlock(start, len)) };
         if kept.is_err() {
-            // SAFETY: nobody was given a pointer into it.
+            // SAFETY: no pointer into the mapping has been handed out.
             unsafe { pages.unmap() };
             return None;
         }
@@ -107,7 +108,8 @@ mod system {
     }
 }
 
-/// Miri knows no such calls: the arena's own arithmetic is what it checks.
+/// A heap-based substitute, because Miri lacks the system calls. Miri then checks the arena's
+/// pointer arithmetic.
 #[cfg(miri)]
 impl Pages {
     pub(crate) fn map(kind: PageKind, len: usize) -> Option<Self> {
@@ -120,7 +122,8 @@ impl Pages {
     }
 
     pub(crate) unsafe fn unmap(self) {
-        // SAFETY: allocated with the same layout by `map`, and by the caller's word unused.
+        // SAFETY: `map` allocated the memory with the same layout, and the caller guarantees that
+        // it is unused.
         unsafe { std::alloc::dealloc(self.start.as_ptr(), Self::layout(self.len)) };
     }
 

@@ -1,5 +1,4 @@
-//! What a process that holds secrets does for all of its memory: nobody else dumps it, traces it or
-//! swaps it out, as far as the system lets it say so.
+//! Process-wide protection against core dumps, tracing and swapping, as far as the system allows.
 
 use std::fmt;
 
@@ -9,24 +8,25 @@ use rustix::process::{
 };
 use rustix::thread::{CapabilitySet, capabilities};
 
-/// What [`Confinement::enter`] got. Displayed as what an operator wants to read of it.
+/// The protections that [`ProcessHardening::apply`] obtained. `Display` gives a summary for
+/// operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Confinement {
-    /// No core is written, and no process but root's traces this one or reads its memory.
+    /// No core dump is written, and only root can trace the process or read its memory.
     pub undumpable: bool,
-    /// The limit of core files is zero, should the process become dumpable again.
+    /// The core file limit is zero, in case the process becomes dumpable again.
     pub no_core_files: bool,
-    /// All memory stays out of swap, not only what holds secrets.
+    /// All memory stays out of swap, not only the pages for secrets.
     pub locked: bool,
-    /// Bytes that may be locked; none: without limit.
+    /// The limit of locked memory in bytes, or `None` if unlimited.
     pub lock_limit: Option<u64>,
 }
 
 impl Confinement {
-    /// Confines this process, for good. Each step that the system refuses is left out.
+    /// Hardens the process permanently, skipping any step that the system refuses.
     ///
-    /// All memory is locked only where there is no limit: under one, a later allocation would fail.
-    /// What is mapped and never touched takes no memory even then.
+    /// All memory is locked only if there is no lock limit, because a limit would make later
+    /// allocations fail. Untouched pages use no RAM even when locked.
     pub fn enter() -> Self {
         let undumpable = set_dumpable_behavior(DumpableBehavior::NotDumpable).is_ok();
         let none = Rlimit { current: Some(0), maximum: Some(0) };
@@ -45,7 +45,7 @@ impl Confinement {
     }
 }
 
-/// `CAP_IPC_LOCK`: the limit does not count.
+/// Whether the process has `CAP_IPC_LOCK`, which lifts the lock limit.
 fn may_lock_everything() -> bool {
     capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK))
 }

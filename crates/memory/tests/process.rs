@@ -1,4 +1,5 @@
-//! A confined process is what it says it is. One test a process: nothing of this can be undone.
+//! A hardened process has the protections that it reports. Hardening cannot be undone, so the test
+//! needs a separate process.
 
 #![cfg(not(miri))]
 #![allow(clippy::unwrap_used, reason = "a test fails where this does")]
@@ -18,7 +19,7 @@ fn a_confined_process_is_neither_dumped_nor_traced_nor_swapped() {
     let locks = getrlimit(Resource::Memlock);
     assert_eq!(locks.current, locks.maximum, "raised as far as it may");
 
-    // All memory or, where that may not be, what holds secrets.
+    // All memory is locked or, under a lock limit, at least the pages for secrets.
     let kind = prepare(PageKind::Locked);
     assert_eq!(kind, PageKind::Locked);
     let mut secret = SecretBytes::zeroed(32);
@@ -36,7 +37,7 @@ fn a_confined_process_is_neither_dumped_nor_traced_nor_swapped() {
     }
 }
 
-/// `VmFlags` of the mapping around that address.
+/// The `VmFlags` of the mapping that contains `address`.
 fn flags_at(address: usize) -> String {
     let maps = fs::read_to_string("/proc/self/smaps").unwrap();
     let mut inside = false;

@@ -1,4 +1,4 @@
-//! Several authorities of one cluster in one file: what is trusted while one replaces the other.
+//! CA bundles: several CA certificates of a cluster in a single file, for CA rotation.
 
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
@@ -8,14 +8,14 @@ use crate::{
     name::ClusterName,
 };
 
-/// Authorities in one bundle: each is tried at every handshake.
+/// The maximum size of a bundle. Every handshake may try every CA.
 const AUTHORITIES_MAX: usize = 8;
 
-/// One PEM text of all authorities in `pems`, each once, in the order given.
+/// Concatenates the CA certificates in `pems`, in order and without duplicates.
 ///
 /// # Errors
-/// If a text is not PEM of certificates, one of them is not a cluster's authority, they are of
-/// different clusters, or there are none or more than 8.
+/// If the PEM is malformed, a certificate is not a cluster CA, the CAs belong to different
+/// clusters, or the number of CAs is not 1 to 8.
 pub fn bundle_authorities<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
     let mut authorities: Vec<CertificateDer<'static>> = Vec::new();
     let mut cluster: Option<ClusterName> = None;
@@ -44,32 +44,30 @@ pub fn bundle_authorities<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleErr
     Ok(authorities.iter().map(|der| encode(der)).collect())
 }
 
-/// Why authorities cannot stand in one file.
+/// Why a CA bundle cannot be created.
 #[derive(Debug, Error)]
 pub enum BundleError {
     /// Damaged PEM.
     #[error("a file is not intact PEM; copy it again from where it was made")]
     Pem,
-    /// None or too many.
+    /// The bundle would be empty or too large.
     #[error("{0} authorities are not a bundle; give 1 to {AUTHORITIES_MAX} ca.pem files")]
     Count(usize),
     /// A client's or node's certificate.
     #[error("a certificate is not an authority's; give the ca.pem of each authority")]
     NotAuthority,
-    /// One without a cluster's name.
+    /// A certificate is malformed or names no cluster.
     #[error("a certificate is not that of a cluster's authority: {0}")]
     Certificate(#[source] IdentityError),
-    /// Trusting both would let in either's nodes.
+    /// The CAs belong to different clusters. The bundle would admit the nodes of both.
     #[error("one authority is {one}'s and another {other}'s; bundle those of one cluster")]
     Clusters {
-        /// One.
         one: ClusterName,
-        /// Another.
         other: ClusterName,
     },
 }
 
-/// RFC 7468: lines of 64 characters.
+/// Encodes a certificate as PEM, with lines of 64 characters (RFC 7468).
 fn encode(der: &[u8]) -> String {
     pem::encode_config(
         &pem::Pem::new("CERTIFICATE", der),

@@ -1,8 +1,8 @@
-//! The four TLS configurations: the API's two sides and the peers' two sides.
+//! The four TLS configurations: server and client, for the API and for peers.
 //!
-//! TLS 1.3 alone, aws-lc-rs, the post-quantum hybrid X25519MLKEM768 first, no early data. No
-//! session is ever resumed: a resumed one would skip the certificate checks, and so outlive an
-//! expiry or a reload.
+//! All use TLS 1.3 only, with aws-lc-rs, prefer the post-quantum hybrid X25519MLKEM768, and allow
+//! no early data. Session resumption is off, because a resumed session would skip the certificate
+//! checks and so survive an expiry or a reload.
 
 use std::sync::Arc;
 
@@ -28,11 +28,11 @@ use crate::{
 const H2: &[u8] = b"h2";
 const HTTP_1_1: &[u8] = b"http/1.1";
 
-/// The API's listener: lets in clients and nodes of `cluster`, over HTTP/2 and HTTP/1.1, and over HTTP/2 after a
-/// [proof](domain).
+/// The configuration of the API listener. Accepts clients and nodes of `cluster` over HTTP/2,
+/// HTTP/1.1, or HTTP/2 preceded by a [domain proof](domain).
 ///
 /// # Errors
-/// If this side's own certificate is not of a node of `cluster`.
+/// If the local certificate is not a node certificate of `cluster`.
 pub fn api_server_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
@@ -40,10 +40,10 @@ pub fn api_server_config(
     server_config(material, cluster, Who::ClientOrNode, &[domain::ALPN, H2, HTTP_1_1])
 }
 
-/// The peers' listener: lets in nodes of `cluster` alone, over HTTP/2.
+/// The configuration of the peer listener. Accepts only nodes of `cluster`, over HTTP/2.
 ///
 /// # Errors
-/// As [`api_server_config`].
+/// See [`api_server_config`].
 pub fn peer_server_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
@@ -51,11 +51,11 @@ pub fn peer_server_config(
     server_config(material, cluster, Who::Node(ExpectedPeer::AnyNode), &[H2])
 }
 
-/// Dials a peer: the certificate must be of a node of `cluster`, the expected one, whatever the
-/// address. Dial with [`peer_server_name`].
+/// The configuration for dialing a peer. The peer must be the `expected` node of `cluster`; the
+/// address is not checked. Dial with [`peer_server_name`].
 ///
 /// # Errors
-/// As [`api_server_config`].
+/// See [`api_server_config`].
 pub fn peer_client_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
@@ -65,23 +65,23 @@ pub fn peer_client_config(
     let host = HostCheck::None { roots: material.roots.clone(), provider: provider() };
     let mut config =
         client_config(material, host, Rule { cluster: cluster.clone(), who: Who::Node(expected) })?;
-    // The name that is dialled says nothing, so it is not sent either.
+    // The server name is a placeholder, so do not send it.
     config.enable_sni = false;
     Ok(Arc::new(config))
 }
 
-/// Dials the API: the certificate must be for the host dialled, and of a node of the cluster that
-/// this side's own certificate is of.
+/// The configuration for dialing the API. The server's certificate must cover the dialed host and
+/// name a node in the cluster of the local certificate.
 ///
 /// # Errors
-/// If the configuration cannot be built from the authorities of `material`.
+/// If rustls rejects the CAs in `material`.
 pub fn api_client_config(material: &TlsMaterial) -> Result<Arc<ClientConfig>, ConfigError> {
     let cluster = material.identity().cluster().clone();
     let rule = Rule { cluster, who: Who::Node(ExpectedPeer::AnyNode) };
     Ok(Arc::new(client_config(material, HostCheck::Dialled, rule)?))
 }
 
-/// What to give to TLS as the server's name when dialling a peer: it is neither sent nor compared.
+/// A placeholder server name for dialing peers. The name is never sent or compared.
 pub fn peer_server_name() -> ServerName<'static> {
     const NAME: &str = "peer.conclave.invalid";
     ServerName::DnsName(DnsName::try_from(NAME).expect("the constant is a DNS name"))
@@ -90,24 +90,21 @@ pub fn peer_server_name() -> ServerName<'static> {
 /// Why a configuration cannot be built.
 #[derive(Debug, Error)]
 pub enum ConfigError {
-    /// This side's own certificate is of another cluster.
+    /// The local certificate belongs to a different cluster.
     #[error(
         "this node's certificate is {own}, but the cluster is configured as {cluster}; \
          correct the cluster's name, or issue a certificate with {cluster}'s authority"
     )]
     Cluster {
-        /// Whom it names.
         own: Identity,
-        /// The configured cluster.
         cluster: ClusterName,
     },
-    /// This side's own certificate is a client's.
+    /// The local certificate is a client certificate.
     #[error("{own} is no node; issue a certificate with `conclave pki issue node NAME`")]
     NotNode {
-        /// Whom it names.
         own: Identity,
     },
-    /// rustls refused the authorities.
+    /// rustls rejected the CA certificates.
     #[error("the CA file cannot be used ({0}); give the cluster's CA file")]
     Authorities(#[from] VerifierBuilderError),
     /// rustls refused the protocol version.

@@ -1,18 +1,19 @@
-//! How a node recognizes a request that somebody held back.
+//! Detection of requests that were delayed in the network.
 //!
-//! Whoever controls the network can deliver a request after its client has given up, and so undo what happened since. With
-//! each request, a client therefore says how long after the beginning of the connection it sent the request. A connection
-//! begins with the [proof](crate::domain) that the node sends. So no wall clocks have to agree.
+//! An attacker on the network can deliver a request after the client has given up, and so undo
+//! later changes. Every request therefore carries its send time, measured from the start of the
+//! connection. A connection starts with the node's [domain proof](crate::domain), so the wall
+//! clocks need not agree.
 
 use std::time::{Duration, Instant};
 
-/// The request header with the time of sending: `MARK-MILLISECONDS`.
+/// The request header with the send time, in the format `TAG-MILLISECONDS`.
 pub const SENT: &str = "conclave-sent";
 
-/// Counts from the beginning of one TLS connection.
+/// Measures time from the start of a TLS connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionClock {
-    /// From the TLS exporter, so both ends know it, and no two connections have the same.
+    /// Identifies the connection. Both ends derive the tag from the TLS exporter.
     mark: u32,
     began: Instant,
 }
@@ -29,8 +30,10 @@ impl ConnectionClock {
         format!("{:08x}-{}", self.mark, self.began.elapsed().as_millis())
     }
 
-    /// How long the request with this header was under way. Without a header of this connection, the request waited for the
-    /// connection, and was sent when that began.
+    /// The transit time of a request with the header value `stamp`.
+    ///
+    /// A request without a valid stamp for this connection was waiting for the connection to open,
+    /// and counts as sent at the start.
     pub fn delay(&self, stamp: Option<&str>) -> Duration {
         let (mark, ms) = stamp.and_then(|stamp| stamp.split_once('-')).unwrap_or_default();
         let is_of_this = u32::from_str_radix(mark, 16) == Ok(self.mark);
@@ -53,7 +56,7 @@ mod tests {
         assert!(clock.delay(None) >= minute);
         clock.began -= minute;
         assert!(clock.delay(Some(&stamp)) >= minute);
-        // Of the connection before, or malformed.
+        // A stamp from an earlier connection, and malformed stamps.
         for other in ["08080808-120000", "", "07070707", "07070707-", "07070707-x", "-5"] {
             assert!(clock.delay(Some(other)) >= 2 * minute);
         }

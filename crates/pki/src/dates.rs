@@ -1,4 +1,4 @@
-//! Unix seconds to the calendar: for certificates, and for the errors that name a day.
+//! Conversions of Unix time, for certificates and error messages.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -13,12 +13,12 @@ pub(crate) fn unix_secs(now: SystemTime) -> Option<i64> {
     (secs <= LAST_SECOND).then_some(secs)
 }
 
-/// Seconds since 1970, held within what a certificate can name.
+/// Converts Unix seconds to a date and time, clamped to the years 1970 to 9999.
 pub(crate) fn since_epoch(unix_secs: i64) -> Duration {
     Duration::from_secs(unix_secs.clamp(0, LAST_SECOND).unsigned_abs())
 }
 
-/// The day, as `2026-03-01`, in UTC.
+/// Formats the UTC date, for example `2026-03-01`.
 pub(crate) fn day(unix_secs: i64) -> String {
     (rcgen::date_time_ymd(1970, 1, 1) + since_epoch(unix_secs)).date().to_string()
 }

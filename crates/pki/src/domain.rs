@@ -1,12 +1,13 @@
-//! How clients and nodes recognize an open node of their domain.
+//! Domain proofs, by which clients and nodes recognize an open node of their domain.
 //!
-//! All open nodes of a domain hold its *identity key* (Ed25519), and the domain id is a hash of the public half. New operator
-//! shares bring a new identity key, and so a new domain id. The old key signs the new key, so whoever knows an older domain
-//! id still finds the domain.
+//! All open nodes of a domain hold the *identity key* (Ed25519), and the domain id is a hash of the
+//! public key. New operator shares bring a new identity key, and so a new domain id. The old key
+//! signs the new key, so an older domain id keeps working.
 //!
-//! A *proof* is a list of public keys, each with a signature: each key signs the next key, and the newest key signs the
-//! message. After the TLS handshake, a node sends a proof to clients that ask for the protocol [`ALPN`]. Its message is the
-//! TLS exporter (RFC 8446, section 7.5), which is different for each connection, so a proof cannot be relayed.
+//! A *proof* is a chain of public keys with signatures: each key signs the next key, and the newest
+//! key signs the message. After the TLS handshake, a node sends a proof to clients that request the
+//! protocol [`ALPN`]. The message is the TLS exporter (RFC 8446, section 7.5). The exporter is
+//! unique to the connection, so a proof cannot be relayed.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,7 +16,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::signature::{ED25519, UnparsedPublicKey};
 use thiserror::Error;
 
-/// HTTP/2 after a proof.
+/// The ALPN protocol name for HTTP/2 preceded by a proof.
 pub const ALPN: &[u8] = b"conclave/1";
 /// The label of the TLS exporter; there is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-domain";
@@ -23,7 +24,7 @@ pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-domain";
 /// proof. A sealed node sends 0.
 pub const SIGNED_KEY_LEN: usize = KEY_LEN + SIGNATURE_LEN;
 
-/// The most identity keys of a domain, one after the other.
+/// The maximum number of identity keys over the lifetime of a domain.
 const KEYS_MAX: usize = u8::MAX as usize;
 const KEY_LEN: usize = 32;
 const SIGNATURE_LEN: usize = 64;
@@ -31,12 +32,12 @@ const ID_LABEL: &[u8] = b"conclave/domain-id/v1";
 const NEXT_KEY_LABEL: &[u8] = b"conclave/next-identity/v1";
 const PROOF_LABEL: &[u8] = b"conclave/domain-proof/v1";
 
-/// The id of a domain, as clients and nodes are configured with it.
+/// The id of a domain, part of the configuration of clients and nodes.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DomainId(pub [u8; 16]);
 
 impl DomainId {
-    /// The id of the domain with that identity key.
+    /// Computes the domain id of an identity key.
     pub fn of(public_key: &[u8; 32]) -> Self {
         let hash = digest(&SHA256, &[ID_LABEL, public_key].concat());
         let mut id = [0; 16];
@@ -44,10 +45,10 @@ impl DomainId {
         Self(id)
     }
 
-    /// Checks that an open node of this domain signed `message`.
+    /// Verifies that an open node of the domain signed `message`.
     ///
     /// # Errors
-    /// [`NotProven`].
+    /// [`ProofError`] if the proof is empty, invalid or from a different domain.
     pub fn check(&self, proof: &[u8], message: &[u8]) -> Result<(), NotProven> {
         if proof.is_empty() {
             return Err(NotProven::Sealed);
@@ -56,7 +57,7 @@ impl DomainId {
             return Err(NotProven::Signature);
         };
         let newest = keys.last().filter(|_| keys.len() <= KEYS_MAX).ok_or(NotProven::Signature)?;
-        // Keys from before this domain id prove nothing: somebody may have stolen them.
+        // Ignore keys older than this domain id, because old keys may have been stolen.
         let Some(known) = keys.iter().rposition(|key| Self::of(public_key(key)) == *self) else {
             let found = Self::of(public_key(newest));
             return Err(NotProven::OtherDomain { found, expected: *self });
@@ -75,7 +76,7 @@ impl DomainId {
     }
 }
 
-/// The public half in a key with its signature.
+/// The public key in an element of a proof.
 fn public_key(signed: &[u8; SIGNED_KEY_LEN]) -> &[u8; KEY_LEN] {
     signed.first_chunk().expect("a signed key begins with the key")
 }
@@ -90,7 +91,8 @@ impl IdentityKeys {
         Self(public_key.to_vec())
     }
 
-    /// Reads [`IdentityKeys::as_bytes`]. The signatures are not checked. None: these are no identity keys.
+    /// Parses the output of [`IdentityKeys::as_bytes`] without checking the signatures. Returns
+    /// `None` if the length is invalid.
     pub fn from_bytes(bytes: &[u8]) -> Option<Self> {
         let is_list = bytes.len() % SIGNED_KEY_LEN == KEY_LEN;
         (is_list && bytes.len() < KEYS_MAX * SIGNED_KEY_LEN).then(|| Self(bytes.to_vec()))
@@ -101,33 +103,34 @@ impl IdentityKeys {
         &self.0
     }
 
-    /// The domain id of the newest key: what clients and nodes should know.
+    /// The domain id of the newest key. Clients and nodes should be configured with this id.
     pub fn domain(&self) -> DomainId {
         DomainId::of(self.0.last_chunk().expect("there is a key"))
     }
 
-    /// Adds the next key, which the newest key has [signed](next_key_message). None: there are too many.
+    /// Appends `next`, given the newest key's signature over [`next_key_message`]. Returns `None`
+    /// if the chain is full.
     pub fn followed_by(&self, next: &[u8; 32], signature: &[u8; 64]) -> Option<Self> {
         Self::from_bytes(&[&self.0[..], signature, next].concat())
     }
 
-    /// The proof that the newest key signed a message.
+    /// Builds a proof from the newest key's signature over a message.
     pub fn proof(&self, signature: &[u8; 64]) -> Vec<u8> {
         [&self.0[..], signature].concat()
     }
 }
 
-/// What an identity key signs when the next one takes its place.
+/// The message that an identity key signs to endorse the next key.
 pub fn next_key_message(next: &[u8; 32]) -> Vec<u8> {
     [NEXT_KEY_LABEL, next].concat()
 }
 
-/// What an open node signs for clients.
+/// The message that an open node signs for a connection.
 pub fn proof_message(exporter: &[u8; 32]) -> Vec<u8> {
     [PROOF_LABEL, exporter].concat()
 }
 
-/// A proof as a connection begins with it. An empty proof means that the node is sealed.
+/// Encodes a proof for the start of a connection. A sealed node sends an empty proof.
 pub fn on_connection(proof: &[u8]) -> Vec<u8> {
     let keys = u8::try_from(proof.len() / SIGNED_KEY_LEN).expect("a domain has at most 255 keys");
     [&[keys][..], proof].concat()
@@ -155,17 +158,17 @@ impl FromStr for DomainId {
     }
 }
 
-/// The text is no domain id.
+/// A domain id is malformed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error(
     "a domain id has 32 hexadecimal digits, as `conclave operator init` and `conclave operator deal` print it"
 )]
 pub struct DomainIdError;
 
-/// Why a node is not taken for an open node of the domain.
+/// Why a node's domain proof was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum NotProven {
-    /// The node says itself that it is sealed.
+    /// The node reports being sealed.
     #[error(
         "this node is sealed, or another machine answers in its place; unseal it with `conclave operator unseal`, or use another endpoint"
     )]
@@ -180,7 +183,7 @@ pub enum NotProven {
         /// The domain of this client.
         expected: DomainId,
     },
-    /// The signature does not fit the connection.
+    /// The proof is malformed, or a signature is invalid for the connection.
     #[error(
         "the node does not have the identity key of the domain: somebody else answers in place of the node"
     )]
@@ -203,7 +206,7 @@ mod tests {
         key.sign(message).as_ref().try_into().unwrap()
     }
 
-    /// The keys with these seeds, each signed by the one before.
+    /// A chain of keys with the given seeds.
     fn keys(seeds: &[u8]) -> IdentityKeys {
         let first = IdentityKeys::first(&key(seeds[0]).1);
         seeds.windows(2).fold(first, |keys, pair| {
@@ -238,7 +241,8 @@ mod tests {
         for known in [&first, &second, &third] {
             assert_eq!(known.domain().check(&proof(&third, 3, 7), &message), Ok(()));
         }
-        // A thief of the first key signs a key of its own, and shows public keys whose private halves it does not have.
+        // A thief of the first key can sign a new key, and can present public keys without having
+        // the private keys.
         let stolen = keys(&[1, 9]);
         assert_eq!(first.domain().check(&proof(&stolen, 9, 7), &message), Ok(()));
         let expected = second.domain();

@@ -1,4 +1,4 @@
-//! Certificate and key files: written once and durably, read with a limit.
+//! Certificate and key files. Writes are durable and never overwrite; reads have a size limit.
 
 use std::{
     fs::{File, OpenOptions},
@@ -10,22 +10,21 @@ use std::{
 use thiserror::Error;
 use zeroize::Zeroizing;
 
-/// Largest file that is read: a chain of certificates takes a few kilobytes.
+/// The size limit for reading. A certificate chain has only a few kilobytes.
 const FILE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Creates a file that its owner alone can read (mode 0600), and makes it durable.
+/// Creates and syncs a file readable only by the owner (mode 0600).
 ///
 /// # Errors
-/// If the file exists (nothing is overwritten), or cannot be written and synced; a file that was
-/// begun is removed again.
+/// If the file exists, or cannot be written and synced. A partly written file is removed.
 pub fn write_private(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     create(path, bytes, 0o600)
 }
 
-/// Creates a file that everybody can read (mode 0644, less the umask), and makes it durable.
+/// Creates and syncs a world-readable file (mode 0644, less the umask).
 ///
 /// # Errors
-/// As [`write_private`].
+/// See [`write_private`].
 pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
     create(path, bytes, 0o644)
 }
@@ -33,28 +32,24 @@ pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
 /// Why a file could not be read or written.
 #[derive(Debug, Error)]
 pub enum FileError {
-    /// Writing never replaces a file.
+    /// The file exists, and is never overwritten.
     #[error("{} exists already and was left as it is; move it away or choose another path", .0.display())]
     Exists(PathBuf),
-    /// The operating system refused.
+    /// A system call failed.
     #[error("cannot {verb} {}: {source}; check the path and its permissions", path.display())]
     Io {
-        /// Read or write.
+        /// Either "read" or "write".
         verb: &'static str,
-        /// The file.
         path: PathBuf,
-        /// What the operating system said.
         source: io::Error,
     },
     /// Larger than any certificate or key file.
     #[error("{} is larger than {FILE_BYTES_MAX} bytes; it is not a PEM file of certificates or a key", .0.display())]
     TooLarge(PathBuf),
-    /// A private key that every user of the machine can read.
+    /// A private key is accessible to every user of the machine.
     #[error("the private key {} is open to every user (mode {mode:03o}); run `chmod 600` on it", path.display())]
     OpenToAll {
-        /// The key file.
         path: PathBuf,
-        /// Its permission bits.
         mode: u32,
     },
 }
@@ -72,7 +67,7 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
         .and_then(|()| file.sync_all())
         .and_then(|()| File::open(folder_of(path))?.sync_all());
     written.map_err(|error| {
-        // Half a key is worse than none; that it could not be removed adds nothing to the error.
+        // Leave no partial key behind. If the removal fails too, the write error matters more.
         let _ = std::fs::remove_file(path);
         failed("write", path, error)
     })
@@ -90,8 +85,8 @@ pub(crate) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     read_open(path, &file)
 }
 
-/// Reads a private key, refusing one that every user can read. The group may: that is how
-/// orchestrators mount secrets.
+/// Reads a private key, and rejects a file accessible to every user. Group access is allowed,
+/// because orchestrators use groups to mount secrets.
 pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let file = File::open(path).map_err(|error| failed("read", path, error))?;
     let metadata = file.metadata().map_err(|error| failed("read", path, error))?;
@@ -104,7 +99,7 @@ pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError>
 
 fn read_open(path: &Path, file: &File) -> Result<Zeroizing<Vec<u8>>, FileError> {
     let size = file.metadata().map_err(|error| failed("read", path, error))?.len();
-    // Room from the start: a buffer that grows leaves copies of a key behind.
+    // Allocate the full size now, because a growing buffer leaves copies of the key behind.
     let room = usize::try_from(size.min(FILE_BYTES_MAX) + 1).unwrap_or_default();
     let mut bytes = Zeroizing::new(Vec::with_capacity(room));
     file.take(FILE_BYTES_MAX + 1)

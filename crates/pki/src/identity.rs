@@ -1,6 +1,8 @@
-//! Who a certificate names: reading exactly one SPIFFE URI of exactly one shape.
+//! Parses the SPIFFE identity of a certificate. A certificate must have exactly one URI, in a fixed
+//! format.
 //!
-//! Reading an identity proves nothing; only a verified chain does. The verifiers do both.
+//! A parsed identity is trustworthy only after the chain is verified. The TLS verifiers do both
+//! steps.
 
 use std::fmt;
 
@@ -10,7 +12,7 @@ use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude
 
 use crate::name::{ClusterName, NameError, NodeName, PrincipalName, shown};
 
-/// What a certificate may be used for.
+/// Whether a certificate belongs to a client or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Kind {
     /// Calls the API; never acts as a peer.
@@ -52,8 +54,8 @@ impl Identity {
     /// Reads the identity of an end-entity certificate, without verifying the certificate.
     ///
     /// # Errors
-    /// If the certificate cannot be read, or has not exactly one URI SAN of exactly the shape
-    /// `spiffe://<cluster>/(client|node)/<name>` (SPIFFE X.509-SVID section 2: one URI, no more).
+    /// If the certificate is malformed, or does not have exactly one URI SAN (SPIFFE X.509-SVID,
+    /// section 2) in the format `spiffe://<cluster>/(client|node)/<name>`.
     pub fn from_der(certificate: &CertificateDer<'_>) -> Result<Self, IdentityError> {
         Self::of(&parse(certificate)?)
     }
@@ -63,7 +65,7 @@ impl Identity {
         Ok(Self { cluster, subject, serial: serial(certificate)? })
     }
 
-    /// The cluster that the certificate is of.
+    /// The cluster named in the certificate.
     pub fn cluster(&self) -> &ClusterName {
         &self.cluster
     }
@@ -112,43 +114,43 @@ impl fmt::Display for Identity {
     }
 }
 
-/// The identity of a connection's other side, from the chain that the TLS session has verified.
+/// Reads the remote identity from the chain that the TLS session has verified.
 ///
 /// # Errors
-/// As [`Identity::from_der`], and if the other side presented no certificate.
+/// If the chain is empty, or [`Identity::from_der`] fails.
 pub fn peer_identity(certificates: &[CertificateDer<'_>]) -> Result<Identity, IdentityError> {
     Identity::from_der(certificates.first().ok_or(IdentityError::NoCertificate)?)
 }
 
-/// Why a certificate names nobody.
+/// Why a certificate has no valid identity.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum IdentityError {
-    /// The other side of a connection presented no certificate.
+    /// The remote side presented no certificate.
     #[error("no certificate was presented; {ISSUE}")]
     NoCertificate,
-    /// Not DER, trailing bytes, an extension twice or unreadable.
+    /// Invalid DER, trailing bytes, or a duplicate or malformed extension.
     #[error("the certificate cannot be read; {ISSUE}")]
     Unreadable,
-    /// None or several URI SANs.
+    /// The certificate has no URI SAN, or several.
     #[error("the certificate has {0} URI names where there must be exactly one; {ISSUE}")]
     UriCount(usize),
-    /// A URI of another scheme or shape.
+    /// The URI has the wrong scheme or format.
     #[error(
         "the certificate's URI {0:?} is not spiffe://CLUSTER/client/NAME or \
          spiffe://CLUSTER/node/NAME; {ISSUE}"
     )]
     Shape(String),
-    /// The URI has the right shape but a name in it breaks its rule.
+    /// The URI has the right format but contains an invalid name.
     #[error("the certificate's URI has a bad name in it: {0}")]
     Name(#[from] NameError),
-    /// Negative, zero or longer than 20 bytes (RFC 5280 section 4.1.2.2).
+    /// The serial number is negative, zero or longer than 20 bytes (RFC 5280 section 4.1.2.2).
     #[error(
         "the certificate's serial number is not a positive number of at most 20 bytes; {ISSUE}"
     )]
     Serial,
 }
 
-/// The next step for whoever has no good certificate.
+/// The hint in errors about a missing or invalid certificate.
 pub(crate) const ISSUE: &str =
     "issue one with `conclave pki issue client NAME` or `conclave pki issue node NAME`";
 
@@ -166,7 +168,7 @@ pub(crate) fn parse<'a>(
     }
 }
 
-/// The cluster that an authority's certificate is of: `spiffe://<cluster>`, no path.
+/// Reads the cluster from the URI of a CA certificate: `spiffe://<cluster>`, without a path.
 pub(crate) fn authority_cluster(
     certificate: &X509Certificate<'_>,
 ) -> Result<ClusterName, IdentityError> {
@@ -183,7 +185,7 @@ pub(crate) fn uri(cluster: &ClusterName, kind: Kind, name: &str) -> String {
     format!("{SCHEME}{cluster}/{kind}/{name}")
 }
 
-/// Lower-case hexadecimal of the number itself: DER's sign byte is no part of it.
+/// The serial number in lower-case hexadecimal, without DER's sign byte.
 pub(crate) fn serial(certificate: &X509Certificate<'_>) -> Result<String, IdentityError> {
     let der = certificate.raw_serial();
     let negative = der.first().is_some_and(|byte| byte & 0x80 != 0);
@@ -212,8 +214,8 @@ fn only_uri<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, Identit
     }
 }
 
-/// The names' own rules refuse whatever URI syntax could still hide in a segment: ports, user
-/// information, queries, fragments, percent-encoding, upper case and empty segments.
+/// Splits a SPIFFE URI into cluster and subject. The name rules reject all remaining URI syntax:
+/// ports, user information, queries, fragments, percent-encoding, upper case and empty segments.
 fn parse_uri(uri: &str) -> Result<(ClusterName, Subject), IdentityError> {
     let shape = || IdentityError::Shape(shown(uri));
     let mut segments = uri.strip_prefix(SCHEME).ok_or_else(shape)?.split('/');
@@ -307,7 +309,7 @@ mod tests {
         }
     }
 
-    /// With two URIs, two readers could each take another one.
+    /// With two URIs, two parsers could disagree about the identity.
     #[test]
     fn one_uri_and_no_more() {
         let node = "spiffe://c/node/n1";

@@ -1,4 +1,4 @@
-//! What stands in certificates, for people: `conclave pki inspect`.
+//! Human-readable certificate summaries for `conclave pki inspect`.
 
 use std::net::IpAddr;
 
@@ -8,12 +8,12 @@ use x509_parser::{certificate::X509Certificate, extensions::GeneralName};
 
 use crate::identity::{self, Identity, IdentityError};
 
-/// What one certificate says. Nothing of it is verified.
+/// The unverified contents of a certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateSummary {
     /// The subject's distinguished name, control characters replaced.
     pub subject: String,
-    /// The client or node it names; `None` for authorities and foreign certificates.
+    /// The client or node identity; `None` for CAs and foreign certificates.
     pub identity: Option<Identity>,
     /// Serial number, in lower-case hexadecimal.
     pub serial: String,
@@ -23,7 +23,7 @@ pub struct CertificateSummary {
     pub not_after: i64,
     /// DNS names and IP addresses.
     pub hosts: Vec<String>,
-    /// Whether it may sign other certificates.
+    /// Whether the certificate is a CA certificate.
     pub is_ca: bool,
     /// SHA-256 of the DER, in lower-case hexadecimal.
     pub sha256_fingerprint: String,
@@ -32,7 +32,7 @@ pub struct CertificateSummary {
 /// Describes every certificate in a PEM text, in order.
 ///
 /// # Errors
-/// If the text holds no certificate, or one that cannot be read.
+/// If the text holds no certificate, or a certificate is malformed.
 pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
         .collect::<Result<_, _>>()
@@ -55,15 +55,14 @@ pub enum InspectError {
     /// Damaged PEM.
     #[error("the file is not intact PEM; copy it again from where it was issued")]
     Pem,
-    /// PEM, or something else, without certificates.
+    /// The input contains no PEM certificate.
     #[error("the file holds no PEM certificate; give a certificate file, not a key")]
     None,
-    /// One of the certificates is damaged.
+    /// A certificate is malformed.
     #[error("certificate {number} of the file: {source}")]
     Certificate {
-        /// Its place in the file, from 1.
+        /// The position in the file, counted from 1.
         number: usize,
-        /// What is wrong with it.
         source: IdentityError,
     },
 }
@@ -100,7 +99,8 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     v4.or_else(|| <[u8; 16]>::try_from(bytes).map(IpAddr::from).ok())
 }
 
-/// A foreign certificate must not drive the reader's terminal.
+/// Replaces control characters, so a foreign certificate cannot send escape sequences to the
+/// terminal.
 fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }

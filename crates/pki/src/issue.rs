@@ -1,8 +1,8 @@
-//! Making a cluster's authority and issuing certificates from it.
+//! Creates the CA of a cluster and issues certificates.
 //!
-//! ECDSA P-256 throughout: every TLS stack takes it. The authority remembers its cluster as
-//! `spiffe://<cluster>` in its own certificate, so that nobody can issue for another one by a slip
-//! of the hand. Keys and serial numbers come from the operating system's randomness.
+//! All keys are ECDSA P-256, which every TLS stack supports. The CA certificate records the cluster
+//! as `spiffe://<cluster>`, to prevent issuing for the wrong cluster by mistake. Keys and serial
+//! numbers come from the operating system's randomness.
 
 use std::{fmt, net::IpAddr, time::SystemTime};
 
@@ -21,13 +21,13 @@ use crate::{
     name::{ClusterName, NodeName, PrincipalName, shown},
 };
 
-/// Longest validity that is issued, in days: 20 years, an authority's lifetime.
+/// The maximum validity in days: 20 years, the lifetime of a CA.
 pub const DAYS_MAX: u32 = 7_305;
 
-/// Most host names and addresses in one certificate.
+/// The maximum number of host names and addresses in a certificate.
 pub const HOSTS_MAX: usize = 64;
 
-/// Makes a new self-signed authority for a cluster, valid for `days` from `now`.
+/// Creates a self-signed CA for a cluster, valid for `days` from `now`.
 ///
 /// # Errors
 /// If `days` is not 1 to [`DAYS_MAX`], or the clock or the randomness is unusable.
@@ -45,35 +45,38 @@ pub fn new_authority(
     Ok(Issued { certificate_pem: certificate.pem(), key_pem: PrivateKeyPem::of(&key) })
 }
 
-/// A private key that stays on its machine, and a request to certify the key (PKCS #10).
+/// Generates a private key and a certificate signing request (PKCS #10), so the key never has to
+/// leave the machine.
 ///
 /// # Errors
 /// If the randomness is unusable.
 pub fn new_request() -> Result<Requested, IssueError> {
     let key = new_key()?;
     let mut params = CertificateParams::default();
-    // The authority decides who the certificate names.
+    // The CA chooses the subject.
     params.distinguished_name = DistinguishedName::new();
     let request = params.serialize_request(&*key).map_err(IssueError::Certificate)?;
     let request_pem = request.pem().map_err(IssueError::Certificate)?;
     Ok(Requested { request_pem, key_pem: PrivateKeyPem::of(&key) })
 }
 
-/// A request for a certificate, and its private key.
+/// A new certificate signing request with its private key.
 #[derive(Debug)]
 pub struct Requested {
-    /// The request, for the machine of the authority.
+    /// The request to send to the CA's machine.
     pub request_pem: String,
     /// The private key.
     pub key_pem: PrivateKeyPem,
 }
 
-/// The public key of a request, whose sender has shown that it holds the private key.
+/// The public key of a verified request. The request's signature proves possession of the private
+/// key.
 #[derive(Debug)]
 pub struct CertificateRequest(rcgen::PublicKey);
 
 impl CertificateRequest {
-    /// Reads a request and verifies its signature. Names and extensions in the request count for nothing.
+    /// Parses a request and verifies the signature. Names and extensions in the request are
+    /// ignored.
     ///
     /// # Errors
     /// [`IssueError::Request`].
@@ -84,7 +87,7 @@ impl CertificateRequest {
     }
 }
 
-/// A cluster's authority, ready to issue.
+/// The CA of a cluster, with the private key for issuing.
 pub struct Authority {
     certificate: CertificateDer<'static>,
     cluster: ClusterName,
@@ -94,11 +97,11 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Loads an authority that [`new_authority`] made.
+    /// Loads a CA created by [`create_ca`].
     ///
     /// # Errors
-    /// If there is not exactly one certificate, it is not that of a cluster's authority, or the
-    /// key is not its key.
+    /// If there is not exactly one certificate, the certificate is not a cluster CA, or the key
+    /// does not match.
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, IssueError> {
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(certificate_pem.as_bytes())
             .collect::<Result<_, _>>()
@@ -123,16 +126,17 @@ impl Authority {
         Ok(Self { certificate, cluster, not_before, not_after, key })
     }
 
-    /// The cluster that this authority issues for.
+    /// The cluster that the CA issues for.
     pub fn cluster(&self) -> &ClusterName {
         &self.cluster
     }
 
-    /// Issues a node's certificate, for the host names and addresses that clients reach it by.
+    /// Issues a node certificate with a new key. `hosts` are the names and addresses that clients
+    /// dial.
     ///
     /// # Errors
-    /// If there are no hosts or more than [`HOSTS_MAX`], one is neither a DNS name nor an IP
-    /// address, or the validity is not within the authority's.
+    /// If the number of hosts is not 1 to [`HOSTS_MAX`], a host is not a DNS name or IP address, or
+    /// the validity exceeds the validity of the CA.
     pub fn issue_node(
         &self,
         name: &NodeName,
@@ -145,10 +149,10 @@ impl Authority {
         Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::of(&key) })
     }
 
-    /// Certifies the key of a request as a node's. Gives the certificate in PEM.
+    /// Issues a node certificate, in PEM, for the key in `request`.
     ///
     /// # Errors
-    /// As [`Authority::issue_node`].
+    /// See [`Self::issue_node`].
     pub fn sign_node(
         &self,
         name: &NodeName,
@@ -177,10 +181,10 @@ impl Authority {
         self.certify(params, key)
     }
 
-    /// Issues a client's certificate.
+    /// Issues a client certificate with a new key.
     ///
     /// # Errors
-    /// If the validity is not within the authority's.
+    /// If the validity exceeds the validity of the CA.
     pub fn issue_client(
         &self,
         name: &PrincipalName,
@@ -192,10 +196,10 @@ impl Authority {
         Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::of(&key) })
     }
 
-    /// Certifies the key of a request as a client's. Gives the certificate in PEM.
+    /// Issues a client certificate, in PEM, for the key in `request`.
     ///
     /// # Errors
-    /// As [`Authority::issue_client`].
+    /// See [`Self::issue_client`].
     pub fn sign_client(
         &self,
         name: &PrincipalName,
@@ -245,7 +249,8 @@ impl Authority {
         Ok(certificate.pem())
     }
 
-    /// A certificate that outlived its authority would end without a warning on its own date.
+    /// Computes a validity period within the validity of the CA. A certificate that outlived the CA
+    /// would stop working before its own expiry date, without warning.
     fn validity(&self, days: u32, now: SystemTime) -> Result<Validity, IssueError> {
         let now_secs = unix_secs(now).ok_or(IssueError::Clock)?;
         let mut validity = Validity::new(days, now)?;
@@ -278,7 +283,7 @@ impl fmt::Debug for Authority {
 pub struct Issued {
     /// The certificate.
     pub certificate_pem: String,
-    /// Its private key.
+    /// The matching private key.
     pub key_pem: PrivateKeyPem,
 }
 
@@ -302,7 +307,7 @@ impl fmt::Debug for PrivateKeyPem {
     }
 }
 
-/// Why nothing was issued.
+/// Why issuing failed.
 #[derive(Debug, Error)]
 pub enum IssueError {
     /// A validity outside the limits.
@@ -314,42 +319,38 @@ pub enum IssueError {
     /// No hosts or too many.
     #[error("a node's certificate needs 1 to {HOSTS_MAX} host names or addresses, not {0}")]
     HostCount(usize),
-    /// Neither a DNS name nor an IP address.
+    /// A host is not a DNS name or an IP address.
     #[error("{0:?} is neither a DNS name nor an IP address; give it without port, scheme or `*`")]
     Host(String),
-    /// Not PEM, or not exactly one certificate.
+    /// The CA file is not PEM, or does not hold exactly one certificate.
     #[error("the authority's file must hold exactly one PEM certificate; give the CA's own file")]
     AuthorityPem,
-    /// Not a key, or of an unknown algorithm.
+    /// The CA key is malformed or has an unknown algorithm.
     #[error("the authority's key cannot be read; give the PKCS#8 PEM file made with the CA")]
     AuthorityKey,
     /// The key belongs to another certificate.
     #[error("the key is not the authority certificate's; give the two files made together")]
     AuthorityKeyMismatch,
-    /// A certificate that may sign no others.
+    /// The certificate is not allowed to sign certificates.
     #[error("the certificate is not an authority's (CA with keyCertSign); give the CA's file")]
     NotAuthority,
-    /// The authority's certificate does not say which cluster it is of.
+    /// The CA certificate names no cluster.
     #[error("the authority's certificate has no usable spiffe://CLUSTER name: {0}")]
     AuthorityIdentity(#[source] IdentityError),
-    /// The authority is too old.
+    /// The CA has expired.
     #[error("the authority expired on {day}; make a new one and issue every certificate again")]
     AuthorityExpired {
-        /// Its last day.
         day: String,
     },
-    /// The authority is from the future, or this machine's clock from the past.
+    /// The CA is not valid yet, or the local clock is behind.
     #[error("the authority is valid only from {day}; check this machine's clock")]
     AuthorityNotYetValid {
-        /// Its first day.
         day: String,
     },
-    /// The certificate would be valid longer than its authority.
+    /// The certificate would expire after the CA.
     #[error("the authority expires on {day}; ask for at most {days_left} days or make a new one")]
     Outlives {
-        /// The authority's last day.
         day: String,
-        /// Whole days until then.
         days_left: i64,
     },
     /// The operating system gave no randomness.
@@ -358,15 +359,15 @@ pub enum IssueError {
     /// The request is not PEM, not PKCS #10, or not signed with its own key.
     #[error("the certificate request cannot be used ({0}); make one with `conclave pki request`")]
     Request(#[source] rcgen::Error),
-    /// The certificate could not be made.
+    /// rcgen could not create the certificate.
     #[error("the certificate could not be made: {0}")]
     Certificate(#[source] rcgen::Error),
 }
 
-/// Clocks of a fleet differ: a certificate is valid from a little before it was made.
+/// Certificates are backdated to tolerate clock skew between machines.
 const BACKDATED_SECS: i64 = 5 * 60;
 
-/// Unix seconds.
+/// A validity period, in Unix seconds.
 struct Validity {
     not_before: i64,
     not_after: i64,
@@ -394,8 +395,8 @@ fn params(common_name: String, validity: &Validity) -> Result<CertificateParams,
     Ok(params)
 }
 
-/// 16 random bytes, of which the first two bits are fixed to 01: a positive number that is always
-/// 16 bytes long (RFC 5280 section 4.1.2.2).
+/// Generates a random serial number. The first two bits are fixed to 01, so the number is positive
+/// and always 16 bytes long (RFC 5280 section 4.1.2.2).
 fn new_serial() -> Result<SerialNumber, IssueError> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| IssueError::Randomness)?;
@@ -417,7 +418,7 @@ fn host_name(host: &str) -> Result<SanType, IssueError> {
         return Ok(SanType::IpAddress(address));
     }
     let refused = || IssueError::Host(shown(host));
-    // Verifiers refuse the trailing dot, so a certificate with one would serve nobody.
+    // Verifiers reject a trailing dot, so the certificate would be useless.
     if DnsName::try_from(host).is_err() || host.ends_with('.') {
         return Err(refused());
     }

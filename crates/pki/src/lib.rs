@@ -1,16 +1,16 @@
-//! Certificates, the identities in them, and the TLS configurations built from them.
+//! Certificates, SPIFFE identities and TLS configurations.
 //!
-//! A certificate names exactly one client or node of one cluster, in its URI SAN:
-//! `spiffe://<cluster>/client/<name>` or `spiffe://<cluster>/node/<name>`. [`Authority`] issues
-//! them, [`Identity`] reads them, [`TlsMaterial`] loads them, and the four configurations
-//! ([`api_server_config`], [`peer_server_config`], [`api_client_config`], [`peer_client_config`])
-//! refuse the wrong kind or the wrong cluster inside the handshake, so that nobody uninvited
-//! reaches a line of our own code.
+//! The URI SAN of a certificate names exactly one client or node of a cluster:
+//! `spiffe://<cluster>/client/<name>` or `spiffe://<cluster>/node/<name>`. [`CertificateAuthority`]
+//! issues certificates, [`Identity`] parses the URI, and [`TlsMaterial`] loads the files.
 //!
-//! What it does not do: it opens no sockets, knows no members (a removed node still has a valid
-//! certificate, the peer listener refuses it by name) and checks no revocation lists. The clock is
-//! an argument wherever certificates are made or loaded; only the handshake itself reads the
-//! system's.
+//! The four configurations ([`api_server_config`], [`peer_server_config`], [`api_client_config`],
+//! [`peer_client_config`]) reject a wrong kind or cluster during the handshake, before any request
+//! reaches our code.
+//!
+//! The crate opens no sockets, checks no revocation lists, and does not know the membership. A
+//! removed node still has a valid certificate, so the peer listener rejects the node by name.
+//! Issuing and loading take the time as an argument; only the handshake reads the system clock.
 
 mod bundle;
 mod config;

@@ -1,9 +1,8 @@
-//! One side's own TLS material: the authority it trusts, its certificate and its key.
+//! The local TLS material of a node or client: trusted CAs, certificate and private key.
 //!
-//! Loading checks all that can be checked before a port is bound: the key is the certificate's,
-//! the certificate names somebody of the right kind, and it chains to the authority at this time.
-//! To replace it without a restart, read the files again ([`TlsPem`]), check them whole, and build
-//! new configurations.
+//! Loading checks as much as possible before a port is bound: the key matches the certificate, the
+//! identity has the right kind, and the chain is currently valid. To reload without a restart, read
+//! the files again ([`TlsPem`]), check them together, and build new configurations.
 
 use std::{fmt, path::PathBuf, sync::Arc, time::SystemTime};
 
@@ -25,18 +24,18 @@ use crate::{
     provider::provider,
 };
 
-/// Where a side's TLS material lies, as PEM files.
+/// The paths of the PEM files with the TLS material.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// The authorities that are trusted: one, or several while one replaces the other.
+    /// The trusted CA, or several CAs during a rotation.
     pub ca: PathBuf,
-    /// This side's certificate, followed by intermediate ones if there are any.
+    /// The local certificate, followed by any intermediate certificates.
     pub cert: PathBuf,
-    /// Its private key.
+    /// The private key of the certificate.
     pub key: PathBuf,
 }
 
-/// The files as they were read, unchecked.
+/// The unchecked contents of the [`TlsFiles`].
 pub struct TlsPem {
     ca: Zeroizing<Vec<u8>>,
     cert: Zeroizing<Vec<u8>>,
@@ -47,7 +46,7 @@ impl TlsPem {
     /// Reads the files.
     ///
     /// # Errors
-    /// If one cannot be read, or the key is open to every user.
+    /// If a file cannot be read, or the key is accessible to every user.
     pub fn read(files: &TlsFiles) -> Result<Self, FileError> {
         Ok(Self {
             ca: files::read(&files.ca)?,
@@ -56,8 +55,8 @@ impl TlsPem {
         })
     }
 
-    /// SHA-256 over the three: tells whether anything changed since. Not for publication, since the
-    /// key is in it.
+    /// A SHA-256 over the three files, to detect changes. Do not publish the digest, because the
+    /// input includes the private key.
     pub fn digest(&self) -> [u8; 32] {
         let mut digest = aws_lc_rs::digest::Context::new(&aws_lc_rs::digest::SHA256);
         for part in [&self.ca, &self.cert, &self.key] {
@@ -69,10 +68,10 @@ impl TlsPem {
         bytes
     }
 
-    /// Checks them whole.
+    /// Parses the three files and checks them together.
     ///
     /// # Errors
-    /// As [`TlsMaterial::from_pem`].
+    /// See [`TlsMaterial::from_pem`].
     pub fn check(&self, kinds: &[Kind], now: SystemTime) -> Result<TlsMaterial, MaterialError> {
         TlsMaterial::from_pem(&self.ca, &self.cert, &self.key, kinds, now)
     }
@@ -95,19 +94,19 @@ pub struct TlsMaterial {
 }
 
 impl TlsMaterial {
-    /// Reads and checks the files. `kinds` is what the certificate may be of.
+    /// Reads and checks the files. `kinds` lists the acceptable kinds of certificate.
     ///
     /// # Errors
-    /// If a file cannot be read, a key is open to every user, or as [`TlsMaterial::from_pem`].
+    /// If [`TlsPem::read`] or [`TlsMaterial::from_pem`] fails.
     pub fn load(files: &TlsFiles, kinds: &[Kind], now: SystemTime) -> Result<Self, MaterialError> {
         TlsPem::read(files)?.check(kinds, now)
     }
 
-    /// Checks material that is already in memory.
+    /// Parses and checks material from memory.
     ///
     /// # Errors
-    /// If a part cannot be read, the key is not the certificate's, the certificate is not of one
-    /// of `kinds`, or it does not chain to the authority at `now`.
+    /// If an input is malformed, the key does not match the certificate, the certificate's kind is
+    /// not in `kinds`, or the chain is invalid at `now`.
     pub fn from_pem(
         ca: &[u8],
         cert: &[u8],
@@ -134,23 +133,23 @@ impl TlsMaterial {
         Ok(Self { identity, not_after, authority_not_after, roots, own: Arc::new(own) })
     }
 
-    /// Whom this side's own certificate names.
+    /// The identity in the local certificate.
     pub fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// When this side's own certificate expires, in Unix seconds: to warn in time.
+    /// The expiry of the local certificate in Unix seconds, for early warnings.
     pub fn not_after(&self) -> i64 {
         self.not_after
     }
 
-    /// When the authority that this side's certificate rests on expires, in Unix seconds. The
-    /// latest, if several of those that are trusted vouch for it.
+    /// The expiry of the issuing CA, in Unix seconds. If several trusted CAs validate the local
+    /// certificate, the latest expiry counts.
     pub fn authority_not_after(&self) -> i64 {
         self.authority_not_after
     }
 
-    /// Whether clients that dial `host` accept this side's own certificate.
+    /// Whether the local certificate is valid for `host`.
     pub fn is_for_host(&self, host: &str) -> bool {
         let certificate =
             self.own.cert.first().and_then(|own| ParsedCertificate::try_from(own).ok());
@@ -159,15 +158,15 @@ impl TlsMaterial {
             if verify_server_name(&certificate, &name).is_ok())
     }
 
-    /// How many authorities are trusted: two while one replaces the other.
+    /// The number of trusted CAs: two during a rotation.
     pub fn authorities(&self) -> usize {
         self.roots.len()
     }
 
-    /// Whether this may take the place of `old`: it must name the same node or client.
+    /// Checks that the material may replace `old` in a reload.
     ///
     /// # Errors
-    /// If it names somebody else.
+    /// If the certificate names a different node or client.
     pub fn check_replaces(&self, old: &Self) -> Result<(), MaterialError> {
         let same = |name: &Identity| (name.cluster().clone(), name.kind(), name.name().to_owned());
         if same(&self.identity) == same(&old.identity) {
@@ -177,11 +176,10 @@ impl TlsMaterial {
         Err(MaterialError::Other { found: Box::new(found), wanted: Box::new(wanted) })
     }
 
-    /// Whether a chain that was let in before would be let in again at `now`: it has not expired,
-    /// and its authority is still trusted.
+    /// Verifies a previously accepted chain again at `now`.
     ///
     /// # Errors
-    /// What the verifier said.
+    /// If the chain has expired, or the CA is no longer trusted.
     pub fn check_still_trusted(
         &self,
         chain: &[CertificateDer<'_>],
@@ -216,70 +214,61 @@ pub enum MaterialError {
     /// A file could not be read.
     #[error(transparent)]
     File(#[from] FileError),
-    /// A part that holds no readable certificate.
+    /// A file holds no readable certificate.
     #[error("the {0} file holds no intact PEM certificate; copy it again from where it was issued")]
     Certificates(Part),
-    /// No key, or of an unknown kind.
+    /// The key is missing or has an unknown type.
     #[error(
         "the key file holds no usable PEM private key; give the file issued with the certificate"
     )]
     Key,
-    /// The key of another certificate.
+    /// The key does not match the certificate.
     #[error("the key is not the certificate's; give the two files issued together")]
     KeyMismatch,
-    /// The certificate names nobody.
+    /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// A client's certificate where a node's must be, or the other way round.
+    /// A client certificate was given where a node certificate is required, or vice versa.
     #[error(
         "the certificate of {identity} is a {}'s, which cannot be used here; \
          issue one with `conclave pki issue {} NAME`",
         identity.kind(), other(identity.kind())
     )]
     Kind {
-        /// Whom it names.
         identity: Identity,
     },
-    /// Somebody else's certificate in the place of this side's.
+    /// A reloaded certificate names a different node or client.
     #[error(
         "the certificate is now of {found}, but this is {wanted}; \
          a name changes only with a restart: put {wanted}'s certificate back"
     )]
     Other {
-        /// Whom it names.
         found: Box<Identity>,
-        /// Whom it must name.
         wanted: Box<Identity>,
     },
-    /// Too old.
+    /// The certificate has expired.
     #[error("the certificate of {identity} expired on {day}; {}", reissue(identity))]
     Expired {
-        /// Whom it names.
         identity: Identity,
-        /// Its last day.
         day: String,
     },
-    /// From the future, or this machine's clock from the past.
+    /// The certificate is not valid yet, or the local clock is behind.
     #[error(
         "the certificate of {identity} is valid only from {day}; check this machine's clock, or {}",
         reissue(identity)
     )]
     NotYetValid {
-        /// Whom it names.
         identity: Identity,
-        /// Its first day.
         day: String,
     },
-    /// A chain that does not reach the authority, or not for this use.
+    /// The chain does not lead to a trusted CA, or is not valid for the intended use.
     #[error(
         "the certificate of {identity} does not verify against the CA file ({source}); \
          use the CA that issued it, or {}",
         reissue(identity)
     )]
     Chain {
-        /// Whom it names.
         identity: Identity,
-        /// What the verifier said.
         source: Box<rustls::Error>,
     },
     /// A clock before 1970 or after 9999.
@@ -287,12 +276,12 @@ pub enum MaterialError {
     Clock,
 }
 
-/// Which of the files is meant.
+/// The file that an error refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// The authorities.
+    /// The trusted CAs.
     Ca,
-    /// This side's own certificate.
+    /// The local certificate.
     Certificate,
 }
 
@@ -334,7 +323,7 @@ fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Mater
     Ok(roots)
 }
 
-/// When the authority ends that the chain rests on: the last of those that alone vouch for it.
+/// The latest expiry among the CAs that individually validate `chain`.
 fn issuing_authority_end(
     identity: &Identity,
     chain: &[CertificateDer<'static>],
@@ -352,7 +341,8 @@ fn issuing_authority_end(
     end.ok_or(MaterialError::Certificates(Part::Ca))
 }
 
-/// Everybody dials, so every certificate must do for a TLS client; a node's also for a server.
+/// Verifies the local chain. Clients and nodes both dial, so every certificate must be valid for a
+/// TLS client. A node certificate must also be valid for a server.
 fn check_chain(
     identity: &Identity,
     chain: &[CertificateDer<'static>],

@@ -1,24 +1,24 @@
-//! The three names that stand in certificates: of a cluster, a node and a principal.
+//! The names in certificates: cluster, node and principal.
 //!
-//! Lower case only, and no character that a URI would escape: two names that differ on the page
-//! differ in the certificate, and there is one spelling of each.
+//! Names are lower case and need no escaping in a URI. Every name therefore has a single spelling,
+//! and names that look different are different.
 
 use std::{fmt, str::FromStr};
 
 use thiserror::Error;
 
-/// A name outside its rule.
+/// An invalid name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{found:?} is no {what}: use {rule}")]
 pub struct NameError {
     what: &'static str,
     rule: &'static str,
-    /// At most [`SHOWN_CHARS_MAX`] characters of what was given.
+    /// The input, truncated to [`QUOTED_CHARS_MAX`] characters.
     found: String,
 }
 
-/// How much of a refused name or URI an error repeats: enough to recognise it, too little to
-/// flood a log from the other side of a connection.
+/// The length limit for a rejected name or URI in an error. The limit keeps the input recognizable,
+/// but stops a remote party from flooding the log.
 pub(crate) const SHOWN_CHARS_MAX: usize = 128;
 
 pub(crate) fn shown(text: &str) -> String {
@@ -73,7 +73,7 @@ name!(
     "1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit"
 );
 name!(
-    /// The name of a principal: who a client certificate names.
+    /// The name of a principal: the subject of a client certificate.
     PrincipalName,
     "principal name",
     b"._-",

@@ -1,4 +1,4 @@
-//! The one cryptography provider: named here, never taken from the process-wide default.
+//! The cryptography provider for rustls. We never rely on the process-wide default.
 
 use std::sync::Arc;
 

@@ -1,8 +1,8 @@
-//! The verifiers: rustls' own chain verification, then who the certificate names.
+//! The TLS verifiers: rustls verifies the chain, then we check the identity.
 //!
-//! Both happen inside the handshake, so a refused side gets an alert and no byte of a request is
-//! read. Peers are dialled by address and known by node name, so only the API's clients compare
-//! host names.
+//! Both checks run during the handshake, so a rejected party gets an alert before any request is
+//! read. Only API clients check host names. Peers are dialed by address and identified by node
+//! name.
 
 use std::sync::Arc;
 
@@ -28,52 +28,47 @@ use crate::{
     name::{ClusterName, NodeName},
 };
 
-/// Which node a peer connection is meant for.
+/// The node that a peer connection must reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpectedPeer {
-    /// This node and no other.
+    /// Exactly the named node.
     Named(NodeName),
-    /// Any node of the cluster: before its name is known.
+    /// Any node of the cluster, for use before the name is known.
     AnyNode,
 }
 
-/// Why a certificate whose chain is good was refused all the same.
+/// Why a certificate with a valid chain was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
-    /// It names nobody.
+    /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// It is of another cluster.
+    /// The certificate belongs to a different cluster.
     #[error(
         "{found} is of another cluster than {wanted}; \
          use a certificate issued by {wanted}'s authority, or dial the other cluster"
     )]
     Cluster {
-        /// Whom it names.
         found: Identity,
-        /// The cluster of this side.
         wanted: ClusterName,
     },
-    /// A client where only a node may be.
+    /// A client certificate was presented where a node is required.
     #[error(
         "{found} is not a node; clients use the API's address, \
          nodes a certificate from `conclave pki issue node NAME`"
     )]
     NotNode {
-        /// Whom it names.
         found: Identity,
     },
-    /// Another node than the one dialled.
+    /// A different node answered at the dialed address.
     #[error("{found} answered where node {wanted} was expected; correct {wanted}'s address")]
     OtherNode {
-        /// Whom it names.
         found: Identity,
-        /// Who was dialled.
         wanted: NodeName,
     },
 }
 
-/// A failed handshake in words, with what to do next.
+/// Describes a failed handshake for an operator, including the next step.
 pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(problem) => explain_certificate(error, problem),
@@ -107,7 +102,7 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
             "the other side's certificate is valid only from {}; check both machines' clocks",
             day(i64::try_from(not_before.as_secs()).unwrap_or(i64::MAX))
         ),
-        // A bad signature is what another authority of the same name looks like.
+        // A different CA with the same name shows up as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "the other side's certificate is from an unknown \
              authority; check that both sides use the same cluster's CA file"
@@ -124,7 +119,7 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
     }
 }
 
-/// Who gets in, once the chain is good.
+/// The identities to accept after the chain is verified.
 #[derive(Debug)]
 pub(crate) struct Rule {
     pub(crate) cluster: ClusterName,
@@ -160,7 +155,7 @@ impl Rule {
     }
 }
 
-/// A listener's verifier.
+/// Verifies the certificate of an incoming connection.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
     pub(crate) chain: Arc<dyn ClientCertVerifier>,
@@ -214,7 +209,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// A dialler's verifier.
+/// Verifies the certificate of a dialed server.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     pub(crate) chain: Arc<WebPkiServerVerifier>,
@@ -222,12 +217,12 @@ pub(crate) struct ServerVerifier {
     pub(crate) rule: Rule,
 }
 
-/// Whether the certificate must be for the host that was dialled.
+/// Whether the certificate must cover the dialed host.
 #[derive(Debug)]
 pub(crate) enum HostCheck {
-    /// It must.
+    /// The host name is checked.
     Dialled,
-    /// The rule names the node instead. The chain is then verified with these.
+    /// The policy checks the node name instead. The fields serve to verify the chain.
     None { roots: Arc<RootCertStore>, provider: Arc<CryptoProvider> },
 }
 

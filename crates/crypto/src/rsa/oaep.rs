@@ -1,4 +1,4 @@
-//! RSAES-OAEP, the label empty and MGF1 with the same hash function.
+//! RSAES-OAEP with an empty label. OAEP and MGF1 use the same hash function.
 
 use std::fmt;
 
@@ -15,14 +15,14 @@ use crate::secret::Secret;
 /// The hash function of the padding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Oaep {
-    /// SHA-1, which OAEP does not need to resist collisions.
+    /// SHA-1. OAEP does not rely on collision resistance.
     Sha1,
     /// SHA-256.
     Sha256,
 }
 
 impl Oaep {
-    /// Both.
+    /// All supported hash functions.
     pub const ALL: [Self; 2] = [Self::Sha1, Self::Sha256];
 
     /// The longest plaintext under a key of `size`, in bytes.
@@ -42,7 +42,7 @@ impl Oaep {
     }
 }
 
-/// Encrypts. Keep it parsed.
+/// An RSA public key for encryption. Parsing is slow, so reuse the key.
 pub struct EncryptingKey {
     size: Size,
     key: OaepPublicEncryptingKey,
@@ -50,10 +50,10 @@ pub struct EncryptingKey {
 }
 
 impl EncryptingKey {
-    /// A key from its SubjectPublicKeyInfo DER, of any of the sizes.
+    /// Parses a SubjectPublicKeyInfo in DER, with a modulus of any supported size.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_spki(spki: &[u8]) -> Result<Self, KeyError> {
         let size = public_size(spki)?;
         let key = PublicEncryptingKey::from_der(spki).map_err(|_| KeyError::Inconsistent)?;
@@ -61,20 +61,20 @@ impl EncryptingKey {
         Ok(Self { size, key, spki: spki.to_vec() })
     }
 
-    /// Its SubjectPublicKeyInfo DER.
+    /// The key as SubjectPublicKeyInfo DER.
     pub fn spki(&self) -> &[u8] {
         &self.spki
     }
 
-    /// The size of its modulus.
+    /// The size of the modulus.
     pub fn size(&self) -> Size {
         self.size
     }
 
-    /// Encrypts `plaintext`, at most [`Oaep::plaintext_len_max`] bytes. aws-lc draws the padding.
+    /// Encrypts `plaintext` with random padding.
     ///
     /// # Errors
-    /// [`EncryptError::TooLong`] if there are more.
+    /// [`EncryptError::TooLong`] if the plaintext exceeds [`Oaep::plaintext_len_max`].
     pub fn encrypt(&self, oaep: Oaep, plaintext: &[u8]) -> Result<Vec<u8>, EncryptError> {
         let max = oaep.plaintext_len_max(self.size);
         if plaintext.len() > max {
@@ -94,21 +94,21 @@ impl fmt::Debug for EncryptingKey {
     }
 }
 
-/// Decrypts, at the price of a private operation. The private key is held, and wiped, by aws-lc.
+/// An RSA private key for decryption, a slow operation. The key material is held and wiped by
+/// aws-lc.
 pub struct DecryptingKey {
     size: Size,
     private: PrivateDecryptingKey,
-    /// The same key, counted twice.
+    /// A second, reference-counted handle to `private`.
     oaep: OaepPrivateDecryptingKey,
     public: EncryptingKey,
 }
 
 impl DecryptingKey {
-    /// Makes a new pair and tests it: up to many seconds of one processor. aws-lc draws it from the
-    /// operating system.
+    /// Generates and tests a key pair, which can take many seconds of CPU time.
     ///
     /// # Errors
-    /// [`GenerateError`] if the pair does not fit together.
+    /// [`GenerateError`] if the pairwise consistency test fails.
     pub fn generate(size: Size) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: size.name() };
         let private = PrivateDecryptingKey::generate(size.key_size()).map_err(|_| failed)?;
@@ -117,10 +117,10 @@ impl DecryptingKey {
         Ok(key)
     }
 
-    /// A key from its PKCS#8 DER, as [`rsa::SigningKey`](super::SigningKey) takes it.
+    /// Parses a PKCS#8 in DER, with the checks of [`rsa::SigningKey`](super::SigningKey).
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_pkcs8(size: Size, pkcs8: &[u8]) -> Result<Self, KeyError> {
         check_private(size, pkcs8)?;
         let private = PrivateDecryptingKey::from_pkcs8(pkcs8);
@@ -135,7 +135,7 @@ impl DecryptingKey {
         Ok(Self { size, private, oaep: oaep.map_err(|_| KeyError::Inconsistent)?, public })
     }
 
-    /// Its PKCS#8 (version 1) DER.
+    /// Encodes the key as PKCS#8 (version 1) DER.
     ///
     /// # Panics
     /// If memory runs out.
@@ -145,25 +145,25 @@ impl DecryptingKey {
         Secret::copy_from(der.as_ref())
     }
 
-    /// Opens what [`EncryptingKey::encrypt`] made for this key with the same `oaep`.
+    /// Decrypts a ciphertext from [`EncryptingKey::encrypt`], given the same `oaep`.
     ///
     /// # Errors
-    /// [`DecryptError`] if it does not open: nothing says why.
+    /// [`DecryptError`] for every kind of failure.
     pub fn decrypt(&self, oaep: Oaep, ciphertext: &[u8]) -> Result<Secret, DecryptError> {
         let mut out = Secret::zeroed(self.size.modulus_len());
         let opened = self.oaep.decrypt(oaep.algorithm(), ciphertext, out.expose_mut(), None);
         Ok(Secret::copy_from(opened.map_err(|_| DecryptError)?))
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> &EncryptingKey {
         &self.public
     }
 
-    /// Encrypts and decrypts once: what a new pair has passed, and an imported one should.
+    /// Runs the pairwise consistency test. `generate` does so already; call it after an import too.
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if something else comes back.
+    /// [`KeyError::Inconsistent`] if a test message does not survive encryption and decryption.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let sealed = self.public.encrypt(Oaep::Sha256, PAIRWISE);
         let sealed = sealed.map_err(|_| KeyError::Inconsistent)?;
@@ -178,23 +178,23 @@ impl fmt::Debug for DecryptingKey {
     }
 }
 
-/// Why there is no ciphertext.
+/// Why encryption failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncryptError {
-    /// More plaintext than fits into the modulus beside the padding.
+    /// The plaintext and the padding do not fit into the modulus.
     #[error("at most {max} bytes can be encrypted with this key and padding, these are {found}")]
     TooLong {
-        /// How many bytes fit.
+        /// The maximum length, in bytes.
         max: usize,
-        /// How many there were.
+        /// The actual length, in bytes.
         found: usize,
     },
-    /// aws-lc gave none. With a key that was accepted this has no known cause but lack of memory.
+    /// aws-lc failed. For a valid key, the only known cause is lack of memory.
     #[error("encrypting failed")]
     Failed,
 }
 
-/// A ciphertext does not open under this key and padding: nothing says why.
+/// Decryption failed. The error does not reveal the cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the ciphertext does not open under this key")]
 pub struct DecryptError;

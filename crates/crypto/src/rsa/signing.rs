@@ -19,7 +19,7 @@ use crate::keys::{GenerateError, KeyError, PAIRWISE};
 use crate::secret::Secret;
 use crate::signature::{SignError, ToSign, VerifyError, digest};
 
-/// How a digest is padded to the modulus.
+/// The padding of an RSA signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Padding {
     /// RSASSA-PSS: MGF1 with the same hash function, a salt as long as the digest.
@@ -28,7 +28,7 @@ pub enum Padding {
     Pkcs1v15,
 }
 
-/// A way of signing with RSA.
+/// An RSA signature scheme.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Scheme {
     /// The padding.
@@ -38,7 +38,8 @@ pub struct Scheme {
 }
 
 impl Scheme {
-    /// All of them. A key is for all, and says in none which one was meant.
+    /// All supported schemes. Every key works with every scheme; a key does not record the intended
+    /// scheme.
     pub const ALL: [Self; 6] = [
         Self { padding: Padding::Pss, hash: Hash::Sha256 },
         Self { padding: Padding::Pss, hash: Hash::Sha384 },
@@ -48,7 +49,7 @@ impl Scheme {
         Self { padding: Padding::Pkcs1v15, hash: Hash::Sha512 },
     ];
 
-    /// Its place in [`Self::ALL`].
+    /// The index of the scheme in [`Self::ALL`].
     fn place(self) -> usize {
         let among_hashes = match self.hash {
             Hash::Sha256 => 0,
@@ -84,7 +85,7 @@ impl Scheme {
     }
 }
 
-/// Signs, at the price of a private operation. The private key is held, and wiped, by aws-lc.
+/// An RSA private key for signing, a slow operation. The key material is held and wiped by aws-lc.
 pub struct SigningKey {
     size: Size,
     pair: RsaKeyPair,
@@ -92,11 +93,10 @@ pub struct SigningKey {
 }
 
 impl SigningKey {
-    /// Makes a new pair and tests it: up to many seconds of one processor. aws-lc draws it from the
-    /// operating system.
+    /// Generates and tests a key pair, which can take many seconds of CPU time.
     ///
     /// # Errors
-    /// [`GenerateError`] if the pair does not fit together.
+    /// [`GenerateError`] if the pairwise consistency test fails.
     pub fn generate(size: Size) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: size.name() };
         let pair = RsaKeyPair::generate(size.key_size()).map_err(|_| failed)?;
@@ -105,11 +105,11 @@ impl SigningKey {
         Ok(key)
     }
 
-    /// A key from its PKCS#8 DER: of two primes, of this size, with an odd public exponent of at
-    /// least 65537, and its parts of one another.
+    /// Parses a PKCS#8 in DER. The key must have two primes, the given size, an odd public exponent
+    /// of at least 65537, and consistent components.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_pkcs8(size: Size, pkcs8: &[u8]) -> Result<Self, KeyError> {
         check_private(size, pkcs8)?;
         let pair = RsaKeyPair::from_pkcs8(pkcs8);
@@ -123,7 +123,7 @@ impl SigningKey {
         Ok(Self { size, pair, public })
     }
 
-    /// Its PKCS#8 (version 1) DER.
+    /// Encodes the key as PKCS#8 (version 1) DER.
     ///
     /// # Panics
     /// If memory runs out.
@@ -133,10 +133,10 @@ impl SigningKey {
         Secret::copy_from(der.as_ref())
     }
 
-    /// Signs. aws-lc draws the salt of PSS; PKCS #1 v1.5 always gives the same signature.
+    /// Signs a message or digest. PSS uses a random salt; PKCS #1 v1.5 is deterministic.
     ///
     /// # Errors
-    /// [`SignError::Digest`] if what is given is no digest of the scheme's hash function.
+    /// [`SignError::Digest`] if a digest has the wrong length for the scheme's hash function.
     pub fn sign(&self, scheme: Scheme, over: ToSign<'_>) -> Result<Vec<u8>, SignError> {
         let mut signature = vec![0; self.size.modulus_len()];
         let (encoding, out) = (scheme.encoding(), &mut signature[..]);
@@ -152,15 +152,15 @@ impl SigningKey {
         Ok(signature)
     }
 
-    /// The public half.
+    /// The matching public key.
     pub fn public(&self) -> &VerifyingKey {
         &self.public
     }
 
-    /// Signs and verifies once: what a new pair has passed, and an imported one should.
+    /// Runs the pairwise consistency test. `generate` does so already; call it after an import too.
     ///
     /// # Errors
-    /// [`KeyError::Inconsistent`] if its own signature does not verify.
+    /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let (scheme, over) = (Scheme::ALL[0], ToSign::Message(PAIRWISE));
         let signature = self.sign(scheme, over).map_err(|_| KeyError::Inconsistent)?;
@@ -174,40 +174,42 @@ impl fmt::Debug for SigningKey {
     }
 }
 
-/// Verifies. Keep it parsed: aws-lc computes something of each modulus once.
+/// An RSA public key for verification. Reuse the key, because aws-lc precomputes values for the
+/// modulus.
 pub struct VerifyingKey {
     size: Size,
     spki: Vec<u8>,
-    /// aws-lc-rs parses a key for one scheme, so for those that are used, each when it first is.
+    /// The parsed key per scheme, created on first use. aws-lc-rs binds a parsed key to a single
+    /// scheme.
     parsed: [OnceLock<Option<ParsedPublicKey>>; Scheme::ALL.len()],
 }
 
 impl VerifyingKey {
-    /// A key from its SubjectPublicKeyInfo DER, of any of the sizes.
+    /// Parses a SubjectPublicKeyInfo in DER, with a modulus of any supported size.
     ///
     /// # Errors
-    /// [`KeyError`]: what is wrong with it.
+    /// [`KeyError`] if the key is malformed or unsuitable.
     pub fn from_spki(spki: &[u8]) -> Result<Self, KeyError> {
         let size = public_size(spki)?;
         PublicEncryptingKey::from_der(spki).map_err(|_| KeyError::Inconsistent)?;
         Ok(Self { size, spki: spki.to_vec(), parsed: Default::default() })
     }
 
-    /// Its SubjectPublicKeyInfo DER.
+    /// The key as SubjectPublicKeyInfo DER.
     pub fn spki(&self) -> &[u8] {
         &self.spki
     }
 
-    /// The size of its modulus.
+    /// The size of the modulus.
     pub fn size(&self) -> Size {
         self.size
     }
 
-    /// Checks `signature`.
+    /// Verifies `signature` over a message or digest.
     ///
     /// # Errors
-    /// [`VerifyError::Digest`] if what is given is no digest of the scheme's hash function;
-    /// [`VerifyError::BadSignature`] if the signature is not this key's over this.
+    /// [`VerifyError::Digest`] if a digest has the wrong length for the scheme's hash function;
+    /// [`VerifyError::BadSignature`] if the signature does not match the key and the input.
     pub fn verify(
         &self,
         scheme: Scheme,

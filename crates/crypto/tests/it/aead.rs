@@ -1,5 +1,5 @@
-//! XAES-256-GCM against C2SP's vectors, AES-256-GCM below it against Wycheproof, and what every
-//! AEAD must refuse.
+//! XAES-256-GCM against C2SP's vectors, the underlying AES-256-GCM against Wycheproof, and the
+//! rejection of modified input.
 
 use aes_gcm::aead::{Aead, KeyInit, Payload};
 use aes_gcm::{Aes256Gcm, Nonce};
@@ -51,7 +51,7 @@ fn c2sp_accumulated_vectors() {
     );
 }
 
-/// The AES-256-GCM that XAES runs on, on its own.
+/// The underlying AES-256-GCM, without XAES.
 #[test]
 fn wycheproof_aes_256_gcm() {
     let mut checked = 0;
@@ -95,7 +95,7 @@ proptest! {
         prop_assert_eq!(opened.expose(), plaintext);
     }
 
-    /// Nonce, ciphertext, tag, associated data and key: each bit of each counts.
+    /// Every bit of the nonce, ciphertext, tag, associated data and key matters.
     #[test]
     fn any_flipped_bit_is_refused(
         seed: u64,

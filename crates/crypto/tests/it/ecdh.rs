@@ -1,4 +1,4 @@
-//! ECDH against Wycheproof, and its keys in and out.
+//! ECDH: Wycheproof's vectors, key import and key export.
 
 use conclave_crypto::ec::Curve;
 use conclave_crypto::ecdh::{AgreementError, PrivateKey, PublicKey};
@@ -10,8 +10,8 @@ use crate::imports::{self, der};
 
 const OFFERED: [Curve; 3] = [Curve::P256, Curve::P384, Curve::P521];
 
-/// What is acceptable, and refused here: public keys with explicit parameters in place of the
-/// curve's name. What is acceptable, and taken: points in compressed form.
+/// Among Wycheproof's "acceptable" cases, we reject explicit curve parameters and accept compressed
+/// points.
 #[test]
 fn wycheproof_ecdh() {
     check(Curve::P256, TestName::EcdhSecp256r1, 612);
@@ -41,7 +41,7 @@ fn check(curve: Curve, name: TestName, expected: usize) {
     assert!(taken <= 1, "{curve}: {taken}");
 }
 
-/// A scalar, which Wycheproof writes as an integer of any length, as PKCS#8 without its point.
+/// Encodes a scalar as PKCS#8 without the public point. Wycheproof's scalars vary in length.
 fn pkcs8(curve: Curve, scalar: &[u8]) -> Vec<u8> {
     let digits = scalar.iter().skip_while(|byte| **byte == 0).copied().collect::<Vec<_>>();
     let padded = [vec![0; curve.field_len() - digits.len()], digits].concat();

@@ -1,4 +1,4 @@
-//! ECDSA against Wycheproof, and its keys in and out.
+//! ECDSA: Wycheproof's vectors, key import and key export.
 
 use conclave_crypto::ec::Curve;
 use conclave_crypto::ecdsa::{SigningKey, VerifyingKey};
@@ -113,7 +113,7 @@ fn spoilt_keys_are_refused_and_break_nothing() {
     }
 }
 
-/// Whether a key came with its public point or without, it is one key and has one form.
+/// The export is canonical, whether or not the imported key included the public point.
 #[test]
 fn a_key_without_its_point_is_written_with_it() {
     let bare = hex::decode(

@@ -1,4 +1,4 @@
-//! Ed25519 against Wycheproof and RFC 8032, and the public keys that must not be taken.
+//! Ed25519 against Wycheproof and RFC 8032, and the rejection of weak public keys.
 
 use conclave_crypto::ed25519::{BadSignature, VerifyingKeyError};
 use conclave_crypto::signature::DigestLengthError;
@@ -127,8 +127,8 @@ fn pure_and_prehashed_are_not_taken_for_one_another() {
     }
 }
 
-/// RFC 8410, sections 10.1 and 10.3: the first private key, and the one that carries its public key
-/// and an attribute.
+/// RFC 8410, sections 10.1 and 10.3: a bare private key, and a private key with a public key and an
+/// attribute.
 #[test]
 fn rfc_8410_keys() {
     let seed = "d4ee72dbf913584ad5b6d8f1f769f8ad3afe7c28cbf1d4fbe097a88f44755842";

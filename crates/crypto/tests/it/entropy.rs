@@ -1,4 +1,5 @@
-//! The seeded stream is pinned, because simulations replay from it; the system's is random.
+//! The seeded stream must never change, because simulations replay from seeds. The system's stream
+//! must be random.
 
 use conclave_crypto::{Entropy, Key, SeededEntropy, SystemEntropy, hmac_sha256};
 

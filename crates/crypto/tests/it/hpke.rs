@@ -1,5 +1,5 @@
-//! HPKE against RFC 9180's vector for our suite, X25519 below it (x25519-dalek, which the hpke crate
-//! runs on) against Wycheproof, and what must be refused.
+//! HPKE against RFC 9180's vector for our suite, the underlying X25519 (x25519-dalek) against
+//! Wycheproof, and the rejection of bad input.
 
 use conclave_crypto::hpke::{HpkeError, OVERHEAD};
 use conclave_crypto::{HpkePrivateKey, HpkePublicKey, SeededEntropy, hpke_open, hpke_seal};
@@ -8,7 +8,7 @@ use wycheproof::xdh::{TestFlag, TestName, TestSet};
 
 use crate::Prescribed;
 
-/// Key generation from ikmR, sealing with ikmE, opening: each to the published bytes.
+/// Key generation from ikmR, encryption with ikmE and decryption all match the published bytes.
 #[test]
 fn rfc_9180_vector() {
     let text = include_str!("../vectors/hpke-rfc9180-x25519-sha256-aes256gcm-base.json");
@@ -49,7 +49,7 @@ fn wycheproof_x25519() {
                 .diffie_hellman(&x25519_dalek::PublicKey::from(public));
             assert_eq!(shared.as_bytes(), &test.shared_secret[..], "{test:?}");
 
-            // Our entry point refuses exactly the public keys that leave no secret.
+            // `hpke_seal` rejects exactly the public keys with an all-zero shared secret.
             let zero = test.flags.contains(&TestFlag::ZeroSharedSecret);
             let to = HpkePublicKey::from_bytes(&public).unwrap();
             let sealed = hpke_seal(&to, b"", b"", b"", &mut SeededEntropy::from_number(0));

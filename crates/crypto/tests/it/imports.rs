@@ -1,11 +1,12 @@
-//! What every form of a key must withstand: being cut, lengthened, and changed anywhere.
+//! Helpers that feed truncated, extended and modified keys to a parser.
 
 use conclave_crypto::KeyError;
 
-/// Hands every shortening of `der`, a lengthening, and every change of one byte to `parse`, which
-/// uses what still is a key.
+/// Calls `parse` with truncated, extended and modified copies of `der`. `parse` should also use any
+/// key that it accepts.
 ///
-/// Nothing shortened or lengthened is a key. What is changed may be one, another than it was.
+/// Truncated and extended copies must be rejected. A copy with a modified byte may be a different
+/// valid key.
 pub(crate) fn spoil<T>(der: &[u8], parse: impl Fn(&[u8]) -> Result<T, KeyError>) {
     assert!(parse(der).is_ok(), "what is spoilt here was whole");
     let step = der.len().div_ceil(300);
@@ -23,7 +24,7 @@ pub(crate) fn spoil<T>(der: &[u8], parse: impl Fn(&[u8]) -> Result<T, KeyError>)
     }
 }
 
-/// DER for tests: a tag, and content of less than 64 KiB.
+/// Encodes a DER element of less than 64 KiB.
 pub(crate) fn der(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
     let content = parts.concat();
     let [high, low] = u16::try_from(content.len()).unwrap().to_be_bytes();

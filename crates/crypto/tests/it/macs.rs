@@ -12,7 +12,7 @@ fn wycheproof_hmac() {
     check(MacAlgorithm::HmacSha512, TestName::HmacSha512, 174);
 }
 
-/// A truncated tag is compared with the beginning of ours: what is offered is the whole one.
+/// `verify` accepts only full tags, so a truncated tag is compared with a prefix of our tag.
 fn check(algorithm: MacAlgorithm, name: TestName, expected: usize) {
     let mut checked = 0;
     for group in TestSet::load(name).unwrap().test_groups {

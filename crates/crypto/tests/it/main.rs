@@ -1,5 +1,5 @@
-//! Everything that holds this crate to its specifications, in one binary: published vectors,
-//! independent second implementations, properties. Each module has the name of what it tests.
+//! Conformance tests: published vectors, independent implementations and properties. The folders
+//! mirror `src/`.
 
 #![allow(clippy::unwrap_used, reason = "clippy takes helpers of tests for none")]
 
@@ -24,7 +24,7 @@ mod sharing;
 
 use conclave_crypto::{Entropy, Key};
 
-/// Entropy that a published vector prescribes. Asking for more of it fails the test.
+/// Supplies the "random" bytes of a test vector. Drawing more bytes fails the test.
 struct Prescribed(Vec<u8>);
 
 impl Entropy for Prescribed {

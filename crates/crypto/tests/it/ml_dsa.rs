@@ -1,4 +1,4 @@
-//! ML-DSA against Wycheproof, over messages and over µ, and its keys in and out.
+//! ML-DSA: Wycheproof's vectors over messages and over µ, key import and key export.
 
 use conclave_crypto::ml_dsa::{MU_LEN, Parameters, SigningKey, VerifyingKey};
 use conclave_crypto::signature::DigestLengthError;
@@ -26,8 +26,8 @@ fn wycheproof_verify() {
     check_verify(Parameters::MlDsa87, TestName::MlDsa87Verify, 241);
 }
 
-/// Where the vector has no context, over the message and over its µ. A context is not offered: what
-/// was signed with one is not valid without.
+/// Verifies every vector over the message and over µ. We support no context, so a signature with a
+/// context must fail.
 fn check_verify(parameters: Parameters, name: mldsa_verify::TestName, expected: usize) {
     let (mut checked, mut with_context) = (0, 0);
     for group in mldsa_verify::TestSet::load(name).unwrap().test_groups {
@@ -64,8 +64,8 @@ fn wycheproof_sign_from_a_seed() {
     check_sign(Parameters::MlDsa87, TestName::MlDsa87SignSeed, 96);
 }
 
-/// Ours are hedged, so no signature is equal to a vector's: theirs must verify under the key of
-/// their seed, and ours too. A µ carries its context in it.
+/// Our signatures are hedged and never equal the vector's signature. Both must verify under the key
+/// from the vector's seed. A µ already includes the context.
 fn check_sign(parameters: Parameters, name: mldsa_sign::TestName, expected: usize) {
     let mut checked = 0;
     for group in mldsa_sign::TestSet::load(name).unwrap().test_groups {
@@ -107,7 +107,8 @@ fn check_sign(parameters: Parameters, name: mldsa_sign::TestName, expected: usiz
     assert_eq!(checked, expected, "{name:?}");
 }
 
-/// FIPS 204, Algorithms 6 and 7: of the public key's hash and the message with an empty context.
+/// Computes µ from the public key and the message, with an empty context (FIPS 204, Algorithms 6
+/// and 7).
 fn mu(public: &[u8], message: &[u8]) -> [u8; MU_LEN] {
     let hash = |parts: &[&[u8]]| {
         let mut shake = Shake256::new();
@@ -177,7 +178,7 @@ fn keys_come_back_out_of_their_der() {
     }
 }
 
-/// Wycheproof's expanded keys: alone, and beside a seed that is theirs or another's.
+/// An expanded key is rejected both without a seed and with a wrong seed.
 #[test]
 fn an_expanded_key_needs_its_seed() {
     use mldsa_sign::{TestName, TestSet};

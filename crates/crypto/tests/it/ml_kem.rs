@@ -1,4 +1,4 @@
-//! ML-KEM against Wycheproof, and its keys in and out.
+//! ML-KEM: Wycheproof's vectors, key import and key export.
 
 use conclave_crypto::ml_kem::{
     DecapsulateError, DecapsulationKey, EncapsulationKey, Parameters, SEED_LEN, SHARED_SECRET_LEN,
@@ -17,8 +17,7 @@ fn spki(parameters: Parameters, raw: &[u8]) -> Vec<u8> {
     der(0x30, &[&der(0x30, &[&oid]), &der(3, &[&[0], raw])])
 }
 
-/// From a seed: the public key and the secret inside a ciphertext, among them ciphertexts that are
-/// rejected implicitly.
+/// Checks the public key and the decapsulated secret for every seed, including implicit rejections.
 #[test]
 fn wycheproof_seeds_and_ciphertexts() {
     let sets = [
@@ -65,8 +64,8 @@ fn wycheproof_public_keys_of_seeds() {
     }
 }
 
-/// Which public keys are taken. What an encapsulation gives from a prescribed message cannot be
-/// looked at, for aws-lc draws it: that what was taken works is seen from the other side.
+/// Checks only the acceptance of public keys. aws-lc chooses the randomness of an encapsulation, so
+/// the vector's ciphertext cannot be reproduced. The round-trip tests cover encapsulation.
 #[test]
 fn wycheproof_public_keys() {
     let sets = [

@@ -1,4 +1,4 @@
-//! RSA against Wycheproof, and its keys in and out.
+//! RSA: Wycheproof's vectors, key import and key export.
 
 use conclave_crypto::rsa::{
     DecryptError, DecryptingKey, EncryptError, EncryptingKey, Oaep, Padding, Scheme, SigningKey,
@@ -23,7 +23,7 @@ fn hash(function: HashFunction) -> Option<Hash> {
     }
 }
 
-/// Over the message and over its digest.
+/// Verifies over the message and over the digest. The results must agree.
 fn verify(key: &VerifyingKey, scheme: Scheme, message: &[u8], signature: &[u8]) -> bool {
     let verified = key.verify(scheme, ToSign::Message(message), signature);
     let digest = scheme.hash.digest(message);
@@ -52,7 +52,7 @@ fn wycheproof_pkcs1() {
             let key = VerifyingKey::from_spki(&group.der).unwrap();
             for test in group.tests {
                 let is_valid = verify(&key, scheme, &test.msg, &test.sig);
-                // One a set is acceptable: an encoding of the digest without its NULL.
+                // Every set has an "acceptable" case: a digest encoded without the NULL parameter.
                 let either = test.result == wycheproof::TestResult::Acceptable;
                 assert!(either || is_valid != test.result.must_fail(), "{name:?} {test:?}");
                 checked += 1;
@@ -88,7 +88,7 @@ fn wycheproof_pss() {
     }
 }
 
-/// Signatures that are valid with other salts and other mask functions are not with ours.
+/// Signatures with a different salt length or mask function must fail.
 #[test]
 fn wycheproof_pss_of_every_other_kind_is_refused() {
     use rsa_pss_verify::{TestName, TestSet};
@@ -114,7 +114,7 @@ fn wycheproof_oaep() {
         (TestName::Rsa2048Sha256Mgf1Sha256, 37),
         (TestName::Rsa3072Sha256Mgf1Sha256, 37),
         (TestName::Rsa4096Sha256Mgf1Sha256, 37),
-        // Of its 395, those with our sizes and hash functions.
+        // Only 18 of the 395 vectors use our sizes and hash functions.
         (TestName::RsaMisc, 18),
     ];
     let mut labelled = 0;
@@ -130,7 +130,7 @@ fn wycheproof_oaep() {
             let key = DecryptingKey::from_pkcs8(size, &group.pkcs8).unwrap();
             for test in group.tests {
                 let opened = key.decrypt(oaep, &test.ct);
-                // A label is not offered: what has one does not open.
+                // We support no label, so a ciphertext with a label must fail.
                 let must_fail = test.result.must_fail() || !test.label.is_empty();
                 match opened {
                     Ok(plaintext) => assert!(!must_fail && plaintext.ct_eq(&test.pt), "{test:?}"),
@@ -145,7 +145,7 @@ fn wycheproof_oaep() {
     assert!(labelled > 10, "only {labelled} labels");
 }
 
-/// Keys that cost seconds to make, made by Wycheproof's authors.
+/// A private key from Wycheproof. Generating a key would take seconds.
 pub(crate) fn private(wanted: Size) -> Vec<u8> {
     use rsa_oaep::{TestName, TestSet};
     let groups = TestSet::load(TestName::RsaMisc).unwrap().test_groups;
@@ -260,7 +260,7 @@ fn a_key_of_another_size_or_algorithm_is_refused_by_what_it_is() {
     }
 }
 
-/// A small exponent, an even one, and a modulus that the primes do not give.
+/// Covers a small exponent, an even exponent, and a modulus that is not the product of the primes.
 #[test]
 fn a_key_that_does_not_fit_together_is_refused() {
     let key = private(Size::Rsa2048);

@@ -1,4 +1,4 @@
-//! RSA-AES key wrap: whole or not at all, and against another implementation.
+//! RSA-AES key wrap: round trips, modified input, and vectors from an independent implementation.
 
 use conclave_crypto::key_wrap;
 use conclave_crypto::rsa::{DecryptingKey, Oaep, Size};
@@ -42,8 +42,8 @@ fn what_was_changed_does_not_open() {
     assert_eq!(empty.err(), Some(WrapError::Empty(key_wrap::WrapError)));
 }
 
-/// What takes the place of a key that did not open is known to all, and opens nothing; nor does a key
-/// of another length.
+/// `unwrap` continues with a zero key after a failed RSA step. The zero key is public and must
+/// never unwrap anything. An AES key of the wrong length must fail too.
 #[test]
 fn no_key_is_no_key_of_zeros() {
     let oaep = Oaep::Sha256;

@@ -1,10 +1,10 @@
-//! The types that secrets live in: they say nothing, and compare as they should.
+//! `Secret` and `Key` hide their bytes from `Debug` and compare correctly.
 
 use conclave_crypto::{HpkePrivateKey, Key, Secret, SeededEntropy, Share, SigningKey};
 
 use crate::{Prescribed, key};
 
-/// 0xa5 is 165: neither notation may show up in what a log could print.
+/// The byte 0xa5 must not appear in debug output, in hexadecimal or in decimal (165).
 #[test]
 fn nothing_secret_is_printed() {
     let hpke = HpkePrivateKey::from_bytes(&[0xa5; 32]).unwrap();

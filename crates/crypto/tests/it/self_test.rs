@@ -1,4 +1,4 @@
-//! The power-on self-tests hold here, and each of them can fail.
+//! The power-on self-tests pass, and every test is able to fail.
 
 use conclave_crypto::self_test::{Algorithm, check, known_answers};
 

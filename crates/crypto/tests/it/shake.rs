@@ -1,8 +1,8 @@
-//! SHAKE128 and SHAKE256 (FIPS 202), which only vectors need: small, not fast, for tests.
+//! A small, slow SHAKE128 and SHAKE256 (FIPS 202), needed only for test vectors.
 
-/// SHAKE128: what C2SP's accumulated vectors are drawn from.
+/// The generator of C2SP's accumulated vectors.
 pub(crate) type Shake128 = Shake<168>;
-/// SHAKE256: what ML-DSA hashes with.
+/// The hash function of ML-DSA.
 pub(crate) type Shake256 = Shake<136>;
 
 pub(crate) struct Shake<const RATE: usize> {
@@ -90,7 +90,7 @@ fn keccak_f(state: &mut [u8; 200]) {
     }
 }
 
-/// FIPS 202's well-known beginnings of both of nothing.
+/// The well-known outputs for the empty input.
 #[test]
 fn begins_as_published() {
     let start = hex::encode(Shake128::new().squeeze(16));

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::key;
 
-/// GF(256) as the AES standard has it, by schoolbook: multiply, reduce by 0x11b, invert by search.
+/// A schoolbook implementation of the AES field: multiply, reduce by 0x11b, invert by search.
 mod plain {
     pub(super) fn mul(a: u8, b: u8) -> u8 {
         let mut product = 0u16;
@@ -133,7 +133,8 @@ fn all_255_places_can_be_dealt() {
     assert!(combine(&shares).unwrap().ct_eq(&key(7)));
 }
 
-/// A secret, a threshold of 2 to 5, that many places or up to three more, and coefficients.
+/// Generates a secret, a threshold of 2 to 5, indexes (up to three more than the threshold) and
+/// coefficients.
 fn dealings() -> impl Strategy<Value = ([u8; 32], u8, Vec<u8>, Vec<u8>)> {
     (2..=5u8, 0..=3usize).prop_flat_map(|(threshold, spare)| {
         let places = usize::from(threshold) + spare;
@@ -146,7 +147,7 @@ fn dealings() -> impl Strategy<Value = ([u8; 32], u8, Vec<u8>, Vec<u8>)> {
     })
 }
 
-/// Every way to take `size` of `shares`, as plain points.
+/// All subsets of `shares` with `size` elements, as plain points.
 fn subsets(shares: &[Share], size: u32) -> Vec<Vec<(u8, [u8; 32])>> {
     (0..1u32 << shares.len())
         .filter(|set| set.count_ones() == size)
@@ -178,7 +179,7 @@ proptest! {
             prop_assert_eq!((alone.x, alone.y.expose()), (share.x, &expected));
         }
 
-        // The threshold is enough, whichever shares they are; all of them are too.
+        // Any `threshold` shares give the secret, and so do all shares together.
         for size in [u32::from(threshold), shares.len() as u32] {
             for points in subsets(&shares, size) {
                 let combined = combine(&ours(&points)).unwrap();
@@ -188,7 +189,7 @@ proptest! {
         }
     }
 
-    /// One share less says something, but not the secret: 32 bytes agree by chance once in 2^256.
+    /// Too few shares combine to a wrong key. The chance of a match is 2^-256.
     #[test]
     fn one_share_less_is_another_key((secret, threshold, xs, coefficients) in dealings()) {
         let key = Key::from_array(Box::new(secret));

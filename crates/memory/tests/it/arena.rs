@@ -1,5 +1,5 @@
-//! Secrets keep their bytes apart, come as zeros, and give everything back. One test a process, for
-//! they count what the process has: this file has one that does everything in turn.
+//! Allocations start as zeros, never overlap, and are all freed. The statistics are process-wide,
+//! so a single test runs all checks in sequence.
 
 use std::collections::VecDeque;
 
@@ -7,9 +7,9 @@ use conclave_memory::{PageKind, SecretBytes, usage};
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};
 
-/// Lengths around every border: none, a key, odd ones, slots, blocks, pages of their own.
+/// Lengths around every boundary: empty, a key, odd sizes, slots, blocks and dedicated mappings.
 fn lengths() -> impl Strategy<Value = usize> {
-    // Under miri each byte takes its time.
+    // Long buffers are too slow under Miri.
     let long = if cfg!(miri) { 0 } else { 1 };
     prop_oneof![
         6 => Just(32_usize),
@@ -65,12 +65,12 @@ fn many_keys_fit_on_few_pages() {
     assert_eq!((now.secrets, now.on_heap), (keys.len(), 0));
     assert!(now.mapped < 5 << 20, "{} bytes for 100,000 keys", now.mapped);
     drop(keys);
-    // What one class gave back serves another.
+    // Freed blocks are reused for a different size class.
     let others: Vec<SecretBytes> = (0..700).map(|_| SecretBytes::zeroed(4_096)).collect();
     assert_eq!((usage().mapped, others.len()), (now.mapped, 700));
 }
 
-/// More than this process could ever map for one secret.
+/// Without protected pages, a secret falls back to the heap.
 fn no_room_is_no_failure() {
     conclave_memory::prepare(PageKind::Heap);
     let mapped = usage().mapped;

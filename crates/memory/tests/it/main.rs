@@ -1,4 +1,4 @@
-//! Memory for secrets. `process.rs` beside this folder is a binary of its own: a confined process stays
-//! confined.
+//! Tests of secret memory. `../process.rs` is a separate binary, because hardening a process cannot
+//! be undone.
 
 mod arena;

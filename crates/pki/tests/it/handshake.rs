@@ -1,5 +1,5 @@
-//! P9, nobody uninvited: who gets through the handshakes of the API and the peers, and who does
-//! not. No sockets: two rustls connections pumped by hand.
+//! P9: the API and peer handshakes admit only authorized identities. The tests drive two rustls
+//! connections in memory, without sockets.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop")]
 
@@ -40,7 +40,7 @@ fn host(name: &'static str) -> ServerName<'static> {
     ServerName::try_from(name).unwrap()
 }
 
-/// A refusal: by whom, with what alert for the other side, and a word of the explanation.
+/// Asserts the rejecting side, the alert, and a fragment of the explanation.
 #[track_caller]
 fn refused(result: Result<Session, Box<Refused>>, by: Side, alert: AlertDescription, words: &str) {
     let refused = result.unwrap_err();
@@ -123,7 +123,7 @@ fn nobody_with_tls_1_2() {
     assert!(matches!(refused.error, Error::PeerIncompatible(_)), "{refused:?}");
 }
 
-/// Another authority, also one of the same name: its certificates look right in every word.
+/// Includes a foreign CA with our CA's name, whose certificates differ only in the signature.
 #[test]
 fn nobody_of_another_authority() {
     let ours = ca("c");
@@ -141,7 +141,7 @@ fn nobody_of_another_authority() {
             let result = handshake(server, &client, host(HOST));
             refused(result, Side::Server, alert, "unknown authority");
         }
-        // And the dialler refuses a listener of theirs.
+        // The client also rejects a server of the foreign CA.
         let theirs = theirs.forged_material("spiffe://c/node/n1");
         let result = api(&theirs, &ours.client("alice"));
         refused(result, Side::Client, alert, "unknown authority");
@@ -161,13 +161,13 @@ fn a_client_never_acts_as_a_peer() {
     let result = handshake(&server, &client, host(HOST));
     refused(result, Side::Server, alert, "spiffe://c/client/alice is not a node");
 
-    // A client who is called like a node is still a client.
+    // A client named like a node is still a client.
     let client = api_client_config(&ca.client("n1")).unwrap();
     let result = handshake(&server, &client, host(HOST));
     refused(result, Side::Server, alert, "spiffe://c/client/n1 is not a node");
 }
 
-/// One authority may sign for several clusters; they stay apart.
+/// Clusters stay isolated even with a shared CA.
 #[test]
 fn clusters_of_one_authority_stay_apart() {
     let ca = ca("c");
@@ -176,7 +176,7 @@ fn clusters_of_one_authority_stay_apart() {
     let alert = AlertDescription::CertificateUnknown;
     let words = "spiffe://d/node/n2 is of another cluster than c";
 
-    // The foreign side as the dialler: it must be the listener who refuses.
+    // The foreign node dials, and the listener must reject the connection.
     let dialler = raw_client(&ca, &ca.forge(&["spiffe://d/node/n2"]));
     for server in [api_server_config, peer_server_config] {
         let server = server(&n1, &cluster("c")).unwrap();
@@ -221,7 +221,8 @@ fn a_server_must_be_a_node() {
         assert_eq!(refused.told, Some(Error::AlertReceived(alert)));
     }
 
-    // One that an own CA made for servers too, host name and all, is refused by its kind.
+    // A custom CA may issue a client certificate with server usage and a host name. The kind check
+    // rejects the certificate.
     let (certificate, key) = ca.forge(&["spiffe://c/client/eve"]);
     let server = raw_server(&certificate, &key);
     for (client, name) in [(&api_client, host(HOST)), (&peer_client, peer_server_name())] {
@@ -229,7 +230,7 @@ fn a_server_must_be_a_node() {
         refused(handshake(&server, client, name), Side::Client, alert, "is not a node");
     }
 
-    // And so is one with two identities.
+    // A certificate with two identities is rejected too.
     let (certificate, key) = ca.forge(&["spiffe://c/node/n1", "spiffe://c/client/eve"]);
     let server = raw_server(&certificate, &key);
     for (client, name) in [(&api_client, host(HOST)), (&peer_client, peer_server_name())] {
@@ -246,7 +247,7 @@ fn peers_are_known_by_name_and_the_api_by_host() {
     let result = peers(&n1, &n2, named("n3"));
     refused(result, Side::Client, alert, "answered where node n3 was expected");
 
-    // A peer's address is no part of who it is.
+    // The address is not part of a peer's identity.
     let server = peer_server_config(&n1, &cluster("c")).unwrap();
     let client = peer_client_config(&n2, &cluster("c"), named("n1")).unwrap();
     handshake(&server, &client, host("elsewhere.example")).unwrap();
@@ -288,7 +289,7 @@ fn private_key(pem: &str) -> PrivateKeyDer<'static> {
     PrivateKeyDer::from_pem_slice(pem.as_bytes()).unwrap()
 }
 
-/// A dialler that trusts the authority and asks no more.
+/// A client that trusts the CA and does not check the SPIFFE identity.
 fn raw_client(ca: &Ca, own: &(String, String)) -> Arc<ClientConfig> {
     let config = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()
@@ -298,7 +299,7 @@ fn raw_client(ca: &Ca, own: &(String, String)) -> Arc<ClientConfig> {
     Arc::new(config.unwrap())
 }
 
-/// A listener that lets anybody in.
+/// A server without client authentication.
 fn raw_server(certificate: &str, key: &str) -> Arc<ServerConfig> {
     let config = ServerConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()

@@ -1,4 +1,4 @@
-//! What is issued can be loaded and inspected; what is wrong is refused with what to do next.
+//! Issued certificates can be loaded and inspected, and errors name the next step.
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on should stop")]
 
@@ -164,7 +164,7 @@ fn material_fits_together() {
     let foreign = load(&other, certificate, first.key_pem.expose());
     assert!(matches!(foreign, Err(MaterialError::Chain { .. })));
     assert!(matches!(load(&ca, certificate, ""), Err(MaterialError::Key)));
-    // The authority's own certificate is nobody's identity.
+    // A CA certificate has no client or node identity.
     let root = load(&ca, &ca.issued.certificate_pem, ca.issued.key_pem.expose());
     assert!(matches!(root, Err(MaterialError::Identity(_))));
 }

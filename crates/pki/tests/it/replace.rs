@@ -1,4 +1,4 @@
-//! One set of TLS files in place of another: what tells them apart, and what may follow what.
+//! CA bundles, and the rules for replacing TLS files.
 
 use std::time::SystemTime;
 

@@ -1,4 +1,4 @@
-//! An authority, its certificates, and a handshake between two configurations in memory.
+//! A test CA, and an in-memory handshake between two configurations.
 
 use std::{
     sync::Arc,
@@ -25,7 +25,7 @@ pub(crate) fn cluster(name: &str) -> ClusterName {
     name.parse().unwrap()
 }
 
-/// An authority made ten days ago, so that certificates can be issued in its past.
+/// Creates a CA dated ten days back, so tests can issue certificates in the past.
 pub(crate) fn ca(name: &str) -> Ca {
     let issued = new_authority(&cluster(name), 3650, SystemTime::now() - 10 * DAY).unwrap();
     let authority = Authority::load(&issued.certificate_pem, issued.key_pem.expose()).unwrap();
@@ -37,7 +37,7 @@ impl Ca {
         self.node_at(name, 1, SystemTime::now())
     }
 
-    /// Loaded at the time it was issued, whatever the time now.
+    /// Issues and loads a node certificate as if the time were `now`.
     pub(crate) fn node_at(&self, name: &str, days: u32, now: SystemTime) -> TlsMaterial {
         let hosts = [HOST.to_owned(), "127.0.0.1".to_owned()];
         let issued = self.authority.issue_node(&name.parse().unwrap(), &hosts, days, now).unwrap();
@@ -64,7 +64,8 @@ impl Ca {
         .unwrap()
     }
 
-    /// A certificate that `Authority` would never issue: any URIs, for server and client use.
+    /// Signs a certificate that `CertificateAuthority` would never issue: any URIs, for server and
+    /// client use.
     pub(crate) fn forge(&self, uris: &[&str]) -> (String, String) {
         let ca_key = KeyPair::from_pem(self.issued.key_pem.expose()).unwrap();
         let issuer = Issuer::from_ca_cert_pem(&self.issued.certificate_pem, ca_key).unwrap();
@@ -92,7 +93,7 @@ impl Ca {
     }
 }
 
-/// What both sides saw of a handshake that succeeded.
+/// The parameters of a successful handshake.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) version: ProtocolVersion,
@@ -102,7 +103,7 @@ pub(crate) struct Session {
     pub(crate) resumable: bool,
 }
 
-/// Which side refused first, with its own error and what the other side was told.
+/// A failed handshake: the rejecting side, its error, and the alert received by the opposite side.
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) by: Side,
