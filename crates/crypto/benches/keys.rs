@@ -12,7 +12,7 @@ use criterion::{Criterion, criterion_group, criterion_main};
 
 /// A typical message from a caller that leaves the hashing to the node.
 const MESSAGE: [u8; 256] = [b'x'; 256];
-const OVER: ToSign<'_> = ToSign::Message(&MESSAGE);
+const INPUT: ToSign<'_> = ToSign::Message(&MESSAGE);
 
 fn macs(c: &mut Criterion) {
     for algorithm in MacAlgorithm::ALL {
@@ -37,18 +37,18 @@ fn rsa_keys(c: &mut Criterion) {
         let public = signing.public();
         for scheme in [Scheme::ALL[0], Scheme::ALL[3]] {
             let how = format!("{name} {:?}", scheme.padding);
-            let signature = signing.sign(scheme, OVER).expect("a signature");
-            c.bench_function(&format!("{how} sign"), |b| b.iter(|| signing.sign(scheme, OVER)));
+            let signature = signing.sign(scheme, INPUT).expect("a signature");
+            c.bench_function(&format!("{how} sign"), |b| b.iter(|| signing.sign(scheme, INPUT)));
             c.bench_function(&format!("{how} verify"), |b| {
-                b.iter(|| public.verify(scheme, OVER, &signature));
+                b.iter(|| public.verify(scheme, INPUT, &signature));
             });
         }
-        let sealed = decrypting.public().encrypt(Oaep::Sha256, &[1; 32]).expect("a ciphertext");
+        let encrypted = decrypting.public().encrypt(Oaep::Sha256, &[1; 32]).expect("a ciphertext");
         c.bench_function(&format!("{name} OAEP encrypt"), |b| {
             b.iter(|| decrypting.public().encrypt(Oaep::Sha256, &[1; 32]));
         });
         c.bench_function(&format!("{name} OAEP decrypt"), |b| {
-            b.iter(|| decrypting.decrypt(Oaep::Sha256, &sealed));
+            b.iter(|| decrypting.decrypt(Oaep::Sha256, &encrypted));
         });
         c.bench_function(&format!("{name} parse"), |b| {
             b.iter(|| rsa::SigningKey::from_pkcs8(size, pkcs8.expose()));
@@ -59,10 +59,10 @@ fn rsa_keys(c: &mut Criterion) {
 fn curves(c: &mut Criterion) {
     for curve in Curve::ALL {
         let key = ecdsa::SigningKey::generate(curve).expect("a key");
-        let signature = key.sign(OVER).expect("a signature");
-        c.bench_function(&format!("ECDSA {curve} sign"), |b| b.iter(|| key.sign(OVER)));
+        let signature = key.sign(INPUT).expect("a signature");
+        c.bench_function(&format!("ECDSA {curve} sign"), |b| b.iter(|| key.sign(INPUT)));
         c.bench_function(&format!("ECDSA {curve} verify"), |b| {
-            b.iter(|| key.public().verify(OVER, &signature));
+            b.iter(|| key.public().verify(INPUT, &signature));
         });
         c.bench_function(&format!("ECDSA {curve} parse"), |b| {
             b.iter(|| ecdsa::SigningKey::from_pkcs8(curve, key.to_pkcs8().expose()));
@@ -72,7 +72,7 @@ fn curves(c: &mut Criterion) {
         }
     }
     let key = SigningKey::generate(&mut SeededEntropy::from_number(2)).expect("a key");
-    c.bench_function("Ed25519ph sign", |b| b.iter(|| key.sign_prehashed(OVER)));
+    c.bench_function("Ed25519ph sign", |b| b.iter(|| key.sign_prehashed(INPUT)));
 }
 
 fn lattices(c: &mut Criterion) {
@@ -80,11 +80,11 @@ fn lattices(c: &mut Criterion) {
     for parameters in ml_dsa::Parameters::ALL {
         let name = parameters.name();
         let key = ml_dsa::SigningKey::generate(parameters, &mut entropy).expect("a key");
-        for (how, over) in [("message", OVER), ("µ", ToSign::Digest(&[1; ml_dsa::MU_LEN]))] {
-            let signature = key.sign(over).expect("a signature");
-            c.bench_function(&format!("{name} {how} sign"), |b| b.iter(|| key.sign(over)));
+        for (how, input) in [("message", INPUT), ("µ", ToSign::Digest(&[1; ml_dsa::MU_LEN]))] {
+            let signature = key.sign(input).expect("a signature");
+            c.bench_function(&format!("{name} {how} sign"), |b| b.iter(|| key.sign(input)));
             c.bench_function(&format!("{name} {how} verify"), |b| {
-                b.iter(|| key.public().verify(over, &signature));
+                b.iter(|| key.public().verify(input, &signature));
             });
         }
         c.bench_function(&format!("{name} parse"), |b| {

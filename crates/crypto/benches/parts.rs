@@ -14,11 +14,13 @@ const PLAINTEXT: [u8; 1024] = [b'x'; 1024];
 fn algorithms(c: &mut Criterion) {
     let mut entropy = SeededEntropy::from_number(1);
     let key = Key::generate(&mut entropy);
-    let sealed = aead::seal(&key, &mut entropy, b"context", &PLAINTEXT);
+    let encrypted = aead::seal(&key, &mut entropy, b"context", &PLAINTEXT);
     c.bench_function("seal 1 KiB", |b| {
         b.iter(|| aead::seal(&key, &mut entropy, b"context", black_box(&PLAINTEXT)));
     });
-    c.bench_function("open 1 KiB", |b| b.iter(|| aead::open(&key, b"context", black_box(&sealed))));
+    c.bench_function("open 1 KiB", |b| {
+        b.iter(|| aead::open(&key, b"context", black_box(&encrypted)))
+    });
 
     let wrapped = aead::seal(&key, &mut entropy, b"wrap", &[1; 32]);
     c.bench_function("unwrap a key", |b| b.iter(|| aead::open(&key, b"wrap", black_box(&wrapped))));
@@ -37,10 +39,10 @@ fn keys_and_signatures(c: &mut Criterion) {
     });
 
     let private = HpkePrivateKey::generate(&mut entropy);
-    let sealed = hpke_seal(&private.public(), b"info", b"", &[1; 32], &mut entropy);
-    let sealed = sealed.expect("a fresh key is not weak");
+    let encrypted = hpke_seal(&private.public(), b"info", b"", &[1; 32], &mut entropy);
+    let encrypted = encrypted.expect("a fresh key is not weak");
     c.bench_function("HPKE open 32 bytes", |b| {
-        b.iter(|| hpke_open(&private, b"info", b"", black_box(&sealed)));
+        b.iter(|| hpke_open(&private, b"info", b"", black_box(&encrypted)));
     });
 }
 

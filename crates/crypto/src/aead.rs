@@ -26,23 +26,23 @@ pub fn seal(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) 
     let mut nonce = [0; NONCE_LEN];
     entropy.fill(&mut nonce);
 
-    let mut sealed = Vec::with_capacity(plaintext.len() + OVERHEAD);
-    sealed.extend_from_slice(&nonce);
-    sealed.extend_from_slice(plaintext);
+    let mut encrypted = Vec::with_capacity(plaintext.len() + OVERHEAD);
+    encrypted.extend_from_slice(&nonce);
+    encrypted.extend_from_slice(plaintext);
     let tag = cipher(key)
-        .encrypt_inout_detached(&Nonce::from(nonce), aad, (&mut sealed[NONCE_LEN..]).into())
+        .encrypt_inout_detached(&Nonce::from(nonce), aad, (&mut encrypted[NONCE_LEN..]).into())
         .expect("message and associated data are below 64 GiB");
-    sealed.extend_from_slice(&tag);
-    sealed
+    encrypted.extend_from_slice(&tag);
+    encrypted
 }
 
 /// Decrypts a message from [`encrypt`], given the same key and `aad`.
 ///
 /// # Errors
 /// [`AeadError`]. A wrong key, wrong associated data and a modified message are indistinguishable.
-pub fn open(key: &Key, aad: &[u8], sealed: &[u8]) -> Result<Secret, OpenError> {
-    let too_short = OpenError::TooShort { found: sealed.len() };
-    let (nonce, rest) = sealed.split_first_chunk::<NONCE_LEN>().ok_or(too_short)?;
+pub fn open(key: &Key, aad: &[u8], encrypted: &[u8]) -> Result<Secret, OpenError> {
+    let too_short = OpenError::TooShort { found: encrypted.len() };
+    let (nonce, rest) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or(too_short)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;
 
     // Decrypt in place, so the plaintext never exists outside secret memory.

@@ -41,7 +41,7 @@ impl<'a> Reader<'a> {
 
     /// The content of the next element, which must have `tag`.
     pub(crate) fn next(&mut self, tag: u8) -> Option<&'a [u8]> {
-        let (found, content, rest) = element(self.0)?;
+        let (found, content, rest) = split_element(self.0)?;
         (found == tag).then(|| self.0 = rest)?;
         Some(content)
     }
@@ -49,7 +49,7 @@ impl<'a> Reader<'a> {
 
 /// Splits off the first element and returns `(tag, content, rest)`. Lengths must be definite,
 /// minimal and at most 64 KiB, far more than any key needs.
-fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+fn split_element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (&[tag, first], rest) = bytes.split_first_chunk()?;
     let (len, rest) = match first {
         0..=0x7f => (usize::from(first), rest),
@@ -69,7 +69,7 @@ fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 }
 
 /// The content of an element that spans all of `bytes`.
-fn only(bytes: &[u8], tag: u8) -> Option<&[u8]> {
+fn sole_element(bytes: &[u8], tag: u8) -> Option<&[u8]> {
     let mut reader = Reader::new(bytes);
     let content = reader.next(tag)?;
     reader.is_empty().then_some(content)
@@ -84,11 +84,11 @@ pub(crate) fn private_key<'a>(
     algorithm: &AlgorithmId,
 ) -> Result<&'a [u8], KeyError> {
     let (found, key) = pkcs8_parts(pkcs8).ok_or(KeyError::NotPkcs8)?;
-    if found == algorithm.der { Ok(key) } else { Err(other_than(algorithm)) }
+    if found == algorithm.der { Ok(key) } else { Err(wrong_algorithm(algorithm)) }
 }
 
 fn pkcs8_parts(pkcs8: &[u8]) -> Option<(&[u8], &[u8])> {
-    let mut parts = Reader::new(only(pkcs8, SEQUENCE)?);
+    let mut parts = Reader::new(sole_element(pkcs8, SEQUENCE)?);
     matches!(parts.next(INTEGER)?, [0 | 1]).then_some(())?;
     Some((parts.next(SEQUENCE)?, parts.next(OCTET_STRING)?))
 }
@@ -99,28 +99,29 @@ pub(crate) fn public_key<'a>(
     algorithm: &AlgorithmId,
 ) -> Result<&'a [u8], KeyError> {
     let (found, key) = spki_parts(spki).ok_or(KeyError::NotSpki)?;
-    if found == algorithm.der { Ok(key) } else { Err(other_than(algorithm)) }
+    if found == algorithm.der { Ok(key) } else { Err(wrong_algorithm(algorithm)) }
 }
 
 fn spki_parts(spki: &[u8]) -> Option<(&[u8], &[u8])> {
-    let mut parts = Reader::new(only(spki, SEQUENCE)?);
+    let mut parts = Reader::new(sole_element(spki, SEQUENCE)?);
     let (algorithm, bits) = (parts.next(SEQUENCE)?, parts.next(BIT_STRING)?);
     let (&unused_bits, key) = bits.split_first()?;
     (unused_bits == 0 && parts.is_empty()).then_some((algorithm, key))
 }
 
-fn other_than(algorithm: &AlgorithmId) -> KeyError {
+fn wrong_algorithm(algorithm: &AlgorithmId) -> KeyError {
     KeyError::OtherAlgorithm { expected: algorithm.name }
 }
 
 /// Encodes a raw public key as SubjectPublicKeyInfo.
 pub(crate) fn spki(algorithm: &AlgorithmId, key: &[u8]) -> Vec<u8> {
     let bits = [&[0], key].concat();
-    let content = [encoded(SEQUENCE, algorithm.der), encoded(BIT_STRING, &bits)].concat();
-    encoded(SEQUENCE, &content)
+    let content =
+        [encode_element(SEQUENCE, algorithm.der), encode_element(BIT_STRING, &bits)].concat();
+    encode_element(SEQUENCE, &content)
 }
 
-fn encoded(tag: u8, content: &[u8]) -> Vec<u8> {
+fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
     let len = u16::try_from(content.len()).expect("no public key is 64 KiB long");
     let [high, low] = len.to_be_bytes();
     let head: &[u8] = match len {
@@ -140,15 +141,15 @@ pub(crate) fn seed_pkcs8(algorithm: &AlgorithmId, tag: u8, seed: &[u8]) -> Secre
     let inner = seed.len() + 2;
     let content = 3 + 2 + algorithm.der.len() + 2 + inner;
     let version = [SEQUENCE, len(content), INTEGER, 1, 0];
-    let around = [OCTET_STRING, len(inner), tag, len(seed.len())];
+    let seed_head = [OCTET_STRING, len(inner), tag, len(seed.len())];
     let algorithm_head = [SEQUENCE, len(algorithm.der.len())];
 
     let mut out = Secret::zeroed(2 + content);
     let mut rest = out.expose_mut();
-    for part in [&version[..], &algorithm_head, algorithm.der, &around, seed] {
-        let (now, later) = rest.split_at_mut(part.len());
-        now.copy_from_slice(part);
-        rest = later;
+    for part in [&version[..], &algorithm_head, algorithm.der, &seed_head, seed] {
+        let (target, remainder) = rest.split_at_mut(part.len());
+        target.copy_from_slice(part);
+        rest = remainder;
     }
     debug_assert!(rest.is_empty(), "every length was counted");
     out
@@ -198,7 +199,7 @@ mod tests {
     #[test]
     fn lengths_are_definite_and_minimal() {
         let long = [vec![4, 0x81, 0x80], vec![1; 0x80]].concat();
-        assert_eq!(only(&long, 4), Some(&[1; 0x80][..]));
+        assert_eq!(sole_element(&long, 4), Some(&[1; 0x80][..]));
         for wrong in [
             &[4, 0x80, 0, 0][..],
             &[4, 0x81, 1, 1],
@@ -207,7 +208,7 @@ mod tests {
             &[4, 2, 1],
             &[4],
         ] {
-            assert_eq!(only(wrong, 4), None, "{wrong:?}");
+            assert_eq!(sole_element(wrong, 4), None, "{wrong:?}");
         }
     }
 }

@@ -33,7 +33,7 @@ impl PrivateKey {
         let failed = GenerateError { algorithm: curve.name() };
         let algorithm = algorithm(curve).map_err(|_| failed)?;
         let key = agreement::PrivateKey::generate(algorithm).map_err(|_| failed)?;
-        let key = Self::of_key(curve, key).map_err(|_| failed)?;
+        let key = Self::from_key(curve, key).map_err(|_| failed)?;
         key.check_pair().map_err(|_| failed)?;
         Ok(key)
     }
@@ -46,10 +46,10 @@ impl PrivateKey {
         let algorithm = algorithm(curve)?;
         der::private_key(pkcs8, curve.id())?;
         let key = agreement::PrivateKey::from_private_key_der(algorithm, pkcs8);
-        Self::of_key(curve, key.map_err(|_| KeyError::Inconsistent)?)
+        Self::from_key(curve, key.map_err(|_| KeyError::Inconsistent)?)
     }
 
-    fn of_key(curve: Curve, key: agreement::PrivateKey) -> Result<Self, KeyError> {
+    fn from_key(curve: Curve, key: agreement::PrivateKey) -> Result<Self, KeyError> {
         let public = key.compute_public_key().map_err(|_| KeyError::Inconsistent)?;
         let spki: PublicKeyX509Der<'_> = public.as_der().map_err(|_| KeyError::Inconsistent)?;
         let public = PublicKey::from_spki(curve, spki.as_ref())?;
@@ -62,14 +62,14 @@ impl PrivateKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
-        const WRITES: &str = "a key that was parsed or made can be written";
+        const ENCODABLE: &str = "a key that was parsed or made can be written";
         // aws-lc writes a key in the form it was parsed from. Rebuild the key from the scalar, so
         // the output always includes the public point.
-        let private: EcPrivateKeyBin<'_> = self.key.as_be_bytes().expect(WRITES);
-        let algorithm = algorithm(self.curve).expect(WRITES);
-        let whole = agreement::PrivateKey::from_private_key(algorithm, private.as_ref());
-        let whole = whole.expect(WRITES);
-        let der: Pkcs8V1Der<'_> = whole.as_der().expect(WRITES);
+        let private: EcPrivateKeyBin<'_> = self.key.as_be_bytes().expect(ENCODABLE);
+        let algorithm = algorithm(self.curve).expect(ENCODABLE);
+        let rebuilt = agreement::PrivateKey::from_private_key(algorithm, private.as_ref());
+        let rebuilt = rebuilt.expect(ENCODABLE);
+        let der: Pkcs8V1Der<'_> = rebuilt.as_der().expect(ENCODABLE);
         Secret::copy_from(der.as_ref())
     }
 
@@ -94,10 +94,10 @@ impl PrivateKey {
     /// different secrets.
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let other = agreement::PrivateKey::generate(algorithm(self.curve)?);
-        let other = Self::of_key(self.curve, other.map_err(|_| KeyError::Inconsistent)?)?;
-        let here = self.agree(&other.public).map_err(|_| KeyError::Inconsistent)?;
-        let there = other.agree(&self.public).map_err(|_| KeyError::Inconsistent)?;
-        if here.ct_eq(there.expose()) { Ok(()) } else { Err(KeyError::Inconsistent) }
+        let other = Self::from_key(self.curve, other.map_err(|_| KeyError::Inconsistent)?)?;
+        let ours = self.agree(&other.public).map_err(|_| KeyError::Inconsistent)?;
+        let theirs = other.agree(&self.public).map_err(|_| KeyError::Inconsistent)?;
+        if ours.ct_eq(theirs.expose()) { Ok(()) } else { Err(KeyError::Inconsistent) }
     }
 }
 

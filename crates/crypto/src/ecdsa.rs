@@ -15,9 +15,9 @@ use aws_lc_rs::signature::{
 
 use crate::der;
 use crate::ec::Curve;
-use crate::keys::{GenerateError, KeyError, PAIRWISE};
+use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::Secret;
-use crate::signature::{SignError, ToSign, VerifyError, digest};
+use crate::signature::{SignError, ToSign, VerifyError, import_digest};
 
 /// An ECDSA private key. The key material is held and wiped by aws-lc. Parsing is slow, so reuse
 /// the key.
@@ -35,7 +35,7 @@ impl SigningKey {
     pub fn generate(curve: Curve) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: curve.name() };
         let pair = EcdsaKeyPair::generate(signing(curve)).map_err(|_| failed)?;
-        let key = Self::of_pair(curve, pair).map_err(|_| failed)?;
+        let key = Self::from_pair(curve, pair).map_err(|_| failed)?;
         key.check_pair().map_err(|_| failed)?;
         Ok(key)
     }
@@ -47,10 +47,10 @@ impl SigningKey {
     pub fn from_pkcs8(curve: Curve, pkcs8: &[u8]) -> Result<Self, KeyError> {
         der::private_key(pkcs8, curve.id())?;
         let pair = EcdsaKeyPair::from_pkcs8(signing(curve), pkcs8);
-        Self::of_pair(curve, pair.map_err(|_| KeyError::Inconsistent)?)
+        Self::from_pair(curve, pair.map_err(|_| KeyError::Inconsistent)?)
     }
 
-    fn of_pair(curve: Curve, pair: EcdsaKeyPair) -> Result<Self, KeyError> {
+    fn from_pair(curve: Curve, pair: EcdsaKeyPair) -> Result<Self, KeyError> {
         let spki = pair.public_key().as_der().map_err(|_| KeyError::Inconsistent)?;
         let public = VerifyingKey::from_spki(curve, spki.as_ref())?;
         Ok(Self { curve, pair, public })
@@ -62,16 +62,16 @@ impl SigningKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
-        const WRITES: &str = "a key that was parsed or made can be written";
+        const ENCODABLE: &str = "a key that was parsed or made can be written";
         // aws-lc writes a key in the form it was parsed from. Rebuild the key from scalar and
         // point, so the output always includes the public point.
-        let private = self.pair.private_key().as_be_bytes().expect(WRITES);
-        let whole = EcdsaKeyPair::from_private_key_and_public_key(
+        let private = self.pair.private_key().as_be_bytes().expect(ENCODABLE);
+        let rebuilt = EcdsaKeyPair::from_private_key_and_public_key(
             signing(self.curve),
             private.as_ref(),
             self.pair.public_key().as_ref(),
         );
-        let document = whole.expect(WRITES).to_pkcs8v1().expect(WRITES);
+        let document = rebuilt.expect(ENCODABLE).to_pkcs8v1().expect(ENCODABLE);
         Secret::copy_from(document.as_ref())
     }
 
@@ -79,10 +79,12 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if a digest has the wrong length for the curve's hash function.
-    pub fn sign(&self, over: ToSign<'_>) -> Result<Vec<u8>, SignError> {
-        let signature = match over {
+    pub fn sign(&self, input: ToSign<'_>) -> Result<Vec<u8>, SignError> {
+        let signature = match input {
             ToSign::Message(message) => self.pair.sign(&SystemRandom::new(), message),
-            ToSign::Digest(bytes) => self.pair.sign_digest(&digest(self.curve.hash(), bytes)?),
+            ToSign::Digest(bytes) => {
+                self.pair.sign_digest(&import_digest(self.curve.hash(), bytes)?)
+            }
         };
         Ok(signature.map_err(|_| SignError::Failed)?.as_ref().to_vec())
     }
@@ -97,9 +99,9 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let over = ToSign::Message(PAIRWISE);
-        let signature = self.sign(over).map_err(|_| KeyError::Inconsistent)?;
-        self.public.verify(over, &signature).map_err(|_| KeyError::Inconsistent)
+        let input = ToSign::Message(PAIRWISE_TEST_MESSAGE);
+        let signature = self.sign(input).map_err(|_| KeyError::Inconsistent)?;
+        self.public.verify(input, &signature).map_err(|_| KeyError::Inconsistent)
     }
 }
 
@@ -144,11 +146,11 @@ impl VerifyingKey {
     /// # Errors
     /// [`VerifyError::Digest`] if a digest has the wrong length for the curve's hash function;
     /// [`VerifyError::BadSignature`] if the signature does not match the key and the input.
-    pub fn verify(&self, over: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
-        let verified = match over {
+    pub fn verify(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
+        let verified = match input {
             ToSign::Message(message) => self.key.verify_sig(message, signature),
             ToSign::Digest(bytes) => {
-                self.key.verify_digest_sig(&digest(self.curve.hash(), bytes)?, signature)
+                self.key.verify_digest_sig(&import_digest(self.curve.hash(), bytes)?, signature)
             }
         };
         verified.map_err(|_| VerifyError::BadSignature)

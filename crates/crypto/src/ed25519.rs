@@ -11,7 +11,7 @@ use curve25519_dalek::edwards::CompressedEdwardsY;
 
 use crate::der::{self, AlgorithmId, OCTET_STRING, Reader};
 use crate::digest::Hash;
-use crate::keys::{GenerateError, KeyError, PAIRWISE};
+use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::lc;
 use crate::secret::{Key, Secret};
 use crate::signature::{DigestLengthError, SignError, ToSign, VerifyError};
@@ -76,9 +76,9 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if a digest is not 64 bytes long.
-    pub fn sign_prehashed(&self, over: ToSign<'_>) -> Result<[u8; SIGNATURE_LEN], SignError> {
+    pub fn sign_prehashed(&self, input: ToSign<'_>) -> Result<[u8; SIGNATURE_LEN], SignError> {
         let public = self.verifying_key().0;
-        let signature = lc::ed25519ph_sign(self.seed.expose(), &public, &prehash(over)?);
+        let signature = lc::ed25519ph_sign(self.seed.expose(), &public, &prehash(input)?);
         signature.ok_or(SignError::Failed)
     }
 
@@ -89,7 +89,9 @@ impl SigningKey {
     pub fn check_pair(&self) -> Result<(), KeyError> {
         let public = VerifyingKey::from_bytes(self.verifying_key().as_bytes());
         let public = public.map_err(|_| KeyError::Inconsistent)?;
-        public.verify(PAIRWISE, &self.sign(PAIRWISE)).map_err(|_| KeyError::Inconsistent)
+        public
+            .verify(PAIRWISE_TEST_MESSAGE, &self.sign(PAIRWISE_TEST_MESSAGE))
+            .map_err(|_| KeyError::Inconsistent)
     }
 
     /// The matching public key.
@@ -163,8 +165,8 @@ impl VerifyingKey {
     /// # Errors
     /// [`VerifyError::Digest`] if a digest is not 64 bytes long; [`VerifyError::BadSignature`] if
     /// the signature does not match the key and the input.
-    pub fn verify_prehashed(&self, over: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
-        let digest = prehash(over)?;
+    pub fn verify_prehashed(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
+        let digest = prehash(input)?;
         let signature = signature.try_into().map_err(|_| VerifyError::BadSignature)?;
         let is_valid = lc::ed25519ph_verify(&self.0, &digest, signature);
         if is_valid { Ok(()) } else { Err(VerifyError::BadSignature) }
@@ -180,8 +182,8 @@ impl fmt::Debug for VerifyingKey {
 }
 
 /// The SHA-512 digest that Ed25519ph signs in place of the message.
-fn prehash(over: ToSign<'_>) -> Result<[u8; 64], DigestLengthError> {
-    let digest = match over {
+fn prehash(input: ToSign<'_>) -> Result<[u8; 64], DigestLengthError> {
+    let digest = match input {
         ToSign::Message(message) => Hash::Sha512.digest(message),
         ToSign::Digest(bytes) => bytes.to_vec(),
     };

@@ -38,7 +38,7 @@ impl HpkePrivateKey {
         let (private, public) = X25519HkdfSha256::gen_keypair_with_rng(&mut EntropyRng(entropy));
         let mut bytes = Key::zeroed();
         private.write_exact(bytes.expose_mut());
-        Self { private: bytes, public: HpkePublicKey::of(&public) }
+        Self { private: bytes, public: HpkePublicKey::from_library(&public) }
     }
 
     /// Loads a stored private key.
@@ -48,7 +48,7 @@ impl HpkePrivateKey {
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, HpkeError> {
         let private =
             Key::from_slice(bytes).map_err(|error| HpkeError::KeyLength { found: error.found })?;
-        let public = HpkePublicKey::of(&X25519HkdfSha256::sk_to_pk(&decode(&private)));
+        let public = HpkePublicKey::from_library(&X25519HkdfSha256::sk_to_pk(&decode(&private)));
         Ok(Self { private, public })
     }
 
@@ -89,7 +89,7 @@ impl HpkePublicKey {
         &self.0
     }
 
-    fn of(public: &<X25519HkdfSha256 as Kem>::PublicKey) -> Self {
+    fn from_library(public: &<X25519HkdfSha256 as Kem>::PublicKey) -> Self {
         let mut bytes = [0; 32];
         public.write_exact(&mut bytes);
         Self(bytes)
@@ -133,10 +133,10 @@ pub fn hpke_seal(
             _ => HpkeError::TooLong { found: plaintext.len() },
         })?;
 
-    let mut sealed = Vec::with_capacity(ENCAPSULATED_LEN + ciphertext.len());
-    sealed.extend_from_slice(&encapsulated.to_bytes());
-    sealed.extend_from_slice(&ciphertext);
-    Ok(sealed)
+    let mut encrypted = Vec::with_capacity(ENCAPSULATED_LEN + ciphertext.len());
+    encrypted.extend_from_slice(&encapsulated.to_bytes());
+    encrypted.extend_from_slice(&ciphertext);
+    Ok(encrypted)
 }
 
 /// Decrypts a message from [`hpke_seal`], given the recipient's key and the same `info` and `aad`.
@@ -147,10 +147,11 @@ pub fn hpke_open(
     key: &HpkePrivateKey,
     info: &[u8],
     aad: &[u8],
-    sealed: &[u8],
+    encrypted: &[u8],
 ) -> Result<Secret, HpkeError> {
-    let too_short = HpkeError::TooShort { found: sealed.len() };
-    let (encapsulated, rest) = sealed.split_first_chunk::<ENCAPSULATED_LEN>().ok_or(too_short)?;
+    let too_short = HpkeError::TooShort { found: encrypted.len() };
+    let (encapsulated, rest) =
+        encrypted.split_first_chunk::<ENCAPSULATED_LEN>().ok_or(too_short)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;
     let encapsulated = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapsulated)
         .expect("32 bytes are an encapsulated key of X25519");

@@ -24,8 +24,8 @@ pub fn wrap(kek: &Key, material: &[u8]) -> Result<Vec<u8>, WrapError> {
 /// [`UnwrapError`] if `kek` is wrong, or the input is modified or malformed.
 pub fn unwrap(kek: &Key, wrapped: &[u8]) -> Result<Secret, UnwrapError> {
     let mut out = Secret::zeroed(wrapped.len());
-    let opened = aes(kek).unwrap_with_padding(wrapped, out.expose_mut());
-    Ok(Secret::copy_from(opened.map_err(|_| UnwrapError)?))
+    let decrypted = aes(kek).unwrap_with_padding(wrapped, out.expose_mut());
+    Ok(Secret::copy_from(decrypted.map_err(|_| UnwrapError)?))
 }
 
 fn aes(kek: &Key) -> AesKek {

@@ -57,4 +57,4 @@ pub struct GenerateError {
 }
 
 /// The message for the pairwise consistency tests.
-pub(crate) const PAIRWISE: &[u8] = b"pairwise consistency test";
+pub(crate) const PAIRWISE_TEST_MESSAGE: &[u8] = b"pairwise consistency test";

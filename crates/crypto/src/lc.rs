@@ -37,7 +37,7 @@ pub(crate) fn ed25519ph_sign(
     // SAFETY: the function writes 64 bytes to `out_sig`. It reads 64 bytes of `digest`, 64 bytes of
     // `private_key` (the seed, then the public key) and no bytes of the empty context. All three
     // buffers are 64 bytes long.
-    let done = unsafe {
+    let result = unsafe {
         sys::ED25519ph_sign_digest(
             signature.as_mut_ptr(),
             digest.as_ptr(),
@@ -46,7 +46,7 @@ pub(crate) fn ed25519ph_sign(
             0,
         )
     };
-    succeeded(done).then_some(signature)
+    succeeded(result).then_some(signature)
 }
 
 /// Verifies an Ed25519ph signature over a SHA-512 `digest`.
@@ -58,7 +58,7 @@ pub(crate) fn ed25519ph_verify(
     sys::init();
     // SAFETY: the function reads 64 bytes of `digest`, 64 of `signature`, 32 of `public_key` and no
     // bytes of the empty context. The arrays have exactly these lengths.
-    let done = unsafe {
+    let result = unsafe {
         sys::ED25519ph_verify_digest(
             digest.as_ptr(),
             signature.as_ptr(),
@@ -67,7 +67,7 @@ pub(crate) fn ed25519ph_verify(
             0,
         )
     };
-    succeeded(done)
+    succeeded(result)
 }
 
 /// aws-lc's numeric id of an ML-DSA or ML-KEM parameter set.
@@ -95,7 +95,7 @@ impl MuKey {
         let key = unsafe {
             sys::EVP_PKEY_pqdsa_new_raw_private_key(parameters.0, seed.as_ptr(), seed.len())
         };
-        Pkey::owned(key).map(Self)
+        Pkey::from_raw(key).map(Self)
     }
 
     /// Parses a raw public key.
@@ -105,7 +105,7 @@ impl MuKey {
         let key = unsafe {
             sys::EVP_PKEY_pqdsa_new_raw_public_key(parameters.0, raw.as_ptr(), raw.len())
         };
-        Pkey::owned(key).map(Self)
+        Pkey::from_raw(key).map(Self)
     }
 
     /// Signs `mu`. `len` must be the signature length of the parameter set.
@@ -116,7 +116,7 @@ impl MuKey {
         // SAFETY: `context` and its key are live, and only this thread uses `context`.
         // `EVP_PKEY_sign` reads `MU_LEN` bytes of `mu` and writes at most `written` bytes, or fails
         // if the signature is longer.
-        let done = unsafe {
+        let result = unsafe {
             sys::EVP_PKEY_sign_init(context.0.as_ptr()) == 1
                 && sys::EVP_PKEY_sign(
                     context.0.as_ptr(),
@@ -126,7 +126,7 @@ impl MuKey {
                     mu.len(),
                 ) == 1
         };
-        (succeeded(done.into()) && written == len).then_some(signature)
+        (succeeded(result.into()) && written == len).then_some(signature)
     }
 
     /// Verifies `signature` over `mu`.
@@ -134,7 +134,7 @@ impl MuKey {
         let Some(context) = Context::new(&self.0) else { return false };
         // SAFETY: `context` and its key are live, and only this thread uses `context`.
         // `EVP_PKEY_verify` reads both slices within the given lengths.
-        let done = unsafe {
+        let result = unsafe {
             sys::EVP_PKEY_verify_init(context.0.as_ptr()) == 1
                 && sys::EVP_PKEY_verify(
                     context.0.as_ptr(),
@@ -144,7 +144,7 @@ impl MuKey {
                     mu.len(),
                 ) == 1
         };
-        succeeded(done.into())
+        succeeded(result.into())
     }
 }
 
@@ -164,20 +164,20 @@ pub(crate) fn expand_ml_kem(
         sys::CBS_init(reader.as_mut_ptr(), pkcs8.as_ptr(), pkcs8.len());
         sys::EVP_parse_private_key(reader.as_mut_ptr())
     };
-    let key = Pkey::owned(key)?;
+    let key = Pkey::from_raw(key)?;
     // SAFETY: both functions only read a live key, and a key of a different type is rejected.
-    let is_right = unsafe {
+    let is_expected_type = unsafe {
         sys::EVP_PKEY_id(key.0.as_ptr()) == sys::EVP_PKEY_KEM
             && sys::EVP_PKEY_kem_get_type(key.0.as_ptr()) == parameters.0
     };
-    is_right.then_some(())?;
+    is_expected_type.then_some(())?;
 
     let mut public = vec![0; encapsulation_len];
     let mut private = Secret::zeroed(decapsulation_len);
     let (mut public_len, mut private_len) = (public.len(), private.len());
     // SAFETY: both functions write at most the given buffer length, and fail if the raw key is
     // longer.
-    let done = unsafe {
+    let result = unsafe {
         sys::EVP_PKEY_get_raw_public_key(key.0.as_ptr(), public.as_mut_ptr(), &mut public_len) == 1
             && sys::EVP_PKEY_get_raw_private_key(
                 key.0.as_ptr(),
@@ -185,8 +185,8 @@ pub(crate) fn expand_ml_kem(
                 &mut private_len,
             ) == 1
     };
-    let is_whole = public_len == encapsulation_len && private_len == decapsulation_len;
-    (succeeded(done.into()) && is_whole).then_some((public, private))
+    let has_expected_lengths = public_len == encapsulation_len && private_len == decapsulation_len;
+    (succeeded(result.into()) && has_expected_lengths).then_some((public, private))
 }
 
 /// An owned `EVP_PKEY`.
@@ -201,10 +201,10 @@ unsafe impl Sync for Pkey {}
 
 impl Pkey {
     /// Takes ownership of a key returned by aws-lc. Null means failure.
-    fn owned(key: *mut sys::EVP_PKEY) -> Option<Self> {
+    fn from_raw(key: *mut sys::EVP_PKEY) -> Option<Self> {
         let key = NonNull::new(key).map(Self);
         if key.is_none() {
-            forget_errors();
+            clear_errors();
         }
         key
     }
@@ -240,13 +240,13 @@ impl Drop for Context {
 /// Whether `code` means success. Clears the error queue after a failure.
 fn succeeded(code: i32) -> bool {
     if code != 1 {
-        forget_errors();
+        clear_errors();
     }
     code == 1
 }
 
 /// Clears aws-lc's thread-local error queue, which we never read.
-fn forget_errors() {
+fn clear_errors() {
     // SAFETY: the function has no arguments and touches only thread-local state.
     unsafe { sys::ERR_clear_error() }
 }

@@ -13,7 +13,7 @@ use aws_lc_rs::signature::{
 };
 
 use crate::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED, SEQUENCE};
-use crate::keys::{GenerateError, KeyError, PAIRWISE};
+use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 pub use crate::lc::MU_LEN;
 use crate::lc::{MuKey, Nid};
 use crate::secret::{Key, Secret};
@@ -147,9 +147,9 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if µ is not [`MU_LEN`] bytes long.
-    pub fn sign(&self, over: ToSign<'_>) -> Result<Vec<u8>, SignError> {
+    pub fn sign(&self, input: ToSign<'_>) -> Result<Vec<u8>, SignError> {
         let len = self.parameters.signature_len();
-        match over {
+        match input {
             ToSign::Message(message) => {
                 let mut signature = vec![0; len];
                 let signed = self.pair.sign(message, &mut signature);
@@ -175,9 +175,9 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let over = ToSign::Message(PAIRWISE);
-        let signature = self.sign(over).map_err(|_| KeyError::Inconsistent)?;
-        self.public.verify(over, &signature).map_err(|_| KeyError::Inconsistent)
+        let input = ToSign::Message(PAIRWISE_TEST_MESSAGE);
+        let signature = self.sign(input).map_err(|_| KeyError::Inconsistent)?;
+        self.public.verify(input, &signature).map_err(|_| KeyError::Inconsistent)
     }
 }
 
@@ -231,8 +231,8 @@ impl VerifyingKey {
     /// # Errors
     /// [`VerifyError::Digest`] if µ is not [`MU_LEN`] bytes long; [`VerifyError::BadSignature`] if
     /// the signature does not match the key and the input.
-    pub fn verify(&self, over: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
-        let is_valid = match over {
+    pub fn verify(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
+        let is_valid = match input {
             ToSign::Message(message) => self.key.verify_sig(message, signature).is_ok(),
             ToSign::Digest(bytes) => {
                 let mu = mu(bytes)?;

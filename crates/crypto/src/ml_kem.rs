@@ -212,7 +212,7 @@ pub struct EncapsulationKey {
 
 /// The result of [`EncapsulationKey::encapsulate`].
 #[derive(Debug)]
-pub struct Encapsulated {
+pub struct Encapsulation {
     /// The ciphertext to send to the owner of the private key.
     pub ciphertext: Vec<u8>,
     /// The secret that the sender keeps, [`SHARED_SECRET_LEN`] bytes long.
@@ -251,9 +251,9 @@ impl EncapsulationKey {
     ///
     /// # Errors
     /// [`EncapsulateError`] if aws-lc fails. The only known cause is lack of memory.
-    pub fn encapsulate(&self) -> Result<Encapsulated, EncapsulateError> {
+    pub fn encapsulate(&self) -> Result<Encapsulation, EncapsulateError> {
         let (ciphertext, shared_secret) = self.key.encapsulate().map_err(|_| EncapsulateError)?;
-        Ok(Encapsulated {
+        Ok(Encapsulation {
             ciphertext: ciphertext.as_ref().to_vec(),
             shared_secret: Secret::copy_from(shared_secret.as_ref()),
         })

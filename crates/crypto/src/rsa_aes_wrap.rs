@@ -35,8 +35,8 @@ pub fn unwrap(key: &DecryptingKey, oaep: Oaep, wrapped: &[u8]) -> Result<Secret,
     let (kek, material) = wrapped.split_at_checked(modulus_len).ok_or(UnwrapError)?;
     let kek = key.decrypt(oaep, kek).ok().and_then(|kek| Key::from_slice(kek.expose()).ok());
     let is_key = kek.is_some();
-    let opened = key_wrap::unwrap(&kek.unwrap_or_else(Key::zeroed), material);
-    opened.ok().filter(|_| is_key).ok_or(UnwrapError)
+    let decrypted = key_wrap::unwrap(&kek.unwrap_or_else(Key::zeroed), material);
+    decrypted.ok().filter(|_| is_key).ok_or(UnwrapError)
 }
 
 /// Why wrapping failed.

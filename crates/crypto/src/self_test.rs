@@ -90,7 +90,7 @@ impl KnownAnswer {
     }
 
     /// Runs the test. A panic counts as a failure.
-    fn holds(&self) -> bool {
+    fn passes(&self) -> bool {
         catch_unwind(self.compute).ok().flatten().as_ref() == Some(&self.expected)
     }
 }
@@ -106,14 +106,18 @@ pub fn known_answers() -> Vec<KnownAnswer> {
         answer(Algorithm::Sha256, sha256_of_abc, &[&SHA256_OF_ABC]),
         answer(Algorithm::HmacSha256, hmac_of_info, &[&OKM[..32]]),
         answer(Algorithm::HkdfSha256, hkdf_case_1, &[&PRK, &OKM]),
-        answer(Algorithm::Xaes256Gcm, xaes_both_ways, &[NONCE, &SEALED, PLAINTEXT]),
-        answer(Algorithm::Ed25519, ed25519_both_kinds, &[&VERIFYING_KEY, &SIGNATURE, &PREHASHED]),
+        answer(Algorithm::Xaes256Gcm, xaes_round_trip, &[NONCE, &CIPHERTEXT, PLAINTEXT]),
+        answer(
+            Algorithm::Ed25519,
+            ed25519_pure_and_prehashed,
+            &[&VERIFYING_KEY, &SIGNATURE, &PREHASHED],
+        ),
         answer(
             Algorithm::Hpke,
-            hpke_both_ways,
-            &[&HPKE_ENCAPSULATED, &HPKE_SEALED, HPKE_PLAINTEXT],
+            hpke_round_trip,
+            &[&HPKE_ENCAPSULATED, &HPKE_CIPHERTEXT, HPKE_PLAINTEXT],
         ),
-        answer(Algorithm::Sharing, shared_and_combined, &[&SHARE_AT_2, &SHARED]),
+        answer(Algorithm::Sharing, deal_and_combine, &[&SHARE_AT_2, &SHARED]),
         answer(Algorithm::Hmac, keys::macs, &keys::MACS),
         answer(Algorithm::RsaSignatures, keys::rsa_signatures, &[keys::PKCS1_SIGNATURE]),
         answer(Algorithm::RsaOaep, keys::rsa_oaep, &keys::OAEP_PLAINTEXTS),
@@ -125,7 +129,7 @@ pub fn known_answers() -> Vec<KnownAnswer> {
             keys::ml_kem_every_set,
             &[&keys::ML_KEM_KEYS.concat(), &keys::ML_KEM_SECRET],
         ),
-        answer(Algorithm::KeyWrap, keys::key_wrap_both_ways, &[&keys::WRAPPED, &keys::MATERIAL]),
+        answer(Algorithm::KeyWrap, keys::key_wrap_round_trip, &[&keys::WRAPPED, &keys::MATERIAL]),
     ]
 }
 
@@ -135,7 +139,7 @@ pub fn known_answers() -> Vec<KnownAnswer> {
 /// [`SelfTestFailed`], with the list of all failed algorithms.
 pub fn check(answers: &[KnownAnswer]) -> Result<(), SelfTestFailed> {
     let failed: Vec<Algorithm> =
-        answers.iter().filter(|answer| !answer.holds()).map(|answer| answer.algorithm).collect();
+        answers.iter().filter(|answer| !answer.passes()).map(|answer| answer.algorithm).collect();
     if failed.is_empty() { Ok(()) } else { Err(SelfTestFailed { failed }) }
 }
 
@@ -181,15 +185,15 @@ fn hmac_of_info() -> Option<Vec<u8>> {
 /// C2SP's first vector.
 const NONCE: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWX";
 const PLAINTEXT: &[u8] = b"XAES-256-GCM";
-const SEALED: [u8; 28] = hex("ce546ef63c9cc60765923609b33a9a1974e96e52daf2fcf7075e2271");
+const CIPHERTEXT: [u8; 28] = hex("ce546ef63c9cc60765923609b33a9a1974e96e52daf2fcf7075e2271");
 
-fn xaes_both_ways() -> Option<Vec<u8>> {
+fn xaes_round_trip() -> Option<Vec<u8>> {
     let key = Key::from_slice(&[1; 32]).ok()?;
-    let mut sealed = aead::seal(&key, &mut Prescribed(NONCE), b"", PLAINTEXT);
-    let opened = aead::open(&key, b"", &sealed).ok()?;
-    let given = [&sealed, opened.expose()].concat();
-    *sealed.last_mut()? ^= 1;
-    aead::open(&key, b"", &sealed).is_err().then_some(given)
+    let mut encrypted = aead::seal(&key, &mut FixedEntropy(NONCE), b"", PLAINTEXT);
+    let decrypted = aead::open(&key, b"", &encrypted).ok()?;
+    let output = [&encrypted, decrypted.expose()].concat();
+    *encrypted.last_mut()? ^= 1;
+    aead::open(&key, b"", &encrypted).is_err().then_some(output)
 }
 
 /// RFC 8032, section 7.1, test 2.
@@ -209,7 +213,7 @@ const PREHASHED: [u8; 64] = hex(concat!(
     "31f85042463c2a355a2003d062adf5aaa10b8c61e636062aaad11c2a26083406"
 ));
 
-fn ed25519_both_kinds() -> Option<Vec<u8>> {
+fn ed25519_pure_and_prehashed() -> Option<Vec<u8>> {
     let key = SigningKey::from_seed(&Key::from_slice(&SEED).ok()?);
     let (public, signature) = (key.verifying_key(), key.sign(&[0x72]));
     public.verify(&[0x72], &signature).ok()?;
@@ -232,20 +236,20 @@ const HPKE_AAD: &[u8] = b"Count-0";
 const HPKE_PLAINTEXT: &[u8] = b"Beauty is truth, truth beauty";
 const HPKE_ENCAPSULATED: [u8; 32] =
     hex("6c93e09869df3402d7bf231bf540fadd35cd56be14f97178f0954db94b7fc256");
-const HPKE_SEALED: [u8; 45] = hex(concat!(
+const HPKE_CIPHERTEXT: [u8; 45] = hex(concat!(
     "e5d84cd531cfb583096e7cfa9641bd3079cf3a91cda813c52deb5f512be993",
     "1980a41de125a925cdad859d5b7a"
 ));
 
-fn hpke_both_ways() -> Option<Vec<u8>> {
+fn hpke_round_trip() -> Option<Vec<u8>> {
     let key = HpkePrivateKey::from_bytes(&HPKE_PRIVATE).ok()?;
-    let mut ephemeral = Prescribed(&HPKE_EPHEMERAL);
-    let mut sealed =
+    let mut ephemeral = FixedEntropy(&HPKE_EPHEMERAL);
+    let mut encrypted =
         hpke_seal(&key.public(), HPKE_INFO, HPKE_AAD, HPKE_PLAINTEXT, &mut ephemeral).ok()?;
-    let opened = hpke_open(&key, HPKE_INFO, HPKE_AAD, &sealed).ok()?;
-    let given = [&sealed, opened.expose()].concat();
-    *sealed.last_mut()? ^= 1;
-    hpke_open(&key, HPKE_INFO, HPKE_AAD, &sealed).is_err().then_some(given)
+    let decrypted = hpke_open(&key, HPKE_INFO, HPKE_AAD, &encrypted).ok()?;
+    let output = [&encrypted, decrypted.expose()].concat();
+    *encrypted.last_mut()? ^= 1;
+    hpke_open(&key, HPKE_INFO, HPKE_AAD, &encrypted).is_err().then_some(output)
 }
 
 /// Our own golden dealing: 3 of 5, coefficients 7·i + 1. A second implementation in `tests/`
@@ -254,10 +258,10 @@ const SHARED: [u8; 32] = hex("000102030405060708090a0b0c0d0e0f101112131415161718
 const SHARE_AT_2: [u8; 32] =
     hex("2247a89d6da8c77211d96d98b3b682f74421e34da6e38ca2c1240bd36366c9bc");
 
-fn shared_and_combined() -> Option<Vec<u8>> {
+fn deal_and_combine() -> Option<Vec<u8>> {
     let mut coefficients = Secret::zeroed(sharing::coefficients_len(3));
-    for (place, byte) in coefficients.expose_mut().iter_mut().zip(0_u8..) {
-        *place = byte.wrapping_mul(7).wrapping_add(1);
+    for (coefficient, byte) in coefficients.expose_mut().iter_mut().zip(0_u8..) {
+        *coefficient = byte.wrapping_mul(7).wrapping_add(1);
     }
     let secret = Key::from_slice(&SHARED).ok()?;
     let mut shares = sharing::deal(&secret, 3, &[1, 2, 3, 4, 5], &coefficients).ok()?;
@@ -267,9 +271,9 @@ fn shared_and_combined() -> Option<Vec<u8>> {
 }
 
 /// Supplies the "random" bytes of a test vector, then zeros.
-struct Prescribed(&'static [u8]);
+struct FixedEntropy(&'static [u8]);
 
-impl Entropy for Prescribed {
+impl Entropy for FixedEntropy {
     fn fill(&mut self, out: &mut [u8]) {
         let (now, later) = self.0.split_at(out.len().min(self.0.len()));
         out.fill(0);

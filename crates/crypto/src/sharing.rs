@@ -58,9 +58,9 @@ pub fn deal(
         return Err(SharingError::ThresholdZero);
     }
     if xs.len() < usize::from(threshold) {
-        return Err(SharingError::TooFewPlaces { threshold, places: xs.len() });
+        return Err(SharingError::TooFewShares { threshold, count: xs.len() });
     }
-    check_places(xs.iter().copied())?;
+    check_indexes(xs.iter().copied())?;
     let wanted = coefficients_len(threshold);
     if coefficients.len() != wanted {
         return Err(SharingError::CoefficientsLength { wanted, found: coefficients.len() });
@@ -69,18 +69,18 @@ pub fn deal(
         return Ok(xs.iter().map(|&x| Share { x, y: secret.duplicate() }).collect());
     }
 
-    let mut replay = Replay { bytes: coefficients.expose(), drawn: 0 };
+    let mut rng = CoefficientRng { bytes: coefficients.expose(), drawn: 0 };
     let mut points = Gf256::split_bytes_with_participant_ids_iter(
         usize::from(threshold),
         xs.len(),
         secret.expose(),
-        &mut replay,
+        &mut rng,
         xs.iter().map(|&x| IdentifierGf256(Gf256(x))),
     )
     .map_err(|_| SharingError::Library)?;
-    let drawn = replay.drawn;
+    let drawn = rng.drawn;
 
-    let shares = points.iter().map(|point| share_of(point)).collect();
+    let shares = points.iter().map(|point| decode_share(point)).collect();
     points.zeroize();
     if drawn != wanted {
         return Err(SharingError::Library);
@@ -112,12 +112,12 @@ pub fn share_at(
 /// [`SharingError`] if `shares` is empty, or an index is 0 or repeated. Too few shares or wrong
 /// shares cause no error, so check the result.
 pub fn combine(shares: &[Share]) -> Result<Key, SharingError> {
-    check_places(shares.iter().map(|share| share.x))?;
+    check_indexes(shares.iter().map(|share| share.x))?;
     match shares {
         [] => Err(SharingError::NoShares),
         [only] => Ok(only.y.duplicate()),
         _ => {
-            let mut points: Vec<Vec<u8>> = shares.iter().map(point_of).collect();
+            let mut points: Vec<Vec<u8>> = shares.iter().map(encode_share).collect();
             let combined = Gf256::combine_bytes(&points);
             points.zeroize();
             let secret = Secret::from_vec(combined.map_err(|_| SharingError::Library)?);
@@ -135,31 +135,31 @@ pub fn interpolate(shares: &[Share], x: u8) -> Result<Share, SharingError> {
         return Ok(Share { x, y: given.y.duplicate() });
     }
     // Shift the polynomial by `x`, so the wanted share lies at 0. Subtraction in GF(256) is XOR.
-    let moved = |share: &Share| Share { x: share.x ^ x, y: share.y.duplicate() };
-    let moved: Vec<Share> = shares.iter().map(moved).collect();
-    Ok(Share { x, y: combine(&moved)? })
+    let shifted = |share: &Share| Share { x: share.x ^ x, y: share.y.duplicate() };
+    let shifted: Vec<Share> = shares.iter().map(shifted).collect();
+    Ok(Share { x, y: combine(&shifted)? })
 }
 
-fn check_places(xs: impl Iterator<Item = u8>) -> Result<(), SharingError> {
+fn check_indexes(xs: impl Iterator<Item = u8>) -> Result<(), SharingError> {
     let mut seen = [false; 256];
     for x in xs {
         if x == 0 {
-            return Err(SharingError::PlaceZero);
+            return Err(SharingError::IndexZero);
         }
         if std::mem::replace(&mut seen[usize::from(x)], true) {
-            return Err(SharingError::PlaceTwice { x });
+            return Err(SharingError::DuplicateIndex { x });
         }
     }
     Ok(())
 }
 
 /// Parses a share in the format of vsss-rs: x ‖ y.
-fn share_of(point: &[u8]) -> Result<Share, SharingError> {
+fn decode_share(point: &[u8]) -> Result<Share, SharingError> {
     let (&x, y) = point.split_first().ok_or(SharingError::Library)?;
     Ok(Share { x, y: Key::from_slice(y).map_err(|_| SharingError::Library)? })
 }
 
-fn point_of(share: &Share) -> Vec<u8> {
+fn encode_share(share: &Share) -> Vec<u8> {
     let mut point = Vec::with_capacity(1 + KEY_LEN);
     point.push(share.x);
     point.extend_from_slice(share.y.expose());
@@ -170,13 +170,13 @@ fn point_of(share: &Share) -> Vec<u8> {
 ///
 /// vsss-rs draws a `u32` per coefficient and keeps the low byte. The order is by byte of the
 /// secret, then by ascending power of x.
-struct Replay<'a> {
+struct CoefficientRng<'a> {
     bytes: &'a [u8],
     /// The number of coefficients drawn. [`deal`] checks for exactly `bytes.len()`.
     drawn: usize,
 }
 
-impl Replay<'_> {
+impl CoefficientRng<'_> {
     fn next(&mut self) -> u8 {
         let byte = self.bytes.get(self.drawn).copied().unwrap_or_default();
         self.drawn += 1;
@@ -184,7 +184,7 @@ impl Replay<'_> {
     }
 }
 
-impl TryRng for Replay<'_> {
+impl TryRng for CoefficientRng<'_> {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -201,7 +201,7 @@ impl TryRng for Replay<'_> {
     }
 }
 
-impl TryCryptoRng for Replay<'_> {}
+impl TryCryptoRng for CoefficientRng<'_> {}
 
 /// Why dealing or combining failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -210,19 +210,19 @@ pub enum SharingError {
     #[error("the threshold is at least 1")]
     ThresholdZero,
     /// Fewer shares than the threshold could never be combined.
-    #[error("{places} shares never reach a threshold of {threshold}; deal more or lower it")]
-    TooFewPlaces {
+    #[error("{count} shares never reach a threshold of {threshold}; deal more or lower it")]
+    TooFewShares {
         /// The number of shares needed to combine.
         threshold: u8,
         /// The number of shares requested.
-        places: usize,
+        count: usize,
     },
     /// An index is 0. The share at 0 would be the secret itself.
     #[error("a share's x is 1 to 255, never 0")]
-    PlaceZero,
+    IndexZero,
     /// An index is repeated. A repeated share does not count towards the threshold.
     #[error("two shares have the same x, {x}; give each share once")]
-    PlaceTwice {
+    DuplicateIndex {
         /// The repeated index.
         x: u8,
     },

@@ -47,7 +47,7 @@ pub enum VerifyError {
 }
 
 /// Imports a digest that the caller computed with `hash`.
-pub(crate) fn digest(hash: Hash, bytes: &[u8]) -> Result<Digest, DigestLengthError> {
+pub(crate) fn import_digest(hash: Hash, bytes: &[u8]) -> Result<Digest, DigestLengthError> {
     let wrong = DigestLengthError { expected: hash.digest_len(), found: bytes.len() };
     Digest::import_less_safe(bytes, hash.algorithm()).map_err(|_| wrong)
 }

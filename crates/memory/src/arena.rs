@@ -43,7 +43,7 @@ pub struct Usage {
 
 /// The origin of an allocation, needed to free the allocation.
 #[derive(Clone, Copy)]
-pub(crate) enum Home {
+pub(crate) enum Backing {
     /// A slot in the given block.
     Slot { block: u32 },
     /// A dedicated mapping.
@@ -78,17 +78,17 @@ pub fn usage() -> Usage {
 }
 
 /// Allocates `len` zero bytes. `len` must not be 0.
-pub(crate) fn take(len: usize) -> (NonNull<u8>, Home) {
+pub(crate) fn allocate(len: usize) -> (NonNull<u8>, Backing) {
     let mut arena = arena();
     arena.secrets += 1;
     let found = match len {
-        ..=BLOCK_LEN => arena.slot(class_of(len)),
-        _ => arena.pages(len).map(|start| (start, Home::Pages)),
+        ..=BLOCK_LEN => arena.allocate_slot(class_of(len)),
+        _ => arena.map_pages(len).map(|start| (start, Backing::Pages)),
     };
     found.unwrap_or_else(|| {
         arena.on_heap += 1;
         let heap = NonNull::from(Box::leak(vec![0_u8; len].into_boxed_slice()));
-        (heap.cast(), Home::Heap)
+        (heap.cast(), Backing::Heap)
     })
 }
 
@@ -97,19 +97,19 @@ pub(crate) fn take(len: usize) -> (NonNull<u8>, Home) {
 /// # Safety
 /// `start` and `backing` must come from a single call of [`allocate`] with this `len`, and must not
 /// have been freed. The bytes must be zero again, and no reference to the bytes may remain.
-pub(crate) unsafe fn give_back(start: NonNull<u8>, len: usize, home: Home) {
+pub(crate) unsafe fn deallocate(start: NonNull<u8>, len: usize, backing: Backing) {
     let mut arena = arena();
     arena.secrets -= 1;
-    match home {
-        Home::Slot { block } => arena.free(start, block),
-        Home::Pages => {
+    match backing {
+        Backing::Slot { block } => arena.free(start, block),
+        Backing::Pages => {
             let len = len.next_multiple_of(page_len());
             arena.mapped -= len;
             // SAFETY: `allocate` mapped exactly this range, and no reference into the range
             // remains.
             unsafe { Pages { start, len }.unmap() };
         }
-        Home::Heap => {
+        Backing::Heap => {
             arena.on_heap -= 1;
             let slice = NonNull::slice_from_raw_parts(start, len);
             // SAFETY: `allocate` leaked a box of exactly this length, and no reference to the box
@@ -170,10 +170,10 @@ impl Arena {
         }
     }
 
-    fn slot(&mut self, class: usize) -> Option<(NonNull<u8>, Home)> {
+    fn allocate_slot(&mut self, class: usize) -> Option<(NonNull<u8>, Backing)> {
         let block = match self.open[class].last() {
             Some(&block) => block,
-            None => self.dedicate(class)?,
+            None => self.assign_block(class)?,
         };
         let found = &mut self.blocks[block as usize];
         let slot = found.free.pop()?;
@@ -182,7 +182,7 @@ impl Arena {
         }
         // SAFETY: the block is BLOCK_LEN bytes long, and all slot indexes lie within the block.
         let start = unsafe { found.start.add(usize::from(slot) * slot_len(class)) };
-        Some((start, Home::Slot { block }))
+        Some((start, Backing::Slot { block }))
     }
 
     fn free(&mut self, start: NonNull<u8>, number: u32) {
@@ -205,7 +205,7 @@ impl Arena {
     }
 
     /// Assigns an empty block to `class` and appends the block to `open[class]`.
-    fn dedicate(&mut self, class: usize) -> Option<u32> {
+    fn assign_block(&mut self, class: usize) -> Option<u32> {
         if self.empty.is_empty() {
             self.grow();
         }
@@ -222,8 +222,11 @@ impl Arena {
     /// Maps a new chunk, or a single block if a chunk is refused. Adds no block if both attempts
     /// fail or the block numbers are exhausted.
     fn grow(&mut self) {
-        let chunk = self.pages(CHUNK_BLOCKS * BLOCK_LEN).map(|start| (start, CHUNK_BLOCKS));
-        let Some((start, blocks)) = chunk.or_else(|| Some((self.pages(BLOCK_LEN)?, 1))) else {
+        let (start, blocks) = if let Some(start) = self.map_pages(CHUNK_BLOCKS * BLOCK_LEN) {
+            (start, CHUNK_BLOCKS)
+        } else if let Some(start) = self.map_pages(BLOCK_LEN) {
+            (start, 1)
+        } else {
             return;
         };
         for number in 0..blocks {
@@ -236,7 +239,7 @@ impl Arena {
     }
 
     /// Maps `len` bytes, rounded up to whole pages, of the best kind available.
-    fn pages(&mut self, len: usize) -> Option<NonNull<u8>> {
+    fn map_pages(&mut self, len: usize) -> Option<NonNull<u8>> {
         let len = len.next_multiple_of(page_len());
         for kind in [PageKind::Secret, PageKind::Locked] {
             if kind < self.best {

@@ -9,7 +9,7 @@ use std::slice;
 
 use zeroize::Zeroize;
 
-use crate::arena::{self, Home};
+use crate::arena::{self, Backing};
 
 /// A fixed-length buffer on protected pages, wiped on drop.
 ///
@@ -19,7 +19,7 @@ pub struct SecretBytes {
     /// Dangling if `len` is 0.
     start: NonNull<u8>,
     len: usize,
-    home: Home,
+    backing: Backing,
 }
 
 // SAFETY: the value is the sole owner of the bytes, like a boxed slice.
@@ -31,10 +31,10 @@ impl SecretBytes {
     /// Allocates `len` zero bytes to fill in place.
     pub fn zeroed(len: usize) -> Self {
         if len == 0 {
-            return Self { start: NonNull::dangling(), len, home: Home::Heap };
+            return Self { start: NonNull::dangling(), len, backing: Backing::Heap };
         }
-        let (start, home) = arena::take(len);
-        Self { start, len, home }
+        let (start, backing) = arena::allocate(len);
+        Self { start, len, backing }
     }
 }
 
@@ -63,7 +63,7 @@ impl Drop for SecretBytes {
         self.zeroize();
         // SAFETY: the fields are unchanged since `allocate`, the bytes are zero, and `self` is
         // never used again.
-        unsafe { arena::give_back(self.start, self.len, self.home) };
+        unsafe { arena::deallocate(self.start, self.len, self.backing) };
     }
 }
 

@@ -53,8 +53,8 @@ mod system {
         /// does not support `kind`, or the limit of locked memory is reached.
         pub(crate) fn map(kind: PageKind, len: usize) -> Option<Self> {
             let pages = match kind {
-                PageKind::Secret => secret(len),
-                PageKind::Locked => locked(len),
+                PageKind::Secret => map_secret(len),
+                PageKind::Locked => map_locked(len),
                 PageKind::Heap => None,
             }?;
             // Child processes always call exec and never need the pages.
@@ -75,7 +75,7 @@ mod system {
         }
     }
 
-    fn secret(len: usize) -> Option<Pages> {
+    fn map_secret(len: usize) -> Option<Pages> {
         // SAFETY: the call takes only flags and reads no memory.
         let fd = unsafe { libc::syscall(libc::SYS_memfd_secret, libc::O_CLOEXEC) };
         let fd = i32::try_from(fd).ok().filter(|fd| *fd >= 0)?;
@@ -90,16 +90,16 @@ mod system {
         Some(Pages { start: NonNull::new(start.cast())?, len })
     }
 
-    fn locked(len: usize) -> Option<Pages> {
+    fn map_locked(len: usize) -> Option<Pages> {
         let protection = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: a new mapping at an address chosen by the kernel touches no existing memory.
         let start =
             unsafe { mmap_anonymous(null_mut(), len, protection, MapFlags::PRIVATE) }.ok()?;
         let pages = Pages { start: NonNull::new(start.cast())?, len };
         // SAFETY: the range is exactly the new mapping, and the calls do not change the contents.
-        let kept =
+        let protected =
             unsafe { madvise(start, len, Advice::LinuxDontDump).and_then(|()| mlock(start, len)) };
-        if kept.is_err() {
+        if protected.is_err() {
             // SAFETY: no pointer into the mapping has been handed out.
             unsafe { pages.unmap() };
             return None;

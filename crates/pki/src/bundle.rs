@@ -9,7 +9,7 @@ use crate::{
 };
 
 /// The maximum size of a bundle. Every handshake may try every CA.
-const AUTHORITIES_MAX: usize = 8;
+const CAS_MAX: usize = 8;
 
 /// Concatenates the CA certificates in `pems`, in order and without duplicates.
 ///
@@ -17,54 +17,52 @@ const AUTHORITIES_MAX: usize = 8;
 /// If the PEM is malformed, a certificate is not a cluster CA, the CAs belong to different
 /// clusters, or the number of CAs is not 1 to 8.
 pub fn bundle_authorities<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
-    let mut authorities: Vec<CertificateDer<'static>> = Vec::new();
+    let mut cas: Vec<CertificateDer<'static>> = Vec::new();
     let mut cluster: Option<ClusterName> = None;
     for pem in pems {
         for certificate in CertificateDer::pem_slice_iter(pem.as_ref().as_bytes()) {
             let certificate = certificate.map_err(|_| BundleError::Pem)?;
             let parsed = identity::parse(&certificate).map_err(BundleError::Certificate)?;
             if !parsed.is_ca() {
-                return Err(BundleError::NotAuthority);
+                return Err(BundleError::NotCa);
             }
-            let of = identity::authority_cluster(&parsed).map_err(BundleError::Certificate)?;
+            let ca_cluster = identity::ca_cluster(&parsed).map_err(BundleError::Certificate)?;
             match &cluster {
-                Some(first) if *first != of => {
-                    return Err(BundleError::Clusters { one: first.clone(), other: of });
+                Some(first) if *first != ca_cluster => {
+                    return Err(BundleError::Clusters { one: first.clone(), other: ca_cluster });
                 }
-                _ => cluster = Some(of),
+                _ => cluster = Some(ca_cluster),
             }
-            if !authorities.contains(&certificate) {
-                authorities.push(certificate);
+            if !cas.contains(&certificate) {
+                cas.push(certificate);
             }
         }
     }
-    if authorities.is_empty() || authorities.len() > AUTHORITIES_MAX {
-        return Err(BundleError::Count(authorities.len()));
+    if cas.is_empty() || cas.len() > CAS_MAX {
+        return Err(BundleError::Count(cas.len()));
     }
-    Ok(authorities.iter().map(|der| encode(der)).collect())
+    Ok(cas.iter().map(|der| encode(der)).collect())
 }
 
 /// Why a CA bundle cannot be created.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum BundleError {
     /// Damaged PEM.
     #[error("a file is not intact PEM; copy it again from where it was made")]
     Pem,
     /// The bundle would be empty or too large.
-    #[error("{0} authorities are not a bundle; give 1 to {AUTHORITIES_MAX} ca.pem files")]
+    #[error("{0} authorities are not a bundle; give 1 to {CAS_MAX} ca.pem files")]
     Count(usize),
     /// A client's or node's certificate.
     #[error("a certificate is not an authority's; give the ca.pem of each authority")]
-    NotAuthority,
+    NotCa,
     /// A certificate is malformed or names no cluster.
     #[error("a certificate is not that of a cluster's authority: {0}")]
     Certificate(#[source] IdentityError),
     /// The CAs belong to different clusters. The bundle would admit the nodes of both.
     #[error("one authority is {one}'s and another {other}'s; bundle those of one cluster")]
-    Clusters {
-        one: ClusterName,
-        other: ClusterName,
-    },
+    Clusters { one: ClusterName, other: ClusterName },
 }
 
 /// Encodes a certificate as PEM, with lines of 64 characters (RFC 7468).

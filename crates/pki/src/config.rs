@@ -22,7 +22,9 @@ use crate::{
     material::TlsMaterial,
     name::ClusterName,
     provider::provider,
-    verify::{ClientVerifier, ExpectedPeer, HostCheck, Rule, ServerVerifier, Who},
+    verify::{
+        AllowedPeers, ClientVerifier, ExpectedPeer, HostCheck, IdentityPolicy, ServerVerifier,
+    },
 };
 
 const H2: &[u8] = b"h2";
@@ -37,7 +39,7 @@ pub fn api_server_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
 ) -> Result<Arc<ServerConfig>, ConfigError> {
-    server_config(material, cluster, Who::ClientOrNode, &[domain::ALPN, H2, HTTP_1_1])
+    server_config(material, cluster, AllowedPeers::ClientOrNode, &[domain::ALPN, H2, HTTP_1_1])
 }
 
 /// The configuration of the peer listener. Accepts only nodes of `cluster`, over HTTP/2.
@@ -48,7 +50,7 @@ pub fn peer_server_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
 ) -> Result<Arc<ServerConfig>, ConfigError> {
-    server_config(material, cluster, Who::Node(ExpectedPeer::AnyNode), &[H2])
+    server_config(material, cluster, AllowedPeers::Node(ExpectedPeer::AnyNode), &[H2])
 }
 
 /// The configuration for dialing a peer. The peer must be the `expected` node of `cluster`; the
@@ -61,10 +63,13 @@ pub fn peer_client_config(
     cluster: &ClusterName,
     expected: ExpectedPeer,
 ) -> Result<Arc<ClientConfig>, ConfigError> {
-    check_own(material, cluster)?;
+    check_local_identity(material, cluster)?;
     let host = HostCheck::None { roots: material.roots.clone(), provider: provider() };
-    let mut config =
-        client_config(material, host, Rule { cluster: cluster.clone(), who: Who::Node(expected) })?;
+    let mut config = client_config(
+        material,
+        host,
+        IdentityPolicy { cluster: cluster.clone(), allowed: AllowedPeers::Node(expected) },
+    )?;
     // The server name is a placeholder, so do not send it.
     config.enable_sni = false;
     Ok(Arc::new(config))
@@ -77,8 +82,8 @@ pub fn peer_client_config(
 /// If rustls rejects the CAs in `material`.
 pub fn api_client_config(material: &TlsMaterial) -> Result<Arc<ClientConfig>, ConfigError> {
     let cluster = material.identity().cluster().clone();
-    let rule = Rule { cluster, who: Who::Node(ExpectedPeer::AnyNode) };
-    Ok(Arc::new(client_config(material, HostCheck::Dialled, rule)?))
+    let policy = IdentityPolicy { cluster, allowed: AllowedPeers::Node(ExpectedPeer::AnyNode) };
+    Ok(Arc::new(client_config(material, HostCheck::Dialed, policy)?))
 }
 
 /// A placeholder server name for dialing peers. The name is never sent or compared.
@@ -89,30 +94,26 @@ pub fn peer_server_name() -> ServerName<'static> {
 
 /// Why a configuration cannot be built.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum ConfigError {
     /// The local certificate belongs to a different cluster.
     #[error(
         "this node's certificate is {own}, but the cluster is configured as {cluster}; \
          correct the cluster's name, or issue a certificate with {cluster}'s authority"
     )]
-    Cluster {
-        own: Identity,
-        cluster: ClusterName,
-    },
+    Cluster { own: Identity, cluster: ClusterName },
     /// The local certificate is a client certificate.
     #[error("{own} is no node; issue a certificate with `conclave pki issue node NAME`")]
-    NotNode {
-        own: Identity,
-    },
+    NotNode { own: Identity },
     /// rustls rejected the CA certificates.
     #[error("the CA file cannot be used ({0}); give the cluster's CA file")]
-    Authorities(#[from] VerifierBuilderError),
+    CaFile(#[from] VerifierBuilderError),
     /// rustls refused the protocol version.
     #[error("TLS cannot be set up: {0}; this build lacks an algorithm, use a released one")]
     Tls(#[from] rustls::Error),
 }
 
-fn check_own(material: &TlsMaterial, cluster: &ClusterName) -> Result<(), ConfigError> {
+fn check_local_identity(material: &TlsMaterial, cluster: &ClusterName) -> Result<(), ConfigError> {
     let own = material.identity();
     if own.cluster() != cluster {
         return Err(ConfigError::Cluster { own: own.clone(), cluster: cluster.clone() });
@@ -126,13 +127,14 @@ fn check_own(material: &TlsMaterial, cluster: &ClusterName) -> Result<(), Config
 fn server_config(
     material: &TlsMaterial,
     cluster: &ClusterName,
-    who: Who,
+    allowed: AllowedPeers,
     protocols: &[&[u8]],
 ) -> Result<Arc<ServerConfig>, ConfigError> {
-    check_own(material, cluster)?;
+    check_local_identity(material, cluster)?;
     let chain =
         WebPkiClientVerifier::builder_with_provider(material.roots.clone(), provider()).build()?;
-    let verifier = ClientVerifier { chain, rule: Rule { cluster: cluster.clone(), who } };
+    let verifier =
+        ClientVerifier { chain, policy: IdentityPolicy { cluster: cluster.clone(), allowed } };
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
@@ -147,14 +149,14 @@ fn server_config(
 fn client_config(
     material: &TlsMaterial,
     host: HostCheck,
-    rule: Rule,
+    policy: IdentityPolicy,
 ) -> Result<ClientConfig, ConfigError> {
     let chain =
         WebPkiServerVerifier::builder_with_provider(material.roots.clone(), provider()).build()?;
     let mut config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(ServerVerifier { chain, host, rule }))
+        .with_custom_certificate_verifier(Arc::new(ServerVerifier { chain, host, policy }))
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(material.own.clone())));
     config.alpn_protocols = vec![H2.to_vec()];
     config.resumption = Resumption::disabled();

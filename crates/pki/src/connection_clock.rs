@@ -14,7 +14,7 @@ pub const SENT: &str = "conclave-sent";
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionClock {
     /// Identifies the connection. Both ends derive the tag from the TLS exporter.
-    mark: u32,
+    tag: u32,
     began: Instant,
 }
 
@@ -22,12 +22,12 @@ impl ConnectionClock {
     /// The clock of a connection that begins now.
     pub fn start(exporter: &[u8; 32]) -> Self {
         let [a, b, c, d, ..] = *exporter;
-        Self { mark: u32::from_be_bytes([a, b, c, d]), began: Instant::now() }
+        Self { tag: u32::from_be_bytes([a, b, c, d]), began: Instant::now() }
     }
 
     /// The value of the header for a request that is sent now.
     pub fn stamp(&self) -> String {
-        format!("{:08x}-{}", self.mark, self.began.elapsed().as_millis())
+        format!("{:08x}-{}", self.tag, self.began.elapsed().as_millis())
     }
 
     /// The transit time of a request with the header value `stamp`.
@@ -35,9 +35,9 @@ impl ConnectionClock {
     /// A request without a valid stamp for this connection was waiting for the connection to open,
     /// and counts as sent at the start.
     pub fn delay(&self, stamp: Option<&str>) -> Duration {
-        let (mark, ms) = stamp.and_then(|stamp| stamp.split_once('-')).unwrap_or_default();
-        let is_of_this = u32::from_str_radix(mark, 16) == Ok(self.mark);
-        let sent_ms = ms.parse().ok().filter(|_| is_of_this).unwrap_or_default();
+        let (tag, ms) = stamp.and_then(|stamp| stamp.split_once('-')).unwrap_or_default();
+        let is_this_connection = u32::from_str_radix(tag, 16) == Ok(self.tag);
+        let sent_ms = ms.parse().ok().filter(|_| is_this_connection).unwrap_or_default();
         self.began.elapsed().saturating_sub(Duration::from_millis(sent_ms))
     }
 }

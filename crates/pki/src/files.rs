@@ -31,6 +31,7 @@ pub fn write_public(path: &Path, bytes: &[u8]) -> Result<(), FileError> {
 
 /// Why a file could not be read or written.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum FileError {
     /// The file exists, and is never overwritten.
     #[error("{} exists already and was left as it is; move it away or choose another path", .0.display())]
@@ -48,10 +49,7 @@ pub enum FileError {
     TooLarge(PathBuf),
     /// A private key is accessible to every user of the machine.
     #[error("the private key {} is open to every user (mode {mode:03o}); run `chmod 600` on it", path.display())]
-    OpenToAll {
-        path: PathBuf,
-        mode: u32,
-    },
+    OpenToAll { path: PathBuf, mode: u32 },
 }
 
 fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
@@ -60,20 +58,20 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             return Err(FileError::Exists(path.to_owned()));
         }
-        Err(error) => return Err(failed("write", path, error)),
+        Err(error) => return Err(io_error("write", path, error)),
     };
     let written = file
         .write_all(bytes)
         .and_then(|()| file.sync_all())
-        .and_then(|()| File::open(folder_of(path))?.sync_all());
+        .and_then(|()| File::open(parent_dir(path))?.sync_all());
     written.map_err(|error| {
         // Leave no partial key behind. If the removal fails too, the write error matters more.
         let _ = std::fs::remove_file(path);
-        failed("write", path, error)
+        io_error("write", path, error)
     })
 }
 
-fn folder_of(path: &Path) -> &Path {
+fn parent_dir(path: &Path) -> &Path {
     match path.parent() {
         Some(folder) if !folder.as_os_str().is_empty() => folder,
         _ => Path::new("."),
@@ -81,15 +79,15 @@ fn folder_of(path: &Path) -> &Path {
 }
 
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let file = File::open(path).map_err(|error| failed("read", path, error))?;
+    let file = File::open(path).map_err(|error| io_error("read", path, error))?;
     read_open(path, &file)
 }
 
 /// Reads a private key, and rejects a file accessible to every user. Group access is allowed,
 /// because orchestrators use groups to mount secrets.
 pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let file = File::open(path).map_err(|error| failed("read", path, error))?;
-    let metadata = file.metadata().map_err(|error| failed("read", path, error))?;
+    let file = File::open(path).map_err(|error| io_error("read", path, error))?;
+    let metadata = file.metadata().map_err(|error| io_error("read", path, error))?;
     let mode = metadata.permissions().mode() & 0o777;
     if mode & 0o007 != 0 {
         return Err(FileError::OpenToAll { path: path.to_owned(), mode });
@@ -98,20 +96,20 @@ pub(crate) fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, FileError>
 }
 
 fn read_open(path: &Path, file: &File) -> Result<Zeroizing<Vec<u8>>, FileError> {
-    let size = file.metadata().map_err(|error| failed("read", path, error))?.len();
+    let size = file.metadata().map_err(|error| io_error("read", path, error))?.len();
     // Allocate the full size now, because a growing buffer leaves copies of the key behind.
-    let room = usize::try_from(size.min(FILE_BYTES_MAX) + 1).unwrap_or_default();
-    let mut bytes = Zeroizing::new(Vec::with_capacity(room));
+    let capacity = usize::try_from(size.min(FILE_BYTES_MAX) + 1).unwrap_or_default();
+    let mut bytes = Zeroizing::new(Vec::with_capacity(capacity));
     file.take(FILE_BYTES_MAX + 1)
         .read_to_end(&mut bytes)
-        .map_err(|error| failed("read", path, error))?;
+        .map_err(|error| io_error("read", path, error))?;
     if bytes.len() as u64 > FILE_BYTES_MAX {
         return Err(FileError::TooLarge(path.to_owned()));
     }
     Ok(bytes)
 }
 
-fn failed(verb: &'static str, path: &Path, source: io::Error) -> FileError {
+fn io_error(verb: &'static str, path: &Path, source: io::Error) -> FileError {
     FileError::Io { verb, path: path.to_owned(), source }
 }
 

@@ -10,7 +10,7 @@ use rustls_pki_types::CertificateDer;
 use thiserror::Error;
 use x509_parser::{certificate::X509Certificate, extensions::GeneralName, prelude::FromDer};
 
-use crate::name::{ClusterName, NameError, NodeName, PrincipalName, shown};
+use crate::name::{ClusterName, NameError, NodeName, PrincipalName, truncated};
 
 /// Whether a certificate belongs to a client or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -57,10 +57,10 @@ impl Identity {
     /// If the certificate is malformed, or does not have exactly one URI SAN (SPIFFE X.509-SVID,
     /// section 2) in the format `spiffe://<cluster>/(client|node)/<name>`.
     pub fn from_der(certificate: &CertificateDer<'_>) -> Result<Self, IdentityError> {
-        Self::of(&parse(certificate)?)
+        Self::from_parsed(&parse(certificate)?)
     }
 
-    pub(crate) fn of(certificate: &X509Certificate<'_>) -> Result<Self, IdentityError> {
+    pub(crate) fn from_parsed(certificate: &X509Certificate<'_>) -> Result<Self, IdentityError> {
         let (cluster, subject) = parse_uri(only_uri(certificate)?)?;
         Ok(Self { cluster, subject, serial: serial(certificate)? })
     }
@@ -126,18 +126,18 @@ pub fn peer_identity(certificates: &[CertificateDer<'_>]) -> Result<Identity, Id
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum IdentityError {
     /// The remote side presented no certificate.
-    #[error("no certificate was presented; {ISSUE}")]
+    #[error("no certificate was presented; {ISSUE_HINT}")]
     NoCertificate,
     /// Invalid DER, trailing bytes, or a duplicate or malformed extension.
-    #[error("the certificate cannot be read; {ISSUE}")]
+    #[error("the certificate cannot be read; {ISSUE_HINT}")]
     Unreadable,
     /// The certificate has no URI SAN, or several.
-    #[error("the certificate has {0} URI names where there must be exactly one; {ISSUE}")]
+    #[error("the certificate has {0} URI names where there must be exactly one; {ISSUE_HINT}")]
     UriCount(usize),
     /// The URI has the wrong scheme or format.
     #[error(
         "the certificate's URI {0:?} is not spiffe://CLUSTER/client/NAME or \
-         spiffe://CLUSTER/node/NAME; {ISSUE}"
+         spiffe://CLUSTER/node/NAME; {ISSUE_HINT}"
     )]
     Shape(String),
     /// The URI has the right format but contains an invalid name.
@@ -145,13 +145,13 @@ pub enum IdentityError {
     Name(#[from] NameError),
     /// The serial number is negative, zero or longer than 20 bytes (RFC 5280 section 4.1.2.2).
     #[error(
-        "the certificate's serial number is not a positive number of at most 20 bytes; {ISSUE}"
+        "the certificate's serial number is not a positive number of at most 20 bytes; {ISSUE_HINT}"
     )]
     Serial,
 }
 
 /// The hint in errors about a missing or invalid certificate.
-pub(crate) const ISSUE: &str =
+pub(crate) const ISSUE_HINT: &str =
     "issue one with `conclave pki issue client NAME` or `conclave pki issue node NAME`";
 
 const SCHEME: &str = "spiffe://";
@@ -169,15 +169,13 @@ pub(crate) fn parse<'a>(
 }
 
 /// Reads the cluster from the URI of a CA certificate: `spiffe://<cluster>`, without a path.
-pub(crate) fn authority_cluster(
-    certificate: &X509Certificate<'_>,
-) -> Result<ClusterName, IdentityError> {
+pub(crate) fn ca_cluster(certificate: &X509Certificate<'_>) -> Result<ClusterName, IdentityError> {
     let uri = only_uri(certificate)?;
-    let cluster = uri.strip_prefix(SCHEME).ok_or_else(|| IdentityError::Shape(shown(uri)))?;
+    let cluster = uri.strip_prefix(SCHEME).ok_or_else(|| IdentityError::Shape(truncated(uri)))?;
     Ok(cluster.parse()?)
 }
 
-pub(crate) fn authority_uri(cluster: &ClusterName) -> String {
+pub(crate) fn ca_uri(cluster: &ClusterName) -> String {
     format!("{SCHEME}{cluster}")
 }
 
@@ -217,7 +215,7 @@ fn only_uri<'a>(certificate: &'a X509Certificate<'_>) -> Result<&'a str, Identit
 /// Splits a SPIFFE URI into cluster and subject. The name rules reject all remaining URI syntax:
 /// ports, user information, queries, fragments, percent-encoding, upper case and empty segments.
 fn parse_uri(uri: &str) -> Result<(ClusterName, Subject), IdentityError> {
-    let shape = || IdentityError::Shape(shown(uri));
+    let shape = || IdentityError::Shape(truncated(uri));
     let mut segments = uri.strip_prefix(SCHEME).ok_or_else(shape)?.split('/');
     let (Some(cluster), Some(kind), Some(name), None) =
         (segments.next(), segments.next(), segments.next(), segments.next())

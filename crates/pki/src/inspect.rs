@@ -51,6 +51,7 @@ pub fn inspect(pem: &str) -> Result<Vec<CertificateSummary>, InspectError> {
 
 /// Why certificates could not be described.
 #[derive(Debug, PartialEq, Eq, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum InspectError {
     /// Damaged PEM.
     #[error("the file is not intact PEM; copy it again from where it was issued")]
@@ -72,7 +73,7 @@ fn summary(der: &CertificateDer<'_>) -> Result<CertificateSummary, IdentityError
     let fingerprint = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, der);
     Ok(CertificateSummary {
         subject: printable(&certificate.subject().to_string()),
-        identity: Identity::of(&certificate).ok(),
+        identity: Identity::from_parsed(&certificate).ok(),
         serial: identity::serial(&certificate)?,
         not_before: certificate.validity().not_before.timestamp(),
         not_after: certificate.validity().not_after.timestamp(),

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use crate::{
     dates::{DAY_SECS, day, since_epoch, unix_secs},
     identity::{self, IdentityError, Kind},
-    name::{ClusterName, NodeName, PrincipalName, shown},
+    name::{ClusterName, NodeName, PrincipalName, truncated},
 };
 
 /// The maximum validity in days: 20 years, the lifetime of a CA.
@@ -37,12 +37,12 @@ pub fn new_authority(
     now: SystemTime,
 ) -> Result<Issued, IssueError> {
     let mut params = params(format!("{cluster} Conclave CA"), &Validity::new(days, now)?)?;
-    params.subject_alt_names = vec![uri_name(identity::authority_uri(cluster))?];
+    params.subject_alt_names = vec![uri_name(identity::ca_uri(cluster))?];
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let key = new_key()?;
     let certificate = params.self_signed(&*key).map_err(IssueError::Certificate)?;
-    Ok(Issued { certificate_pem: certificate.pem(), key_pem: PrivateKeyPem::of(&key) })
+    Ok(Issued { certificate_pem: certificate.pem(), key_pem: PrivateKeyPem::from_key(&key) })
 }
 
 /// Generates a private key and a certificate signing request (PKCS #10), so the key never has to
@@ -57,7 +57,7 @@ pub fn new_request() -> Result<Requested, IssueError> {
     params.distinguished_name = DistinguishedName::new();
     let request = params.serialize_request(&*key).map_err(IssueError::Certificate)?;
     let request_pem = request.pem().map_err(IssueError::Certificate)?;
-    Ok(Requested { request_pem, key_pem: PrivateKeyPem::of(&key) })
+    Ok(Requested { request_pem, key_pem: PrivateKeyPem::from_key(&key) })
 }
 
 /// A new certificate signing request with its private key.
@@ -105,21 +105,20 @@ impl Authority {
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, IssueError> {
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(certificate_pem.as_bytes())
             .collect::<Result<_, _>>()
-            .map_err(|_| IssueError::AuthorityPem)?;
+            .map_err(|_| IssueError::CaPem)?;
         let [certificate] = <[CertificateDer<'static>; 1]>::try_from(certificates)
-            .map_err(|_| IssueError::AuthorityPem)?;
-        let key = KeyPair::from_pem(key_pem).map_err(|_| IssueError::AuthorityKey)?;
+            .map_err(|_| IssueError::CaPem)?;
+        let key = KeyPair::from_pem(key_pem).map_err(|_| IssueError::CaKey)?;
         let key = Zeroizing::new(key);
 
-        let parsed = identity::parse(&certificate).map_err(IssueError::AuthorityIdentity)?;
+        let parsed = identity::parse(&certificate).map_err(IssueError::CaIdentity)?;
         let signs = matches!(parsed.key_usage(), Ok(Some(usage)) if usage.value.key_cert_sign());
         if !parsed.is_ca() || !signs {
-            return Err(IssueError::NotAuthority);
+            return Err(IssueError::NotCa);
         }
-        let cluster =
-            identity::authority_cluster(&parsed).map_err(IssueError::AuthorityIdentity)?;
+        let cluster = identity::ca_cluster(&parsed).map_err(IssueError::CaIdentity)?;
         if parsed.public_key().raw != key.subject_public_key_info() {
-            return Err(IssueError::AuthorityKeyMismatch);
+            return Err(IssueError::CaKeyMismatch);
         }
         let not_before = parsed.validity().not_before.timestamp();
         let not_after = parsed.validity().not_after.timestamp();
@@ -146,7 +145,7 @@ impl Authority {
     ) -> Result<Issued, IssueError> {
         let key = new_key()?;
         let certificate_pem = self.certify_node(name, hosts, days, now, &*key)?;
-        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::of(&key) })
+        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
     /// Issues a node certificate, in PEM, for the key in `request`.
@@ -193,7 +192,7 @@ impl Authority {
     ) -> Result<Issued, IssueError> {
         let key = new_key()?;
         let certificate_pem = self.certify(self.client_params(name, days, now)?, &*key)?;
-        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::of(&key) })
+        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
     /// Issues a client certificate, in PEM, for the key in `request`.
@@ -255,14 +254,14 @@ impl Authority {
         let now_secs = unix_secs(now).ok_or(IssueError::Clock)?;
         let mut validity = Validity::new(days, now)?;
         if self.not_after < now_secs {
-            return Err(IssueError::AuthorityExpired { day: day(self.not_after) });
+            return Err(IssueError::CaExpired { day: day(self.not_after) });
         }
         if now_secs < self.not_before {
-            return Err(IssueError::AuthorityNotYetValid { day: day(self.not_before) });
+            return Err(IssueError::CaNotYetValid { day: day(self.not_before) });
         }
         if validity.not_after > self.not_after {
             let days_left = (self.not_after - now_secs) / DAY_SECS;
-            return Err(IssueError::Outlives { day: day(self.not_after), days_left });
+            return Err(IssueError::OutlivesCa { day: day(self.not_after), days_left });
         }
         validity.not_before = validity.not_before.max(self.not_before);
         Ok(validity)
@@ -291,7 +290,7 @@ pub struct Issued {
 pub struct PrivateKeyPem(Zeroizing<String>);
 
 impl PrivateKeyPem {
-    fn of(key: &KeyPair) -> Self {
+    fn from_key(key: &KeyPair) -> Self {
         Self(Zeroizing::new(key.serialize_pem()))
     }
 
@@ -309,6 +308,7 @@ impl fmt::Debug for PrivateKeyPem {
 
 /// Why issuing failed.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum IssueError {
     /// A validity outside the limits.
     #[error("{0} days is not a validity; choose 1 to {DAYS_MAX} days")]
@@ -324,35 +324,28 @@ pub enum IssueError {
     Host(String),
     /// The CA file is not PEM, or does not hold exactly one certificate.
     #[error("the authority's file must hold exactly one PEM certificate; give the CA's own file")]
-    AuthorityPem,
+    CaPem,
     /// The CA key is malformed or has an unknown algorithm.
     #[error("the authority's key cannot be read; give the PKCS#8 PEM file made with the CA")]
-    AuthorityKey,
+    CaKey,
     /// The key belongs to another certificate.
     #[error("the key is not the authority certificate's; give the two files made together")]
-    AuthorityKeyMismatch,
+    CaKeyMismatch,
     /// The certificate is not allowed to sign certificates.
     #[error("the certificate is not an authority's (CA with keyCertSign); give the CA's file")]
-    NotAuthority,
+    NotCa,
     /// The CA certificate names no cluster.
     #[error("the authority's certificate has no usable spiffe://CLUSTER name: {0}")]
-    AuthorityIdentity(#[source] IdentityError),
+    CaIdentity(#[source] IdentityError),
     /// The CA has expired.
     #[error("the authority expired on {day}; make a new one and issue every certificate again")]
-    AuthorityExpired {
-        day: String,
-    },
+    CaExpired { day: String },
     /// The CA is not valid yet, or the local clock is behind.
     #[error("the authority is valid only from {day}; check this machine's clock")]
-    AuthorityNotYetValid {
-        day: String,
-    },
+    CaNotYetValid { day: String },
     /// The certificate would expire after the CA.
     #[error("the authority expires on {day}; ask for at most {days_left} days or make a new one")]
-    Outlives {
-        day: String,
-        days_left: i64,
-    },
+    OutlivesCa { day: String, days_left: i64 },
     /// The operating system gave no randomness.
     #[error("the operating system gave no randomness; nothing was issued, try again")]
     Randomness,
@@ -417,7 +410,7 @@ fn host_name(host: &str) -> Result<SanType, IssueError> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(address));
     }
-    let refused = || IssueError::Host(shown(host));
+    let refused = || IssueError::Host(truncated(host));
     // Verifiers reject a trailing dot, so the certificate would be useless.
     if DnsName::try_from(host).is_err() || host.ends_with('.') {
         return Err(refused());

@@ -39,6 +39,6 @@ pub use issue::{
     Authority, CertificateRequest, DAYS_MAX, HOSTS_MAX, IssueError, Issued, PrivateKeyPem,
     Requested, new_authority, new_request,
 };
-pub use material::{MaterialError, Part, TlsFiles, TlsMaterial, TlsPem};
+pub use material::{MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem};
 pub use name::{ClusterName, NameError, NodeName, PrincipalName};
-pub use verify::{ExpectedPeer, Refusal, explain};
+pub use verify::{CertificateRejection, ExpectedPeer, explain};

@@ -114,9 +114,9 @@ impl TlsMaterial {
         kinds: &[Kind],
         now: SystemTime,
     ) -> Result<Self, MaterialError> {
-        let authorities = certificates(ca, Part::Ca)?;
-        let roots = Arc::new(roots(&authorities)?);
-        let chain = certificates(cert, Part::Certificate)?;
+        let cas = certificates(ca, TlsFileKind::Ca)?;
+        let roots = Arc::new(roots(&cas)?);
+        let chain = certificates(cert, TlsFileKind::Certificate)?;
         let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| MaterialError::Key)?;
         let identity = peer_identity(&chain)?;
         if !kinds.contains(&identity.kind()) {
@@ -125,7 +125,7 @@ impl TlsMaterial {
         let provider = provider();
         check_chain(&identity, &chain, &roots, &provider, now)?;
         let not_after = crate::identity::parse(&chain[0])?.validity().not_after.timestamp();
-        let authority_not_after = issuing_authority_end(&identity, &chain, &authorities, now)?;
+        let authority_not_after = issuing_ca_expiry(&identity, &chain, &cas, now)?;
         let own = CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => MaterialError::KeyMismatch,
             _ => MaterialError::Key,
@@ -168,12 +168,13 @@ impl TlsMaterial {
     /// # Errors
     /// If the certificate names a different node or client.
     pub fn check_replaces(&self, old: &Self) -> Result<(), MaterialError> {
-        let same = |name: &Identity| (name.cluster().clone(), name.kind(), name.name().to_owned());
-        if same(&self.identity) == same(&old.identity) {
+        let subject =
+            |name: &Identity| (name.cluster().clone(), name.kind(), name.name().to_owned());
+        if subject(&self.identity) == subject(&old.identity) {
             return Ok(());
         }
         let (found, wanted) = (self.identity.clone(), old.identity.clone());
-        Err(MaterialError::Other { found: Box::new(found), wanted: Box::new(wanted) })
+        Err(MaterialError::IdentityChanged { found: Box::new(found), wanted: Box::new(wanted) })
     }
 
     /// Verifies a previously accepted chain again at `now`.
@@ -210,13 +211,14 @@ impl fmt::Debug for TlsMaterial {
 
 /// Why TLS material cannot be used.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum MaterialError {
     /// A file could not be read.
     #[error(transparent)]
     File(#[from] FileError),
     /// A file holds no readable certificate.
     #[error("the {0} file holds no intact PEM certificate; copy it again from where it was issued")]
-    Certificates(Part),
+    Certificates(TlsFileKind),
     /// The key is missing or has an unknown type.
     #[error(
         "the key file holds no usable PEM private key; give the file issued with the certificate"
@@ -232,45 +234,31 @@ pub enum MaterialError {
     #[error(
         "the certificate of {identity} is a {}'s, which cannot be used here; \
          issue one with `conclave pki issue {} NAME`",
-        identity.kind(), other(identity.kind())
+        identity.kind(), opposite_kind(identity.kind())
     )]
-    Kind {
-        identity: Identity,
-    },
+    Kind { identity: Identity },
     /// A reloaded certificate names a different node or client.
     #[error(
         "the certificate is now of {found}, but this is {wanted}; \
          a name changes only with a restart: put {wanted}'s certificate back"
     )]
-    Other {
-        found: Box<Identity>,
-        wanted: Box<Identity>,
-    },
+    IdentityChanged { found: Box<Identity>, wanted: Box<Identity> },
     /// The certificate has expired.
-    #[error("the certificate of {identity} expired on {day}; {}", reissue(identity))]
-    Expired {
-        identity: Identity,
-        day: String,
-    },
+    #[error("the certificate of {identity} expired on {day}; {}", reissue_hint(identity))]
+    Expired { identity: Identity, day: String },
     /// The certificate is not valid yet, or the local clock is behind.
     #[error(
         "the certificate of {identity} is valid only from {day}; check this machine's clock, or {}",
-        reissue(identity)
+        reissue_hint(identity)
     )]
-    NotYetValid {
-        identity: Identity,
-        day: String,
-    },
+    NotYetValid { identity: Identity, day: String },
     /// The chain does not lead to a trusted CA, or is not valid for the intended use.
     #[error(
         "the certificate of {identity} does not verify against the CA file ({source}); \
          use the CA that issued it, or {}",
-        reissue(identity)
+        reissue_hint(identity)
     )]
-    Chain {
-        identity: Identity,
-        source: Box<rustls::Error>,
-    },
+    Chain { identity: Identity, source: Box<rustls::Error> },
     /// A clock before 1970 or after 9999.
     #[error("the clock is outside 1970 to 9999; set this machine's clock")]
     Clock,
@@ -278,34 +266,37 @@ pub enum MaterialError {
 
 /// The file that an error refers to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum TlsFileKind {
     /// The trusted CAs.
     Ca,
     /// The local certificate.
     Certificate,
 }
 
-impl fmt::Display for Part {
+impl fmt::Display for TlsFileKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Part::Ca => "CA",
-            Part::Certificate => "certificate",
+            TlsFileKind::Ca => "CA",
+            TlsFileKind::Certificate => "certificate",
         })
     }
 }
 
-fn other(kind: Kind) -> Kind {
+fn opposite_kind(kind: Kind) -> Kind {
     match kind {
         Kind::Client => Kind::Node,
         Kind::Node => Kind::Client,
     }
 }
 
-fn reissue(identity: &Identity) -> String {
+fn reissue_hint(identity: &Identity) -> String {
     format!("issue a new one with `conclave pki issue {} {}`", identity.kind(), identity.name())
 }
 
-fn certificates(pem: &[u8], part: Part) -> Result<Vec<CertificateDer<'static>>, MaterialError> {
+fn certificates(
+    pem: &[u8],
+    part: TlsFileKind,
+) -> Result<Vec<CertificateDer<'static>>, MaterialError> {
     let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem)
         .collect::<Result<_, _>>()
         .map_err(|_| MaterialError::Certificates(part))?;
@@ -315,30 +306,29 @@ fn certificates(pem: &[u8], part: Part) -> Result<Vec<CertificateDer<'static>>, 
     Ok(certificates)
 }
 
-fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, MaterialError> {
+fn roots(cas: &[CertificateDer<'static>]) -> Result<RootCertStore, MaterialError> {
     let mut roots = RootCertStore::empty();
-    for certificate in authorities {
-        roots.add(certificate.clone()).map_err(|_| MaterialError::Certificates(Part::Ca))?;
+    for certificate in cas {
+        roots.add(certificate.clone()).map_err(|_| MaterialError::Certificates(TlsFileKind::Ca))?;
     }
     Ok(roots)
 }
 
 /// The latest expiry among the CAs that individually validate `chain`.
-fn issuing_authority_end(
+fn issuing_ca_expiry(
     identity: &Identity,
     chain: &[CertificateDer<'static>],
-    authorities: &[CertificateDer<'static>],
+    cas: &[CertificateDer<'static>],
     now: SystemTime,
 ) -> Result<i64, MaterialError> {
     let mut end = None;
-    for authority in authorities {
-        let alone = Arc::new(roots(std::slice::from_ref(authority))?);
-        if check_chain(identity, chain, &alone, &provider(), now).is_ok() {
-            end =
-                end.max(Some(crate::identity::parse(authority)?.validity().not_after.timestamp()));
+    for ca in cas {
+        let single_root = Arc::new(roots(std::slice::from_ref(ca))?);
+        if check_chain(identity, chain, &single_root, &provider(), now).is_ok() {
+            end = end.max(Some(crate::identity::parse(ca)?.validity().not_after.timestamp()));
         }
     }
-    end.ok_or(MaterialError::Certificates(Part::Ca))
+    end.ok_or(MaterialError::Certificates(TlsFileKind::Ca))
 }
 
 /// Verifies the local chain. Clients and nodes both dial, so every certificate must be valid for a
@@ -354,11 +344,11 @@ fn check_chain(
     let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(secs));
     let refused = |source| chain_error(identity.clone(), source);
     let [own, intermediates @ ..] = chain else {
-        return Err(MaterialError::Certificates(Part::Certificate));
+        return Err(MaterialError::Certificates(TlsFileKind::Certificate));
     };
     WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
         .build()
-        .map_err(|_| MaterialError::Certificates(Part::Ca))?
+        .map_err(|_| MaterialError::Certificates(TlsFileKind::Ca))?
         .verify_client_cert(own, intermediates, now)
         .map_err(refused)?;
     if identity.kind() == Kind::Node {

@@ -19,10 +19,10 @@ pub struct NameError {
 
 /// The length limit for a rejected name or URI in an error. The limit keeps the input recognizable,
 /// but stops a remote party from flooding the log.
-pub(crate) const SHOWN_CHARS_MAX: usize = 128;
+pub(crate) const QUOTED_CHARS_MAX: usize = 128;
 
-pub(crate) fn shown(text: &str) -> String {
-    text.chars().take(SHOWN_CHARS_MAX).collect()
+pub(crate) fn truncated(text: &str) -> String {
+    text.chars().take(QUOTED_CHARS_MAX).collect()
 }
 
 const NAME_BYTES_MAX: usize = 63;
@@ -40,7 +40,7 @@ macro_rules! name {
                 if follows_rule(text, $others) {
                     return Ok(Self(text.to_owned()));
                 }
-                Err(NameError { what: $what, rule: $rule, found: shown(text) })
+                Err(NameError { what: $what, rule: $rule, found: truncated(text) })
             }
         }
 

@@ -39,7 +39,8 @@ pub enum ExpectedPeer {
 
 /// Why a certificate with a valid chain was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum CertificateRejection {
     /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
@@ -48,24 +49,16 @@ pub enum Refusal {
         "{found} is of another cluster than {wanted}; \
          use a certificate issued by {wanted}'s authority, or dial the other cluster"
     )]
-    Cluster {
-        found: Identity,
-        wanted: ClusterName,
-    },
+    Cluster { found: Identity, wanted: ClusterName },
     /// A client certificate was presented where a node is required.
     #[error(
         "{found} is not a node; clients use the API's address, \
          nodes a certificate from `conclave pki issue node NAME`"
     )]
-    NotNode {
-        found: Identity,
-    },
+    NotNode { found: Identity },
     /// A different node answered at the dialed address.
     #[error("{found} answered where node {wanted} was expected; correct {wanted}'s address")]
-    OtherNode {
-        found: Identity,
-        wanted: NodeName,
-    },
+    OtherNode { found: Identity, wanted: NodeName },
 }
 
 /// Describes a failed handshake for an operator, including the next step.
@@ -73,7 +66,7 @@ pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(problem) => explain_certificate(error, problem),
         Error::NoCertificatesPresented => {
-            format!("the other side presented no certificate; {}", crate::identity::ISSUE)
+            format!("the other side presented no certificate; {}", crate::identity::ISSUE_HINT)
         }
         Error::AlertReceived(
             alert @ (AlertDescription::BadCertificate
@@ -111,45 +104,51 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
         CertificateError::NotValidForNameContext { .. } => format!(
             "{error}; dial the node by a name in its certificate, or issue it one with that name"
         ),
-        CertificateError::Other(OtherError(other)) => match other.downcast_ref::<Refusal>() {
-            Some(refusal) => refusal.to_string(),
-            None => error.to_string(),
-        },
+        CertificateError::Other(OtherError(other)) => {
+            match other.downcast_ref::<CertificateRejection>() {
+                Some(rejection) => rejection.to_string(),
+                None => error.to_string(),
+            }
+        }
         _ => error.to_string(),
     }
 }
 
 /// The identities to accept after the chain is verified.
 #[derive(Debug)]
-pub(crate) struct Rule {
+pub(crate) struct IdentityPolicy {
     pub(crate) cluster: ClusterName,
-    pub(crate) who: Who,
+    pub(crate) allowed: AllowedPeers,
 }
 
 #[derive(Debug)]
-pub(crate) enum Who {
+pub(crate) enum AllowedPeers {
     ClientOrNode,
     Node(ExpectedPeer),
 }
 
-impl Rule {
+impl IdentityPolicy {
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        self.refusal(certificate)
-            .map_err(|refusal| CertificateError::Other(OtherError(Arc::new(refusal))).into())
+        self.check_identity(certificate)
+            .map_err(|rejection| CertificateError::Other(OtherError(Arc::new(rejection))).into())
     }
 
-    fn refusal(&self, certificate: &CertificateDer<'_>) -> Result<(), Refusal> {
+    fn check_identity(&self, certificate: &CertificateDer<'_>) -> Result<(), CertificateRejection> {
         let found = Identity::from_der(certificate)?;
         if *found.cluster() != self.cluster {
-            return Err(Refusal::Cluster { found, wanted: self.cluster.clone() });
+            return Err(CertificateRejection::Cluster { found, wanted: self.cluster.clone() });
         }
-        match &self.who {
-            Who::ClientOrNode => Ok(()),
-            Who::Node(_) if found.kind() != Kind::Node => Err(Refusal::NotNode { found }),
-            Who::Node(ExpectedPeer::AnyNode) => Ok(()),
-            Who::Node(ExpectedPeer::Named(wanted)) if found.node() == Some(wanted) => Ok(()),
-            Who::Node(ExpectedPeer::Named(wanted)) => {
-                Err(Refusal::OtherNode { found, wanted: wanted.clone() })
+        match &self.allowed {
+            AllowedPeers::ClientOrNode => Ok(()),
+            AllowedPeers::Node(_) if found.kind() != Kind::Node => {
+                Err(CertificateRejection::NotNode { found })
+            }
+            AllowedPeers::Node(ExpectedPeer::AnyNode) => Ok(()),
+            AllowedPeers::Node(ExpectedPeer::Named(wanted)) if found.node() == Some(wanted) => {
+                Ok(())
+            }
+            AllowedPeers::Node(ExpectedPeer::Named(wanted)) => {
+                Err(CertificateRejection::OtherNode { found, wanted: wanted.clone() })
             }
         }
     }
@@ -159,7 +158,7 @@ impl Rule {
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
     pub(crate) chain: Arc<dyn ClientCertVerifier>,
-    pub(crate) rule: Rule,
+    pub(crate) policy: IdentityPolicy,
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -170,7 +169,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
-        self.rule.check(end_entity)?;
+        self.policy.check(end_entity)?;
         Ok(verified)
     }
 
@@ -214,14 +213,14 @@ impl ClientCertVerifier for ClientVerifier {
 pub(crate) struct ServerVerifier {
     pub(crate) chain: Arc<WebPkiServerVerifier>,
     pub(crate) host: HostCheck,
-    pub(crate) rule: Rule,
+    pub(crate) policy: IdentityPolicy,
 }
 
 /// Whether the certificate must cover the dialed host.
 #[derive(Debug)]
 pub(crate) enum HostCheck {
     /// The host name is checked.
-    Dialled,
+    Dialed,
     /// The policy checks the node name instead. The fields serve to verify the chain.
     None { roots: Arc<RootCertStore>, provider: Arc<CryptoProvider> },
 }
@@ -236,7 +235,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match &self.host {
-            HostCheck::Dialled => {
+            HostCheck::Dialed => {
                 self.chain.verify_server_cert(
                     end_entity,
                     intermediates,
@@ -253,7 +252,7 @@ impl ServerCertVerifier for ServerVerifier {
                 provider.signature_verification_algorithms.all,
             )?,
         }
-        self.rule.check(end_entity)?;
+        self.policy.check(end_entity)?;
         Ok(ServerCertVerified::assertion())
     }
 

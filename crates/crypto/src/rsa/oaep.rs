@@ -9,7 +9,7 @@ use aws_lc_rs::rsa::{
 };
 
 use super::{Size, check_private, public_size};
-use crate::keys::{GenerateError, KeyError, PAIRWISE};
+use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::Secret;
 
 /// The hash function of the padding.
@@ -112,7 +112,7 @@ impl DecryptingKey {
     pub fn generate(size: Size) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: size.name() };
         let private = PrivateDecryptingKey::generate(size.key_size()).map_err(|_| failed)?;
-        let key = Self::of_private(size, private).map_err(|_| failed)?;
+        let key = Self::from_private(size, private).map_err(|_| failed)?;
         key.check_pair().map_err(|_| failed)?;
         Ok(key)
     }
@@ -124,10 +124,10 @@ impl DecryptingKey {
     pub fn from_pkcs8(size: Size, pkcs8: &[u8]) -> Result<Self, KeyError> {
         check_private(size, pkcs8)?;
         let private = PrivateDecryptingKey::from_pkcs8(pkcs8);
-        Self::of_private(size, private.map_err(|_| KeyError::Inconsistent)?)
+        Self::from_private(size, private.map_err(|_| KeyError::Inconsistent)?)
     }
 
-    fn of_private(size: Size, private: PrivateDecryptingKey) -> Result<Self, KeyError> {
+    fn from_private(size: Size, private: PrivateDecryptingKey) -> Result<Self, KeyError> {
         let spki: PublicKeyX509Der<'_> =
             private.public_key().as_der().map_err(|_| KeyError::Inconsistent)?;
         let public = EncryptingKey::from_spki(spki.as_ref())?;
@@ -151,8 +151,8 @@ impl DecryptingKey {
     /// [`DecryptError`] for every kind of failure.
     pub fn decrypt(&self, oaep: Oaep, ciphertext: &[u8]) -> Result<Secret, DecryptError> {
         let mut out = Secret::zeroed(self.size.modulus_len());
-        let opened = self.oaep.decrypt(oaep.algorithm(), ciphertext, out.expose_mut(), None);
-        Ok(Secret::copy_from(opened.map_err(|_| DecryptError)?))
+        let decrypted = self.oaep.decrypt(oaep.algorithm(), ciphertext, out.expose_mut(), None);
+        Ok(Secret::copy_from(decrypted.map_err(|_| DecryptError)?))
     }
 
     /// The matching public key.
@@ -165,10 +165,11 @@ impl DecryptingKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test message does not survive encryption and decryption.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let sealed = self.public.encrypt(Oaep::Sha256, PAIRWISE);
-        let sealed = sealed.map_err(|_| KeyError::Inconsistent)?;
-        let opened = self.decrypt(Oaep::Sha256, &sealed).map_err(|_| KeyError::Inconsistent)?;
-        if opened.ct_eq(PAIRWISE) { Ok(()) } else { Err(KeyError::Inconsistent) }
+        let encrypted = self.public.encrypt(Oaep::Sha256, PAIRWISE_TEST_MESSAGE);
+        let encrypted = encrypted.map_err(|_| KeyError::Inconsistent)?;
+        let decrypted =
+            self.decrypt(Oaep::Sha256, &encrypted).map_err(|_| KeyError::Inconsistent)?;
+        if decrypted.ct_eq(PAIRWISE_TEST_MESSAGE) { Ok(()) } else { Err(KeyError::Inconsistent) }
     }
 }
 

@@ -15,9 +15,9 @@ use aws_lc_rs::signature::{
 
 use super::{Size, check_private, public_size};
 use crate::digest::Hash;
-use crate::keys::{GenerateError, KeyError, PAIRWISE};
+use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::Secret;
-use crate::signature::{SignError, ToSign, VerifyError, digest};
+use crate::signature::{SignError, ToSign, VerifyError, import_digest};
 
 /// The padding of an RSA signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -50,15 +50,15 @@ impl Scheme {
     ];
 
     /// The index of the scheme in [`Self::ALL`].
-    fn place(self) -> usize {
-        let among_hashes = match self.hash {
+    fn index(self) -> usize {
+        let hash_index = match self.hash {
             Hash::Sha256 => 0,
             Hash::Sha384 => 1,
             Hash::Sha512 => 2,
         };
         match self.padding {
-            Padding::Pss => among_hashes,
-            Padding::Pkcs1v15 => 3 + among_hashes,
+            Padding::Pss => hash_index,
+            Padding::Pkcs1v15 => 3 + hash_index,
         }
     }
 
@@ -100,7 +100,7 @@ impl SigningKey {
     pub fn generate(size: Size) -> Result<Self, GenerateError> {
         let failed = GenerateError { algorithm: size.name() };
         let pair = RsaKeyPair::generate(size.key_size()).map_err(|_| failed)?;
-        let key = Self::of_pair(size, pair).map_err(|_| failed)?;
+        let key = Self::from_pair(size, pair).map_err(|_| failed)?;
         key.check_pair().map_err(|_| failed)?;
         Ok(key)
     }
@@ -113,10 +113,10 @@ impl SigningKey {
     pub fn from_pkcs8(size: Size, pkcs8: &[u8]) -> Result<Self, KeyError> {
         check_private(size, pkcs8)?;
         let pair = RsaKeyPair::from_pkcs8(pkcs8);
-        Self::of_pair(size, pair.map_err(|_| KeyError::Inconsistent)?)
+        Self::from_pair(size, pair.map_err(|_| KeyError::Inconsistent)?)
     }
 
-    fn of_pair(size: Size, pair: RsaKeyPair) -> Result<Self, KeyError> {
+    fn from_pair(size: Size, pair: RsaKeyPair) -> Result<Self, KeyError> {
         let spki: PublicKeyX509Der<'_> =
             pair.public_key().as_der().map_err(|_| KeyError::Inconsistent)?;
         let public = VerifyingKey::from_spki(spki.as_ref())?;
@@ -137,15 +137,15 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if a digest has the wrong length for the scheme's hash function.
-    pub fn sign(&self, scheme: Scheme, over: ToSign<'_>) -> Result<Vec<u8>, SignError> {
+    pub fn sign(&self, scheme: Scheme, input: ToSign<'_>) -> Result<Vec<u8>, SignError> {
         let mut signature = vec![0; self.size.modulus_len()];
         let (encoding, out) = (scheme.encoding(), &mut signature[..]);
-        let signed = match over {
+        let signed = match input {
             ToSign::Message(message) => {
                 self.pair.sign(encoding, &SystemRandom::new(), message, out)
             }
             ToSign::Digest(bytes) => {
-                self.pair.sign_digest(encoding, &digest(scheme.hash, bytes)?, out)
+                self.pair.sign_digest(encoding, &import_digest(scheme.hash, bytes)?, out)
             }
         };
         signed.map_err(|_| SignError::Failed)?;
@@ -162,9 +162,9 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let (scheme, over) = (Scheme::ALL[0], ToSign::Message(PAIRWISE));
-        let signature = self.sign(scheme, over).map_err(|_| KeyError::Inconsistent)?;
-        self.public.verify(scheme, over, &signature).map_err(|_| KeyError::Inconsistent)
+        let (scheme, input) = (Scheme::ALL[0], ToSign::Message(PAIRWISE_TEST_MESSAGE));
+        let signature = self.sign(scheme, input).map_err(|_| KeyError::Inconsistent)?;
+        self.public.verify(scheme, input, &signature).map_err(|_| KeyError::Inconsistent)
     }
 }
 
@@ -213,15 +213,17 @@ impl VerifyingKey {
     pub fn verify(
         &self,
         scheme: Scheme,
-        over: ToSign<'_>,
+        input: ToSign<'_>,
         signature: &[u8],
     ) -> Result<(), VerifyError> {
         let parse = || ParsedPublicKey::new(scheme.parameters(), &self.spki).ok();
-        let key = self.parsed[scheme.place()].get_or_init(parse).as_ref();
+        let key = self.parsed[scheme.index()].get_or_init(parse).as_ref();
         let key = key.ok_or(VerifyError::BadSignature)?;
-        let verified = match over {
+        let verified = match input {
             ToSign::Message(message) => key.verify_sig(message, signature),
-            ToSign::Digest(bytes) => key.verify_digest_sig(&digest(scheme.hash, bytes)?, signature),
+            ToSign::Digest(bytes) => {
+                key.verify_digest_sig(&import_digest(scheme.hash, bytes)?, signature)
+            }
         };
         verified.map_err(|_| VerifyError::BadSignature)
     }
@@ -238,9 +240,9 @@ mod tests {
     use super::Scheme;
 
     #[test]
-    fn each_scheme_has_its_place() {
-        for (place, scheme) in Scheme::ALL.into_iter().enumerate() {
-            assert_eq!(scheme.place(), place);
+    fn indexes_match_the_list_of_schemes() {
+        for (index, scheme) in Scheme::ALL.into_iter().enumerate() {
+            assert_eq!(scheme.index(), index);
         }
     }
 }

@@ -46,13 +46,13 @@ pub(super) fn rsa_signatures() -> Option<Vec<u8>> {
     let key = rsa::SigningKey::from_pkcs8(Size::Rsa2048, RSA_KEY).ok()?;
     let pkcs1 = Scheme { padding: Padding::Pkcs1v15, hash: Hash::Sha256 };
     let pss = Scheme { padding: Padding::Pss, hash: Hash::Sha384 };
-    let (made, salted) = (key.sign(pkcs1, SIGNED).ok()?, key.sign(pss, SIGNED).ok()?);
-    key.public().verify(pkcs1, SIGNED, &made).ok()?;
+    let (deterministic, salted) = (key.sign(pkcs1, SIGNED).ok()?, key.sign(pss, SIGNED).ok()?);
+    key.public().verify(pkcs1, SIGNED, &deterministic).ok()?;
     for signature in [PSS_SIGNATURE, &salted] {
         key.public().verify(pss, SIGNED, signature).ok()?;
         key.public().verify(pss, ToSign::Message(b"another"), signature).err()?;
     }
-    Some(made)
+    Some(deterministic)
 }
 
 const OAEP_CIPHERTEXTS: [&[u8]; 2] = [
@@ -64,12 +64,12 @@ pub(super) const OAEP_PLAINTEXTS: [&[u8]; 2] = [MESSAGE; 2];
 pub(super) fn rsa_oaep() -> Option<Vec<u8>> {
     let key = DecryptingKey::from_pkcs8(Size::Rsa2048, RSA_KEY).ok()?;
     key.check_pair().ok()?;
-    let mut given = Vec::new();
+    let mut output = Vec::new();
     for (oaep, ciphertext) in Oaep::ALL.into_iter().zip(OAEP_CIPHERTEXTS) {
-        given.extend_from_slice(key.decrypt(oaep, ciphertext).ok()?.expose());
+        output.extend_from_slice(key.decrypt(oaep, ciphertext).ok()?.expose());
         key.decrypt(oaep, &[0; 256]).err()?;
     }
-    Some(given)
+    Some(output)
 }
 
 /// Private key and signature, in the order of [`Curve::ALL`].
@@ -104,13 +104,13 @@ pub(super) const ECDH_SHARED: [&[u8]; 3] = [
 ];
 
 pub(super) fn ecdh_every_curve() -> Option<Vec<u8>> {
-    let mut given = Vec::new();
+    let mut output = Vec::new();
     for ((curve, (key, _)), peer) in Curve::ALL.into_iter().zip(EC_KEYS).zip(ECDH_PEERS) {
         let key = ecdh::PrivateKey::from_pkcs8(curve, key).ok()?;
         let peer = ecdh::PublicKey::from_spki(curve, peer).ok()?;
-        given.extend_from_slice(key.agree(&peer).ok()?.expose());
+        output.extend_from_slice(key.agree(&peer).ok()?.expose());
     }
-    Some(given)
+    Some(output)
 }
 
 /// The digests of the public keys of the seed 0, 1, … 31, in the order of the parameter sets.
@@ -122,22 +122,22 @@ pub(super) const ML_DSA_KEYS: [&[u8]; 3] = [
 const ML_DSA_44_SIGNATURE: &[u8] = include_bytes!("vectors/ml-dsa-44.sig");
 
 pub(super) fn ml_dsa_every_set() -> Option<Vec<u8>> {
-    let seed: [u8; 32] = counted();
-    let mu: [u8; ml_dsa::MU_LEN] = counted();
-    let mut given = Vec::new();
+    let seed: [u8; 32] = ascending_bytes();
+    let mu: [u8; ml_dsa::MU_LEN] = ascending_bytes();
+    let mut output = Vec::new();
     for parameters in ml_dsa::Parameters::ALL {
         let key = ml_dsa::SigningKey::from_seed(parameters, Key::from_slice(&seed).ok()?).ok()?;
-        for over in [SIGNED, ToSign::Digest(&mu)] {
-            let signature = key.sign(over).ok()?;
-            key.public().verify(over, &signature).ok()?;
+        for input in [SIGNED, ToSign::Digest(&mu)] {
+            let signature = key.sign(input).ok()?;
+            key.public().verify(input, &signature).ok()?;
             key.public().verify(ToSign::Message(b"another"), &signature).err()?;
         }
         if parameters == ml_dsa::Parameters::MlDsa44 {
             key.public().verify(SIGNED, ML_DSA_44_SIGNATURE).ok()?;
         }
-        given.extend(sha256(&[&key.public().to_spki()]));
+        output.extend(sha256(&[&key.public().to_spki()]));
     }
-    Some(given)
+    Some(output)
 }
 
 /// The digests of the public keys for the seed 0, 1, … 63, then the secret in
@@ -153,22 +153,22 @@ pub(super) const ML_KEM_SECRET: [u8; 32] =
 const ML_KEM_CIPHERTEXT: &[u8] = include_bytes!("vectors/ml-kem-768.ct");
 
 pub(super) fn ml_kem_every_set() -> Option<Vec<u8>> {
-    let seed: [u8; ml_kem::SEED_LEN] = counted();
-    let (mut given, mut opened) = (Vec::new(), None);
+    let seed: [u8; ml_kem::SEED_LEN] = ascending_bytes();
+    let (mut output, mut decrypted) = (Vec::new(), None);
     for parameters in ml_kem::Parameters::ALL {
         let key = ml_kem::DecapsulationKey::from_seed(parameters, Secret::copy_from(&seed)).ok()?;
         key.check_pair().ok()?;
-        given.extend(sha256(&[&key.public().to_spki()]));
+        output.extend(sha256(&[&key.public().to_spki()]));
         if parameters == ml_kem::Parameters::MlKem768 {
-            opened = key.decapsulate(ML_KEM_CIPHERTEXT).ok();
+            decrypted = key.decapsulate(ML_KEM_CIPHERTEXT).ok();
         }
     }
-    given.extend_from_slice(opened?.expose());
-    Some(given)
+    output.extend_from_slice(decrypted?.expose());
+    Some(output)
 }
 
 /// The byte sequence 0, 1, 2, …
-fn counted<const N: usize>() -> [u8; N] {
+fn ascending_bytes<const N: usize>() -> [u8; N] {
     std::array::from_fn(|at| at.to_le_bytes()[0])
 }
 
@@ -179,11 +179,11 @@ pub(super) const MATERIAL: [u8; 24] = hex("faa4664d79fce3c7d2fdd462f6c1c423c2f8e
 pub(super) const WRAPPED: [u8; 32] =
     hex("4b1220525c537aec30ebcd562b694b4e9e2ccd819de22ef608b5d8090779d9de");
 
-pub(super) fn key_wrap_both_ways() -> Option<Vec<u8>> {
+pub(super) fn key_wrap_round_trip() -> Option<Vec<u8>> {
     let key = Key::from_slice(&WRAPPING_KEY).ok()?;
     let mut wrapped = key_wrap::wrap(&key, &MATERIAL).ok()?;
     let material = key_wrap::unwrap(&key, &wrapped).ok()?;
-    let given = [&wrapped, material.expose()].concat();
+    let output = [&wrapped, material.expose()].concat();
     *wrapped.last_mut()? ^= 1;
-    key_wrap::unwrap(&key, &wrapped).is_err().then_some(given)
+    key_wrap::unwrap(&key, &wrapped).is_err().then_some(output)
 }

@@ -101,13 +101,13 @@ fn secp256k1_is_not_offered() {
 }
 
 #[test]
-fn spoilt_keys_are_refused_and_break_nothing() {
+fn corrupted_keys_are_rejected_without_a_panic() {
     for curve in OFFERED {
         let key = PrivateKey::generate(curve).unwrap();
-        imports::spoil(key.to_pkcs8().expose(), |der| {
+        imports::check_corruptions(key.to_pkcs8().expose(), |der| {
             PrivateKey::from_pkcs8(curve, der).map(|spoilt| spoilt.agree(key.public()))
         });
-        imports::spoil(key.public().spki(), |der| {
+        imports::check_corruptions(key.public().spki(), |der| {
             PublicKey::from_spki(curve, der).map(|spoilt| key.agree(&spoilt))
         });
     }

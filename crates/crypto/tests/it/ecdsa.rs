@@ -23,8 +23,8 @@ fn check(curve: Curve, name: TestName, expected: usize) {
         assert_eq!(key.to_spki(), group.der[..]);
         for test in group.tests {
             let digest = curve.hash().digest(&test.msg);
-            for over in [ToSign::Message(&test.msg), ToSign::Digest(&digest)] {
-                let verified = key.verify(over, &test.sig);
+            for input in [ToSign::Message(&test.msg), ToSign::Digest(&digest)] {
+                let verified = key.verify(input, &test.sig);
                 let bad = Err(VerifyError::BadSignature);
                 let expected = if test.result.must_fail() { bad } else { Ok(()) };
                 assert_eq!(verified, expected, "{curve} {test:?}");
@@ -64,23 +64,23 @@ fn a_digest_has_its_length() {
         for found in [0, 20, expected - 1, expected + 1] {
             let digest = vec![1; found];
             let wrong = DigestLengthError { expected, found };
-            let over = ToSign::Digest(&digest);
-            assert_eq!(key.sign(over), Err(SignError::Digest(wrong)));
-            assert_eq!(key.public().verify(over, &[]), Err(VerifyError::Digest(wrong)));
+            let input = ToSign::Digest(&digest);
+            assert_eq!(key.sign(input), Err(SignError::Digest(wrong)));
+            assert_eq!(key.public().verify(input, &[]), Err(VerifyError::Digest(wrong)));
         }
     }
 }
 
 #[test]
-fn keys_come_back_out_of_their_der() {
+fn keys_round_trip_through_der() {
     for curve in Curve::ALL {
         let key = SigningKey::generate(curve).unwrap();
         let again = SigningKey::from_pkcs8(curve, key.to_pkcs8().expose()).unwrap();
         assert!(again.to_pkcs8().ct_eq(key.to_pkcs8().expose()));
         assert_eq!(again.public().to_spki(), key.public().to_spki());
-        let over = ToSign::Message(b"message");
+        let input = ToSign::Message(b"message");
         let public = VerifyingKey::from_spki(curve, &key.public().to_spki()).unwrap();
-        assert_eq!(public.verify(over, &again.sign(over).unwrap()), Ok(()));
+        assert_eq!(public.verify(input, &again.sign(input).unwrap()), Ok(()));
         assert_eq!(again.check_pair(), Ok(()));
     }
 }
@@ -100,13 +100,13 @@ fn a_key_of_another_curve_is_refused_by_name() {
 }
 
 #[test]
-fn spoilt_keys_are_refused_and_break_nothing() {
+fn corrupted_keys_are_rejected_without_a_panic() {
     for curve in Curve::ALL {
         let key = SigningKey::generate(curve).unwrap();
-        imports::spoil(key.to_pkcs8().expose(), |der| {
+        imports::check_corruptions(key.to_pkcs8().expose(), |der| {
             SigningKey::from_pkcs8(curve, der).map(|key| key.check_pair())
         });
-        imports::spoil(&key.public().to_spki(), |der| {
+        imports::check_corruptions(&key.public().to_spki(), |der| {
             VerifyingKey::from_spki(curve, der).map(|key| key.verify(ToSign::Message(b""), &[]))
         });
         assert!(!format!("{key:?}").contains("private"), "{key:?}");

@@ -60,7 +60,7 @@ fn a_verifying_key_survives_its_bytes() {
 }
 
 #[test]
-fn what_is_no_honest_point_is_refused() {
+fn invalid_and_weak_points_are_rejected() {
     let refused = |bytes: &[u8]| VerifyingKey::from_bytes(bytes).unwrap_err();
     assert_eq!(refused(&[1; 31]), VerifyingKeyError::Length { found: 31 });
     assert_eq!(refused(&[1; 33]), VerifyingKeyError::Length { found: 33 });
@@ -87,8 +87,8 @@ fn rfc_8032_prehashed() {
         "ec172b93ad5e563bf4932c70e1245034c35467ef2efd4d64ebf819683467e2bf"
     );
     let digest = Hash::Sha512.digest(b"abc");
-    for over in [ToSign::Message(b"abc"), ToSign::Digest(&digest)] {
-        let signature = key.sign_prehashed(over).unwrap();
+    for input in [ToSign::Message(b"abc"), ToSign::Digest(&digest)] {
+        let signature = key.sign_prehashed(input).unwrap();
         assert_eq!(
             hex::encode(signature),
             concat!(
@@ -96,7 +96,7 @@ fn rfc_8032_prehashed() {
                 "31f85042463c2a355a2003d062adf5aaa10b8c61e636062aaad11c2a26083406"
             )
         );
-        assert_eq!(key.verifying_key().verify_prehashed(over, &signature), Ok(()));
+        assert_eq!(key.verifying_key().verify_prehashed(input, &signature), Ok(()));
     }
 }
 
@@ -121,9 +121,9 @@ fn pure_and_prehashed_are_not_taken_for_one_another() {
     for found in [0, 32, 63, 65] {
         let wrong = DigestLengthError { expected: 64, found };
         let bytes = vec![1; found];
-        let over = ToSign::Digest(&bytes);
-        assert_eq!(one.sign_prehashed(over), Err(SignError::Digest(wrong)));
-        assert_eq!(public.verify_prehashed(over, &pure), Err(VerifyError::Digest(wrong)));
+        let input = ToSign::Digest(&bytes);
+        assert_eq!(one.sign_prehashed(input), Err(SignError::Digest(wrong)));
+        assert_eq!(public.verify_prehashed(input, &pure), Err(VerifyError::Digest(wrong)));
     }
 }
 
@@ -158,12 +158,12 @@ fn a_made_key_is_fixed_by_its_entropy() {
 }
 
 #[test]
-fn spoilt_keys_are_refused_and_break_nothing() {
+fn corrupted_keys_are_rejected_without_a_panic() {
     let key = SigningKey::from_seed(&key(1));
-    imports::spoil(key.to_pkcs8().expose(), |der| {
+    imports::check_corruptions(key.to_pkcs8().expose(), |der| {
         Ok(SigningKey::from_pkcs8(der)?.sign_prehashed(ToSign::Message(b"")))
     });
-    imports::spoil(&key.verifying_key().to_spki(), |der| {
+    imports::check_corruptions(&key.verifying_key().to_spki(), |der| {
         Ok(VerifyingKey::from_spki(der)?.verify_prehashed(ToSign::Message(b""), &[1; 64]))
     });
     let refused = VerifyingKey::from_spki(&spki_of_small_order()).err();

@@ -7,7 +7,7 @@ use conclave_crypto::KeyError;
 ///
 /// Truncated and extended copies must be rejected. A copy with a modified byte may be a different
 /// valid key.
-pub(crate) fn spoil<T>(der: &[u8], parse: impl Fn(&[u8]) -> Result<T, KeyError>) {
+pub(crate) fn check_corruptions<T>(der: &[u8], parse: impl Fn(&[u8]) -> Result<T, KeyError>) {
     assert!(parse(der).is_ok(), "what is spoilt here was whole");
     let step = der.len().div_ceil(300);
     for len in (0..der.len()).step_by(step) {

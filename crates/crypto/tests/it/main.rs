@@ -25,9 +25,9 @@ mod sharing;
 use conclave_crypto::{Entropy, Key};
 
 /// Supplies the "random" bytes of a test vector. Drawing more bytes fails the test.
-struct Prescribed(Vec<u8>);
+struct FixedEntropy(Vec<u8>);
 
-impl Entropy for Prescribed {
+impl Entropy for FixedEntropy {
     fn fill(&mut self, out: &mut [u8]) {
         assert!(out.len() <= self.0.len(), "the vector prescribes less entropy than is drawn");
         let rest = self.0.split_off(out.len());

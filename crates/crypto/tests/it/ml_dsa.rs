@@ -39,8 +39,8 @@ fn check_verify(parameters: Parameters, name: mldsa_verify::TestName, expected: 
             match &key {
                 Ok(key) => {
                     let mu = mu(&group.pubkey, &test.msg);
-                    for over in [ToSign::Message(&test.msg), ToSign::Digest(&mu)] {
-                        let verified = key.verify(over, &test.sig);
+                    for input in [ToSign::Message(&test.msg), ToSign::Digest(&mu)] {
+                        let verified = key.verify(input, &test.sig);
                         assert_eq!(verified.is_err(), must_fail, "{name:?} {test:?}");
                     }
                 }
@@ -89,10 +89,10 @@ fn check_sign(parameters: Parameters, name: mldsa_sign::TestName, expected: usiz
                 continue;
             }
             assert!(message.is_some() || mu.is_some(), "{test:?}");
-            for over in [message, mu].into_iter().flatten() {
-                assert_eq!(public.verify(over, &test.sig), Ok(()), "{name:?} {test:?}");
-                let signature = key.sign(over).unwrap();
-                assert_eq!(public.verify(over, &signature), Ok(()), "{name:?} {test:?}");
+            for input in [message, mu].into_iter().flatten() {
+                assert_eq!(public.verify(input, &test.sig), Ok(()), "{name:?} {test:?}");
+                let signature = key.sign(input).unwrap();
+                assert_eq!(public.verify(input, &signature), Ok(()), "{name:?} {test:?}");
                 for other in [message, mu].into_iter().flatten() {
                     assert_eq!(public.verify(other, &signature), Ok(()), "{name:?} {test:?}");
                 }
@@ -133,31 +133,31 @@ fn what_is_signed_verifies_and_nothing_else() {
             assert_eq!(one.public().verify(message, &signature), Ok(()));
             assert_eq!(one.public().verify(external, &signature), Ok(()));
             let bad = Err(VerifyError::BadSignature);
-            for over in
+            for input in
                 [ToSign::Message(b"massage"), ToSign::Message(&mu), ToSign::Digest(&[1; 64])]
             {
-                assert_eq!(one.public().verify(over, &signature), bad);
+                assert_eq!(one.public().verify(input, &signature), bad);
             }
-            for over in [message, external] {
-                assert_eq!(other.public().verify(over, &signature), bad);
-                assert_eq!(one.public().verify(over, &signature[1..]), bad);
-                assert_eq!(one.public().verify(over, &[]), bad);
-                assert_eq!(one.public().verify(over, &[0xff; 5000]), bad);
+            for input in [message, external] {
+                assert_eq!(other.public().verify(input, &signature), bad);
+                assert_eq!(one.public().verify(input, &signature[1..]), bad);
+                assert_eq!(one.public().verify(input, &[]), bad);
+                assert_eq!(one.public().verify(input, &[0xff; 5000]), bad);
             }
             assert_ne!(one.sign(signed).unwrap(), signature, "hedged");
         }
         for found in [0, 32, 63, 65] {
             let wrong = DigestLengthError { expected: 64, found };
             let bytes = vec![1; found];
-            let over = ToSign::Digest(&bytes);
-            assert_eq!(one.sign(over), Err(SignError::Digest(wrong)));
-            assert_eq!(one.public().verify(over, &[]), Err(VerifyError::Digest(wrong)));
+            let input = ToSign::Digest(&bytes);
+            assert_eq!(one.sign(input), Err(SignError::Digest(wrong)));
+            assert_eq!(one.public().verify(input, &[]), Err(VerifyError::Digest(wrong)));
         }
     }
 }
 
 #[test]
-fn keys_come_back_out_of_their_der() {
+fn keys_round_trip_through_der() {
     for parameters in Parameters::ALL {
         let mut entropy = SeededEntropy::from_number(3);
         let key = SigningKey::generate(parameters, &mut entropy).unwrap();
@@ -197,12 +197,14 @@ fn an_expanded_key_needs_its_seed() {
 }
 
 #[test]
-fn spoilt_keys_are_refused_and_break_nothing() {
+fn corrupted_keys_are_rejected_without_a_panic() {
     for parameters in Parameters::ALL {
         let mut entropy = SeededEntropy::from_number(4);
         let key = SigningKey::generate(parameters, &mut entropy).unwrap();
-        imports::spoil(key.to_pkcs8().expose(), |der| SigningKey::from_pkcs8(parameters, der));
-        imports::spoil(&key.public().to_spki(), |der| {
+        imports::check_corruptions(key.to_pkcs8().expose(), |der| {
+            SigningKey::from_pkcs8(parameters, der)
+        });
+        imports::check_corruptions(&key.public().to_spki(), |der| {
             let key = VerifyingKey::from_spki(parameters, der)?;
             Ok(key.verify(ToSign::Digest(&[1; 64]), &vec![1; parameters.signature_len()]))
         });

@@ -118,7 +118,7 @@ fn both_sides_get_the_same_secret() {
 }
 
 #[test]
-fn keys_come_back_out_of_their_der() {
+fn keys_round_trip_through_der() {
     for parameters in Parameters::ALL {
         let key = made(parameters, 3);
         let again = DecapsulationKey::from_pkcs8(parameters, key.to_pkcs8().expose()).unwrap();
@@ -157,13 +157,13 @@ fn only_a_seed_is_a_private_key() {
 }
 
 #[test]
-fn spoilt_keys_are_refused_and_break_nothing() {
+fn corrupted_keys_are_rejected_without_a_panic() {
     for parameters in Parameters::ALL {
         let key = made(parameters, 4);
-        imports::spoil(key.to_pkcs8().expose(), |der| {
+        imports::check_corruptions(key.to_pkcs8().expose(), |der| {
             DecapsulationKey::from_pkcs8(parameters, der)
         });
-        imports::spoil(&key.public().to_spki(), |der| {
+        imports::check_corruptions(&key.public().to_spki(), |der| {
             EncapsulationKey::from_spki(parameters, der).map(|key| key.encapsulate())
         });
     }

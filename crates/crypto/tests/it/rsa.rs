@@ -129,10 +129,10 @@ fn wycheproof_oaep() {
             let Some(size) = size(group.key_size) else { continue };
             let key = DecryptingKey::from_pkcs8(size, &group.pkcs8).unwrap();
             for test in group.tests {
-                let opened = key.decrypt(oaep, &test.ct);
+                let decrypted = key.decrypt(oaep, &test.ct);
                 // We support no label, so a ciphertext with a label must fail.
                 let must_fail = test.result.must_fail() || !test.label.is_empty();
-                match opened {
+                match decrypted {
                     Ok(plaintext) => assert!(!must_fail && plaintext.ct_eq(&test.pt), "{test:?}"),
                     Err(DecryptError) => assert!(must_fail, "{test:?}"),
                 }
@@ -161,8 +161,8 @@ fn what_is_signed_verifies_and_nothing_else() {
         assert_eq!(key.check_pair(), Ok(()));
         for scheme in Scheme::ALL {
             let digest = scheme.hash.digest(b"message");
-            for over in [ToSign::Message(b"message"), ToSign::Digest(&digest)] {
-                let signature = key.sign(scheme, over).unwrap();
+            for input in [ToSign::Message(b"message"), ToSign::Digest(&digest)] {
+                let signature = key.sign(scheme, input).unwrap();
                 assert_eq!(signature.len(), size.modulus_len());
                 for other in Scheme::ALL {
                     let is_valid = verify(key.public(), other, b"message", &signature);
@@ -178,9 +178,9 @@ fn what_is_signed_verifies_and_nothing_else() {
 
             let (expected, found) = (scheme.hash.digest_len(), 20);
             let wrong = DigestLengthError { expected, found };
-            let over = ToSign::Digest(&[1; 20]);
-            assert_eq!(key.sign(scheme, over), Err(SignError::Digest(wrong)));
-            assert_eq!(key.public().verify(scheme, over, &[]), Err(VerifyError::Digest(wrong)));
+            let input = ToSign::Digest(&[1; 20]);
+            assert_eq!(key.sign(scheme, input), Err(SignError::Digest(wrong)));
+            assert_eq!(key.public().verify(scheme, input, &[]), Err(VerifyError::Digest(wrong)));
         }
     }
 }
@@ -195,15 +195,15 @@ fn what_fits_is_encrypted_and_opens_with_its_own_padding() {
             assert_eq!(oaep.plaintext_len_max(size), max);
             for len in [0, 1, max] {
                 let plaintext = vec![7; len];
-                let sealed = key.public().encrypt(oaep, &plaintext).unwrap();
-                assert_eq!(sealed.len(), size.modulus_len());
-                assert!(key.decrypt(oaep, &sealed).unwrap().ct_eq(&plaintext));
+                let encrypted = key.public().encrypt(oaep, &plaintext).unwrap();
+                assert_eq!(encrypted.len(), size.modulus_len());
+                assert!(key.decrypt(oaep, &encrypted).unwrap().ct_eq(&plaintext));
                 for other in Oaep::ALL.into_iter().filter(|other| *other != oaep) {
-                    assert_eq!(key.decrypt(other, &sealed).err(), Some(DecryptError));
+                    assert_eq!(key.decrypt(other, &encrypted).err(), Some(DecryptError));
                 }
-                let mut changed = sealed.clone();
+                let mut changed = encrypted.clone();
                 changed[100] ^= 1;
-                for wrong in [&changed[..], &sealed[1..], &[], &[0xff; 512][..sealed.len()]] {
+                for wrong in [&changed[..], &encrypted[1..], &[], &[0xff; 512][..encrypted.len()]] {
                     assert_eq!(key.decrypt(oaep, wrong).err(), Some(DecryptError));
                 }
             }
@@ -283,15 +283,15 @@ fn a_key_that_does_not_fit_together_is_refused() {
 }
 
 #[test]
-fn spoilt_keys_are_refused_and_break_nothing() {
+fn corrupted_keys_are_rejected_without_a_panic() {
     let key = private(Size::Rsa2048);
-    imports::spoil(&key, |der| SigningKey::from_pkcs8(Size::Rsa2048, der));
+    imports::check_corruptions(&key, |der| SigningKey::from_pkcs8(Size::Rsa2048, der));
     let key = DecryptingKey::from_pkcs8(Size::Rsa2048, &key).unwrap();
-    imports::spoil(key.public().spki(), |der| {
+    imports::check_corruptions(key.public().spki(), |der| {
         let key = VerifyingKey::from_spki(der)?;
         Ok(key.verify(Scheme::ALL[0], ToSign::Message(b""), &[1; 256]))
     });
-    imports::spoil(key.public().spki(), |der| {
+    imports::check_corruptions(key.public().spki(), |der| {
         Ok(EncryptingKey::from_spki(der)?.encrypt(Oaep::Sha1, b"message"))
     });
     assert_eq!(format!("{key:?}"), "rsa::DecryptingKey { size: Rsa2048, .. }");

@@ -45,7 +45,7 @@ fn what_was_changed_does_not_open() {
 /// `unwrap` continues with a zero key after a failed RSA step. The zero key is public and must
 /// never unwrap anything. An AES key of the wrong length must fail too.
 #[test]
-fn no_key_is_no_key_of_zeros() {
+fn the_fallback_key_unwraps_nothing() {
     let oaep = Oaep::Sha256;
     let key = DecryptingKey::from_pkcs8(Size::Rsa2048, &private(Size::Rsa2048)).unwrap();
     let material = key_wrap::wrap(&Key::from_slice(&[0; 32]).unwrap(), &[7; 32]).unwrap();
@@ -63,8 +63,8 @@ fn no_key_is_no_key_of_zeros() {
 fn another_implementations_wrapping_opens() {
     let key = DecryptingKey::from_pkcs8(Size::Rsa2048, &private(Size::Rsa2048)).unwrap();
     for (oaep, wrapped) in [(Oaep::Sha1, BY_SHA_1), (Oaep::Sha256, BY_SHA_256)] {
-        let opened = unwrap(&key, oaep, &hex::decode(wrapped).unwrap()).unwrap();
-        assert!(opened.ct_eq(b"key material of 33 bytes, padded."));
+        let decrypted = unwrap(&key, oaep, &hex::decode(wrapped).unwrap()).unwrap();
+        assert!(decrypted.ct_eq(b"key material of 33 bytes, padded."));
     }
 }
 

@@ -2,7 +2,7 @@
 
 use conclave_crypto::{HpkePrivateKey, Key, Secret, SeededEntropy, Share, SigningKey};
 
-use crate::{Prescribed, key};
+use crate::{FixedEntropy, key};
 
 /// The byte 0xa5 must not appear in debug output, in hexadecimal or in decimal (165).
 #[test]
@@ -48,5 +48,5 @@ fn a_key_is_32_bytes() {
     assert!(Key::from_slice(&[1; 32]).unwrap().ct_eq(&key(1)));
     assert!(key(1).duplicate().ct_eq(&key(1)));
     assert!(!key(1).ct_eq(&key(2)));
-    assert!(Key::generate(&mut Prescribed(vec![3; 32])).ct_eq(&key(3)));
+    assert!(Key::generate(&mut FixedEntropy(vec![3; 32])).ct_eq(&key(3)));
 }

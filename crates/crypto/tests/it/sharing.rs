@@ -103,31 +103,31 @@ fn impossible_dealings_are_refused() {
     let refused =
         |threshold, xs: &[u8], len| deal(&key(1), threshold, xs, &counting(len)).unwrap_err();
     assert_eq!(refused(0, &[1, 2], 0), SharingError::ThresholdZero);
-    assert_eq!(refused(3, &[1, 2], 64), SharingError::TooFewPlaces { threshold: 3, places: 2 });
-    assert_eq!(refused(1, &[], 0), SharingError::TooFewPlaces { threshold: 1, places: 0 });
-    assert_eq!(refused(2, &[1, 0], 32), SharingError::PlaceZero);
-    assert_eq!(refused(1, &[0], 0), SharingError::PlaceZero);
-    assert_eq!(refused(2, &[5, 6, 5], 32), SharingError::PlaceTwice { x: 5 });
+    assert_eq!(refused(3, &[1, 2], 64), SharingError::TooFewShares { threshold: 3, count: 2 });
+    assert_eq!(refused(1, &[], 0), SharingError::TooFewShares { threshold: 1, count: 0 });
+    assert_eq!(refused(2, &[1, 0], 32), SharingError::IndexZero);
+    assert_eq!(refused(1, &[0], 0), SharingError::IndexZero);
+    assert_eq!(refused(2, &[5, 6, 5], 32), SharingError::DuplicateIndex { x: 5 });
     for found in [0, 31, 33, 64] {
         let wanted = 32;
         assert_eq!(refused(2, &[1, 2], found), SharingError::CoefficientsLength { wanted, found });
     }
     let refused = share_at(&key(1), 2, 0, &counting(32)).unwrap_err();
-    assert_eq!(refused, SharingError::PlaceZero);
+    assert_eq!(refused, SharingError::IndexZero);
 }
 
 #[test]
 fn impossible_combinations_are_refused() {
     let share = |x| Share { x, y: key(x) };
     assert_eq!(combine(&[]).unwrap_err(), SharingError::NoShares);
-    assert_eq!(combine(&[share(0)]).unwrap_err(), SharingError::PlaceZero);
-    assert_eq!(combine(&[share(1), share(0)]).unwrap_err(), SharingError::PlaceZero);
+    assert_eq!(combine(&[share(0)]).unwrap_err(), SharingError::IndexZero);
+    assert_eq!(combine(&[share(1), share(0)]).unwrap_err(), SharingError::IndexZero);
     let refused = combine(&[share(1), share(2), share(1)]).unwrap_err();
-    assert_eq!(refused, SharingError::PlaceTwice { x: 1 });
+    assert_eq!(refused, SharingError::DuplicateIndex { x: 1 });
 }
 
 #[test]
-fn all_255_places_can_be_dealt() {
+fn all_255_indexes_can_be_dealt() {
     let xs: Vec<u8> = (1..=255).collect();
     let shares = deal(&key(7), 255, &xs, &counting(coefficients_len(255))).unwrap();
     assert!(combine(&shares).unwrap().ct_eq(&key(7)));
@@ -137,11 +137,11 @@ fn all_255_places_can_be_dealt() {
 /// coefficients.
 fn dealings() -> impl Strategy<Value = ([u8; 32], u8, Vec<u8>, Vec<u8>)> {
     (2..=5u8, 0..=3usize).prop_flat_map(|(threshold, spare)| {
-        let places = usize::from(threshold) + spare;
+        let count = usize::from(threshold) + spare;
         (
             any::<[u8; 32]>(),
             Just(threshold),
-            prop::sample::subsequence((1..=255).collect::<Vec<u8>>(), places).prop_shuffle(),
+            prop::sample::subsequence((1..=255).collect::<Vec<u8>>(), count).prop_shuffle(),
             prop::collection::vec(any::<u8>(), coefficients_len(threshold)),
         )
     })

@@ -45,7 +45,7 @@ fn host(name: &'static str) -> ServerName<'static> {
 fn refused(result: Result<Session, Box<Refused>>, by: Side, alert: AlertDescription, words: &str) {
     let refused = result.unwrap_err();
     assert_eq!(refused.by, by, "{refused:?}");
-    assert_eq!(refused.told, Some(Error::AlertReceived(alert)), "{refused:?}");
+    assert_eq!(refused.alert_received, Some(Error::AlertReceived(alert)), "{refused:?}");
     assert!(explain(&Error::AlertReceived(alert)).contains("refused this side's certificate"));
     let explained = explain(&refused.error);
     assert!(explained.contains(words), "{explained}");
@@ -106,7 +106,7 @@ fn nobody_without_a_certificate() {
         let refused = handshake(&server, &client, host(HOST)).unwrap_err();
         assert_eq!(refused.error, Error::NoCertificatesPresented);
         let alert = AlertDescription::CertificateRequired;
-        assert_eq!(refused.told, Some(Error::AlertReceived(alert)));
+        assert_eq!(refused.alert_received, Some(Error::AlertReceived(alert)));
     }
 }
 
@@ -218,7 +218,7 @@ fn a_server_must_be_a_node() {
         let refused = handshake(&server, client, name).unwrap_err();
         assert_eq!(refused.by, Side::Client);
         let alert = AlertDescription::UnsupportedCertificate;
-        assert_eq!(refused.told, Some(Error::AlertReceived(alert)));
+        assert_eq!(refused.alert_received, Some(Error::AlertReceived(alert)));
     }
 
     // A custom CA may issue a client certificate with server usage and a host name. The kind check

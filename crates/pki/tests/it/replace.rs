@@ -55,7 +55,7 @@ fn only_the_same_name_replaces_and_only_the_trusted_stay() {
     new.node("n1").check_replaces(&n1).unwrap();
     for other in [old.node("n2"), old.client("n1"), ca("d").node("n1")] {
         let refused = other.check_replaces(&n1).unwrap_err();
-        assert!(matches!(refused, MaterialError::Other { .. }), "{refused}");
+        assert!(matches!(refused, MaterialError::IdentityChanged { .. }), "{refused}");
     }
 
     let (now, both) = (

@@ -108,7 +108,7 @@ pub(crate) struct Session {
 pub(crate) struct Refused {
     pub(crate) by: Side,
     pub(crate) error: Error,
-    pub(crate) told: Option<Error>,
+    pub(crate) alert_received: Option<Error>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -136,8 +136,8 @@ pub(crate) fn handshake(
                 let mut alert = Vec::new();
                 server.write_tls(&mut alert).unwrap();
                 client.read_tls(&mut alert.as_slice()).unwrap();
-                let told = client.process_new_packets().err();
-                return Err(Box::new(Refused { by: Side::Server, error, told }));
+                let alert_received = client.process_new_packets().err();
+                return Err(Box::new(Refused { by: Side::Server, error, alert_received }));
             }
         }
         let mut wire = Vec::new();
@@ -151,8 +151,8 @@ pub(crate) fn handshake(
                 let mut alert = Vec::new();
                 client.write_tls(&mut alert).unwrap();
                 server.read_tls(&mut alert.as_slice()).unwrap();
-                let told = server.process_new_packets().err();
-                return Err(Box::new(Refused { by: Side::Client, error, told }));
+                let alert_received = server.process_new_packets().err();
+                return Err(Box::new(Refused { by: Side::Client, error, alert_received }));
             }
         }
     }
