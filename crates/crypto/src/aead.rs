@@ -66,12 +66,12 @@ fn cipher(key: &Key) -> Xaes256Gcm {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum OpenError {
     /// The input is shorter than a nonce and a tag.
-    #[error("a sealed message has at least 40 bytes, this has {found}")]
+    #[error("the ciphertext is too short: {found} bytes, at least 40 are needed")]
     TooShort {
         /// The actual length, in bytes.
         found: usize,
     },
     /// The key or the associated data is wrong, or the message was modified.
-    #[error("the message was sealed under another key or context, or was changed")]
+    #[error("decryption failed: wrong key or context, or the ciphertext was changed")]
     NotAuthentic,
 }

@@ -137,7 +137,7 @@ fn encode_element(tag: u8, content: &[u8]) -> Vec<u8> {
 /// The output is written directly into secret memory, so no copy of the seed remains elsewhere.
 pub(crate) fn seed_pkcs8(algorithm: &AlgorithmId, tag: u8, seed: &[u8]) -> Secret {
     let short = |len: usize| u8::try_from(len).ok().filter(|len| *len < 0x80);
-    let len = |len| short(len).expect("a seed is at most 64 bytes, and what is around it 30");
+    let len = |len| short(len).expect("a seed has at most 64 bytes, plus 30 of DER");
     let inner = seed.len() + 2;
     let content = 3 + 2 + algorithm.der.len() + 2 + inner;
     let version = [SEQUENCE, len(content), INTEGER, 1, 0];

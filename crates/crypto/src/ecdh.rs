@@ -62,7 +62,7 @@ impl PrivateKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
-        const ENCODABLE: &str = "a key that was parsed or made can be written";
+        const ENCODABLE: &str = "a valid key can be encoded";
         // aws-lc writes a key in the form it was parsed from. Rebuild the key from the scalar, so
         // the output always includes the public point.
         let private: EcPrivateKeyBin<'_> = self.key.as_be_bytes().expect(ENCODABLE);
@@ -146,7 +146,7 @@ impl fmt::Debug for PublicKey {
 
 /// Key agreement failed because the peer's key is on a different curve.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no shared secret with this public key")]
+#[error("key agreement failed: the public key must be on the curve of the private key")]
 pub struct AgreementError;
 
 fn algorithm(curve: Curve) -> Result<&'static Algorithm, KeyError> {

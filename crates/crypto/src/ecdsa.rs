@@ -62,7 +62,7 @@ impl SigningKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
-        const ENCODABLE: &str = "a key that was parsed or made can be written";
+        const ENCODABLE: &str = "a valid key can be encoded";
         // aws-lc writes a key in the form it was parsed from. Rebuild the key from scalar and
         // point, so the output always includes the public point.
         let private = self.pair.private_key().as_be_bytes().expect(ENCODABLE);
@@ -133,7 +133,7 @@ impl VerifyingKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_spki(&self) -> Vec<u8> {
-        self.key.as_der().expect("a key that was parsed can be written").as_ref().to_vec()
+        self.key.as_der().expect("a valid key can be encoded").as_ref().to_vec()
     }
 
     /// The curve of the key.

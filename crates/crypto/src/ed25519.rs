@@ -195,17 +195,17 @@ fn prehash(input: ToSign<'_>) -> Result<[u8; 64], DigestLengthError> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum VerifyingKeyError {
     /// The key is not 32 bytes long.
-    #[error("an Ed25519 public key is 32 bytes, these are {found}")]
+    #[error("an Ed25519 public key must have 32 bytes, not {found}")]
     Length {
         /// The actual length, in bytes.
         found: usize,
     },
     /// No point of the curve has this encoding.
-    #[error("these bytes are not a point of the curve")]
+    #[error("the Ed25519 public key is not a point on the curve")]
     NotAPoint,
     /// The key is among the eight points of small order. Honest key generation never yields these
     /// points.
-    #[error("the public key is a point of small order; ask its owner for a real one")]
+    #[error("the public key is a point of small order; ask its owner for a valid key")]
     SmallOrder,
 }
 

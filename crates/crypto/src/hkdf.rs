@@ -62,7 +62,7 @@ impl KeyType for OutputLen {
 
 /// The requested output is longer than [`EXPAND_LEN_MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("HKDF-SHA256 gives at most 8160 bytes from one key, {wanted} were asked for")]
+#[error("HKDF-SHA256 gives at most 8160 bytes from one key, but {wanted} were requested")]
 pub struct ExpandError {
     /// The requested length, in bytes.
     pub wanted: usize,

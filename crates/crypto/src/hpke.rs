@@ -182,28 +182,28 @@ fn decode(private: &Key) -> <X25519HkdfSha256 as Kem>::PrivateKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum HpkeError {
     /// A public or private key is not 32 bytes long.
-    #[error("an X25519 key is 32 bytes, these are {found}")]
+    #[error("an X25519 key must have 32 bytes, not {found}")]
     KeyLength {
         /// The actual length, in bytes.
         found: usize,
     },
     /// The shared secret would be zero for every private key. Honest key generation never yields
     /// such a public key.
-    #[error("the public key is a point of small order; ask its owner for a real one")]
+    #[error("the public key is a point of small order; ask its owner for a valid key")]
     WeakPublicKey,
     /// The plaintext exceeds the limit of AES-GCM (64 GiB).
-    #[error("{found} bytes are more than one message holds")]
+    #[error("the plaintext is too long for HPKE: {found} bytes")]
     TooLong {
         /// The actual length, in bytes.
         found: usize,
     },
     /// The input is shorter than an encapsulated key and a tag.
-    #[error("a sealed message has at least 48 bytes, this has {found}")]
+    #[error("the HPKE ciphertext is too short: {found} bytes, at least 48 are needed")]
     TooShort {
         /// The actual length, in bytes.
         found: usize,
     },
     /// The key, the info or the associated data is wrong, or the message was modified.
-    #[error("the message was sealed to another key or context, or was changed")]
+    #[error("HPKE decryption failed: wrong key or context, or the ciphertext was changed")]
     NotAuthentic,
 }

@@ -34,10 +34,10 @@ fn aes(kek: &Key) -> AesKek {
 
 /// The key material to wrap is empty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("no bytes to wrap")]
+#[error("the key material to wrap is empty")]
 pub struct WrapError;
 
 /// Unwrapping failed. The error does not reveal the cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the wrapped key does not open under this wrapping key")]
+#[error("cannot unwrap the key: wrong wrapping key, or damaged input")]
 pub struct UnwrapError;

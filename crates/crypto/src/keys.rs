@@ -5,22 +5,22 @@
 pub enum KeyError {
     /// The input is not PKCS#8 DER, or has trailing bytes.
     #[error(
-        "not a private key in PKCS#8 DER with nothing after it; export the key unencrypted, as DER, not PEM"
+        "not a private key in PKCS#8 DER, or followed by extra bytes; export the key unencrypted, as DER, not PEM"
     )]
     NotPkcs8,
     /// The input is not SubjectPublicKeyInfo DER, or has trailing bytes.
     #[error(
-        "not a public key in SubjectPublicKeyInfo DER with nothing after it; send DER, not PEM"
+        "not a public key in SubjectPublicKeyInfo DER, or followed by extra bytes; send DER, not PEM"
     )]
     NotSpki,
     /// The key is for a different algorithm, curve or parameter set.
-    #[error("not a key of {expected}")]
+    #[error("wrong key type: expected {expected}")]
     OtherAlgorithm {
         /// The name of the required algorithm.
         expected: &'static str,
     },
     /// The RSA modulus has a wrong or unsupported size.
-    #[error("the RSA modulus has {found} bits, where {expected} are asked for")]
+    #[error("the RSA modulus has {found} bits, but must have {expected}")]
     RsaSize {
         /// The required size in bits, or the list of supported sizes.
         expected: &'static str,
@@ -28,17 +28,17 @@ pub enum KeyError {
         found: usize,
     },
     /// The public exponent is even or below 65537 (FIPS 186-5, A.1.1).
-    #[error("the RSA public exponent is even or below 65537; make a key with 65537")]
+    #[error("the RSA public exponent is even or below 65537; generate a key with exponent 65537")]
     RsaExponent,
     /// The private key has only the expanded form. Keys are stored in a single canonical form,
     /// which needs the seed.
-    #[error("the private key is without its seed; export it in the seed form")]
+    #[error("the private key has no seed; export it in the seed form")]
     NoSeed,
     /// The components are out of range, not on the curve, or do not belong together.
-    #[error("the parts of this key do not fit together or are out of range")]
+    #[error("the components of the key are inconsistent or out of range")]
     Inconsistent,
     /// The curve is supported for signatures only.
-    #[error("{curve} is not offered for key agreement")]
+    #[error("{curve} is not supported for key agreement")]
     NotForAgreement {
         /// The name of the curve.
         curve: &'static str,
@@ -49,7 +49,7 @@ pub enum KeyError {
 /// faulty.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "no {algorithm} key pair could be made that passes its pairwise consistency test; look at this machine's memory and processor before making keys"
+    "cannot generate a key pair for {algorithm} that passes the pairwise consistency test; check this machine's memory and processor before creating more keys"
 )]
 pub struct GenerateError {
     /// The name of the requested algorithm.

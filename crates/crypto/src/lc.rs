@@ -5,7 +5,7 @@
 //! argument comes from a reference or array that outlives the call, and has a checked length. Every
 //! returned object is owned by a type with a `Drop`. A failed call reports no details.
 
-#![expect(unsafe_code, reason = "aws-lc-sys is functions of C; aws-lc-rs wraps none of these")]
+#![expect(unsafe_code, reason = "calls C functions that aws-lc-rs does not wrap")]
 
 use std::mem::MaybeUninit;
 use std::ptr::{self, NonNull};

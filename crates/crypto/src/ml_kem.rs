@@ -270,10 +270,10 @@ impl fmt::Debug for EncapsulationKey {
 
 /// Encapsulation failed inside aws-lc.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("encapsulating failed")]
+#[error("ML-KEM encapsulation failed")]
 pub struct EncapsulateError;
 
 /// The ciphertext does not fit the parameter set of the key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the ciphertext is not one of this key's parameter set")]
+#[error("the ciphertext does not fit the key's ML-KEM parameter set")]
 pub struct DecapsulateError;

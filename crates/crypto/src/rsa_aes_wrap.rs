@@ -52,5 +52,5 @@ pub enum WrapError {
 
 /// Unwrapping failed. The error does not reveal the cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the wrapped key does not open under this private key")]
+#[error("cannot unwrap the key: wrong RSA key or padding, or damaged input")]
 pub struct UnwrapError;

@@ -107,7 +107,7 @@ impl Key {
 
     /// The secret bytes. Do not keep copies.
     pub fn expose(&self) -> &[u8; KEY_LEN] {
-        self.0.first_chunk().expect("made with this length")
+        self.0.first_chunk().expect("allocated with KEY_LEN bytes")
     }
 
     /// Copies the key, for the few callers that need ownership.
@@ -129,7 +129,7 @@ impl Key {
 
     /// The bytes, to be written in place.
     pub(crate) fn expose_mut(&mut self) -> &mut [u8; KEY_LEN] {
-        self.0.first_chunk_mut().expect("made with this length")
+        self.0.first_chunk_mut().expect("allocated with KEY_LEN bytes")
     }
 }
 
@@ -141,7 +141,7 @@ impl fmt::Debug for Key {
 
 /// The input for a [`Key`] is not 32 bytes long.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("a key is 32 bytes, these are {found}")]
+#[error("a key must have 32 bytes, not {found}")]
 pub struct KeyLengthError {
     /// The actual length, in bytes.
     pub found: usize,

@@ -207,7 +207,7 @@ impl TryCryptoRng for CoefficientRng<'_> {}
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum SharingError {
     /// Threshold 0 would make the secret public.
-    #[error("the threshold is at least 1")]
+    #[error("the threshold must be at least 1")]
     ThresholdZero,
     /// Fewer shares than the threshold could never be combined.
     #[error("{count} shares never reach a threshold of {threshold}; deal more or lower it")]
@@ -218,16 +218,16 @@ pub enum SharingError {
         count: usize,
     },
     /// An index is 0. The share at 0 would be the secret itself.
-    #[error("a share's x is 1 to 255, never 0")]
+    #[error("a share index must be 1 to 255, not 0")]
     IndexZero,
     /// An index is repeated. A repeated share does not count towards the threshold.
-    #[error("two shares have the same x, {x}; give each share once")]
+    #[error("two shares have the same index {x}; give each share once")]
     DuplicateIndex {
         /// The repeated index.
         x: u8,
     },
     /// The coefficients do not fit the threshold.
-    #[error("the dealing takes {wanted} bytes of coefficients, these are {found}")]
+    #[error("the dealing needs {wanted} bytes of coefficients, not {found}")]
     CoefficientsLength {
         /// The required length, in bytes.
         wanted: usize,
@@ -238,6 +238,6 @@ pub enum SharingError {
     #[error("no shares were given")]
     NoShares,
     /// vsss-rs violated an assumption of this module. The cause is a bug, not the caller's input.
-    #[error("the secret sharing library broke its contract")]
+    #[error("the secret sharing library behaved unexpectedly; report this as a bug")]
     Library,
 }

@@ -15,7 +15,7 @@ pub enum ToSign<'a> {
 
 /// A digest has the wrong length for the algorithm.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the digest is {expected} bytes, these are {found}")]
+#[error("the digest must have {expected} bytes, not {found}")]
 pub struct DigestLengthError {
     /// The required length, in bytes.
     pub expected: usize,

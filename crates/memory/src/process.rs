@@ -57,7 +57,7 @@ impl fmt::Display for Confinement {
         write!(f, ", no ptrace: {}", yes(self.undumpable))?;
         write!(f, ", all memory locked: {}", yes(self.locked))?;
         match self.lock_limit {
-            Some(bytes) => write!(f, " (only {} KiB may be)", bytes / 1024),
+            Some(bytes) => write!(f, " (memlock limit: {} KiB)", bytes / 1024),
             None => Ok(()),
         }
     }

@@ -49,19 +49,21 @@ pub fn bundle_authorities<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleErr
 #[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum BundleError {
     /// Damaged PEM.
-    #[error("a file is not intact PEM; copy it again from where it was made")]
+    #[error("a file is not intact PEM; copy the original file again")]
     Pem,
     /// The bundle would be empty or too large.
-    #[error("{0} authorities are not a bundle; give 1 to {CAS_MAX} ca.pem files")]
+    #[error("cannot bundle {0} CAs; give 1 to {CAS_MAX} ca.pem files")]
     Count(usize),
     /// A client's or node's certificate.
-    #[error("a certificate is not an authority's; give the ca.pem of each authority")]
+    #[error("a certificate is not a CA certificate; give the ca.pem of each CA")]
     NotCa,
     /// A certificate is malformed or names no cluster.
-    #[error("a certificate is not that of a cluster's authority: {0}")]
+    #[error("a certificate does not belong to a cluster's CA: {0}")]
     Certificate(#[source] IdentityError),
     /// The CAs belong to different clusters. The bundle would admit the nodes of both.
-    #[error("one authority is {one}'s and another {other}'s; bundle those of one cluster")]
+    #[error(
+        "the CAs belong to different clusters, {one} and {other}; bundle only CAs of one cluster"
+    )]
     Clusters { one: ClusterName, other: ClusterName },
 }
 

@@ -99,11 +99,13 @@ pub enum ConfigError {
     /// The local certificate belongs to a different cluster.
     #[error(
         "this node's certificate is {own}, but the cluster is configured as {cluster}; \
-         correct the cluster's name, or issue a certificate with {cluster}'s authority"
+         correct the cluster's name, or issue a certificate with {cluster}'s CA"
     )]
     Cluster { own: Identity, cluster: ClusterName },
     /// The local certificate is a client certificate.
-    #[error("{own} is no node; issue a certificate with `conclave pki issue node NAME`")]
+    #[error(
+        "{own} is not a node certificate; issue a certificate with `conclave pki issue node NAME`"
+    )]
     NotNode { own: Identity },
     /// rustls rejected the CA certificates.
     #[error("the CA file cannot be used ({0}); give the cluster's CA file")]

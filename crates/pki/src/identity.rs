@@ -141,7 +141,7 @@ pub enum IdentityError {
     )]
     Shape(String),
     /// The URI has the right format but contains an invalid name.
-    #[error("the certificate's URI has a bad name in it: {0}")]
+    #[error("the certificate's URI contains an invalid name: {0}")]
     Name(#[from] NameError),
     /// The serial number is negative, zero or longer than 20 bytes (RFC 5280 section 4.1.2.2).
     #[error(

@@ -311,7 +311,7 @@ impl fmt::Debug for PrivateKeyPem {
 #[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum IssueError {
     /// A validity outside the limits.
-    #[error("{0} days is not a validity; choose 1 to {DAYS_MAX} days")]
+    #[error("a validity of {0} days is out of range; choose 1 to {DAYS_MAX} days")]
     Days(u32),
     /// A clock before 1970 or after 9999.
     #[error("the clock is outside 1970 to 9999; set this machine's clock")]
@@ -323,37 +323,37 @@ pub enum IssueError {
     #[error("{0:?} is neither a DNS name nor an IP address; give it without port, scheme or `*`")]
     Host(String),
     /// The CA file is not PEM, or does not hold exactly one certificate.
-    #[error("the authority's file must hold exactly one PEM certificate; give the CA's own file")]
+    #[error("the CA file must hold exactly one PEM certificate; give the CA's own file")]
     CaPem,
     /// The CA key is malformed or has an unknown algorithm.
-    #[error("the authority's key cannot be read; give the PKCS#8 PEM file made with the CA")]
+    #[error("the CA key cannot be read; give the PKCS#8 PEM file created with the CA")]
     CaKey,
     /// The key belongs to another certificate.
-    #[error("the key is not the authority certificate's; give the two files made together")]
+    #[error("the key does not match the CA certificate; give the two files created together")]
     CaKeyMismatch,
     /// The certificate is not allowed to sign certificates.
-    #[error("the certificate is not an authority's (CA with keyCertSign); give the CA's file")]
+    #[error("the certificate is not a CA certificate with keyCertSign; give the CA's file")]
     NotCa,
     /// The CA certificate names no cluster.
-    #[error("the authority's certificate has no usable spiffe://CLUSTER name: {0}")]
+    #[error("the CA certificate has no usable spiffe://CLUSTER name: {0}")]
     CaIdentity(#[source] IdentityError),
     /// The CA has expired.
-    #[error("the authority expired on {day}; make a new one and issue every certificate again")]
+    #[error("the CA expired on {day}; create a new CA and issue every certificate again")]
     CaExpired { day: String },
     /// The CA is not valid yet, or the local clock is behind.
-    #[error("the authority is valid only from {day}; check this machine's clock")]
+    #[error("the CA is valid only from {day}; check this machine's clock")]
     CaNotYetValid { day: String },
     /// The certificate would expire after the CA.
-    #[error("the authority expires on {day}; ask for at most {days_left} days or make a new one")]
+    #[error("the CA expires on {day}; ask for at most {days_left} days or create a new CA")]
     OutlivesCa { day: String, days_left: i64 },
     /// The operating system gave no randomness.
     #[error("the operating system gave no randomness; nothing was issued, try again")]
     Randomness,
     /// The request is not PEM, not PKCS #10, or not signed with its own key.
-    #[error("the certificate request cannot be used ({0}); make one with `conclave pki request`")]
+    #[error("the certificate request cannot be used ({0}); create one with `conclave pki request`")]
     Request(#[source] rcgen::Error),
     /// rcgen could not create the certificate.
-    #[error("the certificate could not be made: {0}")]
+    #[error("cannot create the certificate: {0}")]
     Certificate(#[source] rcgen::Error),
 }
 

@@ -225,21 +225,21 @@ pub enum MaterialError {
     )]
     Key,
     /// The key does not match the certificate.
-    #[error("the key is not the certificate's; give the two files issued together")]
+    #[error("the key does not match the certificate; give the two files issued together")]
     KeyMismatch,
     /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
     /// A client certificate was given where a node certificate is required, or vice versa.
     #[error(
-        "the certificate of {identity} is a {}'s, which cannot be used here; \
+        "the certificate of {identity} is a {} certificate, which cannot be used here; \
          issue one with `conclave pki issue {} NAME`",
         identity.kind(), opposite_kind(identity.kind())
     )]
     Kind { identity: Identity },
     /// A reloaded certificate names a different node or client.
     #[error(
-        "the certificate is now of {found}, but this is {wanted}; \
+        "the new certificate names {found}, but this is {wanted}; \
          a name changes only with a restart: put {wanted}'s certificate back"
     )]
     IdentityChanged { found: Box<Identity>, wanted: Box<Identity> },

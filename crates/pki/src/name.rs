@@ -9,7 +9,7 @@ use thiserror::Error;
 
 /// An invalid name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{found:?} is no {what}: use {rule}")]
+#[error("{found:?} is not a valid {what}: use {rule}")]
 pub struct NameError {
     what: &'static str,
     rule: &'static str,
@@ -112,6 +112,6 @@ mod tests {
     #[test]
     fn an_error_says_the_rule_and_stays_short() {
         let error = "X".repeat(100_000).parse::<NodeName>().unwrap_err().to_string();
-        assert!(error.len() < 300 && error.contains("is no node name: use 1 to 63 of"));
+        assert!(error.len() < 300 && error.contains("is not a valid node name: use 1 to 63 of"));
     }
 }

@@ -46,8 +46,8 @@ pub enum CertificateRejection {
     Identity(#[from] IdentityError),
     /// The certificate belongs to a different cluster.
     #[error(
-        "{found} is of another cluster than {wanted}; \
-         use a certificate issued by {wanted}'s authority, or dial the other cluster"
+        "{found} does not belong to cluster {wanted}; \
+         use a certificate issued by {wanted}'s CA, or dial the other cluster"
     )]
     Cluster { found: Identity, wanted: ClusterName },
     /// A client certificate was presented where a node is required.
@@ -98,7 +98,7 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
         // A different CA with the same name shows up as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "the other side's certificate is from an unknown \
-             authority; check that both sides use the same cluster's CA file"
+             CA; check that both sides use the same cluster's CA file"
                 .to_owned()
         }
         CertificateError::NotValidForNameContext { .. } => format!(

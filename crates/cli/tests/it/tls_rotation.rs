@@ -134,7 +134,7 @@ async fn files_that_do_not_hold_are_refused_and_the_old_ones_stay() {
     let mut bad: Vec<(&str, [Vec<u8>; 3], &str)> = Vec::new();
     for (what, certificate, words) in [
         ("another node's", &other, "this is"),
-        ("a client's", &client, "is a client's"),
+        ("a client's", &client, "is a client cert"),
         ("expired", &past, "expired on"),
         ("not yet valid", &future, "valid only from"),
         ("another authority's", &foreign, "does not verify"),
@@ -143,7 +143,7 @@ async fn files_that_do_not_hold_are_refused_and_the_old_ones_stay() {
         bad.push((what, [good()[0].to_vec(), cert, key], words));
     }
     let [cert, _] = pem(&fresh);
-    bad.push(("another key", [good()[0].to_vec(), cert, good()[2].to_vec()], "is not the cert"));
+    bad.push(("another key", [good()[0].to_vec(), cert, good()[2].to_vec()], "does not match"));
     let [_, cert, key] = good();
     let new_ca = elsewhere.cert_pem.clone().into_bytes();
     bad.push(("an authority too early", [new_ca, cert.into(), key.into()], "does not verify"));

@@ -140,8 +140,7 @@ impl DecryptingKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
-        let der: Pkcs8V1Der<'_> =
-            self.private.as_der().expect("a key that was parsed or made can be written");
+        let der: Pkcs8V1Der<'_> = self.private.as_der().expect("a valid key can be encoded");
         Secret::copy_from(der.as_ref())
     }
 
@@ -183,7 +182,7 @@ impl fmt::Debug for DecryptingKey {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum EncryptError {
     /// The plaintext and the padding do not fit into the modulus.
-    #[error("at most {max} bytes can be encrypted with this key and padding, these are {found}")]
+    #[error("at most {max} bytes can be encrypted with this key and padding, not {found}")]
     TooLong {
         /// The maximum length, in bytes.
         max: usize,
@@ -191,11 +190,11 @@ pub enum EncryptError {
         found: usize,
     },
     /// aws-lc failed. For a valid key, the only known cause is lack of memory.
-    #[error("encrypting failed")]
+    #[error("RSA encryption failed")]
     Failed,
 }
 
 /// Decryption failed. The error does not reveal the cause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("the ciphertext does not open under this key")]
+#[error("RSA decryption failed: wrong key or padding, or damaged ciphertext")]
 pub struct DecryptError;

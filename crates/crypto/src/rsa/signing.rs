@@ -128,8 +128,7 @@ impl SigningKey {
     /// # Panics
     /// If memory runs out.
     pub fn to_pkcs8(&self) -> Secret {
-        let der: Pkcs8V1Der<'_> =
-            self.pair.as_der().expect("a key that was parsed or made can be written");
+        let der: Pkcs8V1Der<'_> = self.pair.as_der().expect("a valid key can be encoded");
         Secret::copy_from(der.as_ref())
     }
 

@@ -8,7 +8,7 @@ use conclave_crypto::KeyError;
 /// Truncated and extended copies must be rejected. A copy with a modified byte may be a different
 /// valid key.
 pub(crate) fn check_corruptions<T>(der: &[u8], parse: impl Fn(&[u8]) -> Result<T, KeyError>) {
-    assert!(parse(der).is_ok(), "what is spoilt here was whole");
+    assert!(parse(der).is_ok(), "the original must be valid");
     let step = der.len().div_ceil(300);
     for len in (0..der.len()).step_by(step) {
         assert!(parse(&der[..len]).is_err(), "{len} bytes of {}", der.len());

@@ -1,7 +1,7 @@
 //! Conformance tests: published vectors, independent implementations and properties. The folders
 //! mirror `src/`.
 
-#![allow(clippy::unwrap_used, reason = "clippy takes helpers of tests for none")]
+#![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
 mod aead;
 mod ecdh;

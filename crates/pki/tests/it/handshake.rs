@@ -139,14 +139,14 @@ fn nobody_of_another_authority() {
         ] {
             let client = raw_client(&ours, &theirs.forge(&[uri]));
             let result = handshake(server, &client, host(HOST));
-            refused(result, Side::Server, alert, "unknown authority");
+            refused(result, Side::Server, alert, "unknown CA");
         }
         // The client also rejects a server of the foreign CA.
         let theirs = theirs.forged_material("spiffe://c/node/n1");
         let result = api(&theirs, &ours.client("alice"));
-        refused(result, Side::Client, alert, "unknown authority");
+        refused(result, Side::Client, alert, "unknown CA");
         let result = peers(&theirs, &ours.node("n2"), named("n1"));
-        refused(result, Side::Client, alert, "unknown authority");
+        refused(result, Side::Client, alert, "unknown CA");
     }
 }
 
@@ -174,7 +174,7 @@ fn clusters_of_one_authority_stay_apart() {
     let (n1, n2) = (ca.node("n1"), ca.node("n2"));
     let foreign = ca.forged_material("spiffe://d/node/n2");
     let alert = AlertDescription::CertificateUnknown;
-    let words = "spiffe://d/node/n2 is of another cluster than c";
+    let words = "spiffe://d/node/n2 does not belong to cluster c";
 
     // The foreign node dials, and the listener must reject the connection.
     let dialler = raw_client(&ca, &ca.forge(&["spiffe://d/node/n2"]));

@@ -83,7 +83,7 @@ fn what_cannot_be_issued_says_what_to_do() {
     says(client(DAYS_MAX + 1, now()), "choose 1 to");
     says(client(101, now()), "ask for at most 100 days");
     says(client(100, now() + DAY), "ask for at most 99 days");
-    says(client(1, now() + 101 * DAY), "the authority expired on 2026-06-09");
+    says(client(1, now() + 101 * DAY), "the CA expired on 2026-06-09");
     says(client(1, now() - DAY), "check this machine's clock");
     says(client(1, UNIX_EPOCH - DAY), "clock");
     says(node(&[]), "1 to 64 host names");
@@ -105,11 +105,11 @@ fn an_authority_is_loaded_whole_or_not_at_all() {
         let error = Authority::load(certificate, key).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     };
-    says(certificate, other.issued.key_pem.expose(), "made together");
+    says(certificate, other.issued.key_pem.expose(), "created together");
     says(certificate, "", "key cannot be read");
     says("", key, "exactly one PEM certificate");
     says(&certificate.repeat(2), key, "exactly one PEM certificate");
-    says(&client.certificate_pem, client.key_pem.expose(), "not an authority's");
+    says(&client.certificate_pem, client.key_pem.expose(), "not a CA certificate");
 }
 
 #[test]

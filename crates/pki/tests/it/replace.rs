@@ -37,9 +37,9 @@ fn two_authorities_stand_in_one_bundle_once_each() {
     }
     let leaf = old.authority.issue_client(&"a".parse().unwrap(), 1, SystemTime::now()).unwrap();
     for (pems, refused) in [
-        (vec![], "0 authorities"),
-        (vec![old_pem.as_str(), &other_pem], "bundle those of one cluster"),
-        (vec![&leaf.certificate_pem], "not an authority's"),
+        (vec![], "0 CAs"),
+        (vec![old_pem.as_str(), &other_pem], "bundle only CAs of one cluster"),
+        (vec![&leaf.certificate_pem], "not a CA certificate"),
         (vec![&old_pem[..100]], "not intact PEM"),
     ] {
         let error: BundleError = bundle_authorities(&pems).unwrap_err();
@@ -66,7 +66,7 @@ fn only_the_same_name_replaces_and_only_the_trusted_stay() {
     let chain = vec![der(&issued.certificate_pem)];
     let trusted = |material: &TlsMaterial, at| material.check_still_trusted(&chain, at).is_ok();
     assert!(trusted(&n1, now) && trusted(&node(&new, &both, 1), now));
-    assert!(!trusted(&node(&new, &new.issued.certificate_pem, 1), now), "its authority went");
+    assert!(!trusted(&node(&new, &new.issued.certificate_pem, 1), now), "its CA was removed");
     assert!(trusted(&n1, now + DAY) && !trusted(&n1, now + 3 * DAY), "it expired");
     assert!(n1.check_still_trusted(&[], now).is_err());
 }
