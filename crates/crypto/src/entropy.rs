@@ -11,9 +11,9 @@ use aws_lc_rs::rand::{SecureRandom, SystemRandom};
 use rand_core::{TryCryptoRng, TryRng};
 use zeroize::Zeroize;
 
+pub use crate::entropy_trait::Entropy;
 use crate::hmac::hmac_sha256;
 use crate::secret::Key;
-pub use crate::source::Entropy;
 
 /// The operating system's randomness, through aws-lc-rs.
 #[derive(Debug, Default, Clone, Copy)]

@@ -29,29 +29,18 @@
 //! Parsing costs more than most operations, so keep parsed keys for reuse. Keys are `Send` and
 //! `Sync` but not `Clone`, and `Debug` prints no secret.
 
-pub mod aead;
-mod der;
-pub mod digest;
-pub mod ec;
-pub mod ecdh;
-pub mod ecdsa;
-pub mod ed25519;
+mod asymmetric;
 pub mod entropy;
-pub mod hkdf;
-pub mod hmac;
-pub mod hpke;
-pub mod key_wrap;
-pub mod keys;
-mod lc;
-pub mod ml_dsa;
-pub mod ml_kem;
-pub mod rsa;
-pub mod rsa_aes_wrap;
+mod entropy_trait;
 pub mod secret;
 pub mod self_test;
 pub mod sharing;
-pub mod signature;
-mod source;
+mod symmetric;
+
+pub use asymmetric::{
+    ec, ecdh, ecdsa, ed25519, hpke, keys, ml_dsa, ml_kem, rsa, rsa_aes_wrap, signature,
+};
+pub use symmetric::{aead, digest, hkdf, hmac, key_wrap};
 
 pub use aead::OpenError;
 pub use digest::{Hash, sha256};

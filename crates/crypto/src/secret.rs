@@ -11,7 +11,7 @@ use conclave_memory::SecretBytes;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroize;
 
-use crate::source::Entropy;
+use crate::entropy_trait::Entropy;
 
 /// Length of a [`Key`], in bytes.
 pub const KEY_LEN: usize = 32;

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use time::OffsetDateTime;
+
 pub(crate) const DAY_SECS: i64 = 86_400;
 
 /// The last second that a certificate can name (9999-12-31, RFC 5280 section 4.1.2.5).
@@ -14,13 +16,13 @@ pub(crate) fn unix_secs(now: SystemTime) -> Option<i64> {
 }
 
 /// Converts Unix seconds to a date and time, clamped to the years 1970 to 9999.
-pub(crate) fn since_epoch(unix_secs: i64) -> Duration {
-    Duration::from_secs(unix_secs.clamp(0, LAST_SECOND).unsigned_abs())
+pub(crate) fn date_time(unix_secs: i64) -> OffsetDateTime {
+    OffsetDateTime::UNIX_EPOCH + Duration::from_secs(unix_secs.clamp(0, LAST_SECOND).unsigned_abs())
 }
 
 /// Formats the UTC date, for example `2026-03-01`.
 pub(crate) fn day(unix_secs: i64) -> String {
-    (rcgen::date_time_ymd(1970, 1, 1) + since_epoch(unix_secs)).date().to_string()
+    date_time(unix_secs).date().to_string()
 }
 
 #[cfg(test)]

@@ -66,10 +66,12 @@ impl DomainId {
             let (public_key, signature) = key.split_at(KEY_LEN);
             UnparsedPublicKey::new(&ED25519, public_key).verify(message, signature).is_ok()
         };
-        let mut next = keys[known..].windows(2);
-        let all_signed =
-            next.all(|pair| is_signed(&pair[0], &next_key_message(public_key(&pair[1]))));
-        match all_signed && is_signed(newest, message) {
+        for pair in keys[known..].windows(2) {
+            if !is_signed(&pair[0], &next_key_message(public_key(&pair[1]))) {
+                return Err(NotProven::Signature);
+            }
+        }
+        match is_signed(newest, message) {
             true => Ok(()),
             false => Err(NotProven::Signature),
         }

@@ -16,7 +16,7 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::{
-    dates::{DAY_SECS, day, since_epoch, unix_secs},
+    dates::{DAY_SECS, date_time, day, unix_secs},
     identity::{self, IdentityError, Kind},
     name::{ClusterName, NodeName, PrincipalName, truncated},
 };
@@ -378,13 +378,12 @@ impl Validity {
 }
 
 fn params(common_name: String, validity: &Validity) -> Result<CertificateParams, IssueError> {
-    let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.serial_number = Some(new_serial()?);
-    params.not_before = epoch + since_epoch(validity.not_before);
-    params.not_after = epoch + since_epoch(validity.not_after);
+    params.not_before = date_time(validity.not_before);
+    params.not_after = date_time(validity.not_after);
     Ok(params)
 }
 

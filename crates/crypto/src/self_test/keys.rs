@@ -4,12 +4,12 @@
 //! throw-away keys, signatures and ciphertexts of [`MESSAGE`], and shared secrets. For a randomized
 //! signature scheme, the test verifies both the stored signature and a fresh signature.
 
+use super::hex::hex;
 use crate::digest::{Hash, sha256};
 use crate::ec::Curve;
 use crate::hmac::{MacAlgorithm, MacKey};
 use crate::rsa::{DecryptingKey, Oaep, Padding, Scheme, Size};
 use crate::secret::{Key, Secret};
-use crate::self_test::hex;
 use crate::signature::ToSign;
 use crate::{ecdh, ecdsa, key_wrap, ml_dsa, ml_kem, rsa};
 

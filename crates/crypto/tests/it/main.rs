@@ -3,24 +3,13 @@
 
 #![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
-mod aead;
-mod ecdh;
-mod ecdsa;
-mod ed25519;
+mod asymmetric;
 mod entropy;
-mod hashes;
-mod hpke;
-mod imports;
-mod key_wrap;
-mod macs;
-mod ml_dsa;
-mod ml_kem;
-mod rsa;
-mod rsa_aes_wrap;
 mod secrets;
 mod self_test;
 mod shake;
 mod sharing;
+mod symmetric;
 
 use conclave_crypto::{Entropy, Key};
 

@@ -9,8 +9,8 @@ use aws_lc_rs::hmac::{self, HMAC_SHA224, HMAC_SHA256, HMAC_SHA384, HMAC_SHA512};
 use subtle::ConstantTimeEq;
 
 use crate::digest::DIGEST_LEN;
+use crate::entropy_trait::Entropy;
 use crate::secret::{Key, Secret};
-use crate::source::Entropy;
 
 /// Computes the tag over the concatenation of `parts`.
 ///

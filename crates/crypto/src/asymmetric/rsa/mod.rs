@@ -14,7 +14,7 @@ use aws_lc_rs::rsa::KeySize;
 pub use oaep::{DecryptError, DecryptingKey, EncryptError, EncryptingKey, Oaep};
 pub use signing::{Padding, Scheme, SigningKey, VerifyingKey};
 
-use crate::der::{self, AlgorithmId, INTEGER, Reader, SEQUENCE};
+use super::der::{self, AlgorithmId, INTEGER, Reader, SEQUENCE};
 use crate::keys::KeyError;
 
 /// The size of the modulus.

@@ -12,13 +12,13 @@ use aws_lc_rs::signature::{
     PqdsaVerificationAlgorithm,
 };
 
-use crate::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED, SEQUENCE};
+pub use super::aws_lc::MU_LEN;
+use super::aws_lc::{MuKey, Nid};
+use super::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED, SEQUENCE};
+use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
-pub use crate::lc::MU_LEN;
-use crate::lc::{MuKey, Nid};
 use crate::secret::{Key, Secret};
 use crate::signature::{DigestLengthError, SignError, ToSign, VerifyError};
-use crate::source::Entropy;
 
 /// A parameter set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]

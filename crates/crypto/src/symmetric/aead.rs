@@ -7,7 +7,7 @@
 use xaes_256_gcm::aead::{AeadInOut, KeyInit};
 use xaes_256_gcm::{Nonce, Tag, Xaes256Gcm};
 
-use crate::entropy::Entropy;
+use crate::entropy_trait::Entropy;
 use crate::secret::{Key, Secret};
 
 const NONCE_LEN: usize = 24;

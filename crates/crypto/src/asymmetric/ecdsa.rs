@@ -13,7 +13,7 @@ use aws_lc_rs::signature::{
     EcdsaVerificationAlgorithm, KeyPair, ParsedPublicKey,
 };
 
-use crate::der;
+use super::der;
 use crate::ec::Curve;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::Secret;

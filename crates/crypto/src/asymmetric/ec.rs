@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::der::AlgorithmId;
+use super::der::AlgorithmId;
 use crate::digest::Hash;
 
 /// A curve of prime order.

@@ -9,13 +9,13 @@ use std::fmt;
 use aws_lc_rs::signature::{ED25519, Ed25519KeyPair, KeyPair, ParsedPublicKey};
 use curve25519_dalek::edwards::CompressedEdwardsY;
 
-use crate::der::{self, AlgorithmId, OCTET_STRING, Reader};
+use super::aws_lc;
+use super::der::{self, AlgorithmId, OCTET_STRING, Reader};
 use crate::digest::Hash;
+use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
-use crate::lc;
 use crate::secret::{Key, Secret};
 use crate::signature::{DigestLengthError, SignError, ToSign, VerifyError};
-use crate::source::Entropy;
 
 /// Length of a signature, in bytes.
 pub const SIGNATURE_LEN: usize = 64;
@@ -78,7 +78,7 @@ impl SigningKey {
     /// [`SignError::Digest`] if a digest is not 64 bytes long.
     pub fn sign_prehashed(&self, input: ToSign<'_>) -> Result<[u8; SIGNATURE_LEN], SignError> {
         let public = self.verifying_key().0;
-        let signature = lc::ed25519ph_sign(self.seed.expose(), &public, &prehash(input)?);
+        let signature = aws_lc::ed25519ph_sign(self.seed.expose(), &public, &prehash(input)?);
         signature.ok_or(SignError::Failed)
     }
 
@@ -168,7 +168,7 @@ impl VerifyingKey {
     pub fn verify_prehashed(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
         let digest = prehash(input)?;
         let signature = signature.try_into().map_err(|_| VerifyError::BadSignature)?;
-        let is_valid = lc::ed25519ph_verify(&self.0, &digest, signature);
+        let is_valid = aws_lc::ed25519ph_verify(&self.0, &digest, signature);
         if is_valid { Ok(()) } else { Err(VerifyError::BadSignature) }
     }
 }

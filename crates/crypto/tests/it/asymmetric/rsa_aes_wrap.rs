@@ -5,7 +5,7 @@ use conclave_crypto::rsa::{DecryptingKey, Oaep, Size};
 use conclave_crypto::rsa_aes_wrap::{UnwrapError, WrapError, unwrap, wrap};
 use conclave_crypto::{Key, SeededEntropy};
 
-use crate::rsa::private;
+use super::rsa::private;
 
 #[test]
 fn what_was_wrapped_opens_whole_and_by_its_own_padding() {

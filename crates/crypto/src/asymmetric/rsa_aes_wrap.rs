@@ -4,10 +4,10 @@
 //! The output has two parts: a fresh AES-256 key encrypted with RSA OAEP, then the material wrapped
 //! under the AES key with [`key_wrap`].
 
+use crate::entropy_trait::Entropy;
 use crate::key_wrap;
 use crate::rsa::{DecryptingKey, EncryptError, EncryptingKey, Oaep};
 use crate::secret::{Key, Secret};
-use crate::source::Entropy;
 
 /// Wraps `material` for the owner of the private key.
 ///

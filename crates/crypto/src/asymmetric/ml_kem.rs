@@ -7,11 +7,11 @@ use std::fmt;
 
 use aws_lc_rs::kem::{self, Algorithm, AlgorithmId as KemId, ML_KEM_512, ML_KEM_768, ML_KEM_1024};
 
-use crate::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED};
+use super::aws_lc::{Nid, expand_ml_kem};
+use super::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED};
+use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError};
-use crate::lc::{Nid, expand_ml_kem};
 use crate::secret::Secret;
-use crate::source::Entropy;
 
 /// Length of a seed, in bytes.
 pub const SEED_LEN: usize = 64;

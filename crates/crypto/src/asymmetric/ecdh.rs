@@ -10,7 +10,7 @@ use aws_lc_rs::agreement::{
 };
 use aws_lc_rs::encoding::{AsBigEndian, AsDer, EcPrivateKeyBin, Pkcs8V1Der, PublicKeyX509Der};
 
-use crate::der;
+use super::der;
 use crate::ec::Curve;
 use crate::keys::{GenerateError, KeyError};
 use crate::secret::Secret;

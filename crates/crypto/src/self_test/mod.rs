@@ -3,11 +3,13 @@
 //! The tests run at every start of a node, to detect a faulty build, processor or memory before any
 //! key is used. The caller decides how to react to a failure. `tests/` has many more vectors.
 
+mod hex;
 mod keys;
 
 use std::fmt;
 use std::panic::catch_unwind;
 
+use self::hex::hex;
 use crate::ed25519::SigningKey;
 use crate::entropy::Entropy;
 use crate::hpke::{HpkePrivateKey, hpke_open, hpke_seal};
@@ -279,25 +281,5 @@ impl Entropy for FixedEntropy {
         out.fill(0);
         out[..now.len()].copy_from_slice(now);
         self.0 = later;
-    }
-}
-
-const fn hex<const N: usize>(text: &str) -> [u8; N] {
-    let text = text.as_bytes();
-    assert!(text.len() == 2 * N, "two digits a byte");
-    let mut bytes = [0; N];
-    let mut at = 0;
-    while at < N {
-        bytes[at] = digit(text[2 * at]) << 4 | digit(text[2 * at + 1]);
-        at += 1;
-    }
-    bytes
-}
-
-const fn digit(text: u8) -> u8 {
-    match text {
-        b'0'..=b'9' => text - b'0',
-        b'a'..=b'f' => text - b'a' + 10,
-        _ => panic!("a hex digit"),
     }
 }

@@ -1,0 +1,7 @@
+//! Symmetric encryption, hashes, MACs and key derivation. The crate root re-exports the modules.
+
+pub mod aead;
+pub mod digest;
+pub mod hkdf;
+pub mod hmac;
+pub mod key_wrap;

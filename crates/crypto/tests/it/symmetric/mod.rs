@@ -1,0 +1,6 @@
+//! Tests of symmetric encryption, hashes, MACs and key derivation.
+
+mod aead;
+mod hashes;
+mod key_wrap;
+mod macs;
