@@ -188,7 +188,7 @@ async fn certificates_that_do_not_fit_are_not_tried_again() {
     let started = Instant::now();
     let error = ours.client(&[&endpoint], 20_000).enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
-    assert!(error.to_string().contains("unknown authority"), "{error}");
+    assert!(error.to_string().contains("unknown CA"), "{error}");
     assert!(started.elapsed() < Duration::from_secs(5) && seen.lock().unwrap().is_empty());
 }
 
