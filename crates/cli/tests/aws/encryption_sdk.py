@@ -1,4 +1,4 @@
-"""The AWS Encryption SDK: a file encrypted by way of one node and decrypted by way of another."""
+"""The AWS Encryption SDK: encrypts a file through one node and decrypts through a different node."""
 
 import io
 import logging
@@ -12,7 +12,7 @@ from aws_encryption_sdk import CommitmentPolicy
 
 from harness import NODES, expect, expect_that, fail, make_key
 
-# It logs what it raises, and some of that is wanted here.
+# The SDK logs every exception, and some exceptions are expected here.
 logging.getLogger("aws_encryption_sdk").addHandler(logging.NullHandler())
 
 sdk = aws_encryption_sdk.EncryptionSDKClient(

@@ -1,4 +1,4 @@
-"""Refusals, by name and message as they were recorded from AWS KMS, to the letter."""
+"""Error names and messages must match the recordings from AWS KMS exactly."""
 
 import os
 import uuid
@@ -11,7 +11,7 @@ from usage import SYMMETRIC, spki
 
 INVALID = "ValidationException"
 DETECTED = "1 validation error detected: "
-# Ours goes on after the words of AWS: where this happens, it says what to do instead.
+# Conclave appends a hint to the message of AWS.
 ENVELOPE = "; encrypt larger data under a data key (GenerateDataKey, envelope encryption)"
 DRY_RUN = "The request would have succeeded, but the DryRun option is set."
 
@@ -265,7 +265,7 @@ def rotations_that_cannot_be():
         "The on-demand rotations limit has been reached for the given keyId. "
         f"No more on-demand rotations can be performed for this key: {key}"
     )
-    # boto3 tries again after this one; what a retry is told is shortened to 128 bytes.
+    # boto3 retries this error, and the message for a retry is truncated to 128 bytes.
     once = client(ENDPOINTS[1], retries={"total_max_attempts": 1}).rotate_key_on_demand
     refused("rotations", once, "LimitExceededException", message, KeyId=key)
 

@@ -1,7 +1,6 @@
-"""Ten thousand requests that no SDK would send, to every operation that is offered, over connections that are
-kept: each is answered, no answer is an error of the service, memory stays as it is, nothing panics.
-
-The requests are made of boto3's model of each operation, so a new one is among them by itself."""
+"""Sends ten thousand malformed requests to all supported operations, over persistent connections. Every request
+must get a response, without server errors, memory growth or panics. The requests derive from boto3's service
+model, so new operations are covered automatically."""
 
 import base64
 import collections
@@ -20,26 +19,25 @@ from hostile import good, told_off
 
 SEED = 20
 REQUESTS = 10_000
-# What a node may grow by while it answers them, once it has answered every second of them: buffers and arenas
-# settle, and what is carried out (every fourth or so of the changed bodies) leaves records and audit entries.
+# The allowed memory growth of a node, after a warm-up with every second request. Buffers and arenas settle, and
+# about a quarter of the mutated requests succeed and leave records and audit entries.
 GROWTH_MIB_MAX = 32
 REFUSED = None
 NOT_JSON = {"SerializationException"}
 TOO_LARGE = {"RequestEntityTooLargeException"}
 UNKNOWN = {"UnknownOperationException"}
 
-# A request, and what it may be answered: an error of one of these names, or any at all (REFUSED), or, if it
-# may still be a good one, an answer.
+# A request with the allowed responses: an error in `names` (REFUSED: any error), or success if `may_succeed`.
 Case = collections.namedtuple("Case", "group what sent names may_succeed", defaults=(REFUSED, False))
 
-# Not offered anywhere, so that a body with one of these would be refused for it alone.
+# Unsupported parameters. A request with any of them is refused regardless of the rest.
 NEVER = {"CustomKeyStoreId", "XksKeyId", "Recipient", "BypassPolicyLockoutSafetyCheck"}
 IGNORED = {"ResourceOwners"}
 PREFERRED = ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT", "ECC_NIST_P256", "AES_256")
 
 
 def sample(shape, name, ring):
-    """A value of that shape: as good as it can be without knowing the operation."""
+    """A plausible value for the shape, independent of the operation."""
     if name.endswith("KeyId"):
         return ring["key"]
     if shape.type_name == "structure":
@@ -61,7 +59,7 @@ def sample(shape, name, ring):
 
 
 def wrong(shape):
-    """Values that are of no shape like it."""
+    """Values of the wrong type for the shape."""
     not_text = [1, -1.5, True, [], {}, ["x"]]
     if shape.type_name == "list":
         return ["x", 1, True, {}] + [[bad] for bad in wrong(shape.member)]
@@ -83,7 +81,7 @@ class Operation:
         self.target = f"TrentService.{name}"
         shape = NODES[0].meta.service_model.operation_model(name).input_shape
         members = {} if shape is None else shape.members
-        # The others are ignored, whatever they are: of a custom key store all but what it is called.
+        # The node ignores the remaining parameters, such as all but the name of a custom key store.
         looked_at = {it for it in members if it not in IGNORED}
         if name.endswith("CustomKeyStore"):
             looked_at &= {"CustomKeyStoreId", "CustomKeyStoreName"}
@@ -101,7 +99,7 @@ class Operation:
         return [name for name, of in self.members.items() if of.type_name in types]
 
     def raw(self, name, value):
-        """The body with these bytes in the place of that member's value."""
+        """The body with raw bytes as the value of the parameter `name`."""
         rest = json.dumps({**self.body, name: "PLACE"}).encode()
         return rest.replace(b'"PLACE"', value)
 
@@ -157,7 +155,7 @@ def deep(operation, _):
         nested = b"[" * depth + b"]" * depth
         yield operation.case("deep", nested, NOT_JSON)
         yield operation.case("deep", b'{"a":' * (depth // 2), NOT_JSON)
-        # Skipped, however deep: without recursion.
+        # Unknown fields are skipped without recursion, at any depth.
         yield operation.case("deep", b'{"Unknown": ' + nested + b"}", may_succeed=True)
         for name in list(operation.members)[:2]:
             yield operation.case("deep", operation.raw(name, nested), NOT_JSON)
@@ -181,7 +179,7 @@ def oversize(operation, source):
 
 
 def in_chunks(operation, source):
-    """However a body is cut up, it is the same body."""
+    """Chunk boundaries must not affect the result."""
     body = json.dumps(operation.body).encode()
     for text, names in ((body[:-1], NOT_JSON), (b"\xff" + body, NOT_JSON), (b"[]", NOT_JSON)):
         chunks = [source.randrange(1, 20) for _ in range(9)]
@@ -206,7 +204,7 @@ def of_other_headers(operation, source):
 
 
 def changed(operation, source):
-    """The good body with a few bytes changed: it may be one still."""
+    """Mutates a few bytes of the valid body. The result may still be valid."""
     body = bytearray(json.dumps(operation.body).encode())
     for _ in range(source.randint(1, 4)):
         place = source.randrange(len(body))
@@ -227,7 +225,7 @@ GROUPS = (
 
 
 def cases():
-    """The same each run, but for the names of keys."""
+    """All cases. Only the key names differ between runs."""
     source = random.Random(SEED)
     key = make_key(Description="of the flood")["Arn"]
     context = {"purpose": "flood"}
@@ -245,7 +243,7 @@ def cases():
 
 
 def sent_to_all(requests):
-    """Every third to each node, in turn, on one connection each as long as it holds."""
+    """Spreads the requests over the three nodes, reusing a connection per node as long as possible."""
     answers = [None] * len(requests)
     wires = [Wire(endpoint) for endpoint in ENDPOINTS]
 
@@ -264,7 +262,7 @@ def nodes():
 
 
 def resident_mib():
-    """Of each node."""
+    """The resident memory of every node."""
 
     def of(pid):
         lines = Path(f"/proc/{pid}/status").read_text().splitlines()
@@ -300,7 +298,7 @@ def ten_thousand_are_refused():
 
 
 def frames_that_are_none():
-    """HTTP itself broken: refused or cut, and nobody else is troubled."""
+    """Malformed HTTP is refused or disconnected, without affecting normal clients."""
     head = b"POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: TrentService.ListKeys\r\n"
     chunked = head + b"Transfer-Encoding: chunked\r\n\r\n"
     broken = (
@@ -321,7 +319,7 @@ def frames_that_are_none():
         wire.close()
         return answer and answer.status
 
-    # At once, since a node waits a while for what seems to be missing.
+    # Send in parallel, because a node waits a while for missing bytes.
     asked = list(itertools.product(ENDPOINTS, broken))
     with concurrent.futures.ThreadPoolExecutor(len(asked)) as pool:
         told = list(pool.map(lambda one: status(*one), asked))

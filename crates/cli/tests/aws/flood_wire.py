@@ -1,4 +1,4 @@
-"""Requests as bytes, over a connection that is kept: for what no HTTP library would send."""
+"""Raw requests over a persistent connection, for input that no HTTP library would send."""
 
 import http.client
 import itertools
@@ -11,7 +11,7 @@ TIMEOUT_S = 60
 
 
 def framed(body, target, headers=None, chunks=None):
-    """One request; `chunks` are the lengths that the body is cut into, over and over."""
+    """Encodes a request. `chunks` is a repeating list of chunk lengths."""
     sent = {"Host": "flood", "Content-Type": "application/x-amz-json-1.1", "X-Amz-Target": target}
     sent.update(headers or {})
     if chunks is None:
@@ -38,7 +38,7 @@ class Wire:
         self.opened = 0
 
     def ask(self, sent):
-        """The answer, or none if the connection ended without one. Opens another where the last one ended."""
+        """Returns the response, or None if the connection closes first. Reconnects when needed."""
         if self.socket is None:
             self.opened += 1
             plain = socket.create_connection((self.address.hostname, self.address.port), TIMEOUT_S)

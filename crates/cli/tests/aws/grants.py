@@ -1,4 +1,4 @@
-"""Grants: made, listed, retired, revoked; shapes and errors as AWS KMS has them."""
+"""Creating, listing, retiring and revoking grants, with the responses and errors of AWS KMS."""
 
 import re
 import uuid
@@ -45,7 +45,7 @@ def a_grant_is_shown_as_it_was_made():
         **named,
     }.items():
         expect(member, entry[member], wanted)
-    # The same request under the same name is the same grant; without a name each is another.
+    # CreateGrant is idempotent with a name, and creates a new grant without a name.
     expect("again", grant(key["KeyId"], **named)["GrantId"], made["GrantId"])
     others = {grant(key["KeyId"])["GrantId"] for _ in range(2)}
     expect("others", len(others | {made["GrantId"]}), 3)

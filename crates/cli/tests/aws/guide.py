@@ -1,4 +1,4 @@
-"""docs/aws-compatibility.md holds: its code runs as it stands there, its table is what nodes answer."""
+"""Runs the code in docs/aws-compatibility.md, and checks the table of operations against the nodes."""
 
 import re
 import subprocess
@@ -15,12 +15,12 @@ def blocks(language):
 
 
 def rows():
-    """Every operation of the table, and how it stands."""
+    """Every operation in the table, with its support status."""
     return re.findall(r"^\| (\w+) \| (offered|not yet|never) \|", DOCUMENT.read_text(), re.MULTILINE)
 
 
 def python_of_the_guide_runs():
-    """Each block goes on where the one before it ended."""
+    """The code blocks form a single program."""
     code = "".join(blocks("python"))
     expect_that("there is some", "boto3" in code and "aws_encryption_sdk" in code)
     ran = subprocess.run([sys.executable, "-"], input=code, text=True, capture_output=True, check=False)
@@ -36,7 +36,7 @@ def the_table_is_what_nodes_answer():
 
 
 def operations():
-    """Those that boto3 knows of."""
+    """The operations known to boto3."""
     return NODES[0].meta.service_model.operation_names
 
 

@@ -1,4 +1,4 @@
-"""What the checks share: clients of each node, expectations that are counted, and plain HTTPS."""
+"""Shared helpers: a client per node, counted assertions, and raw HTTPS requests."""
 
 import http.client
 import itertools
@@ -18,7 +18,7 @@ ENDPOINTS = os.environ["CONCLAVE_ENDPOINTS"].split(",")
 CA = os.environ["CONCLAVE_CA_CERT"]
 CERT = os.environ["CONCLAVE_CLIENT_CERT"]
 KEY = os.environ["CONCLAVE_CLIENT_KEY"]
-# A development cluster's domain is called so.
+# The domain name of a development cluster.
 REGION = "local"
 ACCOUNT = "000000000000"
 
@@ -40,17 +40,17 @@ def client(endpoint, **config):
 
 NODES = [client(endpoint) for endpoint in ENDPOINTS]
 _turn = itertools.cycle(NODES)
-# For what boto3 itself would refuse to send.
+# A client for requests that boto3 would reject locally.
 unchecked = client(ENDPOINTS[0], parameter_validation=False)
 
 
 def node():
-    """Another node each time."""
+    """The client of the next node, round-robin."""
     return next(_turn)
 
 
 def expect(what, got, wanted):
-    """Counts, and goes on: one run tells everything that is wrong."""
+    """Records a pass or failure and continues, so a single run reports all failures."""
     global passed
     if got == wanted:
         passed += 1
@@ -68,7 +68,7 @@ def fail(line):
 
 
 def verifies(what, verify, *arguments):
-    """`verify` is a library's, which raises if it does not."""
+    """Expects that `verify`, a library function, raises no exception."""
     try:
         verify(*arguments)
     except Exception as error:  # whatever the library raises
@@ -78,7 +78,7 @@ def verifies(what, verify, *arguments):
 
 
 def refused(what, call, code, message, **arguments):
-    """The error's name and message to the letter; `message` may be a predicate."""
+    """Expects the exact error name and message. `message` may be a predicate."""
     try:
         answer = call(**arguments)
     except ClientError as error:
@@ -96,13 +96,13 @@ def refused(what, call, code, message, **arguments):
 
 
 def members(what, answer, wanted):
-    """An answer has these members and no others; gives it back."""
+    """Expects exactly the given fields in a response, and returns the response."""
     expect(f"{what}: members", sorted(set(answer) - {"ResponseMetadata"}), sorted(wanted))
     return answer
 
 
 def section(run):
-    """One group of checks: what it stumbles over is a failure of it, and the next one runs."""
+    """Runs a group of checks. An exception counts as a failure and does not stop later groups."""
     before, began = passed, time.monotonic()
     try:
         run()
@@ -131,7 +131,7 @@ _tls.load_cert_chain(CERT, KEY)
 
 
 def post(body, target="TrentService.ListKeys", endpoint=0, headers=None, path="/"):
-    """One request as it is given, nothing signed, on a connection of its own."""
+    """Sends an unsigned raw request on a new connection."""
     address = urllib.parse.urlsplit(ENDPOINTS[endpoint])
     connection = http.client.HTTPSConnection(address.hostname, address.port, context=_tls, timeout=60)
     sent = {"Content-Type": "application/x-amz-json-1.1"}

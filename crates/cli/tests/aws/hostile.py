@@ -1,5 +1,5 @@
-"""What no SDK would send: always refused with a name, never an error of the service, and the next good
-request is answered as if nothing had been."""
+"""Malformed requests must get a named client error, never a server error, and must not affect the next valid
+request."""
 
 import base64
 import json
@@ -133,7 +133,7 @@ def deep_and_large():
         try:
             told = told_off(f"{size} bytes", post(body))
         except OSError as error:
-            # The answer may come, and the connection go, while the rest is being sent.
+            # The node may respond and disconnect before the whole body is sent.
             expect_that(f"{size} bytes", size > most + 4096, error)
         else:
             expect(f"{size} bytes", told, "RequestEntityTooLargeException")
@@ -165,7 +165,7 @@ def other_regions():
 
 
 def random_bodies():
-    """Good requests with bytes changed, the same each run."""
+    """Valid requests with deterministically mutated bytes."""
     source = random.Random(SEED)
     key = made[SYMMETRIC]
     blob = NODES[0].encrypt(KeyId=key, Plaintext=b"x", EncryptionContext={"a": "b"})

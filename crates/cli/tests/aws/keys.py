@@ -1,4 +1,4 @@
-"""The life of keys: made, described, listed, disabled, rotated, deleted; shapes as AWS KMS has them."""
+"""The lifecycle of keys: create, describe, list, disable, rotate and delete, with the responses of AWS KMS."""
 
 import datetime
 import re
@@ -16,7 +16,7 @@ RSA_SIGNING = [
 RSA = ["RSA_2048", "RSA_3072", "RSA_4096"]
 NIST = {"ECC_NIST_P256": "256", "ECC_NIST_P384": "384", "ECC_NIST_P521": "512"}
 
-# Every kind of key and use: (spec, usage) to the member that lists its algorithms, and the list.
+# Maps every (spec, usage) to the name and value of the field that lists the algorithms.
 KINDS = {
     ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT"): ("EncryptionAlgorithms", ["SYMMETRIC_DEFAULT"]),
     ("ECC_SECG_P256K1", "SIGN_VERIFY"): ("SigningAlgorithms", ["ECDSA_SHA_256"]),
@@ -44,7 +44,7 @@ made = {}
 
 
 def has_old_name(spec):
-    """CustomerMasterKeySpec is deprecated: what came later has no name in it."""
+    """CustomerMasterKeySpec is deprecated and lacks the newer key specs."""
     return not spec.startswith(("ML_", "ECC_NIST_EDWARDS"))
 
 
@@ -170,7 +170,7 @@ def rotation_keeps_what_was_encrypted():
 
 
 def an_alias_of_the_command_line_names_the_key():
-    """What the one face makes the other knows."""
+    """The AWS API sees a key that was created through the gRPC API."""
     command = ["conclave", "key", "create", "--alias", "alias/aws-clients"]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     alias = f"arn:aws:kms:{REGION}:{ACCOUNT}:alias/aws-clients"

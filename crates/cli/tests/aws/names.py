@@ -1,4 +1,4 @@
-"""Aliases, tags and descriptions; and what there is elsewhere: replicas, custom key stores."""
+"""Aliases, tags and descriptions, and the unsupported features: replicas and custom key stores."""
 
 import datetime
 import uuid
@@ -14,7 +14,7 @@ STORE_NOT_FOUND = "CustomKeyStoreNotFoundException"
 
 
 def fresh(what="alias"):
-    """A name that no earlier run made."""
+    """A unique alias name."""
     return f"alias/{what}-{uuid.uuid4()}"
 
 
@@ -70,7 +70,7 @@ def pages_of_aliases_hold_each_once():
     everything = aliases_of()
     expect("of all keys", names - set(everything), set())
     expect("each of one key", {everything[name]["TargetKeyId"] for name in names}, {key})
-    # boto3 tries again after a refusal for want of room; what a retry is told is shortened.
+    # boto3 retries after an exceeded limit, and the message for a retry is truncated.
     once = client(ENDPOINTS[0], retries={"total_max_attempts": 1}).create_alias
     for _ in range(35):
         node().create_alias(AliasName=fresh("paged"), TargetKeyId=key)

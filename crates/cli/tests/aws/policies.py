@@ -1,4 +1,4 @@
-"""Key policies: the default one, putting another, what is none; shapes and errors as AWS KMS has them."""
+"""Default, custom and malformed key policies, with the responses and errors of AWS KMS."""
 
 import json
 
@@ -48,7 +48,7 @@ def another_policy():
         expect("as it was put", node().get_key_policy(KeyId=key)["Policy"], given)
     made = make_key(Policy=policy(), Description="with a policy")["KeyId"]
     expect("CreateKey", node().get_key_policy(KeyId=made)["Policy"], policy())
-    # Kept, and no more: what it denies is done.
+    # Policies are stored but not enforced, so a denied action succeeds.
     closed = policy(Effect="Deny")
     node().put_key_policy(KeyId=key, Policy=closed, BypassPolicyLockoutSafetyCheck=True)
     expect_that("roles alone decide", node().encrypt(KeyId=key, Plaintext=b"x")["CiphertextBlob"])
@@ -85,7 +85,7 @@ def policies_that_are_none():
         named = {"KeyId": "alias/aws-clients", **more}
         refused("alias", call, code, "Invalid keyId 'alias/aws-clients'", **named)
     node().schedule_key_deletion(KeyId=key, PendingWindowInDays=7)
-    # Whoever its policy keeps from calling the deletion off must be able to be let.
+    # The policy must stay editable, in case it forbids cancelling the deletion.
     put(KeyId=key, Policy=policy())
     expect_that("still shown", node().get_key_policy(KeyId=key)["Policy"])
 

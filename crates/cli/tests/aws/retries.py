@@ -1,4 +1,4 @@
-"""A call that is tried again, by the SDK itself or by hand, is done once."""
+"""A retried call takes effect only once, whether the SDK or the caller retries."""
 
 import datetime
 import http.client
@@ -58,7 +58,7 @@ def a_refusal_is_given_again_too():
 
 
 class Lossy(http.server.BaseHTTPRequestHandler):
-    """Passes every request on; of the first answer of each call nothing comes back."""
+    """A proxy that forwards every request, but drops the first response of every call."""
 
     protocol_version = "HTTP/1.1"
     calls = []
@@ -68,7 +68,7 @@ class Lossy(http.server.BaseHTTPRequestHandler):
         call, sent = self.headers["amz-sdk-invocation-id"], self.headers["amz-sdk-request"]
         is_first = call not in [earlier for earlier, _ in self.calls]
         self.calls.append((call, sent))
-        # Each attempt to another node.
+        # Send every attempt to a different node.
         answer = pass_on(ENDPOINTS[len(self.calls) % len(ENDPOINTS)], body, self.headers)
         if is_first:
             self.close_connection = True
@@ -92,7 +92,7 @@ def pass_on(endpoint, body, headers):
 
 
 def certificate(folder):
-    """For a server on loopback, of its own authority."""
+    """A self-signed certificate for a server on loopback."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "lossy")])
     now = datetime.datetime.now(datetime.UTC)

@@ -18,7 +18,7 @@ import retries
 import usage
 
 began = time.monotonic()
-# The keys that the first makes are used by the others.
+# The first module creates the keys for the later modules.
 for module in (
     keys, usage, names, importing, errors, policies, grants, retries, hostile, flood,
     encryption_sdk, guide,

@@ -1,5 +1,4 @@
-"""The use of keys, each answer checked with libraries that know nothing of Conclave, or the other way
-round: made outside and opened inside. What one node makes another one takes."""
+"""Cryptographic operations, checked in both directions against independent libraries, and across nodes."""
 
 import hashlib
 import os
@@ -33,7 +32,7 @@ ML_DSA = {
     "ML_DSA_65": mldsa.MLDSA65PublicKey,
     "ML_DSA_87": mldsa.MLDSA87PublicKey,
 }
-# The library has no ML-KEM-512: of that only both ends here are compared.
+# The library lacks ML-KEM-512, so this parameter set gets only a round trip within Conclave.
 ML_KEM = {"ML_KEM_768": mlkem.MLKEM768PublicKey, "ML_KEM_1024": mlkem.MLKEM1024PublicKey}
 SYMMETRIC = ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT")
 
@@ -115,7 +114,7 @@ def re_encryption_changes_key_and_context():
     moved = answer["CiphertextBlob"]
     opened = NODES[2].decrypt(CiphertextBlob=moved, EncryptionContext={"now": "here"})
     expect("Decrypt after it", (opened["Plaintext"], opened["KeyId"]), (b"moved", destination))
-    # To a key pair, and what another library made back to a symmetric key.
+    # Re-encrypt to an RSA key, and re-encrypt an external RSA ciphertext to a symmetric key.
     pair = made["RSA_2048", "ENCRYPT_DECRYPT"]
     answer = NODES[2].re_encrypt(
         CiphertextBlob=moved,
@@ -214,7 +213,7 @@ def randomness_has_its_length():
 
 
 def verifier(spec, arn, algorithm):
-    """How another library verifies: a function of signature and message, and one of a digest."""
+    """Independent verification functions, for a message and for a digest."""
     key = public_keys[arn]
     bits = algorithm.rsplit("_", 1)[1]
     if spec in RSA:
@@ -283,7 +282,7 @@ def ed25519_of_a_digest_holds(arn):
 
 
 def macs_hold_on_other_nodes():
-    """That they are HMAC could be seen from outside only with a key that was imported."""
+    """Checks only across nodes, because an external check would need an imported key."""
     for spec, arn in of_usage("GENERATE_VERIFY_MAC"):
         bits = spec[5:]
         arguments = {"KeyId": arn, "MacAlgorithm": f"HMAC_SHA_{bits}", "Message": os.urandom(99)}

@@ -1,4 +1,4 @@
-//! What takes k operators, and what an operator's share is worth alone.
+//! Actions that need the approval of k operators, and attacks with fewer operator shares.
 
 use std::path::PathBuf;
 use std::process::Command;
@@ -18,7 +18,7 @@ fn refused(command: &mut Command, why: &str) {
     assert!(!output.status.success() && said.contains(why), "{why}: {said}");
 }
 
-/// The approval of one operator, in a file.
+/// Writes the approval of one operator to a file.
 fn approve(cluster: &Cluster, node: &str, operator: usize) -> PathBuf {
     let mut command = cluster.cli();
     command.args(["operator", "approve", "--add-node", node, "--share-file"]);
@@ -52,7 +52,7 @@ fn one_operator_admits_nobody() {
             refused(&mut cluster.add_command_approved_by(&["n2"], &given), &too_few(counted));
         }
 
-        // Approvals are for one process of one machine.
+        // An approval is valid only for the process that was approved.
         let old: Vec<PathBuf> = [1, 2, 3].map(|operator| approve(cluster, "n2", operator)).into();
         cluster.kill("n2");
         cluster.restart("n2");
@@ -62,7 +62,7 @@ fn one_operator_admits_nobody() {
         refused(&mut wrong_machine, "this is not the start code of");
         assert_eq!(cluster.nodes_at("n1").unwrap().len(), 1);
 
-        // Each of three operators approves alone.
+        // Three operators approve independently.
         let new: Vec<PathBuf> = [5, 2, 4].map(|operator| approve(cluster, "n2", operator)).into();
         run(&mut add_with(cluster, "n2", &new));
         let listed =
@@ -72,7 +72,8 @@ fn one_operator_admits_nobody() {
     });
 }
 
-/// A client certificate of the same authority, and the address, are not enough to take an empty node.
+/// A client certificate from the cluster's CA and the node's address are not enough to take over an
+/// empty node.
 #[test]
 fn an_empty_node_belongs_to_its_owner() {
     with_each_seal(1, |cluster| {
@@ -120,8 +121,8 @@ fn one_wrong_share_is_refused_alone_and_the_right_shares_count() {
     });
 }
 
-/// Another process has the TLS key, the disk and the address of the node. The operator gives the code that the real machine
-/// showed.
+/// An impostor has the TLS key, the disk and the address of the node. The operator enters the start
+/// code of the real machine.
 #[test]
 fn an_impostor_is_not_unsealed() {
     with_each_seal(1, |cluster| {
@@ -142,7 +143,7 @@ fn an_impostor_is_not_unsealed() {
     });
 }
 
-/// Somebody recorded the operator shares on their way to a node, without being able to read them.
+/// An attacker recorded an encrypted unseal request and replays the request later.
 #[test]
 fn recorded_shares_do_not_open_a_node_that_was_sealed_since() {
     let mut cluster = Cluster::start(3);
@@ -172,7 +173,8 @@ fn recorded_shares_do_not_open_a_node_that_was_sealed_since() {
     cluster.unseal(&id);
 }
 
-/// All new operator shares go to one person: operators approve that person, not whoever has their approvals.
+/// All new operator shares go to one person. The approvals name the person, so stolen approvals are
+/// useless.
 #[test]
 fn approved_shares_go_to_the_principal_that_operators_named() {
     let cluster = Cluster::start(1);

@@ -1,4 +1,4 @@
-//! Exporting and verifying a real chain that a scripted node serves.
+//! `conclave audit export` and `verify`, against a scripted node with a real hash chain.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ use conclave_proto::{
 const DOMAIN: [u8; 16] = [7; 16];
 const ENTRIES: u64 = 5;
 
-/// A log of five entries as a node exports it.
+/// The export of an audit log with five entries.
 struct Log {
     key: VerifierKey,
     items: Vec<ExportAuditResponse>,
@@ -86,8 +86,8 @@ fn step(head: &mut Head, index: u64) -> v1::ExportedStep {
     }
 }
 
-/// A cluster of one reachable voter that is at `size`, with the hash of `hash_of`, and of voters
-/// that are down.
+/// Scripts a reachable voter and `down` unreachable voters. The reachable voter reports the log
+/// size `size`, with the chain's hash at size `hash_of`.
 fn world(size: u64, hash_of: usize, down: usize) -> (World, Log) {
     let log = Log::new();
     let (items, hash) = (log.items.clone(), log.hashes[hash_of]);

@@ -1,4 +1,4 @@
-//! The audit log of a running cluster: exported, verified, cut, changed, and searched.
+//! The audit log of a running cluster: export, verification, tampering and search.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::process::Command;
 use crate::harness::{Cluster, json, run, run_with_input};
 use serde_json::Value;
 
-/// A new key, used once.
+/// Creates a key and encrypts once.
 fn key_in_use(cluster: &Cluster) -> Value {
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     encrypt(cluster.cli_as("key-user"), key["key_id"].as_str().unwrap(), &[]);
@@ -30,7 +30,7 @@ fn verify(cluster: &Cluster, file: &Path, flags: &[&str]) -> Command {
     command
 }
 
-/// Runs a command that must fail with this code, and gives what it said.
+/// Runs a command that must exit with `code`, and returns stderr.
 fn fails(command: &mut Command, code: i32) -> String {
     let output = command.output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -57,10 +57,10 @@ fn an_export_proves_itself_and_what_was_altered_is_found() {
     assert!(late_verified["size"].as_u64() > early_verified["size"].as_u64());
     let late_expect = late_verified["expect"].as_str().unwrap();
 
-    // An export that ends earlier proves itself, but not against what was seen later.
+    // An older export is valid by itself, but fails against a later checkpoint.
     fails(&mut verify(&cluster, &early, &["--expect", late_expect]), 5);
 
-    // Without the last entry, the checkpoint left as it was.
+    // Remove the last entry and keep the checkpoint.
     let text = fs::read_to_string(&late).unwrap();
     let mut lines: Vec<&str> = text.lines().collect();
     lines.remove(lines.len() - 2);
@@ -68,7 +68,7 @@ fn an_export_proves_itself_and_what_was_altered_is_found() {
     fs::write(&cut, lines.join("\n") + "\n").unwrap();
     fails(&mut verify(&cluster, &cut, &["--expect", &expect]), 5);
 
-    // One byte in an entry, and the finding names it. The first line is the header.
+    // Change a byte of an entry; the error must name the entry. The first line is the header.
     let changed = dir.join("changed.jsonl");
     let number = 4;
     let line = text.lines().nth(number + 1).unwrap();
@@ -80,7 +80,7 @@ fn an_export_proves_itself_and_what_was_altered_is_found() {
     let said = fails(&mut verify(&cluster, &changed, &[]), 5);
     assert!(said.contains(&format!("entry {number}")), "{said}");
 
-    // A key of another log.
+    // Verify without a key, then with the key of a different log.
     let key = cluster.env()["CONCLAVE_AUDIT_KEY"].clone();
     let said = fails(verify(&cluster, &late, &[]).env_remove("CONCLAVE_AUDIT_KEY"), 2);
     assert!(said.contains("set CONCLAVE_AUDIT_KEY or --audit-key"), "{said}");
@@ -112,8 +112,8 @@ fn online_a_majority_of_the_voters_must_bear_witness() {
 
     let second = cluster.nodes.iter().map(|node| node.id.clone()).find(|id| *id != first).unwrap();
     cluster.kill(&second);
-    // Nothing wrong was found, but too few were there to say so. (Reading the log is audited: without
-    // a majority not even the export begins.)
+    // Too few voters are reachable. Reading the log is itself audited, so without a majority the
+    // export cannot even begin.
     fails(online(&cluster).args(["--timeout", "5"]), 3);
 }
 
@@ -127,7 +127,7 @@ fn a_listing_shows_what_it_was_asked_for() {
     let other = key_in_use(&cluster);
     let mine = ["--request-id", "the-request-of-this-test"];
     encrypt(cluster.cli_as("key-user"), id, &mine);
-    // Who may not use keys is refused, and that is an entry like any other.
+    // A denied request gets an audit entry too.
     let denied = run_with_input(cluster.cli_as("auditor").args(["encrypt", "--key", id]), b"x");
     assert_eq!(denied.status.code(), Some(1));
 
@@ -158,7 +158,7 @@ fn a_listing_shows_what_it_was_asked_for() {
     assert_eq!(both.len(), 2);
     assert_eq!(list(&["--limit", "3"]).len(), 3);
 
-    // Whoever is not an auditor sees nothing.
+    // Only auditors may list entries.
     let mut command = cluster.cli_as("key-user");
     let said = fails(command.args(["--output", "json", "audit", "list"]), 1);
     assert!(said.contains("AccessDenied"), "{said}");

@@ -9,11 +9,11 @@ use crate::harness::traffic::add_large_entries;
 use crate::harness::{Cluster, LONG, json, wait_for};
 
 const NODES: usize = 3;
-/// What a slow disk takes for each write of the log.
+/// The delay of every log write on a slow disk.
 const SLOW: Duration = Duration::from_millis(300);
-/// How long a disk hangs, seconds; the full run takes 20.
+/// The duration of a disk hang, in seconds. The soak test uses 20.
 const HANG_SECS: (&str, u64) = ("CONCLAVE_HANG_SECS", 8);
-/// How many of the failing calls below are tried; the full run takes all.
+/// The number of [`CALLS`] to try. The soak test tries all.
 const FAILING: (&str, u64) = ("CONCLAVE_FAILING_CALLS", 4);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -32,7 +32,8 @@ fn node_as(cluster: &Cluster, role: Role) -> String {
     }
 }
 
-/// Which call fails, and as the how manieth of its thread.
+/// The faults to inject: the node's role, the system call, and the number of the first failing call
+/// in a thread.
 const CALLS: [(Role, &str, u64); 8] = [
     (Role::Follower, LOG_WRITES, 1),
     (Role::Leader, LOG_WRITES, 2),
@@ -49,7 +50,7 @@ fn a_failed_write_or_sync_stops_the_node_and_loses_nothing() {
     if !faults::ready() {
         return;
     }
-    // Few entries between snapshots: they are what is fsynced beside the log.
+    // Take snapshots often, because snapshots cause the fsync calls outside the log.
     let mut cluster = Cluster::start_with(NODES, &["--snapshot-entries", "100"]);
     let load = Load::start(&cluster);
     let calls = usize::try_from(faults::count(FAILING.0, FAILING.1)).unwrap();
@@ -65,7 +66,7 @@ fn a_failed_write_or_sync_stops_the_node_and_loses_nothing() {
         eprintln!("{role:?} {id}, {call} {nth}: ended after {:.1?}: {why}", began.elapsed());
         assert!(why.contains("Input/output error"), "it says something else: {words}");
         drop(tampering);
-        // The two others go on, and with them the one whose disk works again.
+        // The two healthy nodes continue, and the failed node rejoins once its disk works.
         load.wait_for_more();
         cluster.restart(&id);
         cluster.unseal_all(&[&id]);
@@ -136,7 +137,7 @@ fn a_disk_that_hangs_comes_back_without_a_person() {
         wait_for("a thread to hang on the disk", LONG, || {
             thread_states(cluster.pid(&id)).contains(&'D').then_some(())
         });
-        // The others do not wait for it.
+        // The healthy nodes do not wait for the hanging node.
         let took = load.wait_for_more();
         eprintln!("{role:?} {id} hangs: progress after {took:.1?}");
         assert!(began.elapsed() < hang, "everybody waited for {id}");
@@ -144,7 +145,7 @@ fn a_disk_that_hangs_comes_back_without_a_person() {
         assert!(thread_states(cluster.pid(&id)).contains(&'D'), "it does not hang any more");
         disk.heal().unwrap();
         load.wait_for_more();
-        // Open still, or again, and nobody came by.
+        // The node is open without any operator action.
         cluster.wait_state(&id, "open");
     }
     load.stop_and_judge(&cluster);

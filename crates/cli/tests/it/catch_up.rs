@@ -1,20 +1,21 @@
-//! A node that was away, and what it takes to bring it back.
+//! A node catches up after downtime, from the log or from a snapshot.
 
 use std::time::{Duration, Instant};
 
 use crate::harness::traffic::encrypt_often;
 use crate::harness::{Cluster, faults, json, run, wait_for};
 
-/// Log entries that a node misses. The full run takes 10,000.
+/// The number of log entries that the node misses. The soak test uses 10,000.
 const ENTRIES: (&str, u64) = ("CONCLAVE_MISSED_ENTRIES", 2_000);
-/// A debug build on a busy machine.
+/// Long enough for a debug build on a busy machine.
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn entries() -> u64 {
     faults::count(ENTRIES.0, ENTRIES.1)
 }
 
-/// Has a follower miss that much, starts it again, and waits until it has everything.
+/// Kills a follower, writes entries, restarts the follower and waits for the catch-up. Returns the
+/// follower's name.
 fn miss_and_return(cluster: &mut Cluster, at_once: usize) -> String {
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap().to_owned();
@@ -54,11 +55,12 @@ fn a_node_that_was_away_catches_up_by_log() {
 #[test]
 fn a_node_that_was_away_catches_up_by_snapshot() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100"]);
-    // Few at once, so that few share a log entry: the log is purged far beyond what the node has.
+    // Low concurrency gives small batches and many log entries, so the leader purges far beyond the
+    // follower's log.
     let away = miss_and_return(&mut cluster, 4);
     assert!(cluster.log_of(&away).contains("a snapshot was installed"));
 
-    // It has the audit history from the beginning on, and can show and prove it by itself.
+    // The follower has the complete audit log and can produce a valid export.
     let out = cluster.dir.path().join("log.jsonl");
     run(cluster.cli_at(&away).args(["--timeout", "120", "audit", "export", "--out"]).arg(&out));
     let mut verify = cluster.cli_at(&away);

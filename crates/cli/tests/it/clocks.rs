@@ -1,7 +1,7 @@
-//! Clocks that are wrong and processes that pause, on a follower and on the leader.
+//! Wrong clocks and paused processes, on a follower and on the leader.
 //!
-//! Every certificate here lasts ten years, so that a node two years ahead is still let in
-//! everywhere: its clock alone must not move anything.
+//! All certificates last ten years, so TLS still works for a node that is two years ahead. A single
+//! wrong clock must have no effect.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -15,13 +15,13 @@ use serde_json::Value;
 const NODES: usize = 3;
 const TWO_YEARS: i64 = 2 * 365 * 86_400;
 const TWO_HOURS: i64 = 2 * 3_600;
-/// How far cluster time may be from the majority's clocks.
+/// The maximum difference between cluster time and the clocks of the majority.
 const APART: Duration = Duration::from_secs(5);
-/// How long a wrong clock is under load, seconds.
+/// The duration of the load with a wrong clock, in seconds.
 const WRONG_SECS: (&str, u64) = ("CONCLAVE_CLOCK_SECS", 2);
-/// How long a process pauses, seconds; the full run takes 30.
+/// The duration of a process pause, in seconds. The soak test uses 30.
 const PAUSE_SECS: (&str, u64) = ("CONCLAVE_PAUSE_SECS", 8);
-/// Elections that one fault may cause: the one that it forces, and one that a busy machine adds.
+/// A fault may force an election, and a busy machine may add a second election.
 const ELECTIONS_MAX: u64 = 2;
 
 #[test]
@@ -54,7 +54,7 @@ fn one_wrong_clock_moves_nothing() {
         }
     }
 
-    // It starts with it, too.
+    // A node also starts with a wrong clock.
     let id = cluster.follower();
     cluster.kill(&id);
     clocks[number(&id)].shift(TWO_YEARS).unwrap();
@@ -109,7 +109,7 @@ fn pick(cluster: &Cluster, leads: bool) -> String {
     if leads { cluster.leader() } else { cluster.follower() }
 }
 
-/// `n2` is 1.
+/// The index of a node: `n2` has index 1.
 fn number(id: &str) -> usize {
     id[1..].parse::<usize>().unwrap() - 1
 }
@@ -119,7 +119,7 @@ struct Watched {
     began: (Instant, SystemTime),
     disabled: String,
     pending: String,
-    /// As first told: when it will be deleted, too.
+    /// The first description of `pending`, including the deletion date.
     deletion: Value,
 }
 
@@ -138,7 +138,7 @@ impl Watched {
         Self { began, disabled, pending, deletion }
     }
 
-    /// Neither is destroyed nor usable, and the date stands; asked at every node.
+    /// Asserts at every node that the key states and the deletion date are unchanged.
     fn assert_unmoved(&self, cluster: &Cluster) {
         for id in cluster.names() {
             let describe = |key: &str| {
@@ -152,8 +152,8 @@ impl Watched {
     }
 }
 
-/// Each acknowledged operation is stamped with a time at which it was under way, give or take
-/// [`APART`], by the clock of this process, which is the majority's.
+/// Asserts that the timestamp of every acknowledged operation lies between request and response,
+/// within [`SKEW_MAX`]. The test process has the clock of the majority.
 fn assert_cluster_time(log: &AuditLog, ops: &[Op], began: (Instant, SystemTime)) {
     let wall_ms = |at: Instant| {
         let since = began.1.duration_since(UNIX_EPOCH).unwrap();

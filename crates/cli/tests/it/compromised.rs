@@ -45,7 +45,7 @@ impl PeerDialer for Nobody {
     }
 }
 
-/// A copy of the disk of a running node.
+/// Copies the domain directory of a running node.
 pub fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
     let folder = cluster.domain_folder(id);
     cluster.stop_process(id);
@@ -54,13 +54,13 @@ pub fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
     to.join(folder.file_name().unwrap())
 }
 
-/// The keys in the memory of an open node. They are made from the operator shares and the disk, which is the same.
+/// The keys in the memory of an open node, reconstructed from the operator shares and the disk.
 pub fn memory_of(cluster: &Cluster, id: &str) -> Keyring {
     let shares = [1, 2, 3].map(|number| cluster.share_file(number));
     opened_by(cluster, id, &shares).unwrap()
 }
 
-/// What three operator shares open on a copy of the disk, if anything.
+/// Tries to open the keyring on a copy of the disk with three operator shares.
 fn opened_by(cluster: &Cluster, id: &str, shares: &[PathBuf; 3]) -> Option<Keyring> {
     let dir = tempfile::tempdir().unwrap();
     let copy = copy_disk(cluster, id, dir.path());
@@ -98,7 +98,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
         let removed = remove(cluster, "n4");
         assert_eq!(removed["known_keys"], serde_json::json!([known["key_id"]]));
         let at_return = cluster.own_status("n1").unwrap()["applied_index"].as_u64().unwrap();
-        // At once, while the records are still encrypted again.
+        // Write immediately, while re-encryption is still running.
         let keys = [(); 3].map(|()| {
             json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap()["key_id"]
                 .clone()
@@ -154,7 +154,7 @@ fn operator_shares_that_a_stolen_node_got_open_nothing_later() {
     memory_of(&cluster, "n1");
 }
 
-/// What a thief needs to pose as the node `name`, beside its TLS key.
+/// Connects to `address` as the node `name`, with a stolen TLS key and root key.
 pub fn thief(cluster: &Cluster, name: &'static str, memory: &Keyring, address: &str) -> Channel {
     let mut roots = HeldRoots::default();
     roots.insert(memory.root_epoch(), memory.root().duplicate());
@@ -162,7 +162,7 @@ pub fn thief(cluster: &Cluster, name: &'static str, memory: &Keyring, address: &
     proving_channel(address, &own, &Ca::of(&cluster.pki()), (name, roots))
 }
 
-/// The attacker deals a root key of its own to the node n1.
+/// Deals a share of a root key chosen by the attacker to n1. Returns the root key.
 async fn deal_to_n1(
     channel: Channel,
     memory: &Keyring,
@@ -186,8 +186,8 @@ async fn deal_to_n1(
     members.store_share(delivery.to_request(&plan)).await.map(|_| root)
 }
 
-/// The attacker deals with a number that no later dealing reaches. With such a root key in common, the node would take the
-/// attacker for an open node after the removal too.
+/// The attacker uses an epoch higher than any future dealing. If the node kept the share, the
+/// attacker could pass as an open node even after the removal.
 #[test]
 fn a_node_keeps_no_share_of_a_dealing_that_has_not_begun() {
     let cluster = Cluster::start(3);
@@ -199,7 +199,8 @@ fn a_node_keeps_no_share_of_a_dealing_that_has_not_begun() {
     assert!(refused.message().contains("has not reserved share epoch 1000000"), "{refused}");
 }
 
-/// The attacker reserves the number before it deals. The share goes when the reservation is taken back, and with the next dealing.
+/// The attacker reserves the epoch before dealing. The share is deleted when the reservation is
+/// undone, and at the next dealing.
 #[test]
 fn a_share_that_a_stolen_member_dealt_does_not_stay() {
     let mut cluster = Cluster::start(4);
@@ -230,7 +231,8 @@ fn a_share_that_a_stolen_member_dealt_does_not_stay() {
     has_only(&cluster, 1_000_001);
 }
 
-/// The attacker makes n1 delete the share of the attacker's root key, while the records say that this root key counts.
+/// The attacker makes n1 delete the share of the attacker's root key, while the records still list
+/// the root key as valid.
 #[test]
 fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     let mut cluster = Cluster::start(4);
@@ -272,7 +274,7 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     assert!(answer.unwrap_err().message().contains("proved to be open"));
 }
 
-/// The writers in the log on the disk of `id`, by Raft id.
+/// The session ids registered in the log of node `id`, by Raft id.
 fn writers(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
     let dir = tempfile::tempdir().unwrap();
     let copy = copy_disk(cluster, id, dir.path());
@@ -290,8 +292,8 @@ fn writers(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
     entries.into_iter().filter_map(writer).collect()
 }
 
-/// The attacker proposes empty txns with the numbers that the next txns of n2 will have. If n2 took their outcomes for its
-/// own, n2 would acknowledge changes that never happen.
+/// The attacker proposes empty txns with the next sequence numbers of n2. If n2 trusted the stored
+/// outcomes, n2 would acknowledge changes that never happen.
 #[test]
 fn a_stolen_member_does_not_answer_later_requests() {
     let mut cluster = Cluster::start(4);
@@ -309,8 +311,8 @@ fn a_stolen_member_does_not_answer_later_requests() {
     assert_eq!(shown.unwrap()["state"], "Disabled");
 }
 
-/// The attacker poses as n3, which stays. Its requests reach n1 before the removal, and wait there for the number of the
-/// dealing after the removal.
+/// The attacker poses as n3, which stays a member. The requests reach n1 before the removal and
+/// wait for the epoch of a dealing after the removal.
 #[test]
 fn a_request_from_before_a_removal_does_not_count_after_it() {
     let mut cluster = Cluster::start(4);
@@ -352,7 +354,7 @@ fn try_to_write_records(
     Ok(())
 }
 
-/// The attacker proposes the first txns of `writer`, or of a new writer.
+/// Proposes `txns` from sequence number 1 on, in the given client session or in a new session.
 fn propose(
     cluster: &Cluster,
     name: &'static str,
@@ -391,7 +393,8 @@ fn propose(
     })
 }
 
-/// Without the record of the operators' key, nobody could deal a new root key. The shares of the nodes have the record too.
+/// Dealing a new root key needs the operator key record. The nodes' share files hold a copy of the
+/// record.
 #[test]
 fn a_damaged_record_of_the_operators_key_does_not_stop_a_removal() {
     let mut cluster = Cluster::start(4);
@@ -412,15 +415,15 @@ fn a_damaged_record_of_the_operators_key_does_not_stop_a_removal() {
     }
 }
 
-/// The operators in the newest share on the disk of a node.
+/// The operator key record in the newest share file of a node.
 pub fn operators_of(cluster: &Cluster, id: &str) -> OperatorKeyRecord {
     let newest = cluster.shares_of(id).into_iter().max().unwrap().to_string();
     let share = std::fs::read(cluster.domain_folder(id).join("shares").join(newest)).unwrap();
     StoredShare::parse(&share).unwrap().plan.operator
 }
 
-/// The attacker writes a share of its own to the disk of a stopped node: signed with the keys of that time, and encrypted to
-/// the operators, which everybody can do. Returns the disk key in it.
+/// Writes a forged share to the disk of a stopped node, and returns the share's disk key. The share
+/// is signed with the stolen keys and encrypted to the operators' public key.
 fn forge_share(cluster: &Cluster, id: &str, raft_id: u64, memory: &Keyring) -> Key {
     forge_share_for(
         cluster,
@@ -447,14 +450,14 @@ fn forge_share_for(
     let share = WrappedShare::by_operators(&operator, domain, number, share, entropy).unwrap();
     let plan = Plan::new(dealing, operator, domain, identity);
     let mut forged = StoredShare::new((share, &own), plan, RaftId(raft_id), &disk_key, entropy);
-    // The share seems to be of a dealing that can still be committed.
+    // Pretend that the share's dealing can still be committed.
     forged.log_index = u64::MAX;
     std::fs::write(shares.join("1000000"), forged.encode()).unwrap();
     disk_key
 }
 
-/// Before there are new operator shares, the forged share opens, and says that the attacker's disk key wrote the disk. The
-/// real share must say so too.
+/// The forged share decrypts until the operator shares are replaced, and names the attacker's disk
+/// key. The node must also check the disk against the real share.
 #[test]
 fn a_forged_share_does_not_vouch_for_a_forged_log() {
     let mut cluster = Cluster::start(4);
@@ -472,7 +475,7 @@ fn a_forged_share_does_not_vouch_for_a_forged_log() {
     });
 }
 
-/// A vote of a later term, and codes under the attacker's disk key.
+/// Writes a vote of a later term, and MACs under the attacker's disk key.
 fn forge_log(cluster: &Cluster, id: &str, raft_id: u64, disk_key: Key) {
     cluster.plant_vote(id, raft_id);
     let (folder, domain) = (cluster.domain_folder(id), cluster.domain_id(id));
@@ -501,8 +504,9 @@ fn false_operators(
     (operator, identity, texts.remove(0))
 }
 
-/// The attacker names operators of its own on the disk, and enters their shares first. So the node takes the attacker's disk
-/// key. Then the real operators come, and open the node without any share of its own.
+/// The attacker puts false operators on the disk and enters their share first, so the node accepts
+/// the attacker's disk key. Then the real operators try to open the node by recovery, which needs
+/// no node share.
 #[test]
 fn operators_of_the_attacker_do_not_vouch_for_a_forged_log() {
     let mut cluster = Cluster::start(3);
@@ -556,7 +560,7 @@ fn new_operator_shares_open_no_share_that_a_removed_node_forged() {
     assert!(cluster.enter_shares("n1", &[1, 2, 3]).status.success());
     cluster.wait_state("n1", "open");
 
-    // The attacker puts a whole domain of its own on the disk. The identity key of that time signs it.
+    // The attacker puts a whole false domain on the disk, signed with the stolen identity key.
     cluster.kill("n1");
     let (operator, identity, _) = false_operators(&cluster, "n1", &memory);
     std::fs::remove_file(shares.join("2")).unwrap();

@@ -1,8 +1,8 @@
-//! A node is killed at every durable step of a dealing: whatever step that was, the domain opens
-//! afterwards, with one share epoch once nothing is pending, and nothing is lost.
+//! Kills a node at every durable step of a dealing. Afterwards the domain must open, settle on a
+//! single share epoch, and have lost no data.
 //!
-//! The nodes have tokens, so that they open by themselves. `CONCLAVE_DEALING_CRASHES` says how many
-//! steps of those listed are taken (all: 26).
+//! The nodes unseal themselves with HSMs. `CONCLAVE_DEALING_CRASHES` sets the number of steps to
+//! try, up to 26.
 
 use crate::harness::faults::trace::{LOG_WRITES, Tampering};
 use crate::harness::faults::{count, ready};
@@ -11,18 +11,18 @@ use crate::harness::{Cluster, LONG, json, run, run_with_input, wait_for};
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 
-/// Calls by which something becomes durable, and up to which of them is tried: the log's writes,
-/// the fsync and rename of share files and the token's objects, and their removal.
+/// The system calls that make data durable, with the number of occurrences to try: log writes, and
+/// the fsync, rename and removal of share files and HSM objects.
 const STEPS: [(&str, u64); 4] = [(LOG_WRITES, 4), ("fsync", 5), ("rename", 2), ("unlink", 2)];
-/// Of these, this many in a short run.
+/// The number of steps in a short run.
 const SHORT: u64 = 7;
 
-/// Whom it hits.
+/// The node to kill.
 #[derive(Debug, Clone, Copy)]
 enum Victim {
     /// The node that deals.
     Dealer,
-    /// Another one.
+    /// A node that receives a share.
     Member,
 }
 
@@ -58,7 +58,7 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
         let tampering = Tampering::killing(&cluster, hit, calls, nth);
         let mut rotate = cluster.cli_at(dealer);
         let said = rotate.args(["--timeout", "30", "operator", "rotate-root"]).output().unwrap();
-        // What a dealing does in the background may be what is hit.
+        // The fault may hit the background work of the dealing.
         let killed = (0..20).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(100));
             cluster.has_ended(hit)
@@ -99,7 +99,7 @@ fn settled(cluster: &Cluster, before: u64) {
             let epoch = status["share_epoch"].as_u64()?;
             assert!(epoch >= before);
             let kept = cluster.shares_of(id);
-            // Shares of plans that were given up come after it and open nothing.
+            // Shares of abandoned dealings have higher epochs and are harmless.
             (status["pending_epoch"].is_null() && kept.first() == Some(&epoch)).then_some(())
         });
     }

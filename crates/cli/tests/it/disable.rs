@@ -1,4 +1,4 @@
-//! P2 on real processes: once a disable is acknowledged, no node performs a use.
+//! P2 on real processes: once a disable is acknowledged, no node uses the key.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use tokio::time::timeout;
 
 const NODES: usize = 3;
 const USERS_PER_NODE: usize = 3;
-/// Times that the key is disabled and enabled again. The full run takes 1,000.
+/// The number of disable and enable cycles. The soak test uses 1,000.
 const ROUNDS: (&str, usize) = ("CONCLAVE_DISABLE_ROUNDS", 200);
 const PATIENCE: Duration = Duration::from_secs(30);
 const DISABLED: &str = "DisabledException";
@@ -44,7 +44,7 @@ fn no_use_between_disable_and_enable() {
     log.replay();
 }
 
-/// The changes in order, beginning with the creation, and every use.
+/// Runs the workload. Returns the state changes in order, starting with the creation, and all uses.
 async fn play(cluster: &Cluster, rounds: usize) -> (Vec<Op>, Vec<Op>) {
     let controllers: Vec<Client> =
         (0..NODES).map(|node| load::client(cluster, node, PATIENCE)).collect();
@@ -85,16 +85,16 @@ async fn play(cluster: &Cluster, rounds: usize) -> (Vec<Op>, Vec<Op>) {
     (changes, uses.collect())
 }
 
-/// How far the controller is.
+/// The progress of the controller.
 #[derive(Clone, Copy)]
 struct Moment {
-    /// So many changes are acknowledged, the creation included.
+    /// The number of acknowledged changes, including the creation.
     changes: usize,
-    /// The next one is being sent.
+    /// Whether the next change is in flight.
     changing: bool,
 }
 
-/// Waits until each node has decided a use that began after so many changes.
+/// Waits until every node has decided a use that began after change number `changes`.
 async fn all_nodes_used(reports: &mut mpsc::UnboundedReceiver<(usize, usize)>, changes: usize) {
     let mut nodes = BTreeSet::new();
     while nodes.len() < NODES {
@@ -103,11 +103,11 @@ async fn all_nodes_used(reports: &mut mpsc::UnboundedReceiver<(usize, usize)>, c
     }
 }
 
-/// Encrypts at one node.
+/// A client that encrypts at a single node.
 struct User {
     client: Client,
     node: usize,
-    /// Against each change, or else once each change is acknowledged.
+    /// Whether to encrypt concurrently with a change, instead of after the acknowledgement.
     races: bool,
     key: String,
 }
@@ -120,7 +120,7 @@ impl User {
     ) -> Vec<Op> {
         let mut ops = Vec::new();
         moments.mark_changed();
-        // An error here is the controller's end.
+        // The channel closes when the controller finishes.
         while let Ok(()) = moments.changed().await {
             let Moment { changes, changing } = *moments.borrow_and_update();
             if changing != self.races {
@@ -130,13 +130,14 @@ impl User {
                 let plaintext = format!("use {} after {changes} changes", ops.len()).into_bytes();
                 let action = Action::Encrypt { key: self.key.clone(), plaintext };
                 ops.push(send(&self.client, action).await);
-                // Under too much load a leader may change: who waits for this user needs an answer.
+                // Heavy load can cause an election. Retry, because the controller waits for a
+                // decided use.
                 if self.races || ops.last().is_some_and(|op| op.revision().is_some()) {
                     break;
                 }
             }
             if !self.races {
-                // After the last round nobody listens.
+                // The receiver is gone after the last round.
                 let _ = report.send((self.node, changes));
             }
         }
@@ -144,7 +145,7 @@ impl User {
     }
 }
 
-/// By revisions, a use succeeds exactly if the change before it left the key enabled.
+/// In revision order, a use succeeds exactly if the preceding change left the key enabled.
 fn assert_revision_order(changes: &[Op], uses: &[Op]) {
     for op in uses {
         let Some(revision) = op.revision() else { continue };
@@ -155,8 +156,7 @@ fn assert_revision_order(changes: &[Op], uses: &[Op]) {
     }
 }
 
-/// By the clock, a use that began after a change was acknowledged and ended before the next was
-/// sent was decided as that change says.
+/// In real time, a use that lies entirely between two changes must reflect the first change.
 fn assert_windows(changes: &[Op], uses: &[Op], rounds: usize) {
     let mut within = [0, 0];
     for op in uses.iter().filter(|op| op.revision().is_some()) {

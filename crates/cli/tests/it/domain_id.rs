@@ -31,7 +31,7 @@ fn a_client_that_knows_the_domain_sends_a_false_node_nothing() {
     runtime.spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
-            // A proof from another connection, or made up, is as good as these bytes.
+            // Arbitrary bytes stand in for a replayed or forged proof.
             let _ = stream.write_all(&on_connection(&[7; 96])).await;
             let bytes = stream.read(&mut [0; 4096]).await.unwrap_or_default();
             counted.fetch_add(bytes, Ordering::SeqCst);

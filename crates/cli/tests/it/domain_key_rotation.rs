@@ -1,6 +1,6 @@
-//! The domain key is rotated under load: no request fails, records are sealed again in the background
-//! at little cost, whoever leads, and then the old key is gone and everything still decrypts.
-//! `CONCLAVE_ROTATION_KEYS` says how many keys, `CONCLAVE_ROTATIONS` how often.
+//! Domain key rotation under load. No request may fail, and the background re-encryption must be
+//! cheap and survive a leader change. At the end, the old key is gone and all ciphertexts still
+//! decrypt.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,23 +15,23 @@ use serde_json::Value;
 use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 
-/// Unless `CONCLAVE_ROTATION_KEYS` says otherwise.
+/// The default for `CONCLAVE_ROTATION_KEYS`.
 const KEYS: usize = 1_200;
-/// Unless `CONCLAVE_ROTATIONS` says otherwise.
+/// The default for `CONCLAVE_ROTATIONS`.
 const ROTATIONS: usize = 1;
-/// Requests at once, while keys are made and under load.
+/// The number of concurrent requests.
 const CLIENTS: usize = 16;
-/// One in so many requests makes a key; the others encrypt and decrypt.
+/// Every nth request creates a key. The rest encrypt and decrypt.
 const CREATES_ONE_IN: u64 = 64;
-/// What is kept of the throughput, at least, while records are sealed again.
+/// The minimum fraction of the normal throughput during re-encryption.
 const SHARE_MIN: f64 = 0.8;
-/// In which requests are counted.
+/// The length of a throughput sample.
 const WINDOW: Duration = Duration::from_secs(1);
-/// Windows before a rotation, and after the last.
+/// The number of samples before every rotation and after the last rotation.
 const WINDOWS: usize = 6;
-/// How long one request may take, all its attempts together.
+/// The timeout of a request, including retries.
 const REQUEST_LIMIT: Duration = Duration::from_secs(25);
-/// Until everything is sealed again. Only ends a wait that would never end.
+/// A generous timeout for re-encrypting all records.
 const SEALED_AGAIN_MAX: Duration = Duration::from_secs(900);
 
 /// A domain has at most 16 domain keys.
@@ -60,7 +60,7 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
         (0..WINDOWS).for_each(|_| rates.quiet.push(load.window()));
         let began = Instant::now();
         rotate(&cluster, epoch);
-        // One that begins and ends with records left to do tells of nothing else.
+        // Count only samples that lie entirely within the re-encryption.
         let is_busy = || left(&runtime, &cluster, epoch) != Some(0);
         while is_busy() {
             let rate = load.window();
@@ -141,7 +141,7 @@ fn a_retried_rotation_is_one_and_whoever_is_no_operator_makes_none() {
     assert_eq!(done.collect::<Vec<_>>(), ["domain-key/2", "domain-key/3"]);
 }
 
-/// A key, and what was encrypted under it before anything was rotated.
+/// A key, with a ciphertext from before the first rotation.
 #[derive(Clone)]
 struct Key {
     id: String,
@@ -184,7 +184,7 @@ async fn decrypt(client: &Client, key: &Key) -> Result<(), String> {
     }
 }
 
-/// Every key still opens what it sealed before, at whichever node.
+/// Decrypts the old ciphertext of every key, spreading the requests over the nodes.
 async fn assert_decrypts(cluster: &Cluster, keys: &[Key]) {
     let clients: Vec<Client> = (0..CLIENTS)
         .map(|number| load::client(cluster, number, REQUEST_LIMIT))
@@ -198,7 +198,7 @@ async fn assert_decrypts(cluster: &Cluster, keys: &[Key]) {
         .await;
 }
 
-/// Clients that encrypt, decrypt what was encrypted long ago, and make a key now and then.
+/// Clients that encrypt, decrypt old ciphertexts, and occasionally create a key.
 struct Load {
     stop: Arc<AtomicBool>,
     done: Arc<AtomicU64>,
@@ -216,7 +216,7 @@ impl Load {
                 let mut turn = number as u64 * 7_919;
                 while !stop.load(Ordering::Relaxed) {
                     turn += 1;
-                    // Scattered, so that it meets keys before and after they are sealed again.
+                    // Scatter the requests, to hit keys both before and after their re-encryption.
                     let at = turn.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 32;
                     let key = &keys[at as usize % keys.len()];
                     match turn % CREATES_ONE_IN {
@@ -236,7 +236,7 @@ impl Load {
         Self { stop, done, clients }
     }
 
-    /// Requests a second in the window that begins now.
+    /// Measures the requests per second during the next [`WINDOW`].
     fn window(&mut self) -> f64 {
         let (began, before) = (Instant::now(), self.done.load(Ordering::Relaxed));
         std::thread::sleep(WINDOW);
@@ -246,7 +246,7 @@ impl Load {
         (self.done.load(Ordering::Relaxed) - before) as f64 / began.elapsed().as_secs_f64()
     }
 
-    /// How many requests there were, if none failed.
+    /// Stops the clients and returns the number of requests. Panics if a request failed.
     fn stop(self, runtime: &Runtime) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         for ended in runtime.block_on(self.clients.join_all()) {
@@ -256,7 +256,7 @@ impl Load {
     }
 }
 
-/// Requests a second with and without records being sealed again, in turns.
+/// Samples of requests per second, from alternating phases without and with re-encryption.
 #[derive(Default)]
 struct Rates {
     quiet: Vec<f64>,
@@ -288,8 +288,8 @@ fn rotate(cluster: &Cluster, epoch: u64) {
     assert_eq!(rotated["domain_key"], epoch);
 }
 
-/// The records to be sealed again under that domain key, as the leader counts them; not through a
-/// process of its own, which would be felt.
+/// The leader's count of records left to re-encrypt under `epoch`. Uses the client library, because
+/// starting a process would disturb the measurement.
 fn left(runtime: &Runtime, cluster: &Cluster, epoch: u64) -> Option<u64> {
     let client = load::client(cluster, 0, REQUEST_LIMIT);
     let asked = client.status(v1::StatusRequest { local_only: false });
@@ -297,7 +297,7 @@ fn left(runtime: &Runtime, cluster: &Cluster, epoch: u64) -> Option<u64> {
     status.records_to_reseal.filter(|_| u64::from(status.domain_key) == epoch)
 }
 
-/// Waits until `epoch` is the only domain key, and no node has the others in snapshot or log.
+/// Waits until `epoch` is the only domain key, and no snapshot or log contains an older key.
 fn wait_retired(cluster: &Cluster, epoch: u64) {
     wait_for("the old domain keys to be retired", SEALED_AGAIN_MAX, || {
         let status = cluster.status()?;

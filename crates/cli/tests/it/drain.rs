@@ -1,5 +1,4 @@
-//! Leadership and service leave a node that had better not have them: by order, and when a leader
-//! is sealed.
+//! A drained or sealed node transfers leadership and stops serving clients.
 
 use std::time::Duration;
 
@@ -28,13 +27,13 @@ fn a_drained_leader_hands_over_and_sends_clients_on_until_it_is_undrained() {
         "handed over, not lost: one election"
     );
 
-    // It says that clients should move on, and those that know another node do.
+    // The drained node turns clients away. Clients with more endpoints fail over.
     let (only, all) = (at(&cluster, &drained, &key), encrypt_anywhere(&cluster, &key));
     assert!(matches!(only, Err(ClientError::Unreachable { .. })), "{only:?}");
     assert!(only.unwrap_err().to_string().contains("drained"));
     assert!(all.is_ok());
 
-    // Nobody drains the last that serve; nobody but an operator drains at all.
+    // The last serving node cannot be drained, and only operators may drain or undrain.
     run(cluster.cli().args(["node", "drain", &follower]));
     let serving = cluster.leader();
     let last = cluster.cli().args(["node", "drain", &serving]).output().unwrap();
@@ -93,7 +92,7 @@ fn own(cluster: &Cluster, id: &str, field: &str) -> Value {
     wait_for("its status", LONG, || Some(cluster.own_status(id)?[field].clone()))
 }
 
-/// One attempt at that node.
+/// Makes a single attempt to encrypt at node `id`.
 fn at(cluster: &Cluster, id: &str, key: &str) -> Result<(), ClientError> {
     let position = cluster.nodes.iter().position(|node| node.id == id).unwrap();
     encrypt(cluster, position, key, true)

@@ -1,4 +1,4 @@
-//! An open member was stolen, and sends what only a leader may send.
+//! A compromised open member sends messages that only a leader may send.
 
 use std::time::Duration;
 
@@ -24,18 +24,18 @@ use crate::harness::{Cluster, run};
 
 type Raft = ReplicationClient<InterceptedService<Channel, Addressed>>;
 
-/// The Raft service of n1, for the thief of n4. Call it in a runtime.
+/// Connects the thief of n4 to the Raft service of n1. Needs a Tokio runtime.
 fn raft_of_n1(cluster: &Cluster, memory: &Keyring) -> Raft {
     let channel = thief(cluster, "n4", memory, &cluster.node("n1").peer);
     let to_n1 = Identity::new("dev", memory.domain().0).addressed_to(1).unwrap();
     ReplicationClient::with_interceptor(channel, to_n1)
 }
 
-/// What n1 answers when the thief of n4 stands for election.
+/// Sends a pre-vote request from the thief of n4 to n1. Returns whether n1 grants the vote.
 fn stand(cluster: &Cluster, memory: &Keyring, vote: Vote) -> Result<bool, Status> {
     Runtime::new().unwrap().block_on(async {
         let mut raft = raft_of_n1(cluster, memory);
-        // Believed, this would show later that a disk went back, and stop its node.
+        // If n1 believed this disk position, the rollback detector would later stop an honest node.
         let held = Held { term: 1 << 40, leader: vote.leader, ..Held::default() };
         let request = VoteRequest {
             vote: Some(vote),
@@ -85,7 +85,8 @@ fn an_entry_that_nobody_can_apply_does_not_get_into_a_log() {
     assert!(refused.message().contains("feature level 99"), "{refused}");
 }
 
-/// A follower cannot read a configuration with too many nodes, and a leader that wrote one could not start again.
+/// A configuration with too many nodes is unreadable for followers, and would keep the leader from
+/// restarting.
 #[test]
 fn learners_of_a_stolen_member_do_not_stop_the_domain() {
     let mut cluster = Cluster::start(4);

@@ -1,8 +1,10 @@
-//! A false node has the TLS key of a dead member and answers at the address of the member.
+//! A false node has the TLS key of a dead member and listens at the member's address.
 //!
-//! One kind of false node stores nothing, and says yes to every entry and to every vote. Two majorities of three nodes
-//! may have one node in common. If the false node counted as that node, the second majority would know nothing of a write
-//! that the first one acknowledged. Another kind refuses every call, as members refuse a removed node.
+//! In the first attack, the false node acknowledges every entry and grants every vote, but stores
+//! no data. Two majorities of three nodes may overlap in a single node. If the false node were the
+//! overlap, the second majority would lose a write that the first majority acknowledged.
+//!
+//! In the second attack, the false node refuses every call, as members do with a removed node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -41,7 +43,7 @@ fn a_false_voter_cannot_undo_a_write() {
         cluster.nodes_at(&leader)?.iter().any(|node| node["state"] == "unproven").then_some(())
     });
 
-    // Only one honest node has the write, so nobody may acknowledge it.
+    // Only one honest node gets the write, so the write must not be acknowledged.
     cluster.stop_process(away);
     let mut disable = cluster.cli_at(&leader);
     let disabled = disable.args(["--timeout", "5", "key", "disable", &key]).output().unwrap();
@@ -86,7 +88,8 @@ fn no_start_code_comes_from_a_log_or_a_false_node() {
     assert!(said.contains("refused with Unavailable") && !said.contains(FALSE_CODE), "{said}");
 }
 
-/// A node that was removed wipes its keys once most members refuse it. False members must not achieve the same.
+/// A node wipes its keys when most members refuse it as removed. False members must not trigger the
+/// wipe.
 #[test]
 fn refusals_of_false_members_do_not_seal_a_node() {
     let mut cluster = Cluster::start(3);
@@ -98,8 +101,8 @@ fn refusals_of_false_members_do_not_seal_a_node() {
     let false_nodes = stolen.map(|(id, certificate)| {
         FalseNode::start(&cluster.node(id).peer, &certificate, PERMISSION_DENIED)
     });
-    // A node asks all others every 5 s, and again 5 s after they refused. Each question is a connection, and Raft makes
-    // more of them.
+    // A node checks its membership every 5 s, and confirms a refusal 5 s later. Every check opens a
+    // connection, and Raft opens more.
     let began = Instant::now();
     while began.elapsed() < Duration::from_secs(16) {
         assert_eq!(cluster.own_status("n1").unwrap()["state"], "open");
@@ -112,14 +115,14 @@ fn refusals_of_false_members_do_not_seal_a_node() {
     run(cluster.cli().args(["key", "create"]));
 }
 
-/// Codes of gRPC.
+/// gRPC status codes.
 const OK: &str = "0";
 const PERMISSION_DENIED: &str = "7";
 
-/// A node that says yes, or refuses.
+/// A node that agrees to every call, or refuses every call.
 struct FalseNode {
     calls: Arc<AtomicUsize>,
-    /// Ends with the false node.
+    /// Dropping the runtime stops the false node.
     _runtime: Runtime,
 }
 
@@ -143,7 +146,7 @@ impl FalseNode {
     }
 }
 
-/// What a thief of the TLS key of a node answers with.
+/// A server configuration with the stolen TLS key of a node.
 pub fn tls_of(certificate: &Certificate, protocols: &[&str]) -> Arc<ServerConfig> {
     let chain = CertificateDer::pem_slice_iter(certificate.cert_pem.as_bytes());
     let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
@@ -157,10 +160,10 @@ pub fn tls_of(certificate: &Certificate, protocols: &[&str]) -> Arc<ServerConfig
     Arc::new(config)
 }
 
-/// Answers each message of one connection.
+/// Responds to every message on a connection.
 async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) -> Option<()> {
     let mut stream = acceptor.accept(stream).await.ok()?;
-    // Without a root key there is no proof to send. The proof of the other side may as well come back.
+    // The false node has no root key for a proof, so echo the peer's proof.
     let proof = read_proof(&mut stream).await.ok()?;
     stream.write_all(&proof).await.ok()?;
     let mut connection = h2::server::handshake(stream).await.ok()?;
@@ -192,7 +195,8 @@ async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) ->
     Some(())
 }
 
-/// The answer that agrees with a message, both with the five bytes that gRPC puts before each message.
+/// Builds a positive response to `message`. Request and response both have the five-byte gRPC
+/// prefix.
 fn yes(path: &str, mut message: Bytes) -> Bytes {
     let clock_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let clock_ms = u64::try_from(clock_ms).unwrap();

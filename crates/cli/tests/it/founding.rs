@@ -1,4 +1,5 @@
-//! Founding: once, by nodes that all take part, and again if it broke off before it counted.
+//! `conclave operator init` succeeds only once, needs all listed nodes, and can be repeated after
+//! an interruption before the commit.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -29,7 +30,7 @@ use tokio::runtime::Runtime;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-/// Nodes that run and belong to nothing yet.
+/// Running nodes that belong to no domain yet.
 struct Nodes {
     dir: tempfile::TempDir,
     nodes: Vec<NodeInfo>,
@@ -123,7 +124,7 @@ impl Nodes {
         self.init_with(at, &members, shares)
     }
 
-    /// Runs `operator init`, with a folder for the shares that it gives back.
+    /// Runs `operator init`. Returns the output and the directory of the operator shares.
     fn init_with(&self, at: &str, members: &[String], shares: &str) -> (Output, PathBuf) {
         let folder = self.dir.path().join(format!("shares-{}", uuid::Uuid::new_v4()));
         let mut command = self.cli_at(at);
@@ -133,7 +134,7 @@ impl Nodes {
         (command.output().unwrap(), folder)
     }
 
-    /// Founds, and opens every founder with the first two shares.
+    /// Initializes a domain and unseals every member with two operator shares.
     fn found_and_open(&self, at: &str, members: &[&str]) -> Value {
         let (output, shares) = self.init(at, members, "2-of-3");
         let founded = succeeded(&output);
@@ -182,7 +183,7 @@ fn succeeded(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// It must have failed with this code, and have said this.
+/// Asserts the exit code and a fragment of stderr.
 fn refused(output: &Output, code: i32, why: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{said}");
@@ -204,7 +205,7 @@ fn a_domain_is_founded_once_and_by_nodes_that_are_free() {
     refused(&output, 3, &format!("n5 at {} does not answer", nodes.node("n5").peer));
     let (output, _) = nodes.init("n1", &["n2", "n3"], "2-of-3");
     refused(&output, 1, "must be among the members");
-    // Whoever answers there is another node.
+    // The address given for n2 belongs to n3.
     let members =
         [("n1", "n1"), ("n2", "n3")].map(|(id, at)| format!("{id}={}", nodes.node(at).peer));
     refused(&nodes.init_with("n1", &members, "2-of-3").0, 3, "n2 at");
@@ -226,7 +227,7 @@ fn a_domain_is_founded_once_and_by_nodes_that_are_free() {
     refused(&nodes.init("n4", &["n4", "n1"], "2-of-3").0, 1, "n1 belongs to a domain already");
     assert_eq!(nodes.status("n4").unwrap()["initialized"], false);
 
-    // What was refused has done no harm: the first shares open it.
+    // The refused attempts did no harm: the first shares still unseal the nodes.
     THREE.iter().for_each(|id| nodes.unseal(id, &first));
     nodes.wait_open(&THREE);
 }
@@ -244,7 +245,7 @@ fn killed_right_after_the_commit_all_founders_come_back_founded() {
     for id in THREE {
         assert_eq!(nodes.status(id).unwrap()["audit_verifier_key"], key.as_str());
     }
-    // Whoever founded is an operator and no auditor, but can let one in.
+    // The first principal is only an operator, but can create an auditor.
     run(nodes.cli_at("n1").args(["principal", "create", "auditor", "--role", "auditor"]));
     let pki = nodes.dir.path().join("pki");
     let mut verify = nodes.cli_at("n3");
@@ -277,7 +278,8 @@ fn plant_domain(nodes: &Nodes, root: (EpochNumber, &Key)) -> Result<(), tonic::S
     })
 }
 
-/// In the thief's domain, the founder would take the thief for an open node, and hand over a share of the real root key.
+/// In the thief's domain, n1 would take the thief for an open node and release a share of the real
+/// root key.
 #[test]
 fn a_founder_cannot_be_moved_to_another_domain_during_the_founding() {
     let mut nodes = Nodes::start(&THREE);
@@ -410,7 +412,7 @@ fn a_relay_does_not_become_the_first_operator() {
     assert!(refused.contains("another machine answers in place of this node"), "{refused}");
 }
 
-/// The two calls of a founding, apart.
+/// Sends `PrepareInit`, the first of the two calls of an init.
 fn prepare(nodes: &Nodes, at: &str) -> InitShares {
     prepare_as(nodes, at, "ops").unwrap()
 }
@@ -468,7 +470,7 @@ fn a_founding_that_was_prepared_and_left_gives_way() {
     assert_eq!(left.operator_shares.len(), 3);
     let said = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
     assert!(said.contains("no such founding is prepared here"), "{said}");
-    // A wrong id spends what was prepared: another try begins anew.
+    // A wrong id discards the prepared init, so prepare again.
     let left = prepare(&nodes, "n1");
 
     nodes.found_and_open("n1", &THREE);
@@ -480,14 +482,14 @@ fn a_founding_that_was_prepared_and_left_gives_way() {
 #[test]
 fn a_founding_that_broke_off_can_be_repeated() {
     let mut nodes = Nodes::start(&THREE);
-    // n1 and n2 have taken the domain up by the time n3 is missed.
+    // n1 and n2 already host the domain when the call to n3 fails.
     let prepared = prepare(&nodes, "n1");
     nodes.kill("n3");
     let said = commit(&nodes, "n1", prepared.init_id).unwrap_err();
     assert!(said.contains("n3"), "{said}");
     assert_eq!(nodes.status("n1").unwrap()["initialized"], false);
 
-    // Without n3 there is still nothing to found with all three.
+    // An init with all three nodes keeps failing while n3 is down.
     nodes.restart("n1");
     nodes.restart("n2");
     refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "n3");
@@ -504,8 +506,8 @@ fn a_founding_that_broke_off_can_be_repeated() {
     assert_ne!(heads[0], "\"\"");
 }
 
-/// Every founder has its share and two of three die: the first txn is committed or it is not, and
-/// either way there is a way on.
+/// Two of three nodes die after all shares are delivered. The operator must be able to continue
+/// whether or not the first txn was committed.
 #[test]
 fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
     let mut nodes = Nodes::start(&THREE);

@@ -1,7 +1,7 @@
-//! A cluster grows from one node to five and shrinks again under load, with shares dealt anew at every
-//! step, over and over. The nodes have tokens, so that they open by themselves.
+//! A cluster repeatedly grows from one node to five and shrinks again under load, with a new
+//! dealing at every step. The nodes unseal themselves with HSMs.
 //!
-//! `CONCLAVE_GROWTH_ROUNDS` says how often (100 are promised).
+//! `CONCLAVE_GROWTH_ROUNDS` sets the number of rounds. The project promises 100.
 
 use std::process::Command;
 use std::time::Instant;
@@ -50,7 +50,7 @@ fn grow(cluster: &mut Cluster, members: &[&str], new: &[&str], epoch: &mut u64) 
     settle(cluster, &all, epoch);
 }
 
-/// The one that goes comes back with an empty data folder, as a node to be added.
+/// Removes `gone` and restarts the node with an empty data directory, ready to be added again.
 fn shrink(cluster: &mut Cluster, left: &[&str], gone: &str, epoch: &mut u64) {
     cluster.know(left);
     run(patient(cluster).args(["node", "remove", gone]));
@@ -66,7 +66,7 @@ fn patient(cluster: &Cluster) -> Command {
     command
 }
 
-/// All members are open, with shares of a later epoch and no others.
+/// Waits until all members are open and hold only the share of a newer epoch.
 fn settle(cluster: &Cluster, members: &[&str], epoch: &mut u64) {
     let before = *epoch;
     for id in members {

@@ -1,13 +1,13 @@
-//! A node that hangs: its kernel still takes connections, and nothing answers on them.
+//! A hanging node: the kernel still accepts connections, but the process never responds.
 
 use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use serde_json::Value;
 
-/// A person looks at the status because something is wrong: it must not be long in coming. A
-/// connection is given up after 2 s, a member that does not answer counts as unreachable after 1 s;
-/// the rest is for a busy machine.
+/// Operators run `status` during an incident, so the command must be quick. A connection times out
+/// after 2 s, and a silent member counts as unreachable after 1 s. The rest is slack for a busy
+/// machine.
 const STATUS_MAX: Duration = Duration::from_secs(10);
 
 fn timed_status(cluster: &Cluster, endpoints: &[&str]) -> Value {
@@ -28,8 +28,8 @@ fn state_of(status: &Value, id: &str) -> String {
     nodes.iter().find(|node| node["id"] == id).unwrap()["state"].as_str().unwrap().to_owned()
 }
 
-/// A follower first, and then the leader: whichever endpoint is asked first, the answer comes, names
-/// who does not answer, and is complete otherwise.
+/// Pauses a follower, then the leader. For any order of endpoints, `status` must show the paused
+/// node as unreachable and the rest as open.
 #[test]
 fn status_comes_soon_and_shows_the_node_that_hangs_unreachable() {
     let cluster = Cluster::start(3);
@@ -42,7 +42,8 @@ fn status_comes_soon_and_shows_the_node_that_hangs_unreachable() {
             vec![others[0], hanging.as_str(), others[1]],
             vec![others[1]],
         ];
-        // The connections of before first: those that the hanging node has, and then new ones.
+        // The first pass uses existing connections to the hanging node, the second pass new
+        // connections.
         for order in orders.iter().chain(&orders) {
             let status = timed_status(&cluster, order);
             assert_eq!(state_of(&status, &hanging), "unreachable", "{status}");
@@ -50,7 +51,7 @@ fn status_comes_soon_and_shows_the_node_that_hangs_unreachable() {
                 assert_eq!(state_of(&status, other), "open", "{status}");
             }
         }
-        // For people, too.
+        // Check the text output too.
         let text = run(cluster.cli_at(others[0]).arg("status"));
         let text = String::from_utf8(text).unwrap();
         let line = text.lines().find(|line| line.contains("unreachable")).unwrap();

@@ -1,4 +1,5 @@
-//! An attacker between a client and a node, without any key, holds a request back and delivers it later.
+//! An attacker on the network, without any key, delays a client's request and delivers the request
+//! later.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -8,17 +9,17 @@ use std::time::{Duration, Instant};
 
 use crate::harness::{Cluster, json, run};
 
-/// Longer than a node lets a request be under way.
+/// Longer than the transit time that a node accepts.
 const HELD: Duration = Duration::from_secs(4);
-/// What belongs together comes within this.
+/// All bytes of a request arrive within this time.
 const AT_ONCE: Duration = Duration::from_millis(500);
 
-/// Relays one connection to `node`. The third thing that a client says is its request, after two steps of TLS: it waits until
-/// it is released.
+/// A proxy for a single connection. The proxy forwards the client's two TLS flights, and holds the
+/// third flight, the request, until `release`.
 struct Relay {
     address: String,
     release: Sender<()>,
-    /// The node has answered after the release, and ended the connection.
+    /// Signals that the node has responded to the released request and closed the connection.
     answered: Receiver<()>,
 }
 

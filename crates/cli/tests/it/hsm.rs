@@ -1,5 +1,5 @@
-//! Nodes that keep their shares under an HSM (SoftHSM): they open without a person, wait for a token
-//! that is missing, and neither hang nor fall over when it misbehaves.
+//! Nodes with an HSM seal (SoftHSM) unseal automatically, wait for a missing token, and survive a
+//! misbehaving HSM.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,7 @@ use crate::harness::{Cluster, LONG, json, run, wait_for};
 use conclave_hsm_faults::control::Faults;
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
-/// From the start of all processes until all nodes are open, without a person.
+/// The time limit from a cold start until all nodes are open.
 const OPEN_AFTER_START_MAX: Duration = Duration::from_secs(10);
 /// `CKR_DEVICE_ERROR`.
 const DEVICE_ERROR: u64 = 0x30;
@@ -18,7 +18,7 @@ fn new_key(cluster: &Cluster) -> String {
     created["key_id"].as_str().unwrap().to_owned()
 }
 
-/// Waits until the node says something like it, and stays sealed.
+/// Waits until the node's status contains `part`, and asserts that the node does not open.
 fn wait_detail(cluster: &Cluster, id: &str, part: &str) {
     wait_for(&format!("{id} to say {part:?}"), LONG, || {
         let status = cluster.own_status(id)?;
@@ -48,7 +48,8 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
     assert!(took <= OPEN_AFTER_START_MAX, "{took:?}");
     encrypt_often(&cluster, &key, &ALL, 10, 2);
 
-    // A token that is missing: two open, the third says why and opens when the token is back.
+    // The token of n3 is missing. n1 and n2 open; n3 reports the cause and opens when the token is
+    // back.
     for id in ALL {
         cluster.kill(id);
     }
@@ -64,7 +65,7 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
     cluster.tokens("n3").put_back();
     cluster.wait_state("n3", "open");
 
-    // New root keys: every node wraps its new share itself, and the token keeps no older key.
+    // After a root key rotation, every node wraps its new share, and the HSM keeps no older key.
     let rotated =
         json(cluster.cli().args(["--output", "json", "operator", "rotate-root"])).unwrap();
     assert_eq!(rotated["missing"].as_array().unwrap().len(), 0, "{rotated}");
@@ -79,14 +80,14 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
     encrypt_often(&cluster, &key, &ALL, 10, 2);
 }
 
-/// Sealed by order it stays sealed, though its token would open it, until the operators say so.
+/// After `operator seal`, the HSM must not unseal the node. Only operator shares can.
 #[test]
 fn a_node_with_a_token_that_is_sealed_by_order_stays_sealed_until_the_operators_end_it() {
     let cluster = Cluster::start_with_tokens(3);
     let id = cluster.follower();
     run(cluster.cli_at(&id).args(["operator", "seal"]));
     wait_detail(&cluster, &id, "sealed by order");
-    // It has time to do otherwise: ten of its rounds.
+    // Wait for ten rounds of the node's automatic unsealing.
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(cluster.own_status(&id).unwrap()["state"], "sealed");
     assert!(!cluster.enter_shares(&id, &[1, 2]).stdout.is_empty());
@@ -94,8 +95,8 @@ fn a_node_with_a_token_that_is_sealed_by_order_stays_sealed_until_the_operators_
     cluster.unseal(&id);
 }
 
-/// An HSM that answers slowly, errors once, errors always, hangs, or goes away in the middle: the node
-/// serves what it can, says what is wrong, and opens when that is over.
+/// The HSM is slow, fails once, fails always, hangs, or disappears during a call. The node must
+/// stay responsive, report the problem, and open when the HSM recovers.
 #[test]
 fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
     let mut cluster = Cluster::start_with_tokens(3);
@@ -142,12 +143,12 @@ fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
     cluster.tokens(&id).come_back();
     control.set(&Faults::default());
     cluster.wait_state(&id, "open");
-    // It lives: the same process as was launched last.
+    // The process that was launched last still serves.
     encrypt_often(&cluster, &key, &[&id], 10, 2);
 }
 
-/// An HSM that takes 2 s for each call wraps a new share in about half a minute, longer than the dealer
-/// waits for it. Its node gets there all the same, and the epoch is complete.
+/// At 2 s per call, the HSM needs about half a minute to wrap a share, longer than the dealer
+/// waits. The node must store the share anyway and complete the epoch.
 #[test]
 fn a_node_with_a_slow_hsm_is_dealt_to_all_the_same() {
     let mut cluster = Cluster::start_with_tokens(3);
@@ -170,7 +171,8 @@ fn a_node_with_a_slow_hsm_is_dealt_to_all_the_same() {
     cluster.wait_state(&id, "open");
 }
 
-/// The only open node is busy with its HSM for long: who was away gets its new share from it meanwhile.
+/// The only open node is busy with a slow HSM, and must still deliver a new share to a returning
+/// node.
 #[test]
 fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
     let mut cluster = Cluster::start(3);
@@ -178,13 +180,14 @@ fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
     let rotated =
         json(cluster.cli().args(["--output", "json", "operator", "rotate-root"])).unwrap();
     assert_eq!(rotated["missing"], serde_json::json!(["n2"]), "{rotated}");
-    // Its share is still under the operators' seal; it brings it under its token, call by call.
+    // The share of n1 still has the operator seal. Moving the share to the HSM takes many slow
+    // calls.
     cluster.terminate("n1");
     cluster.give_token("n1");
     let control = cluster.make_hsm_faulty("n1");
     control.set(&Faults { delay_ms: 2_000, ..Faults::default() });
     cluster.restart("n1");
-    // Without n2 it takes a while until it has a leader, and can be unsealed.
+    // Without n2, n1 needs a while to find a leader and accept operator shares.
     wait_for("n1 to take the shares", LONG, || {
         cluster.enter_shares("n1", &[1, 2, 3]).status.success().then_some(())
     });
@@ -211,7 +214,7 @@ fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
     });
 }
 
-/// Told to stop while a call to its HSM does not return, a node closes what is its own, and ends.
+/// A node shuts down cleanly on SIGTERM even while an HSM call hangs.
 #[test]
 fn a_node_stops_though_its_hsm_hangs() {
     let mut cluster = Cluster::start_with_tokens(1);
@@ -224,13 +227,13 @@ fn a_node_stops_though_its_hsm_hangs() {
     cluster.terminate("n1");
     let log = cluster.log_of("n1");
     assert!(log.contains("stopped") && log.contains("ending without it"), "{log}");
-    // Nothing is lost by it, and nothing has to be repaired.
+    // The node restarts without data loss or repair.
     control.set(&Faults::default());
     cluster.launch("n1", &[]);
     cluster.wait_state("n1", "open");
 }
 
-/// One node after the other changes its seal, there and back, while clients work.
+/// Migrates the nodes in turn from the operator seal to HSMs and back, under load.
 #[test]
 fn nodes_move_from_the_operators_to_tokens_and_back_one_at_a_time() {
     let mut cluster = Cluster::start(3);
@@ -241,7 +244,7 @@ fn nodes_move_from_the_operators_to_tokens_and_back_one_at_a_time() {
         cluster.terminate(id);
         cluster.give_token(id);
         cluster.restart(id);
-        // Its share is still under the operators' seal, so it takes them once more.
+        // The share still has the operator seal, so operators must unseal once more.
         cluster.unseal(id);
         wait_for(&format!("{id} to keep its share under its token"), LONG, || {
             cluster.log_of(id).contains("seal=\"pkcs11\"").then_some(())
@@ -255,7 +258,7 @@ fn nodes_move_from_the_operators_to_tokens_and_back_one_at_a_time() {
         cluster.set_seal(id, "pkcs11", "operator");
         cluster.terminate(id);
         cluster.launch(id, &[]);
-        // The token unwraps it the last time.
+        // The HSM unwraps the share for the last time.
         cluster.wait_state(id, "open");
         wait_for(&format!("{id} to keep its share under the operators"), LONG, || {
             cluster.log_of(id).contains("seal=\"operator\"").then_some(())

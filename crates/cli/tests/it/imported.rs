@@ -1,6 +1,5 @@
-//! Imported key material on a cluster: it expires once, though the leader dies in the middle of it, and
-//! only when a majority of the nodes' own clocks say so; what was deleted or imported stays so, whoever
-//! dies.
+//! Imported key material on a cluster. Material expires exactly once despite a leader crash, and
+//! only by the clocks of a majority. Acknowledged imports and deletions survive crashes.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,7 +14,7 @@ const HOUR: i64 = 3_600;
 const DAY: i64 = 24 * HOUR;
 const TWO_YEARS: i64 = 2 * 365 * DAY;
 
-/// A key with imported material, and what it has encrypted.
+/// A key with imported material, and a ciphertext under the key.
 struct Imported {
     id: String,
     material: PathBuf,
@@ -23,7 +22,7 @@ struct Imported {
 }
 
 impl Imported {
-    /// Makes a key, gives it material made of this number, and encrypts its own id.
+    /// Creates a key, imports 32 bytes of `number`, and encrypts the key's id.
     fn new(cluster: &Cluster, number: u8, expires: Option<&str>) -> Self {
         let made = key(cluster, &["create", "--external"]).unwrap();
         assert_eq!(made["state"], "PendingImport");
@@ -46,7 +45,8 @@ impl Imported {
         key(cluster, &args).map(drop)
     }
 
-    /// Nothing but what it had opens its ciphertexts, so nothing else is taken.
+    /// Only the original material decrypts the key's ciphertexts, so different material must be
+    /// refused.
     fn assert_other_material_is_refused(&self, cluster: &Cluster) {
         let other = cluster.dir.path().join("other");
         fs::write(&other, [0xAB; 32]).unwrap();
@@ -63,7 +63,7 @@ impl Imported {
         self.state(cluster).as_deref() == Some("PendingImport")
     }
 
-    /// What became of decrypting its ciphertext.
+    /// Decrypts the ciphertext. Returns the plaintext or the error output.
     fn decrypt(&self, mut command: Command) -> Result<String, String> {
         let decrypted = command.args(["--timeout", "60", "decrypt", "--in"]);
         let output = decrypted.arg(&self.ciphertext).output().unwrap();
@@ -71,7 +71,7 @@ impl Imported {
         if output.status.success() { Ok(said(&output.stdout)) } else { Err(said(&output.stderr)) }
     }
 
-    /// Every one of these nodes decrypts for it.
+    /// Asserts that all given nodes can decrypt.
     fn assert_works(&self, cluster: &Cluster, nodes: &[String]) {
         assert_eq!(self.state(cluster).as_deref(), Some("Enabled"));
         for node in nodes {
@@ -79,7 +79,7 @@ impl Imported {
         }
     }
 
-    /// None of these nodes does, since its material is gone.
+    /// Asserts that all given nodes refuse to decrypt because the material is gone.
     fn assert_waits(&self, cluster: &Cluster, nodes: &[String]) {
         assert_eq!(self.state(cluster).as_deref(), Some("PendingImport"));
         for node in nodes {
@@ -89,7 +89,7 @@ impl Imported {
     }
 }
 
-/// Where a node of that name is in the list.
+/// The index of a node: `n2` has index 1.
 fn number_of(id: &str) -> usize {
     id[1..].parse::<usize>().unwrap() - 1
 }
@@ -110,7 +110,7 @@ fn material_expires_once_though_the_leader_dies_in_the_middle() {
     for (round, days) in (1_usize..).zip([31_i64, 61, 91]) {
         let leader = cluster.leader();
         clocks.iter().for_each(|clock| clock.shift(days * DAY).unwrap());
-        // One of the first: then the leader is gone.
+        // Kill the leader as soon as the expiries have begun.
         wait_for("the first of them to expire", LONG, || keys[0].waits(&cluster).then_some(()));
         cluster.kill(&leader);
         let others: Vec<String> = nodes.iter().filter(|id| **id != leader).cloned().collect();
@@ -153,7 +153,8 @@ fn one_clock_expires_no_material_and_brings_none_back() {
         let ahead = if leads { cluster.leader() } else { cluster.follower() };
         clocks[number_of(&ahead)].shift(TWO_YEARS).unwrap();
         cluster.wait_clock_off(&ahead, TWO_YEARS);
-        // Many looks of the scheduler: its loop is a second, each of these a commit.
+        // Let the scheduler run several times. Its interval is a second, and every iteration here
+        // takes a commit.
         for _ in 0..100 {
             assert_eq!(key.state(&cluster).as_deref(), Some("Enabled"));
         }
@@ -163,7 +164,8 @@ fn one_clock_expires_no_material_and_brings_none_back() {
     }
     assert_eq!(audited(&cluster, "DeleteExpiredKeyMaterial").get(&key.id), None);
 
-    // An hour past the date all say so; then one is two hours back, before it, and starts like that too.
+    // All clocks move to an hour after the expiry. Then a single clock goes back two hours, and
+    // stays there across a restart.
     let past = 30 * DAY + HOUR;
     clocks.iter().for_each(|clock| clock.shift(past).unwrap());
     wait_for("the material to expire", LONG, || key.waits(&cluster).then_some(()));
@@ -188,7 +190,7 @@ fn one_clock_expires_no_material_and_brings_none_back() {
     key.assert_works(&cluster, &nodes);
 }
 
-/// Whoever dies right after an acknowledgement: the leader, or all.
+/// The leader, or the whole cluster, is killed right after an acknowledgement.
 #[test]
 fn deleted_material_is_gone_and_imported_material_is_there_whoever_dies() {
     let mut cluster = Cluster::start(3);

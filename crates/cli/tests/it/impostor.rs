@@ -1,7 +1,7 @@
-//! An impostor has the TLS key and the disk of one member, and a route to the peer listeners. The impostor
-//! calls every method that nodes offer to each other.
+//! An impostor has the TLS key and the disk of a member, and can reach the peer listeners. The
+//! impostor calls every peer RPC.
 //!
-//! All methods refuse the impostor, except for four with public answers.
+//! All methods must refuse the impostor, except for four with public responses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,7 +25,7 @@ use tonic::{Code, Request, Status};
 use crate::harness::tls::{Ca, Certificate, peer_channel};
 use crate::harness::{Cluster, LONG, wait_for, with_each_seal};
 
-/// A node that has not refused after this time counts as a node that answers.
+/// A call that is not refused within this time counts as accepted.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The methods that answer an impostor: public keys, a nonce to sign, and a status without secrets.
@@ -59,7 +59,7 @@ fn an_impostor_is_refused_by_all_methods_but_four() {
             assert_eq!(answered, expected, "{when}, an impostor gets answers from these methods");
         }
 
-        // Nothing has changed, and all nodes open after a restart.
+        // The cluster is unchanged, and all nodes open after a restart.
         cluster.restart("n2");
         cluster.restart("n3");
         cluster.open_all(&["n1", "n2", "n3"]);
@@ -70,7 +70,7 @@ fn an_impostor_is_refused_by_all_methods_but_four() {
     });
 }
 
-/// The impostor even knows the start code of the leader, and gives the leader a root key of the impostor's making.
+/// The impostor even knows the leader's start code, and sends the leader a false root key.
 #[test]
 fn a_root_key_from_an_impostor_is_refused() {
     let cluster = Cluster::start(3);
@@ -107,7 +107,7 @@ fn a_root_key_from_an_impostor_is_refused() {
     assert_eq!(cluster.own_status(&leader.id).unwrap()["state"], "open");
 }
 
-/// What a thief of one node can use.
+/// The credentials and ids on a stolen disk.
 struct Impostor {
     certificate: Certificate,
     authority: Ca,
@@ -149,8 +149,8 @@ impl Impostor {
         })
     }
 
-    /// Calls a method with one message and waits for the first answer. On the wire, all kinds of methods
-    /// look like a method with two streams.
+    /// Sends a single message and waits for the first response. On the wire, every gRPC method
+    /// looks like a bidirectional stream.
     async fn call(&self, channel: Channel, path: &'static str, target: u64) -> Result<(), Status> {
         let mut grpc = tonic::client::Grpc::new(channel);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -164,7 +164,7 @@ impl Impostor {
         response.into_inner().message().await.map(drop)
     }
 
-    /// A message that a node would act on, but that leaves the cluster as it is.
+    /// A request that a node would act on, but that leaves the cluster unchanged.
     fn message(&self, path: &str, target: u64) -> Vec<u8> {
         let method = path.rsplit('/').next().unwrap_or_default();
         let domain_id = self.domain_id.to_vec();

@@ -14,11 +14,12 @@ use tokio::sync::Semaphore;
 use crate::harness::tls::{Ca, Certificate, peer_channel};
 use crate::harness::{Cluster, LONG, conclave, json, run, spare_node, wait_for};
 
-/// More than a node may have to another node.
+/// More than the connection limit per peer.
 const CONNECTIONS: u32 = 70;
 const OUTDATED: &str = "is older than the last change";
 
-/// Writes a token for the node, and names the token in the node's configuration. Gives the file and the start code.
+/// Writes a join token and adds the token to the node's configuration. Returns the file and the
+/// start code.
 fn give_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf, String) {
     let file = cluster.memory_dir.path().join(format!("{id}-{}", uuid::Uuid::new_v4()));
     let mut token = cluster.cli();
@@ -29,7 +30,7 @@ fn give_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf, Str
     let made = json(&mut token).unwrap();
     let code = made["start_code"].as_str().unwrap().to_owned();
     if operators.len() < 3 {
-        // The others approve on their own machines.
+        // The remaining operator approves on a separate machine.
         let mut approve = cluster.cli();
         approve.args(["operator", "approve", "--add-node", id, "--start-code"]);
         approve.arg(format!("{id}={code}"));
@@ -104,7 +105,7 @@ fn a_join_token_is_good_for_one_membership() {
     wait_for("the node to be a member", LONG, || {
         (cluster.nodes_at("n1")?.len() == 4).then_some(())
     });
-    // Who has the token knows the start code that the node had until now.
+    // The join token reveals the old start code, so the node must replace the code.
     wait_for("another start code", LONG, || {
         let shown = fs::read_to_string(cluster.node("n4").start_code_file()).ok()?;
         (!shown.contains(&start_code)).then_some(())
@@ -118,7 +119,8 @@ fn a_join_token_is_good_for_one_membership() {
     fs::remove_dir_all(&cluster.node("n4").data_dir).unwrap();
     cluster.restart("n4");
     is_refused(&cluster, "n4", "was a member before");
-    // The thief could answer for this start code. So nobody must see it and approve it.
+    // The thief could impersonate this start code, so operators must never see and approve the
+    // code.
     assert!(!cluster.node("n4").start_code_file().exists());
     cluster.kill("n4");
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n4"]));
@@ -155,7 +157,8 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
     is_refused(&cluster, "n4", OUTDATED);
 }
 
-/// An addition breaks off, the operator removes the node, and a thief has the token of an earlier try.
+/// An addition is interrupted, the operator removes the node, and a thief has the join token of an
+/// earlier attempt.
 #[test]
 fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
     let mut cluster = Cluster::start_with_tokens(1);

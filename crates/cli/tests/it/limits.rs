@@ -1,4 +1,4 @@
-//! The limits of one call, and every command of a key's life against a running cluster.
+//! The size limits of a request, and the commands of a key's lifecycle against a running cluster.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -35,7 +35,7 @@ fn plaintext_of_0_4096_and_4097_bytes() {
     run(cluster.cli().args(["encrypt", "--key", &key, "--in", &largest, "--out", &sealed]));
     assert_eq!(run(cluster.cli().args(["decrypt", "--in", &sealed])), plaintext);
 
-    // One byte more, or many: the command sends nothing, and says what to do instead.
+    // The command rejects an oversized plaintext locally and suggests envelope encryption.
     for bytes in [4097, 1 << 20] {
         let file = at.file("too-large", &vec![7; bytes]);
         let output =
@@ -47,7 +47,7 @@ fn plaintext_of_0_4096_and_4097_bytes() {
         assert!(error.contains("conclave data-key"), "{error}");
     }
 
-    // A client that sends it all the same is refused by the node, in the same words.
+    // The node rejects an oversized plaintext too, with the same hint.
     let statuses = tokio::runtime::Runtime::new().unwrap().block_on(async {
         let mut kms = KmsClient::new(channel(&cluster, "key-user"));
         let request = |bytes| EncryptRequest {
@@ -62,7 +62,8 @@ fn plaintext_of_0_4096_and_4097_bytes() {
         for bytes in [4097, 60_000] {
             statuses.push(kms.encrypt(request(bytes)).await.unwrap_err());
         }
-        // Beyond any message: refused unread, and the connection still serves.
+        // A request above the message size limit is refused unread, and the connection stays
+        // usable.
         let enormous = kms.encrypt(request(1 << 20)).await.unwrap_err();
         assert_eq!(enormous.code(), Code::OutOfRange, "{enormous:?}");
         assert!(kms.encrypt(request(4096)).await.is_ok());
@@ -92,7 +93,7 @@ fn every_command_of_a_keys_life() {
     assert!(revision.starts_with("local:"), "{revision}");
     assert!(made["request_id"].is_string());
 
-    // Every way of naming it is the same key, on every node.
+    // Id, ARN, alias and alias ARN all name the key, on every node.
     let plaintext = at.file("plaintext", b"\0\xffsome bytes\n");
     let alias_arn = "arn:aws:kms:local:000000000000:alias/one";
     for (name, node) in
@@ -137,7 +138,7 @@ fn every_command_of_a_keys_life() {
     let error = refused(cluster.cli().args(["key", "create", "--alias", "alias/one"]), 1);
     assert_eq!(error["name"], "AlreadyExistsException");
 
-    // Another key and another context; the old ciphertext is as good as before.
+    // Re-encrypt under a different key and context. The old ciphertext stays valid.
     let other = create(&cluster, &["--alias", "alias/other"]);
     let moved = at.path("moved");
     let answer = json(cluster.cli().args([
@@ -169,7 +170,7 @@ fn every_command_of_a_keys_life() {
         refused(cluster.cli().args(["decrypt", "--in", &moved, "--key", &key]).args(context), 1);
     assert_eq!(error["name"], "IncorrectKeyException");
 
-    // Data keys: the plaintext goes to the caller, the ciphertext decrypts to it.
+    // The ciphertext of a data key decrypts to the returned plaintext.
     for bytes in ["1", "32", "1024"] {
         let made = json(
             cluster.cli().args(["--output", "json", "data-key", "--key", &key, "--bytes", bytes]),
@@ -197,7 +198,7 @@ fn every_command_of_a_keys_life() {
     assert_eq!(fs::read(&raw).unwrap().len(), 1024);
     assert_eq!(fs::metadata(&raw).unwrap().permissions().mode() & 0o777, 0o600);
 
-    // After a rotation what was encrypted before still decrypts, and what is new is of the new version.
+    // After a rotation, old ciphertexts still decrypt and new ciphertexts use the new version.
     let rotated =
         json(cluster.cli().args(["--output", "json", "key", "rotate", "alias/one"])).unwrap();
     assert_eq!((&rotated["versions"], &rotated["state"]), (&2.into(), &"Enabled".into()));
@@ -206,12 +207,12 @@ fn every_command_of_a_keys_life() {
     assert_eq!(run(cluster.cli().args(old)), b"\0\xffsome bytes\n");
     let renewed = at.path("renewed");
     run(cluster.cli().args(["encrypt", "--key", &key, "--in", &plaintext, "--out", &renewed]));
-    // Behind magic, format and key id stands the version.
+    // The version follows the magic, the format and the key id.
     let version = |file: &str| fs::read(file).unwrap()[20..24].to_vec();
     assert_eq!((version(&sealed), version(&renewed)), (vec![0, 0, 0, 1], vec![0, 0, 0, 2]));
     assert_eq!(run(cluster.cli().args(["decrypt", "--in", &renewed])), b"\0\xffsome bytes\n");
 
-    // Disabled and enabled; scheduled for deletion and taken back.
+    // Disable and enable the key, then schedule and cancel its deletion.
     let decrypt = ["decrypt", "--in", &renewed];
     let changed = json(cluster.cli().args(["--output", "json", "key", "disable", &key])).unwrap();
     assert_eq!((&changed["state"], text(&changed["arn"])), (&"Disabled".into(), arn.clone()));
@@ -297,7 +298,7 @@ fn decrypt_text(cluster: &Cluster, ciphertext: &str) -> Vec<u8> {
     stdout
 }
 
-/// Runs a command that must fail with that exit code and print nothing, and gives its error.
+/// Runs a command that must exit with `code` and an empty stdout. Returns the JSON error.
 fn refused(command: &mut Command, code: i32) -> Value {
     let output = command.args(["--output", "json"]).output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
@@ -317,7 +318,7 @@ fn unix_ms() -> u64 {
     u64::try_from(now.as_millis()).unwrap()
 }
 
-/// gRPC without the client library, whose limits it would keep.
+/// A raw gRPC channel, to bypass the limits of the client library.
 fn channel(cluster: &Cluster, principal: &str) -> Channel {
     let pki = cluster.pki();
     let files = TlsFiles {

@@ -1,7 +1,7 @@
-//! The `conclave` command and whole clusters, as processes. `harness` starts clusters, `common` starts a
-//! scripted node. Every other module is one topic.
+//! End-to-end tests of the `conclave` command and of whole clusters, as real processes.
 //!
-//! `cargo test -p conclave-cli --test it -- failover::` runs one topic.
+//! `harness` starts clusters, and `common` starts a scripted node. The remaining folders group the
+//! tests by subject. To run a subject: `cargo test -p conclave-cli --test it -- seals::`.
 
 #![allow(
     unreachable_pub,

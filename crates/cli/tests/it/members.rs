@@ -1,4 +1,4 @@
-//! Nodes come and go while clients work.
+//! Adding, removing and replacing nodes under load.
 
 use std::process::Command;
 
@@ -7,7 +7,8 @@ use crate::harness::{Cluster, LONG, json, run, spare_node, wait_for};
 use conclave_hsm_faults::control::Faults;
 use serde_json::Value;
 
-/// What must hold after a change, as each member sees it.
+/// Waits until every voter sees exactly `voters` open, the given threshold and a newer share epoch.
+/// Returns the epoch.
 fn check(cluster: &Cluster, voters: &[&str], threshold: u64, epoch_before: u64) -> u64 {
     let mut epoch = 0;
     for id in voters {
@@ -28,7 +29,7 @@ fn check(cluster: &Cluster, voters: &[&str], threshold: u64, epoch_before: u64) 
     epoch
 }
 
-/// Every voter has the same audit log, as far as it has it.
+/// Asserts that all voters agree on the common prefix of the audit log.
 fn logs_agree(cluster: &Cluster, voters: u64) {
     let verified = json(cluster.cli().args(["--output", "json", "audit", "verify"])).unwrap();
     assert_eq!(verified["verified"], true, "{verified}");
@@ -50,7 +51,7 @@ fn new_key(cluster: &Cluster) -> String {
     created["key_id"].as_str().unwrap().to_owned()
 }
 
-/// The leader, as that member knows it.
+/// The leader according to node `id`.
 fn leader_at(cluster: &Cluster, id: &str) -> String {
     wait_for("a leader", LONG, || {
         cluster.status_at(id)?["leader"].as_str().filter(|id| !id.is_empty()).map(str::to_owned)
@@ -89,7 +90,7 @@ fn one_to_three_to_five_to_three_under_load() {
     logs_agree(&cluster, 5);
     load.wait_for_more(50);
 
-    // The leader, asked to remove itself, and then whoever leads, asked by another.
+    // The leader removes itself. Then a different node requests the removal of the new leader.
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let first = cluster.leader();
     let four: Vec<&str> = all.into_iter().filter(|id| *id != first).collect();
@@ -120,7 +121,8 @@ fn one_to_three_to_five_to_three_under_load() {
     logs_agree(&cluster, 3);
 }
 
-/// A removed node has no keys, is not listed, is not listened to, and does nothing for anybody.
+/// Asserts that a removed node has wiped its keys, is unlisted, is ignored by peers, and serves no
+/// client.
 fn refused(cluster: &Cluster, gone: &str, members: &[&str], key: &str) {
     let own = wait_for(&format!("{gone} to have wiped its keys"), LONG, || {
         cluster.own_status(gone).filter(|own| own["state"] != "open")
@@ -138,12 +140,12 @@ fn refused(cluster: &Cluster, gone: &str, members: &[&str], key: &str) {
         .unwrap();
     assert_eq!(output.status.code(), Some(3), "{}", String::from_utf8_lossy(&output.stderr));
 
-    // It asks the members how they are, as a peer: none answers it.
+    // No member responds to the status requests of the removed node.
     let shown = cluster.nodes_at(gone).unwrap();
     for other in shown.iter().filter(|node| members.iter().any(|id| node["id"] == *id)) {
         assert_eq!(other["state"], "unreachable", "{gone} is answered by {other}");
     }
-    // With k operator shares it gets no further than its own share.
+    // Operator shares unwrap only the node's own share.
     let output = cluster.enter_shares(gone, &[1, 2, 3]);
     assert!(
         !output.status.success() || !String::from_utf8_lossy(&output.stdout).contains("\"open\"")
@@ -151,7 +153,7 @@ fn refused(cluster: &Cluster, gone: &str, members: &[&str], key: &str) {
     assert_ne!(cluster.own_status(gone).unwrap()["state"], "open");
 }
 
-/// A sealed voter gets its new share when it is open. Until then its old share counts.
+/// A sealed voter gets the new share after opening. Until then, the old share stays valid.
 #[test]
 fn a_node_is_added_while_a_voter_is_sealed() {
     let mut cluster = Cluster::start(3);
@@ -160,7 +162,7 @@ fn a_node_is_added_while_a_voter_is_sealed() {
     cluster.wait_state(&sealed, "sealed");
     cluster.add_spare_node("n4");
 
-    // Who may not add nodes is told so, and nothing else.
+    // An unauthorized caller learns only that access is denied.
     let mut denied = cluster.cli_as("key-user");
     denied.args(["node", "add", &format!("n4={}", cluster.node("n4").peer)]);
     let said = String::from_utf8(denied.output().unwrap().stderr).unwrap();
@@ -176,7 +178,8 @@ fn a_node_is_added_while_a_voter_is_sealed() {
     check(&cluster, &["n1", "n2", "n3", "n4"], 3, 1);
 }
 
-/// Nobody sends it the entry that says so, so it has to hear of it when it is back.
+/// The node never receives the log entry of its removal, and must learn of the removal from the
+/// members.
 #[test]
 fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "50"]);
@@ -192,14 +195,14 @@ fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
     cluster.continue_process(&gone);
     refused(&cluster, &gone, &rest, &key);
 
-    // It still takes itself for a member: only an empty folder joins anew.
+    // The node's disk still records the old membership. Only an empty node can join.
     let output = add(&cluster, &[&gone]).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("empty its data folder"), "{said}");
     cluster.kill(&gone);
     std::fs::remove_dir_all(&cluster.node(&gone).data_dir).unwrap();
-    // Enough log entries that it needs a snapshot, and fetches the audit history from the members.
+    // Write enough entries to force a snapshot, and a fetch of the audit log from the members.
     for _ in 0..250 {
         encrypt_often(&cluster, &key, &rest[..1], 1, 1);
     }
@@ -225,7 +228,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
     let raft_id = |cluster: &Cluster| cluster.own_status(&lost).unwrap()["raft_id"].as_u64();
     let before = raft_id(&cluster).unwrap();
 
-    // While it has its disk, nothing happens.
+    // A node with an intact disk is not replaced.
     let output = replace(&cluster).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
@@ -247,8 +250,8 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
     logs_agree(&cluster, 3);
 }
 
-/// The old machine hears nothing while another machine takes its name. The others know the name, and must refuse the old
-/// machine all the same.
+/// The old machine is paused while a new machine takes its name. The members must refuse the old
+/// machine although the name is valid.
 #[test]
 fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
     let mut cluster = Cluster::start(3);
@@ -277,8 +280,8 @@ fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
     check(&cluster, &["n1", "n2", "n3"], 2, 0);
 }
 
-/// An admission that broke off goes on where it stands, also that of a node that was a member before: it
-/// keeps its Raft id and what it has fetched, however often whoever adds it has to begin again.
+/// An interrupted admission resumes, even for a former member. The node keeps its Raft id and the
+/// fetched data across all retries.
 #[test]
 fn an_admission_that_broke_off_is_gone_on_with() {
     let mut cluster = Cluster::start_with_tokens(1);
@@ -293,7 +296,7 @@ fn an_admission_that_broke_off_is_gone_on_with() {
     cluster.restart("n2");
     let begins = cluster.log_of("n2").len();
 
-    // With such an HSM it has no share yet when who adds it is gone.
+    // With a slow HSM, n2 has no share yet when n1 is killed.
     control.set(&Faults { delay_ms: 2_000, ..Faults::default() });
     let mut breaking_off = add(&cluster, &["n2"]).spawn().unwrap();
     wait_for("the node to have caught up", LONG, || {

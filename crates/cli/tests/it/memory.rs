@@ -1,5 +1,5 @@
-//! What a node's memory holds, read by root: before it is sealed no key where it could be swapped
-//! out or dumped, and after it none at all.
+//! Searches the memory of nodes as root. An open node must keep keys only on protected pages, and a
+//! sealed node must hold no keys at all.
 
 use std::collections::BTreeSet;
 use std::fs::OpenOptions;
@@ -13,11 +13,11 @@ use crate::harness::{Cluster, LONG, json, run, wait_for};
 use conclave_crypto::secret::KEY_LEN;
 use uuid::Uuid;
 
-/// Keys of two versions each, used at every node, so that all of them are cached everywhere.
+/// The number of keys. Every key has two versions and is used at every node, to fill all caches.
 const KEYS: usize = 4;
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
-/// It is told to use pages that root can read, which shows both that the search finds what is there
-/// and that sealing wipes it.
+/// The node that uses `mlock` pages, which root can read. The node shows that the search works and
+/// that sealing wipes the keys.
 const READABLE: &str = "n3";
 
 #[test]
@@ -41,8 +41,8 @@ fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
     secrets.assert_wiped_when_sealed(&cluster);
 }
 
-/// Shares that lie in a token when the node is sealed, new shares for the operators, a new root key and
-/// a new domain key: neither what those ceremonies made nor what they replaced is left.
+/// Replaces the operator shares, the root key and the domain key on nodes with HSMs. After sealing,
+/// no old or new secret may remain in memory.
 #[test]
 fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
     let mut cluster = Cluster::start_with_tokens(NODES.len());
@@ -56,7 +56,7 @@ fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
     let mut secrets = every_secret_now(&cluster, READABLE, &founding);
     let out = tempfile::tempdir().unwrap();
     let mut shares = founding;
-    // Dealt by a node whose memory cannot be read, and then by the one whose memory can.
+    // Deal first at a node with unreadable secret pages, then at the readable node.
     for (number, dealer) in [(2, "n1"), (3, READABLE)] {
         let folder = out.path().join(number.to_string());
         let mut deal = cluster.cli_at(dealer);
@@ -99,8 +99,8 @@ fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
     secrets.assert_wiped_when_sealed(&cluster);
 }
 
-/// Starts that node, which does not run, with pages that root can read; gives what was put into its
-/// memory for the search to find.
+/// Starts the stopped [`READABLE`] node with `mlock` pages. Returns a marker planted in the node's
+/// memory, to test the search.
 fn launch_readable(cluster: &mut Cluster) -> Marker {
     let planted = Uuid::new_v4().simple().to_string();
     let config = cluster.node(READABLE).config.clone();
@@ -111,7 +111,7 @@ fn launch_readable(cluster: &mut Cluster) -> Marker {
     Marker { what: "planted", bytes: planted.into_bytes() }
 }
 
-/// What is looked for.
+/// The patterns to search for.
 struct Secrets {
     scanner: Scanner,
     planted: Scanner,
@@ -121,7 +121,8 @@ impl Secrets {
     fn new(mut secrets: Vec<Marker>, planted: Marker) -> Self {
         secrets.sort_by(|a, b| a.bytes.cmp(&b.bytes));
         secrets.dedup_by(|a, b| a.bytes == b.bytes);
-        // Half a key is as much of a leak: a key schedule or a register spilt to the stack is one.
+        // Half a key is a leak too, for example in a key schedule or a register spilled to the
+        // stack.
         let halves = |marker: &Marker| {
             let of = |bytes: &[u8]| Marker { what: marker.what, bytes: bytes.to_vec() };
             let (first, second) = marker.bytes.split_at(marker.bytes.len() / 2);
@@ -133,8 +134,8 @@ impl Secrets {
         Self { scanner: Scanner::new(&secrets), planted: Scanner::new(&[planted]) }
     }
 
-    /// Open: what was planted is found, and of the keys none but on pages that are kept, where the
-    /// readable node has those of each of these kinds.
+    /// Asserts that open nodes hold keys only on protected pages. In the readable node, the search
+    /// must find the planted marker and every kind of key in `held`.
     fn assert_kept_while_open(&self, cluster: &Cluster, held: &[&str]) {
         let planted = search(cluster.pid(READABLE), &self.planted);
         assert_ne!(planted.found.len(), 0, "the search finds nothing");
@@ -155,7 +156,7 @@ impl Secrets {
         }
     }
 
-    /// Sealed: none anywhere.
+    /// Seals all nodes and asserts that no key remains.
     fn assert_wiped_when_sealed(&self, cluster: &Cluster) {
         for node in NODES {
             run(cluster.cli_at(node).args(["operator", "seal"]));
@@ -175,7 +176,7 @@ fn create_key(cluster: &Cluster) -> String {
     key
 }
 
-/// Encrypts, decrypts and makes a data key under each key at each node.
+/// Encrypts, decrypts and generates a data key with every key at every node.
 fn use_everywhere(cluster: &Cluster, keys: &[String]) {
     let ciphertext = cluster.dir.path().join("ciphertext");
     for node in NODES {

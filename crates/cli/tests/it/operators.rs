@@ -1,4 +1,4 @@
-//! New operator shares, and the way back with operator shares alone.
+//! Replacing the operator shares, and opening a domain with only the operator shares.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -15,7 +15,7 @@ fn with_shares<'a>(command: &'a mut Command, files: &[PathBuf]) -> &'a mut Comma
     command
 }
 
-/// The shares that the cluster was founded with.
+/// The operator shares from `operator init`.
 fn founding_shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
     numbers.iter().map(|number| cluster.share_file(*number)).collect()
 }
@@ -54,7 +54,7 @@ fn restart(cluster: &mut Cluster, id: &str) {
     });
 }
 
-/// It takes k of the present shares; the new ones count then, and the old ones open nothing more.
+/// A dealing needs k current shares. Afterwards only the new shares unseal a node.
 #[test]
 fn new_operator_shares_take_the_place_of_the_old_ones() {
     let mut cluster = Cluster::start(3);
@@ -90,21 +90,21 @@ fn new_operator_shares_take_the_place_of_the_old_ones() {
     assert!(unseal(&cluster, "n2", &new[2..]).status.success());
     cluster.wait_state("n2", "open");
 
-    // Shares of an older dealing are no authority for a newer one.
+    // Replaced shares cannot approve a dealing.
     let refused = deal(&cluster, &old[..3], "3-of-5", &second);
     assert!(said(&refused).contains("was replaced"), "{}", said(&refused));
     assert!(deal(&cluster, &new[..2], "3-of-5", &out.path().join("third")).status.success());
     assert_eq!(cluster.status().unwrap()["operator_generation"], 3);
 }
 
-/// A domain key is rotated while the operators' new shares are being dealt: the dealing rests on the
-/// domain keys, so it begins anew, and both take effect.
+/// The domain key is rotated during a dealing of operator shares. The dealing depends on the domain
+/// keys and must restart. Both changes take effect.
 #[test]
 fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
     let mut cluster = Cluster::start(3);
     let out = tempfile::tempdir().unwrap();
     let folder = out.path().join("new");
-    // Nobody gets on with the dealing until this node has answered, or the dealer's patience ends.
+    // The dealing stalls until n3 responds or the dealer times out.
     cluster.stop_process("n3");
     let steps = |step: &str, outcome: &str| {
         let mut list = cluster.cli_at("n2");
@@ -146,7 +146,7 @@ fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
     }
 }
 
-/// While one node has yet to store its new share, the old shares unseal it and the new ones the others.
+/// A node that missed the dealing accepts the old operator shares until its new share is stored.
 #[test]
 fn a_node_that_was_away_is_unsealed_with_the_shares_it_knows() {
     let mut cluster = Cluster::start(3);
@@ -159,8 +159,8 @@ fn a_node_that_was_away_is_unsealed_with_the_shares_it_knows() {
     let again = deal(&cluster, &old, "2-of-2", &out.path().join("again"));
     assert!(!again.status.success());
     cluster.restart("n3");
-    // As soon as n3 has caught up, the other nodes give it the new share, and only the new operator shares
-    // count. Before that, n3 knows the old ones alone.
+    // n3 accepts only the old operator shares at first. After catching up, n3 receives a new share
+    // and accepts only the new operator shares.
     let new = new_shares(&folder, &[1, 2]);
     wait_for("n3 to take the shares that it knows", LONG, || {
         let taken = |shares| unseal(&cluster, "n3", shares).status.success();
@@ -179,7 +179,7 @@ fn a_node_that_was_away_is_unsealed_with_the_shares_it_knows() {
     }
 }
 
-/// Each share is for one operator's eyes, even where the files are made.
+/// Only the recipient can read a share, even on the machine that writes the files.
 #[test]
 fn new_shares_can_be_encrypted_to_each_operator_by_age() {
     let mut cluster = Cluster::start(1);

@@ -1,5 +1,4 @@
-//! `scripts/quickstart`, as the README tells everybody to run it, but for the build: with the binary
-//! that is under test.
+//! Runs `scripts/quickstart` from the README with the binary under test, skipping the build.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,5 +1,5 @@
-//! A quorum that is gone for good: the domain is taken out of one disk, or a snapshot, with k operator
-//! shares, and grown again. Promise P10.
+//! P10: after a permanent loss of quorum, k operator shares recover the domain from a single disk
+//! or a snapshot, and the cluster grows again.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -15,14 +15,14 @@ use serde_json::Value;
 
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 
-/// What a key encrypted, and the log entry that acknowledged the last of it.
+/// A ciphertext, with the key and the log index of the encryption.
 struct Written {
     key: String,
     ciphertext: PathBuf,
     log_index: u64,
 }
 
-/// Makes keys, and encrypts with each, one after the other, until it is told to stop or fails.
+/// A thread that creates keys and encrypts, until stopped or until a request fails.
 struct Writing {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Vec<Written>>,
@@ -44,7 +44,7 @@ impl Writing {
         Self { stop, thread }
     }
 
-    /// What was acknowledged.
+    /// Stops the thread and returns the acknowledged writes.
     fn end(self) -> Vec<Written> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()
@@ -70,7 +70,7 @@ fn write_one(env: &BTreeMap<String, String>, folder: &Path, number: usize) -> Op
     Some(Written { key, ciphertext, log_index })
 }
 
-/// Every byte of a folder, by name.
+/// Reads all files under `folder`, by path.
 fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
@@ -116,7 +116,7 @@ fn shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
     numbers.iter().map(|number| cluster.share_file(*number)).collect()
 }
 
-/// All that was acknowledged up to that log entry is there and decrypts.
+/// Decrypts all ciphertexts acknowledged up to the log index `up_to`, and returns the count.
 fn check_written(cluster: &Cluster, written: &[Written], up_to: u64) -> usize {
     let mut checked = 0;
     for (number, one) in written.iter().enumerate() {
@@ -131,13 +131,13 @@ fn check_written(cluster: &Cluster, written: &[Written], up_to: u64) -> usize {
     checked
 }
 
-/// The audit log verifies from its first entry on, and says what happened.
+/// Asserts that the whole audit log verifies and records the recovery.
 fn check_audit(cluster: &Cluster, stated: &Value, voters: u64) {
     let verified = json(cluster.cli().args(["--output", "json", "audit", "verify"])).unwrap();
     assert_eq!(verified["verified"], true, "{verified}");
     assert_eq!(verified["voters_agreeing"], voters, "{verified}");
     let before = format!("{}:{}", stated["audit_size"], stated["audit_head"].as_str().unwrap());
-    // The old head stands in the new history.
+    // The new history must contain the old head.
     let mut verify = cluster.cli();
     run(verify.args(["audit", "verify", "--expect", &before]));
     let mut list = cluster.cli();
@@ -182,7 +182,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     let written = writing.end();
     assert!(!written.is_empty());
 
-    // What is left: one disk; and an old one of another node, kept aside to come back.
+    // A single disk survives. Keep a copy of a second disk, to bring back later.
     let other = ALL.into_iter().find(|id| *id != survivor).unwrap();
     let old_disk = cluster.dir.path().join("old-disk");
     copy_folder(&cluster.node(other).data_dir, &old_disk);
@@ -210,7 +210,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     let raft_id = made["raft_id"].as_u64().unwrap();
     assert!(raft_id > last_index + (1 << 40), "{made}");
     assert!(content(&source) == as_it_was, "the source was changed");
-    // A second one would overwrite it.
+    // A second recovery must not overwrite the first.
     let refused = json(&mut begin(&from, config, &newer)).unwrap_err();
     assert!(refused.contains("not empty"), "{refused}");
 
@@ -261,7 +261,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
 
     an_old_disk_is_refused(&mut cluster, other, &survivor, &old_disk, &newer[..2]);
 
-    // Its own share opens it after a restart, with the operators as before.
+    // After a restart, the node unseals with the unchanged operator shares.
     cluster.kill(&survivor);
     cluster.restart(&survivor);
     unseal_with(&cluster, &survivor, &newer[..2]);
@@ -270,7 +270,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     check_audit(&cluster, &stated, 3);
 }
 
-/// `begin` killed at any time has made nothing, and has not touched the source.
+/// Kills `recover begin` at increasing times. No partial domain or changed source may result.
 fn interrupted(
     cluster: &Cluster,
     id: &str,
@@ -310,7 +310,7 @@ fn interrupted(
     fs::remove_dir_all(&data).unwrap();
 }
 
-/// A node of the old group, on its old disk: it is nobody here, and nothing happens to the new group.
+/// A node of the old Raft group returns with its old disk, and must not affect the new group.
 fn an_old_disk_is_refused(
     cluster: &mut Cluster,
     other: &str,
@@ -323,7 +323,7 @@ fn an_old_disk_is_refused(
     let before = cluster.own_status(survivor).unwrap();
     let refused = json(&mut cluster.add_command_approved_by(&[other], shares)).unwrap_err();
     assert!(refused.contains("empty its data folder"), "{refused}");
-    // It has had the time for several elections.
+    // Wait for several election timeouts.
     std::thread::sleep(Duration::from_secs(5));
     let old = cluster.own_status(other).unwrap();
     assert_eq!(old["state"], "sealed", "{old}");
@@ -421,7 +421,7 @@ fn a_changed_disk_is_not_recovered_from() {
     assert!(refused.contains("may have changed this disk"), "{refused}");
 }
 
-/// All HSMs are lost, and two disks with them: operator shares alone open what is left.
+/// All HSMs and two disks are lost. Operator shares are enough to open the last disk.
 #[test]
 fn a_domain_is_recovered_when_all_tokens_are_lost() {
     let mut cluster = Cluster::start_with_tokens(3);
@@ -452,7 +452,7 @@ fn a_domain_is_recovered_when_all_tokens_are_lost() {
     check_audit(&cluster, &stated, 3);
 }
 
-/// No disk is left but a copy of a snapshot and of the audit history up to it.
+/// Only a snapshot and the matching audit files survive.
 #[test]
 fn a_domain_is_recovered_from_a_snapshot() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", "100"]);

@@ -1,5 +1,4 @@
-//! Each node in turn is stopped in order and started again under load: nobody needs more than one
-//! retry, and nobody waits long.
+//! A rolling restart under load. No client may need more than one retry or wait long.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -12,11 +11,11 @@ use tokio::runtime::Runtime;
 
 const CLIENTS: usize = 16;
 const PACE: Duration = Duration::from_millis(20);
-/// For one attempt: longer than a node takes to say that it could not.
+/// The timeout of an attempt, longer than a node needs to report a failure.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Unless `CONCLAVE_ROUNDS` says otherwise.
+/// The default for `CONCLAVE_ROUNDS`.
 const ROUNDS: usize = 1;
-/// Longest time without a success that is promised.
+/// The promised maximum time without a successful request.
 const GAP_MAX: Duration = Duration::from_millis(300);
 
 #[test]
@@ -68,7 +67,7 @@ struct Shared {
     done: AtomicUsize,
 }
 
-/// One operation: the first attempt, and the one retry if it needed one.
+/// The first attempt of an operation, and the retry if needed.
 struct Tried {
     first: Op,
     retry: Option<Op>,
@@ -87,7 +86,7 @@ impl Load {
         let shared = Arc::<Shared>::default();
         let clients = (0..CLIENTS)
             .map(|number| {
-                // Every one has connections of its own to every node, and begins at another.
+                // Every client has separate connections to all nodes. The first endpoint varies.
                 let client = load::client(cluster, number, PATIENCE);
                 runtime.spawn(one_client(client, Arc::clone(&shared)))
             })
@@ -103,7 +102,7 @@ impl Load {
         });
     }
 
-    /// Ends it, and holds what was seen since `began` against the promise.
+    /// Stops the load and checks the retries, and the gaps since `began`.
     fn judge(self, began: Instant) {
         self.shared.stop.store(true, Ordering::Relaxed);
         let tried: Vec<Tried> = self
@@ -136,7 +135,7 @@ impl Load {
     }
 }
 
-/// Makes a key, then encrypts and decrypts, one attempt at a node at a time.
+/// Creates a key, then encrypts and decrypts. Every attempt goes to a single node.
 async fn one_client(client: Client, shared: Arc<Shared>) -> Vec<Tried> {
     let nodes: Vec<Client> =
         client.endpoints().map(|endpoint| client.at(endpoint).unwrap()).collect();

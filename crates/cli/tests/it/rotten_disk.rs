@@ -1,5 +1,5 @@
-//! Disks that rot or go back, on a follower and on the leader: each ends in detection or repair from
-//! the peers, never in a wrong answer or a shorter log.
+//! Bit rot and disk rollbacks, on a follower and on the leader. The damage must be detected, or
+//! repaired from the peers, and must never cause a wrong response or a shorter log.
 
 use std::path::PathBuf;
 
@@ -10,11 +10,11 @@ use crate::harness::steady::Load;
 use crate::harness::{self, Cluster, json};
 
 const NODES: usize = 3;
-/// How many of the damages below are tried; the full run takes all.
+/// The number of cases in [`ALL`] to try. The soak test tries all.
 const DAMAGES: (&str, u64) = ("CONCLAVE_DAMAGES", 6);
-/// How many bits of one log entry are changed, one after another; the full run takes all.
+/// The number of bits of a log entry to flip in turn. The soak test flips all.
 const BITS: (&str, u64) = ("CONCLAVE_ENTRY_BITS", 4);
-/// Bytes of a log entry that are certain to be in it: a commitment and what follows of a sealed
+/// A length that certainly lies within a log entry: a commitment and the start of the encrypted
 /// audit entry.
 const ENTRY_BYTES: u64 = 200;
 
@@ -31,7 +31,7 @@ enum Damage {
 
 use Damage::{Audit, FirstEntry, Index, LastEntry, MiddleEntry, Snapshot};
 
-/// With whether it is done to the leader.
+/// The cases: the damage, and whether the victim is the leader.
 const ALL: [(Damage, bool); 12] = [
     (LastEntry, true),
     (Snapshot, false),
@@ -97,7 +97,7 @@ fn every_bit_of_a_log_entry_counts() {
     let id = pick(&cluster, false);
     cluster.kill(&id);
     load.wait_for_more();
-    // Each start is refused before the node hears of the others: load beside it would show nothing.
+    // The node refuses to start before contacting any peer, so more load would add no coverage.
     let told = load.stop();
     let log = AuditLog::export(&cluster);
     let kept = cluster.kept_entries(&id, &log);
@@ -143,7 +143,7 @@ fn what_rots_under_a_running_node_is_never_served() {
             flip_somewhere(|| cluster.files_of(&id, part), &mut dice);
         }
         load.wait_for_more();
-        // Its own word on the history: none, or a log that verifies.
+        // The damaged node must refuse the export or return a valid log.
         let out = cluster.dir.path().join("rotten.jsonl");
         let mut export = cluster.cli_at(&id);
         let told = export.args(["--timeout", "20", "audit", "export", "--out"]).arg(&out).output();
@@ -182,7 +182,7 @@ fn an_index_that_went_back_is_rebuilt() {
     for (leads, cleanly) in [(false, true), (true, true), (true, false)] {
         let id = pick(&cluster, leads);
         let image = cluster.dir.path().join("index-image");
-        // As a clean stop leaves it.
+        // Copy the index after a clean shutdown.
         cluster.terminate(&id);
         let folder = cluster.files_of(&id, Part::Index)[0].parent().unwrap().to_owned();
         put(&folder, &image);
@@ -221,7 +221,7 @@ fn a_disk_that_went_back_stops_the_node() {
         load.wait_for_more();
         cluster.kill(&id);
         put(&image, &cluster.node(&id).data_dir);
-        // It asks the others as soon as it is open; then it stops.
+        // Once open, the node asks its peers, detects the rollback and stops.
         let from = cluster.log_of(&id).len();
         cluster.launch(&id, &[]);
         harness::wait_for("the node to take the shares", harness::LONG, || {
@@ -240,7 +240,7 @@ fn pick(cluster: &Cluster, leads: bool) -> String {
     if leads { cluster.leader() } else { cluster.follower() }
 }
 
-/// Until the node has a snapshot of its own and log after it.
+/// Waits until the node has written a snapshot, under continuing load.
 fn wait_for_snapshot(cluster: &Cluster, id: &str, load: &Load) {
     let domains = cluster.node(id).data_dir.join("domains");
     harness::wait_for("a snapshot", harness::LONG, || {
@@ -253,7 +253,7 @@ fn wait_for_snapshot(cluster: &Cluster, id: &str, load: &Load) {
     });
 }
 
-/// False: there is nothing of the kind to be damaged just now.
+/// Flips a bit. Returns `false` if there is no suitable target right now.
 fn do_damage(cluster: &Cluster, id: &str, damage: Damage, dice: &mut Dice) -> bool {
     let part = match damage {
         FirstEntry | MiddleEntry | LastEntry => {
@@ -275,14 +275,14 @@ fn do_damage(cluster: &Cluster, id: &str, damage: Damage, dice: &mut Dice) -> bo
         Audit => Part::Audit,
         Index => Part::Index,
     };
-    // The largest: the others may hold next to nothing.
+    // Take the largest file, because the rest may be almost empty.
     let files = cluster.files_of(id, part);
     let largest = files.iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
     flip_somewhere(|| vec![largest.clone()], dice);
     true
 }
 
-/// The line with which a node says what is wrong with its disk, and that tells what to do.
+/// Finds the log line that reports the disk damage, and asserts that the line names the next step.
 fn refusal(words: &str) -> &str {
     let line = words.lines().rev().find(|line| line.contains("error: ") || line.contains("ERROR"));
     let line = line.unwrap_or_else(|| panic!("it says nothing: {words}"));

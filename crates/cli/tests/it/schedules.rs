@@ -1,5 +1,5 @@
-//! What happens to keys at a time: once, though the leader dies in the middle of it, and only when a
-//! majority of the nodes' own clocks say so.
+//! Scheduled rotation and deletion of keys. An action runs exactly once despite a leader crash, and
+//! only when due by the clocks of a majority.
 
 use crate::harness::faults::clock::with_clocks_of_their_own;
 use crate::harness::keys::{audited, key};
@@ -40,7 +40,7 @@ fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
         }
         let leader = cluster.leader();
         set_all(days * DAY);
-        // The first of them, or one of the first: then the leader is gone.
+        // Kill the leader as soon as the scheduled actions have begun.
         wait_for("the first of them to happen", LONG, || {
             let first = is_gone(&cluster, &deleted[0]) || versions(&cluster, &rotated[0]) > round;
             first.then_some(())
@@ -81,7 +81,8 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         let number = id[1..].parse::<usize>().unwrap() - 1;
         clocks[number].shift(TWO_YEARS).unwrap();
         cluster.wait_clock_off(&id, TWO_YEARS);
-        // Many looks of the scheduler: its loop is a second, each of these a commit.
+        // Let the scheduler run several times. Its interval is a second, and every iteration here
+        // takes a commit.
         for _ in 0..100 {
             assert_eq!(versions(&cluster, &canary), 1);
         }
@@ -90,7 +91,7 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         clocks[number].shift(0).unwrap();
         cluster.wait_clock_off(&id, 0);
     }
-    // Two of three are a majority; the third is hours back, and says nothing against it.
+    // Two clocks are a majority. The third clock is hours behind and cannot prevent the deletion.
     let others: Vec<usize> =
         (0..3).filter(|n| format!("n{}", n + 1) != cluster.follower()).collect();
     clocks[(0..3).find(|n| !others.contains(n)).unwrap()].shift(-2 * 3_600).unwrap();

@@ -1,4 +1,4 @@
-//! P5 and P6: what a sealed node does and does not do, and what it takes to open one.
+//! P5 and P6: the behaviour of a sealed node, and the conditions for unsealing.
 
 use std::fs;
 use std::process::Output;
@@ -10,7 +10,7 @@ use conclave_proto::seal::OperatorShare;
 use prost::Message;
 use serde_json::Value;
 
-/// How many operator shares unwrap a node's own share.
+/// The number of operator shares needed to unwrap a node's share.
 const OPERATORS: usize = 3;
 
 /// P6. Two open nodes of three serve, and leadership can move from one to the other. The sealed node counts as a node
@@ -91,7 +91,8 @@ fn exactly_k_operator_shares_make_a_node_share_ready() {
     entered(&cluster.enter_shares("n1", &[1, 1]), "sealed", 1);
     entered(&cluster.enter_shares("n1", &[2, 1]), "sealed", 2);
 
-    // What is no share of this domain is refused by what stands in it, and changes nothing.
+    // Foreign and malformed shares are refused with a specific error, and do not affect the
+    // progress.
     refused(&cluster, "n1", &fs::read_to_string(foreign.share_file(3)).unwrap(), "another domain");
     let share = fs::read_to_string(cluster.share_file(3)).unwrap().trim().to_owned();
     let (body, checksum) = share.rsplit_once(':').unwrap();
@@ -112,7 +113,7 @@ fn exactly_k_operator_shares_make_a_node_share_ready() {
     entered(&cluster.enter_shares("n1", &[2]), "sealed", 2);
     entered(&cluster.enter_shares("n1", &[4]), "share-ready", 0);
 
-    // One node share of the two that it takes: it has asked both others, and they gave nothing.
+    // n1 has one of the two required node shares. Both peers are sealed and release no share.
     let detail = wait_for("n1 to have asked the others", LONG, || {
         let status = cluster.own_status("n1")?;
         assert_eq!(status["state"], "share-ready");
@@ -127,7 +128,7 @@ fn exactly_k_operator_shares_make_a_node_share_ready() {
     cluster.wait_state("n2", "open");
     encrypt(&cluster, "n1", &key).unwrap();
 
-    // The third opens only by its own share.
+    // n3 opens only after its own share is unsealed.
     let status = cluster.own_status("n3").unwrap();
     assert_eq!(status["state"], "sealed");
     assert_eq!(status["detail"], "waiting for operator shares");
@@ -147,7 +148,7 @@ fn a_restarted_node_opens_only_after_its_own_share_is_unsealed() {
     encrypt(&cluster, &leader, &key).unwrap();
     cluster.restart(&restarted);
 
-    // Both others are open and would give it their shares; it does not ask.
+    // Both peers are open and would release their shares, but a sealed node does not ask.
     entered(&cluster.enter_shares(&restarted, &[1, 2]), "sealed", OPERATORS - 1);
     encrypt(&cluster, &other, &key).unwrap();
     let status = cluster.own_status(&restarted).unwrap();
@@ -162,7 +163,7 @@ fn a_restarted_node_opens_only_after_its_own_share_is_unsealed() {
     assert!(released_to(&cluster, &leader, &restarted) > released);
 }
 
-/// How many releases of a share to that node are audited.
+/// The number of audited share releases to the node `to`.
 fn released_to(cluster: &Cluster, at: &str, to: &str) -> usize {
     let found = json(cluster.cli_at(at).args([
         "--output",
@@ -204,7 +205,7 @@ fn encrypt(cluster: &Cluster, at: &str, key: &str) -> Result<Value, String> {
     ]))
 }
 
-/// A node that is not open says so, says what to do, and does nothing.
+/// Asserts that a sealed node refuses to encrypt and names the next step.
 fn refuses_use(cluster: &Cluster, at: &str, key: &str) {
     let output = cluster
         .cli_at(at)
@@ -249,7 +250,7 @@ fn flip_last(text: &str) -> String {
     format!("{start}{}", if last == "A" { "B" } else { "A" })
 }
 
-/// A share with something else in it, and a checksum that fits.
+/// Modifies a share and recomputes the checksum.
 fn altered(body: &str, alter: impl FnOnce(&mut OperatorShare)) -> String {
     let (prefix, encoded) = body.split_once(':').unwrap();
     let decoded = URL_SAFE_NO_PAD.decode(encoded).unwrap();

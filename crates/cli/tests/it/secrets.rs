@@ -1,4 +1,4 @@
-//! P5: what stands on a node's disk and in its log gives nothing away.
+//! P5: the files and the log output of a node reveal no secret.
 
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
@@ -17,7 +17,7 @@ use conclave_proto::v1::{EncryptRequest, Tag};
 use prost::Message;
 use uuid::Uuid;
 
-/// Log entries between snapshots, and more than enough calls for one.
+/// The number of log entries between snapshots. [`CALLS`] is well above this number.
 const SNAPSHOT_ENTRIES: &str = "50";
 const CALLS: usize = 80;
 
@@ -32,7 +32,7 @@ fn no_plaintext_in_any_file_or_log() {
     world.enter_shares(&cluster);
     let first = wait_for("a snapshot at every node", LONG, || all_snapshots(&cluster));
 
-    // Again after a start of every node, each logging all it can say.
+    // Repeat after restarting every node with debug logging.
     for id in ["n1", "n2", "n3"] {
         cluster.kill(id);
         let config = cluster.node(id).config.clone();
@@ -47,7 +47,7 @@ fn no_plaintext_in_any_file_or_log() {
         let now = all_snapshots(&cluster)?;
         now.is_disjoint(&first).then_some(())
     });
-    // Whoever orders a node to be sealed has a name too.
+    // The principal's name must not leak through `operator seal` either.
     run(cluster.cli_as(&world.principal).args(["operator", "seal"]));
 
     let scanner = Scanner::new(&world.markers);
@@ -92,7 +92,7 @@ fn the_scanner_finds_every_spelling_of_every_marker() {
             pattern.spelling
         );
     }
-    // Base64 of a longer text that holds it somewhere in the middle, at each alignment.
+    // The marker inside a longer Base64 text, at every alignment.
     for before in 0..6 {
         for marker in &markers {
             let text = [&b"prefix"[..before], &marker.bytes, b"suffix"].concat();
@@ -106,7 +106,7 @@ fn the_scanner_finds_every_spelling_of_every_marker() {
     assert!(!scanner.scan_folder(folder.path()).1.is_empty(), "in the name of a file");
 }
 
-/// Everything that must not be found, as it comes into being.
+/// A workload that collects every secret it creates, for the search.
 struct World {
     markers: Vec<Marker>,
     principal: String,
@@ -132,7 +132,7 @@ impl World {
         self.markers.push(Marker { what, bytes: bytes.into() });
     }
 
-    /// A principal with every role, whose certificate is used from here on.
+    /// Creates a principal with every role, for all further requests.
     fn admit_principal(&mut self, cluster: &Cluster) {
         let pki = cluster.pki();
         let name = self.principal.clone();
@@ -180,7 +180,7 @@ impl World {
         }
     }
 
-    /// One call of each kind that takes or gives a secret, some of them refused, at that node.
+    /// Sends node `at` every kind of request that carries a secret, including requests that fail.
     fn use_keys(&mut self, cluster: &Cluster, at: &str) {
         let endpoint = format!("https://{}", cluster.node(at).api);
         let cli = || {
@@ -225,7 +225,7 @@ impl World {
         self.must_not_show("random bytes", random);
     }
 
-    /// Enough entries for a snapshot, each with plaintext, alias and context in it.
+    /// Writes enough entries for a snapshot. Every request has the plaintext, alias and context.
     fn encrypt_often(&self, cluster: &Cluster) {
         let request = EncryptRequest {
             key_id: self.alias.clone(),
@@ -247,7 +247,7 @@ impl World {
         });
     }
 
-    /// The operators' shares, as text and as what it says.
+    /// Adds the operator shares to the markers, both as text and decoded.
     fn enter_shares(&mut self, cluster: &Cluster) {
         for number in 1..=5 {
             let text = fs::read_to_string(cluster.share_file(number)).unwrap().trim().to_owned();
@@ -261,7 +261,7 @@ impl World {
     }
 }
 
-/// Distinctive, and of characters that every kind of name may have.
+/// A unique string that is valid in every kind of name.
 fn marker(prefix: &str) -> String {
     format!("{prefix}{}", Uuid::new_v4().simple())
 }

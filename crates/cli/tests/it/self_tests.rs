@@ -1,4 +1,4 @@
-//! A node whose self-tests fail stays sealed and says which one did.
+//! A node with a failing self-test stays sealed and names the algorithm.
 
 use std::fs::File;
 use std::sync::Mutex;
@@ -6,8 +6,8 @@ use std::sync::Mutex;
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 use conclave_crypto::self_test::{Algorithm, KnownAnswer, known_answers};
 
-/// The node that this process runs itself, for a node's process takes no other self-tests than its
-/// own.
+/// The node that runs inside the test process, because the binary does not accept modified
+/// self-tests.
 const BROKEN: &str = "n3";
 
 #[test]
@@ -44,7 +44,7 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
     let log = std::fs::read_to_string(log).unwrap();
     assert!(log.contains(why) && log.contains("stays sealed"), "{log}");
 
-    // The others go on without it.
+    // The healthy nodes keep serving.
     run(cluster.cli_at("n1").args(["encrypt", "--key", key, "--in", "/proc/version"]));
 }
 

@@ -1,5 +1,5 @@
-//! A new root key is dealt while members are there, away, or left out; before, during and after it
-//! the domain opens, and once nothing is pending only the newest shares are left.
+//! Root key rotation with members present, down or excluded. The domain must open at every stage,
+//! and only the newest shares remain once the dealing is complete.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ fn rotate(cluster: &Cluster) -> Value {
     json(cluster.cli().args(["--output", "json", "operator", "rotate-root"])).unwrap()
 }
 
-/// Waits until that epoch is complete as each of these nodes sees it, and theirs the only share kept.
+/// Waits until every given node sees `epoch` as complete and holds only the share of `epoch`.
 fn wait_complete(cluster: &Cluster, ids: &[&str], epoch: u64) {
     for id in ids {
         wait_for(&format!("epoch {epoch} to be complete at {id}"), LONG, || {
@@ -63,8 +63,8 @@ fn a_new_root_key_under_load_leaves_no_older_share_and_opens_after_a_cold_start(
     run(cluster.cli().args(["key", "describe", &key]));
 }
 
-/// Both dealings open while one is pending: after a cold start that the missing one takes part in,
-/// and after one that it does not. When it is back it is given its share, and the old ones go.
+/// While a dealing is pending, both epochs can open the domain, with or without the missing member.
+/// The returning member gets the new share, and the old shares are deleted.
 #[test]
 fn a_member_that_was_away_opens_with_its_old_share_and_is_given_the_new_one() {
     let mut cluster = Cluster::start(3);
@@ -76,7 +76,7 @@ fn a_member_that_was_away_opens_with_its_old_share_and_is_given_the_new_one() {
     assert_eq!((&status["share_epoch"], &status["pending_epoch"]), (&1.into(), &2.into()));
     assert_eq!(status["pending_missing"], serde_json::json!(["n3"]));
 
-    // The two that have both shares open by themselves.
+    // n1 and n2 hold both shares and open without n3.
     for id in others {
         cluster.kill(id);
     }
@@ -102,7 +102,7 @@ fn a_member_that_was_away_opens_with_its_old_share_and_is_given_the_new_one() {
     cluster.unseal("n3");
 }
 
-/// A member that is left out holds no share: nothing of it opens, and a new dealing takes it in.
+/// An excluded member has no valid share and cannot open, until a replacement brings a new dealing.
 #[test]
 fn a_member_that_is_left_out_gets_no_share_until_it_is_replaced() {
     let mut cluster = Cluster::start(3);
@@ -130,7 +130,7 @@ fn a_member_that_is_left_out_gets_no_share_until_it_is_replaced() {
     });
 }
 
-/// A later dealing takes the place of a pending one, never of the complete one.
+/// A new dealing replaces a pending dealing, but never the complete dealing.
 #[test]
 fn a_pending_dealing_is_superseded_by_the_next() {
     let mut cluster = Cluster::start(3);

@@ -209,7 +209,7 @@ fn denied<T>(answer: Result<T, Status>) {
     assert_eq!(status.code(), Code::PermissionDenied, "{status}");
 }
 
-/// The log of a founder, without the entry that forms the cluster.
+/// The Raft log of an initial member, without the entry that forms the cluster.
 fn log_of(cluster: &Cluster, raft_id: u64) -> Vec<Entry> {
     let (dir, id) = (tempfile::tempdir().unwrap(), format!("n{raft_id}"));
     let owner = Owner { domain: cluster.domain_id(&id).0, raft_id };

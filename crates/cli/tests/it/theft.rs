@@ -1,5 +1,5 @@
-//! What somebody has who stole nodes with their disks and tokens, or was a member once: below the
-//! threshold nothing, and nothing of what came after.
+//! Attacks with stolen disks and HSMs, and by former members. An attacker must learn no key below
+//! the share threshold, and no data written after the removal.
 
 use std::path::Path;
 use std::process::Command;
@@ -16,7 +16,7 @@ use crate::harness::{
     Cluster, LONG, json, run, run_with_input, spare_node, start_code_files, wait_for,
 };
 
-/// For so long thieves are watched getting nowhere: many rounds of asking for shares.
+/// The time to watch a stolen node, enough for many rounds of share requests.
 const WATCHED: Duration = Duration::from_secs(12);
 
 fn key_and_ciphertext(cluster: &Cluster) -> (String, Vec<u8>) {
@@ -26,7 +26,7 @@ fn key_and_ciphertext(cluster: &Cluster) -> (String, Vec<u8>) {
     (key, encrypted.stdout)
 }
 
-/// The node gets no further than its own share.
+/// Asserts that the node unwraps its own share but never opens.
 fn never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {
     cluster.wait_state(id, "share-ready");
     let began = Instant::now();
@@ -40,8 +40,8 @@ fn never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {
     assert!(!opened.status.success() && opened.stdout.is_empty());
 }
 
-/// Whole data folders, tokens and TLS keys, off the network of the others: one of three opens nothing,
-/// two of three open. A thief's copies are what is started here: everyone else is gone.
+/// The thief runs stolen data directories, HSMs and TLS keys on an isolated network. Killing all
+/// nodes first simulates the isolation.
 #[test]
 fn one_stolen_node_of_three_opens_nothing_and_two_do() {
     let mut cluster = Cluster::start_with_tokens(3);
@@ -59,8 +59,8 @@ fn one_stolen_node_of_three_opens_nothing_and_two_do() {
     }
 }
 
-/// A member that was cut off before a removal does not know of it. It releases nothing to the removed
-/// node all the same, for it cannot commit that.
+/// A partitioned member has missed a removal. The member still releases no share to the removed
+/// node, because the release cannot be committed.
 #[test]
 fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
     let mut cluster = Cluster::start_with_tokens(5);
@@ -76,7 +76,7 @@ fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
     cluster.launch("n4", &[]);
     never_opens(&cluster, "n4", &ciphertext);
 
-    // With the others back, n4 is refused and n5 goes on with them.
+    // When the majority is back, n4 is refused and n5 rejoins.
     for id in ["n1", "n2", "n3"] {
         cluster.launch(id, &[]);
     }
@@ -90,7 +90,7 @@ fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
     });
 }
 
-/// The removed node has its disk and its token, and meets each of the other nodes alone after a restart.
+/// The removed node has its disk and HSM, and contacts every member separately after a restart.
 #[test]
 fn a_removed_node_gets_no_share() {
     let mut cluster = Cluster::start_with_tokens(5);
@@ -139,7 +139,7 @@ fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
     let known = start_code_files(&cluster.nodes[..2]);
     let refused = json(remove().env("CONCLAVE_START_CODES", known)).unwrap_err();
     assert!(refused.contains("the start code of n3 is not known"), "{refused}");
-    // The second time, as after a removal that stopped half-way.
+    // The second pass is like the retry of an interrupted removal.
     for _ in 0..2 {
         let removed = cluster.remove_compromised("n4");
         assert_eq!(removed["known_keys"], serde_json::json!([key]));
@@ -147,7 +147,7 @@ fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
     }
 
     let rest = ["n1", "n2", "n3"];
-    // Until a node has the new root key, the old one connects the node with the others.
+    // A node connects to its peers with the old root key until the new root key arrives.
     for id in rest {
         assert!(!cluster.log_of(id).contains("this node is sealed"), "{id} lost its last root key");
     }
@@ -233,8 +233,8 @@ fn a_node_with_a_forged_share_does_not_start() {
     });
 }
 
-/// The thief wrote a vote of a later term to the Raft log of a stopped node. Such a log is sound, because its checksums
-/// need no key.
+/// The thief wrote a vote of a later term to the Raft log of a stopped node. The log is
+/// well-formed, because the checksums need no key.
 #[test]
 fn a_node_with_a_planted_log_serves_nothing() {
     let mut cluster = Cluster::start_with_tokens(3);
@@ -242,7 +242,7 @@ fn a_node_with_a_planted_log_serves_nothing() {
     let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
     cluster.kill("n1");
     cluster.plant_vote("n1", raft_id);
-    // The thief also hides the key that shows this, and claims that the operators recovered the disk.
+    // The thief also removes the disk key, and claims that the operators recovered the disk.
     let folder = cluster.domain_folder("n1");
     let share = folder.join("shares/1");
     let real = std::fs::read(&share).unwrap();
@@ -267,7 +267,8 @@ fn a_node_with_a_planted_log_serves_nothing() {
     assert_eq!(opened.stdout, b"secret");
 }
 
-/// Where unfinished snapshots are deleted at a start, the thief put a link to the Raft log.
+/// A starting node deletes unfinished snapshots. The thief links the snapshot directory to the Raft
+/// log.
 #[test]
 fn a_node_with_links_on_its_disk_does_not_start() {
     let mut cluster = Cluster::start(1);
@@ -308,8 +309,8 @@ fn a_changed_file_destroys_no_key_in_an_hsm() {
     cluster.wait_state("n1", "open");
 }
 
-/// The thief has a copy of a disk, and the root key of that time: the operators' shares still open the share in the copy.
-/// After a new root key, nothing in the copy shows who wrote a disk.
+/// The thief has an old disk copy and the old root key, and the operator shares still decrypt the
+/// copied share. After a root key rotation, no key in the copy may authenticate a disk.
 #[test]
 fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
     let mut cluster = Cluster::start(3);
@@ -340,8 +341,8 @@ fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
     });
 }
 
-/// A lone node's share is the root key. Once it has company, a new domain key is put to use unasked,
-/// everything is sealed again under it, and the old one goes.
+/// The share of a single node is the root key. When more nodes join, the domain key is rotated
+/// automatically, all records are re-encrypted, and the old key is retired.
 #[test]
 fn what_a_lone_node_knew_opens_nothing_once_it_has_company() {
     let mut cluster = Cluster::start_with_tokens(1);

@@ -1,4 +1,4 @@
-//! One principal over its rate, and what the node says without TLS to whoever asks.
+//! Rate limits per principal, and the plaintext probe endpoint.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -42,7 +42,7 @@ fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
         let own = cluster.own_status("n1")?;
         (!own["detail"].as_str()?.contains("majority of voters")).then_some(())
     });
-    // Each refused attempt to unseal is an audit entry, so there are only so many.
+    // Every refused unseal attempt writes an audit entry, so attempts are rate-limited.
     let statuses = runtime.block_on(bad_shares(&cluster, 80));
     let throttled = statuses.iter().filter(|status| is_throttled(status)).count();
     assert!((1..40).contains(&throttled), "{throttled} of 80: {:?}", statuses.last());
@@ -79,7 +79,7 @@ fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
             .unwrap();
         assert!((1..60_000).contains(&wait), "{status:?}");
     }
-    // Others go on.
+    // Throttling does not affect a different principal.
     json(cluster.cli().args(["--output", "json", "key", "describe", &key])).unwrap();
     let metrics = runtime.block_on(async {
         let auditor = Certificate::load(&cluster.pki(), "auditor");
@@ -88,7 +88,7 @@ fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
     let counted = metrics.value("conclave_operations_throttled_total");
     assert!(counted >= refused.len() as u64, "{counted}");
 
-    // Not one entry for each: one in all, which has the number, beside those of what was done.
+    // All throttled requests share a single audit entry with their count.
     let entries = wait_for("the summary", SUMMARY_LIMIT, || {
         std::thread::sleep(Duration::from_secs(1));
         let found = entries(&cluster, "key-user", "Throttle");
@@ -147,7 +147,7 @@ fn entries(cluster: &Cluster, principal: &str, action: &str) -> Vec<serde_json::
     let mut command = cluster.cli_as("auditor");
     command.args(["--output", "json", "audit", "list"]);
     command.args(["--principal", principal, "--action", action]);
-    // Throttled itself, perhaps: asked again.
+    // The listing may be throttled too. The caller retries.
     json(&mut command).map_or(Vec::new(), |it| it["entries"].as_array().unwrap().clone())
 }
 
@@ -155,7 +155,7 @@ fn entries_count(cluster: &Cluster, principal: &str, action: &str) -> u64 {
     entries(cluster, principal, action).len() as u64
 }
 
-/// One request without TLS, and all that comes back.
+/// Sends a request without TLS and returns the whole response.
 async fn plain(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();

@@ -1,4 +1,4 @@
-//! P9, nobody uninvited: who gets through to a running node, and what its roles let them do.
+//! P9: TLS authentication and role checks on a running node.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -20,7 +20,7 @@ use tokio_rustls::rustls::{
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nobody_uninvited_reaches_a_request() {
-    // Alone, so that no other node calls its peer listener.
+    // A single node, so no real peer calls the peer listener.
     let cluster = Cluster::start(1);
     let node = cluster.nodes[0].clone();
     let invited = Certificate::load(&cluster.pki(), "auditor");
@@ -60,7 +60,7 @@ async fn nobody_uninvited_reaches_a_request() {
     }
     let after = Metrics::read(&node.api, &invited, &ca).await;
 
-    // Each was tried twice, failed in the handshake, and not one request was read.
+    // Every certificate was tried twice and failed in the handshake. No request was read.
     let more = |name: &str| after.value(name) - before.value(name);
     let [at_api, at_peer] = [at_api.len(), at_peer.len()].map(|tried| 2 * tried as u64);
     assert_eq!(more("conclave_api_handshake_failures_total"), at_api);
@@ -69,7 +69,7 @@ async fn nobody_uninvited_reaches_a_request() {
     assert_eq!(more(api_requests), 1, "only the second look at the metrics");
     assert_eq!(more("conclave_peer_requests_read_total"), 0);
 
-    // The very same attempts with the right certificates are answered, and counted.
+    // With valid certificates, the requests succeed and are counted.
     for path in ["/healthz", "/readyz", "/metrics"] {
         let answer = get(&node.api, Some(&invited), &ca, path).await.unwrap();
         assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
@@ -98,7 +98,7 @@ async fn tls_1_3_alone_post_quantum_and_every_session_from_the_start() {
     let named = ExpectedPeer::Named("n1".parse().unwrap());
     let cluster_name = n1.identity().cluster().clone();
 
-    // Our own clients, as they are, and changed to resume and to send early data if they may.
+    // Try our client configurations, both unchanged and with resumption and early data enabled.
     for (address, config) in [
         (&node.api, api_client_config(&client).unwrap()),
         (&node.peer, peer_client_config(&n1, &cluster_name, named).unwrap()),
@@ -121,7 +121,7 @@ async fn tls_1_3_alone_post_quantum_and_every_session_from_the_start() {
             assert!(!session.is_early_data_accepted());
         }
 
-        // Without 1.3 there is no renegotiation either: it is a message of 1.2.
+        // TLS 1.2 is refused, which also rules out renegotiation.
         let old = ClientConfig::builder_with_provider(
             tokio_rustls::rustls::crypto::aws_lc_rs::default_provider().into(),
         )
@@ -211,7 +211,7 @@ fn an_operator_or_administrator_decrypts_nothing() {
                 denied(&output, &request);
             }
         }
-        // Every one of them stands in the log, with who was denied what, on what, and where.
+        // Every denial has an audit entry with the principal, action, resource and node.
         let entries = entries(&cluster, &["--principal", role, "--outcome", "denied"]);
         for node in &cluster.nodes {
             for (action, _) in uses {
@@ -231,7 +231,7 @@ fn an_operator_or_administrator_decrypts_nothing() {
         }
     }
 
-    // Nor does anybody give themself the role: it is refused, and the roles stay as they were.
+    // Principals cannot change their own roles.
     let roles = principals(&cluster);
     let own = ["principal", "create", "operator", "--role", "key-user", "--role", "operator"];
     refused_with(cluster.cli_as("operator").args(own), "AlreadyExistsException");

@@ -1,5 +1,5 @@
-//! A thousand idle and a hundred slow connections: the others notice nothing, and each of them that
-//! makes the node wait is cut within its limit.
+//! A thousand idle and a hundred slow connections. Normal clients must not suffer, and the node
+//! must close every stalled connection within its timeout.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,23 +16,23 @@ use tokio::sync::Semaphore;
 use tokio::task::JoinHandle;
 use tokio_rustls::client::TlsStream;
 
-/// The limits of the node, as `listener.rs` has them.
+/// The timeouts of the node's listener.
 const HANDSHAKE: Duration = Duration::from_secs(10);
 const HEAD: Duration = Duration::from_secs(10);
 const BODY: Duration = Duration::from_secs(10);
 const PINGS: Duration = Duration::from_secs(20);
 const STALL: Duration = Duration::from_secs(30);
-/// Handshakes at once from one address.
+/// The node's limit of concurrent handshakes per source address.
 const SHAKING_MAX: usize = 128;
 
-/// Handshakes of the crowd that are under way at once.
+/// Limits the concurrent handshakes of the test.
 static SHAKING: Semaphore = Semaphore::const_new(SHAKING_MAX / 2);
 
-/// What a busy machine may add to a limit before a cut counts as late.
+/// The extra time allowed for a timeout on a busy machine.
 const SLACK: Duration = Duration::from_secs(25);
-/// Requests of a measurement.
+/// The number of requests per measurement.
 const MEASURED: usize = 100;
-/// How many times slower the middle request may be in the crowd.
+/// The maximum slowdown of the median request during the attack.
 const SLOWER_MAX: u32 = 6;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -49,13 +49,13 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     normal.middle_requests().await;
     let alone = normal.middle_requests().await;
 
-    // Those that live answer pings and ask for nothing; they stay.
+    // Idle connections respond to pings and send no requests. The node must keep them.
     let mut living = Vec::new();
     for host in [2, 3, 4] {
         let opened: Vec<JoinHandle<_>> = (0..200).map(|_| normal.spawn_living(host)).collect();
         living.extend(join_all(opened).await.into_iter().map(Result::unwrap));
     }
-    // Those that do not: silent before the handshake, or after it.
+    // Stalled connections fall silent before or after the handshake.
     let mut cut = Vec::new();
     for host in [5, 6] {
         for _ in 0..100 {
@@ -76,7 +76,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
         cut.push(normal.spawn("reads nothing, HTTP/1", STALL, 11, reads_nothing));
     }
 
-    // They are all there, but for the silent, who have not been let in and never will be.
+    // Wait for all connections except the silent kind, which never completes a handshake.
     let (began, mut open) = (Instant::now(), 0);
     while open < 900 {
         assert!(began.elapsed() < harness::LONG, "{open} at once");
@@ -85,7 +85,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     }
     let crowded = normal.middle_requests().await;
 
-    // A host without a certificate gets no more than its share of handshakes, and nobody else less.
+    // A host without a certificate is held to its handshake limit and does not affect other hosts.
     let flood: Vec<_> = (0..4 * SHAKING_MAX).map(|_| tcp_from(12, &normal.api)).collect();
     let flood: Vec<TcpStream> = join_all(flood).await.into_iter().filter_map(Result::ok).collect();
     let flooded = normal.middle_requests().await;
@@ -112,13 +112,13 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     let counted = metrics.value("conclave_api_connections_cut_total");
     assert!(counted >= 80, "{counted} cut by a deadline of ours");
 
-    // Those who answered all along are still there, and are still answered.
+    // The idle connections are still open.
     assert_eq!(living.iter().filter(|one| one.is_closed()).count(), 0);
     let open = metrics.value("conclave_api_open_connections");
     assert!((600..800).contains(&open), "{open} left");
 }
 
-/// A client like any other, and the certificate that the slow ones have too.
+/// A well-behaved client, and the certificate for the slow connections.
 struct Normal {
     api: String,
     ca: Arc<Ca>,
@@ -128,8 +128,7 @@ struct Normal {
 }
 
 impl Normal {
-    /// The middle one of many requests' times: of those on one connection, and of those on
-    /// connections of their own.
+    /// The median latency on a reused connection and on new connections.
     async fn middle_requests(&self) -> [Duration; 2] {
         let lasting = channel(&self.api, &self.own, &self.ca);
         let mut times = [Vec::new(), Vec::new()];
@@ -161,7 +160,7 @@ impl Normal {
         Peer { api: self.api.clone(), ca: self.ca.clone(), own: self.auditor.clone() }
     }
 
-    /// An HTTP/2 connection that asks for nothing.
+    /// Opens an idle HTTP/2 connection.
     fn spawn_living(&self, host: u8) -> JoinHandle<Living> {
         let peer = self.peer();
         tokio::spawn(async move {
@@ -174,7 +173,7 @@ impl Normal {
         })
     }
 
-    /// Gives how long the node let it go on.
+    /// Runs `act` and measures the time until the node closes the connection.
     fn spawn<F>(
         &self,
         what: &'static str,
@@ -204,7 +203,7 @@ impl Living {
     }
 }
 
-/// Whom the crowd speaks to, and as whom.
+/// The target and the credentials of the attacking connections.
 struct Peer {
     api: String,
     ca: Arc<Ca>,
@@ -212,7 +211,7 @@ struct Peer {
 }
 
 impl Peer {
-    /// Tries again where too many shake hands at once, as any client does: the crowd is to be let in.
+    /// Connects, and retries like a normal client when the handshake limit is reached.
     async fn connect(&self, host: u8, protocol: &[u8]) -> TlsStream<TcpStream> {
         self.connect_by(protocol, || tcp_from(host, &self.api)).await
     }
@@ -238,14 +237,14 @@ impl Peer {
     }
 }
 
-/// Reads until the other end closes, and gives the time since `began`.
+/// Reads until the node closes the connection, and returns the time since `began`.
 async fn until_closed(mut stream: impl AsyncReadExt + Unpin, began: Instant) -> Duration {
     let mut buffer = [0; 4096];
     while matches!(stream.read(&mut buffer).await, Ok(read) if read > 0) {}
     began.elapsed()
 }
 
-/// Sends the bytes one by one, a second apart, until the connection is closed; reads what comes.
+/// Sends a byte per second and discards the input, until the connection is closed.
 async fn trickle(stream: TlsStream<TcpStream>, bytes: &'static [u8]) -> Duration {
     let began = Instant::now();
     let (read, mut write) = tokio::io::split(stream);
@@ -269,8 +268,7 @@ async fn silent(peer: Peer, host: u8) -> Duration {
     until_closed(stream, Instant::now()).await
 }
 
-/// Greets and then is as if its cable were cut, but for the kernel's acknowledgements: reads only
-/// at the end.
+/// Sends the HTTP/2 preface and then falls silent. Only the kernel still sends acknowledgements.
 async fn half_open(peer: Peer, host: u8) -> Duration {
     let mut stream = peer.connect(host, b"h2").await;
     stream.write_all(HTTP_2).await.unwrap();
@@ -293,14 +291,14 @@ async fn slow_head_2(peer: Peer, host: u8) -> Duration {
     trickle(stream, b"\x82").await
 }
 
-/// A request that is well begun: its head is whole, its body comes byte by byte. Pings are answered.
+/// Sends complete headers, then the body byte by byte. Responds to pings.
 async fn slow_body(peer: Peer, host: u8) -> Duration {
     let stream = peer.connect(host, b"h2").await;
     let (mut send, connection) = h2::client::handshake(stream).await.unwrap();
     let began = Instant::now();
     let mut connection = tokio::spawn(connection);
     let (_answer, mut body) = send.send_request(encrypt(&peer.api), false).unwrap();
-    // The head of a message of 1,000 bytes.
+    // The gRPC prefix of a message of 1,000 bytes.
     body.send_data(Bytes::from_static(&[0, 0, 0, 3, 0xe8]), false).unwrap();
     loop {
         tokio::select! {
@@ -311,7 +309,7 @@ async fn slow_body(peer: Peer, host: u8) -> Duration {
     }
 }
 
-/// Asks, answers pings, and never has room for an answer.
+/// Sends a request and responds to pings, but keeps the flow-control window at zero.
 async fn no_window(peer: Peer, host: u8) -> Duration {
     let stream = peer.connect(host, b"h2").await;
     let mut builder = h2::client::Builder::new();
@@ -325,7 +323,7 @@ async fn no_window(peer: Peer, host: u8) -> Duration {
     began.elapsed()
 }
 
-/// Asks again and again, and reads no answer.
+/// Keeps sending requests without reading any response.
 async fn reads_nothing(peer: Peer, host: u8) -> Duration {
     let dial = || async {
         let socket = TcpSocket::new_v4()?;

@@ -1,6 +1,6 @@
-//! HTTP/2 rapid reset (CVE-2023-44487): requests that are taken back in the same breath, as fast as
-//! the connection takes them. The node cuts such connections, does little of the work, and serves
-//! everybody else.
+//! HTTP/2 rapid reset (CVE-2023-44487): attackers send and immediately cancel requests as fast as
+//! possible. The node must close the connections, start few of the requests, and keep serving
+//! normal clients.
 
 use std::sync::Arc;
 
@@ -12,16 +12,17 @@ use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::task::JoinHandle;
 
-/// What one connection would send if it were let; far beyond any limit.
+/// The number of resets that an attacker tries per connection, far beyond any limit.
 const RESETS: u32 = 200_000;
 /// Requests and resets in one write.
 const BURST: u32 = 500;
-/// Attackers at once, each from an address of its own, and how often each comes back.
+/// The number of concurrent attackers, with a separate address each. An attacker connects
+/// [`ROUNDS`] times.
 const ATTACKERS: u8 = 8;
 const ROUNDS: usize = 20;
 /// Requests of a well-behaved client meanwhile.
 const SERVED: usize = 100;
-/// Of what was sent, the node may have begun one in so many.
+/// The node may start at most every nth cancelled request.
 const BEGUN_ONE_IN: u64 = 4;
 
 const HEADERS: u8 = 1;
@@ -75,19 +76,19 @@ async fn connections_that_reset_rapidly_are_cut_and_others_are_served() {
     assert!(most < RESETS, "one was never cut");
     assert!(told > 0, "nobody was told to calm down: {cuts:?}");
     assert!(begun <= sent / BEGUN_ONE_IN, "{begun} of {sent} requests were begun");
-    // Nothing is left of them.
+    // New connections work after the attack.
     let own = channel(&api, &own, &ca);
     let request =
         EncryptRequest { key_id: key.to_owned(), plaintext: vec![1], ..Default::default() };
     KmsClient::new(own).encrypt(request).await.unwrap();
 }
 
-/// How a connection ended.
+/// The end of an attacking connection.
 #[derive(Debug)]
 struct Cut {
-    /// Requests that were sent, and taken back, before it did.
+    /// The number of requests sent and cancelled.
     sent: u32,
-    /// The reason that the node gave, if it arrived.
+    /// The error code of the node's GOAWAY frame, if received.
     told: Option<u32>,
 }
 
@@ -124,7 +125,8 @@ fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     [&len[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
 }
 
-/// The head of an Encrypt, in HPACK (RFC 7541): from the static table, or literal and not indexed.
+/// The headers of an Encrypt request in HPACK (RFC 7541), from the static table or as unindexed
+/// literals.
 fn head(api: &str) -> Vec<u8> {
     let text = |text: &str| [&[u8::try_from(text.len()).unwrap()], text.as_bytes()].concat();
     [

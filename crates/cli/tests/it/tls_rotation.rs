@@ -1,5 +1,5 @@
-//! Certificates, keys and authorities replaced on disk while everything runs and clients keep
-//! calling: what is good is taken without a failed request, what is not is refused.
+//! Reloading certificates, keys and CAs under load. Valid files must load without a failed request,
+//! and invalid files must be refused.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -28,7 +28,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     let load = Load::start(&cluster, TlsPaths::of(&first, "dev"));
     load.wait_for_more(50).await;
 
-    // New certificates and keys, of the same authority.
+    // New certificates and keys from the same CA.
     for node in &cluster.nodes {
         let before = serial_shown(&node.api, &first).await;
         renew(node, &first, &cluster.dir.path().join("renewed").join(&node.id));
@@ -37,7 +37,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
         load.wait_for_more(20).await;
     }
 
-    // A second authority: both are trusted, then it issues everything, then it alone is trusted.
+    // Rotate the CA: trust both CAs, reissue all certificates, then trust only the new CA.
     let second = cluster.dir.path().join("pki-2");
     run(conclave().args(["pki", "init", "--cluster", "dev", "--dir"]).arg(&second));
     let both = cluster.dir.path().join("both.pem");
@@ -73,8 +73,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     load.use_tls(TlsPaths::of(&second, "dev")).await;
     load.wait_for_more(200).await;
 
-    // The old authority counts for nothing any more, and nothing of it lives on: connections that
-    // were made with its certificates have ended.
+    // The old CA is no longer accepted, and connections with old certificates are closed.
     let (old_ca, new_ca) = (Ca::of(&first), Ca::of(&second));
     for node in &cluster.nodes {
         let stale = Certificate::load(&first, "dev");
@@ -86,7 +85,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     let (done, reconnected) = load.stop().await;
     println!("{done} requests, {reconnected} clients connected anew, none failed");
 
-    // And the nodes go on as one: the log is the same everywhere, whoever leads.
+    // All nodes are still open and reach each other.
     let mut status = cluster.cli();
     status
         .env("CONCLAVE_CA_CERT", second.join("ca.pem"))
@@ -157,12 +156,12 @@ async fn files_that_do_not_hold_are_refused_and_the_old_ones_stay() {
         let log = cluster.log_of(&node.id);
         let line = log.lines().rfind(|line| line.contains("TLS files refused")).unwrap();
         assert!(line.contains("WARN") && line.contains(words), "{what}: {line}");
-        // One look for each: what is put next is not mixed with it.
+        // Restore the valid files, so the cases do not mix.
         put(good());
     }
     assert_eq!(counted(&node, &pki, "conclave_tls_files_replaced_total").await, 0);
-    // Without an order, a bad set is told of once, however long it lies there; and a file that is
-    // missing for a moment is no reason to stop.
+    // Without SIGHUP, invalid files are reported only once. A briefly missing file does not stop
+    // the node.
     fs::remove_file(at.join("node.key")).unwrap();
     until(&node, &pki, "conclave_tls_files_refused_total", bad.len() as u64 + 1).await;
     put(good());
@@ -182,7 +181,7 @@ fn folder(node: &NodeInfo) -> PathBuf {
     node.config.parent().unwrap().to_owned()
 }
 
-/// Whole or not at all, as an operator should.
+/// Replaces a file atomically, as an operator should.
 fn replace(path: &Path, bytes: &[u8], mode: u32) {
     let new = path.with_extension("new");
     fs::write(&new, bytes).unwrap();
@@ -190,7 +189,7 @@ fn replace(path: &Path, bytes: &[u8], mode: u32) {
     fs::rename(new, path).unwrap();
 }
 
-/// Issues a node's certificate anew and puts it in place of the old one.
+/// Reissues and installs a node's certificate.
 fn renew(node: &NodeInfo, pki: &Path, out: &Path) {
     fs::create_dir_all(out.parent().unwrap()).unwrap();
     run(conclave()
@@ -218,7 +217,7 @@ fn bundle(pkis: &[&Path], out: &Path) {
     assert_eq!(made["certificates"].as_array().unwrap().len(), pkis.len());
 }
 
-/// SIGHUP: look now.
+/// Makes the node reload its TLS files now.
 fn hang_up(cluster: &Cluster, node: &NodeInfo) {
     let pid = cluster.node(&node.id).pid;
     assert!(Command::new("kill").args(["-HUP", &pid.to_string()]).status().unwrap().success());
@@ -245,8 +244,8 @@ async fn until(node: &NodeInfo, pki: &Path, name: &str, value: u64) {
     }
 }
 
-/// The same while the node changes from one authority's certificate to the other's: asked with a
-/// certificate of `pki`, and trusting whichever of `trusted` (a CA file, or a folder with one) it shows.
+/// Like [`wait_for_metric`], during a CA rotation. Uses a client certificate from `pki`, and trusts
+/// `trusted`: a CA file or a directory with `ca.pem`.
 async fn until_trusting(node: &NodeInfo, trusted: &Path, pki: &Path, name: &str, value: u64) {
     let trusted = if trusted.is_dir() { trusted.join("ca.pem") } else { trusted.to_owned() };
     let ca = Ca { cert_pem: fs::read_to_string(trusted).unwrap(), key_pem: String::new() };
@@ -258,7 +257,7 @@ async fn until_trusting(node: &NodeInfo, trusted: &Path, pki: &Path, name: &str,
     }
 }
 
-/// Where a client's TLS material lies.
+/// The paths of a client's TLS files.
 #[derive(Clone)]
 struct TlsPaths {
     ca: PathBuf,
@@ -291,7 +290,7 @@ struct Load {
 
 struct Shared {
     tls: Mutex<Arc<TlsMaterial>>,
-    /// One that is never made anew, as in a service that runs for months.
+    /// A client that is never recreated, as in a service that runs for months.
     lasting: Client,
     stop: AtomicBool,
     done: AtomicU64,
@@ -317,7 +316,7 @@ impl Load {
         Self { shared, workers }
     }
 
-    /// From now on connections are made with these, and no client is left that would use the former.
+    /// Switches to new TLS files, and waits until no client uses the old files.
     async fn use_tls(&self, paths: TlsPaths) {
         let tls = paths.load();
         self.shared.lasting.replace_tls(&tls).unwrap();
@@ -374,7 +373,7 @@ async fn call(shared: Arc<Shared>, endpoints: Vec<String>, number: usize) {
         Err(error) => return shared.failures.lock().unwrap().push(format!("{error:?}")),
     };
     for connection in number.. {
-        // The first worker stays with the client that lasts.
+        // The first worker keeps using the long-lived client.
         let (client, _tls) = if number == 0 {
             (shared.lasting.clone(), None)
         } else {

@@ -1,4 +1,4 @@
-//! The command run as a process, against a scripted node.
+//! Runs the `conclave` command against a scripted node.
 
 #[path = "../../../../client/tests/it/common/scripted.rs"]
 #[allow(dead_code, reason = "the tests of conclave-client use the rest")]
@@ -19,7 +19,7 @@ use scripted::{AnswerFn, serve};
 use serde_json::Value;
 use tokio::{net::TcpListener, runtime::Runtime};
 
-/// A folder with a cluster's certificates, made by the command itself, and perhaps a node.
+/// A temporary directory with certificates from `conclave pki`, and optionally a scripted node.
 pub(crate) struct World {
     folder: tempfile::TempDir,
     pub(crate) endpoint: String,
@@ -42,7 +42,7 @@ impl World {
         Self::with_node_at(|_| answer)
     }
 
-    /// [`World::with_node`], whose answers need the node's `host:port`.
+    /// Like [`Self::with_node`], for responses that contain the node's `host:port`.
     pub(crate) fn with_node_at<A>(answer: impl FnOnce(String) -> A) -> Self
     where
         A: Fn(&Call) -> Answer + Send + Sync + 'static,

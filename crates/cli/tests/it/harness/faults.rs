@@ -1,8 +1,8 @@
-//! Faults that are injected into running nodes, each with the proof that it took effect.
+//! Fault injection into running nodes.
 //!
-//! They need root and a few tools (`scripts/test` installs them), and say so loudly when they are
-//! missing. Whatever they change on the machine is taken back when they are dropped, after a panic
-//! too. A fault that did not act fails the test: a run without its fault shows nothing.
+//! The faults need root and a few tools, which `scripts/test` installs. A missing prerequisite
+//! fails the test. So does a fault that never triggered, because the run would prove nothing.
+//! Dropping a fault undoes all changes to the machine, also after a panic.
 
 pub mod clock;
 pub mod disk;
@@ -16,14 +16,14 @@ use std::time::{Duration, Instant};
 
 use super::{Cluster, LONG, wait_for};
 
-/// Setting this to 1 leaves out what needs root.
+/// Set this variable to 1 to skip the tests that need root.
 const LEAVE_OUT: &str = "CONCLAVE_NO_FAULTS";
-/// A start that is refused has mostly ended by then.
+/// A node that refuses to start has usually exited by this time.
 const REFUSAL: Duration = Duration::from_secs(1);
 const TOOLS: [&str; 7] =
     ["strace", "mkfs.ext4", "mount", "umount", "fsfreeze", "perl", "fallocate"];
 
-/// Whether faults can be injected here. Panics if they cannot and nobody said to leave them out.
+/// Returns `false` if fault tests are switched off. Panics if a prerequisite is missing.
 pub fn ready() -> bool {
     if std::env::var(LEAVE_OUT).is_ok_and(|value| value == "1") {
         eprintln!("!! {LEAVE_OUT}=1: THIS FAULT TEST WAS LEFT OUT, it shows nothing");
@@ -42,16 +42,16 @@ pub fn ready() -> bool {
     true
 }
 
-/// How often, or how long: by default few, as many as that variable says for the whole run.
+/// Reads a count or duration from the environment. The default is for a short run.
 pub fn count(variable: &str, default: u64) -> u64 {
     std::env::var(variable).map_or(default, |value| value.parse().unwrap())
 }
 
-/// A small generator of choices (xorshift64*), so that a run can be repeated by its seed.
+/// A small seeded generator (xorshift64*), for repeatable runs.
 pub struct Dice(u64);
 
 impl Dice {
-    /// From `CONCLAVE_FAULT_SEED`, or the time; says which.
+    /// Takes the seed from `CONCLAVE_FAULT_SEED` or the clock, and prints the seed.
     pub fn new() -> Self {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
         let seed = count("CONCLAVE_FAULT_SEED", u64::from(now.subsec_nanos()) << 8 | 1);
@@ -67,17 +67,17 @@ impl Dice {
     }
 }
 
-/// What became of a node that was started.
+/// The result of starting a node.
 #[derive(Debug)]
 pub enum Started {
-    /// It answers.
+    /// The node responds to requests.
     Serving,
-    /// It ended by itself, with this last in its log.
+    /// The node exited, with the given log output.
     Refused(String),
 }
 
 impl Started {
-    /// The words with which it refused.
+    /// The log output of the refused start. Panics if the node is serving.
     pub fn refusal(self) -> String {
         match self {
             Self::Refused(words) => words,
@@ -87,7 +87,7 @@ impl Started {
 }
 
 impl Cluster {
-    /// Starts a node and waits until it answers or has ended.
+    /// Starts a node and waits until the node responds or exits.
     pub fn try_restart(&mut self, id: &str) -> Started {
         let from = self.log_of(id).len();
         self.launch(id, &[]);
@@ -96,7 +96,7 @@ impl Cluster {
             if self.has_ended(id) {
                 return Some(true);
             }
-            // The command would go on asking a node that ends meanwhile.
+            // Wait first, because `status` would keep retrying a node that exits meanwhile.
             (launched.elapsed() > REFUSAL).then_some(())?;
             self.own_status(id).map(|_| false)
         });
@@ -107,7 +107,7 @@ impl Cluster {
         Started::Refused(self.log_of(id)[from..].to_owned())
     }
 
-    /// Whether the node's process has ended by itself.
+    /// Whether the node's process has exited.
     pub fn has_ended(&mut self, id: &str) -> bool {
         match self.restarted.get_mut(id) {
             Some(child) => child.try_wait().unwrap().is_some(),
@@ -115,15 +115,15 @@ impl Cluster {
         }
     }
 
-    /// Waits until a node has ended by itself; gives what it logged since `from`.
+    /// Waits for a node to exit, and returns the node's log from byte `from` on.
     pub fn wait_ended(&mut self, id: &str, from: usize) -> String {
         wait_for(&format!("{id} to stop by itself"), LONG, || self.has_ended(id).then_some(()));
         self.restarted.remove(id);
         self.log_of(id)[from..].to_owned()
     }
 
-    /// Enters operator shares at all of these and waits until all are open. Nodes that have only
-    /// just started, or have no leader yet, are asked again.
+    /// Enters operator shares at the given nodes and waits until all are open. Retries at nodes
+    /// that have just started or have no leader yet.
     pub fn unseal_all(&self, ids: &[&str]) {
         for id in ids {
             wait_for(&format!("{id} to take the shares"), LONG, || {
@@ -136,19 +136,18 @@ impl Cluster {
         }
     }
 
-    /// Every node by name.
+    /// The names of all nodes.
     pub fn names(&self) -> Vec<String> {
         self.nodes.iter().map(|node| node.id.clone()).collect()
     }
 
-    /// Every node is open and has applied and audited the same, and a majority of the voters
-    /// vouches for a log that verifies.
+    /// Asserts that all nodes are open, have equal audit heads, and confirm a valid audit log.
     pub fn assert_whole(&self) {
         let names = self.names();
         let ids: Vec<&str> = names.iter().map(String::as_str).collect();
         ids.iter().for_each(|id| self.wait_state(id, "open"));
         self.wait_same_head(&ids);
-        // Nobody else writes, but nodes do now and then (an audit key, a checkpoint).
+        // Retry, because nodes occasionally write without a client (an audit key, a checkpoint).
         let verified = wait_for("every voter to vouch for the log", LONG, || {
             let verified =
                 super::json(self.cli().args(["--output", "json", "audit", "verify"])).unwrap();
@@ -158,7 +157,7 @@ impl Cluster {
         assert_eq!(verified["voters"], ids.len(), "{verified}");
     }
 
-    /// The term as the node sees it.
+    /// The current Raft term of a node.
     pub fn term(&self, id: &str) -> Option<u64> {
         self.own_status(id)?["term"].as_u64()
     }

@@ -1,4 +1,4 @@
-//! The memory of another process, as root reads it: what is mapped, and where patterns stand in it.
+//! Searches the memory of a different process for patterns. Needs root.
 
 use std::fmt;
 use std::fs::{self, File};
@@ -9,15 +9,15 @@ use aho_corasick::AhoCorasick;
 
 use crate::harness::scanner::Scanner;
 
-/// Read at a time. A pattern may lie across two readings, so each begins with the end of the last.
+/// The size of a read. Consecutive windows overlap, because a pattern may span two reads.
 const WINDOW: usize = 1 << 20;
 const OVERLAP: usize = 1 << 10;
 const PAGE: usize = 4_096;
-/// What not even root can read: pages of `memfd_secret`, and the kernel's own in every process.
+/// Mappings that even root cannot read: `memfd_secret` and the kernel's special pages.
 const SECRET_PAGES: &str = "/secretmem";
 const KERNELS: [&str; 3] = ["[vvar]", "[vvar_vclock]", "[vsyscall]"];
 
-/// One mapping of a process.
+/// A memory mapping of a process.
 #[derive(Clone, Debug)]
 pub struct Mapping {
     start: usize,
@@ -29,7 +29,7 @@ pub struct Mapping {
 }
 
 impl Mapping {
-    /// Not swapped, and left out of dumps.
+    /// Whether the mapping is locked and excluded from dumps.
     pub fn is_kept(&self) -> bool {
         self.has("lo") && self.has("dd")
     }
@@ -39,7 +39,7 @@ impl Mapping {
     }
 }
 
-/// A pattern that was found.
+/// An occurrence of a pattern.
 pub struct Found {
     pub what: &'static str,
     pub in_mapping: Mapping,
@@ -55,16 +55,16 @@ impl fmt::Debug for Found {
     }
 }
 
-/// What a search came to.
+/// The result of [`search`].
 pub struct Searched {
     pub found: Vec<Found>,
     /// Bytes that were read.
     pub bytes: usize,
-    /// Bytes on pages of `memfd_secret`, which nobody can read.
+    /// Unreadable bytes on `memfd_secret` pages.
     pub secret_bytes: usize,
 }
 
-/// Looks for every pattern of the scanner in every page that is mapped in that process.
+/// Searches all mapped pages of process `pid` for the scanner's patterns.
 pub fn search(pid: u32, scanner: &Scanner) -> Searched {
     let patterns = scanner.patterns();
     let automaton = AhoCorasick::new(patterns.iter().map(|pattern| &pattern.bytes)).unwrap();
@@ -90,7 +90,7 @@ pub fn search(pid: u32, scanner: &Scanner) -> Searched {
             searched.bytes += read(&memory, at, fresh, &mapping);
             if !is_zero(&window[..OVERLAP + len]) {
                 for hit in automaton.find_overlapping_iter_or(&window[..OVERLAP + len]) {
-                    // What ends in the overlap was found before.
+                    // A match that ends in the overlap was reported in the previous window.
                     if hit.1 > OVERLAP {
                         let pattern = &patterns[hit.2];
                         searched.found.push(Found {
@@ -122,14 +122,14 @@ impl Overlapping for AhoCorasick {
     }
 }
 
-/// Pages that have never been touched are many, and zero.
+/// A quick check to skip the many untouched pages.
 fn is_zero(bytes: &[u8]) -> bool {
     const ZEROS: [u8; PAGE] = [0; PAGE];
     bytes.chunks(PAGE).all(|chunk| chunk == &ZEROS[..chunk.len()])
 }
 
-/// Reads what is there; a page that cannot be read is zeros, and only one past the end of a file may
-/// be such.
+/// Reads memory and returns the number of readable bytes. Pages that no longer exist read as zeros;
+/// any other error panics.
 fn read(memory: &File, at: usize, into: &mut [u8], mapping: &Mapping) -> usize {
     if memory.read_exact_at(into, at as u64).is_ok() {
         return into.len();
@@ -140,7 +140,7 @@ fn read(memory: &File, at: usize, into: &mut [u8], mapping: &Mapping) -> usize {
         let at = at + number * PAGE;
         match memory.read_exact_at(page, at as u64) {
             Ok(()) => bytes += page.len(),
-            // It was unmapped meanwhile, or belongs to a file that has become shorter.
+            // The page was unmapped meanwhile, or lies beyond the end of a truncated file.
             Err(error) => assert!(is_gone(&error), "{at:#x} in {mapping:?}: {error}"),
         }
     }
@@ -160,7 +160,7 @@ fn mappings(pid: u32) -> Vec<Mapping> {
             mappings.last_mut().unwrap().flags = flags;
             continue;
         }
-        // Lines of figures have a name and a colon first.
+        // Skip the statistics lines, which begin with `Name:`.
         let mut fields = line.split_whitespace();
         let first = fields.next().unwrap();
         if first.ends_with(':') {

@@ -1,4 +1,4 @@
-//! Keys by the command line, and how often the audit log says that something was done to them.
+//! Helpers to run `conclave key` and to count audit entries per key.
 
 use std::collections::BTreeMap;
 
@@ -6,14 +6,16 @@ use serde_json::Value;
 
 use super::{Cluster, json};
 
-/// `conclave key` with these arguments. The patience is for what comes while a leader is elected, and for
-/// the wrapping key of an import: a node makes it at a low priority, and takes long for it in an
-/// unoptimised build on a machine that is busy. An attempt has a third of the time.
+/// Runs `conclave key` with `args`.
+///
+/// The long timeout covers elections and the wrapping key of an import. A node generates the
+/// wrapping key at low priority, which is slow in a debug build on a busy machine. A single attempt
+/// gets a third of the timeout.
 pub fn key(cluster: &Cluster, args: &[&str]) -> Result<Value, String> {
     json(cluster.cli().args(["--timeout", "300", "--output", "json", "key"]).args(args))
 }
 
-/// How often the audit log says that this was done to each key, by the key's id.
+/// The number of successful audit entries for `action`, by key id.
 pub fn audited(cluster: &Cluster, action: &str) -> BTreeMap<String, usize> {
     let mut list = cluster.cli_as("auditor");
     list.args(["--output", "json", "audit", "list", "--limit", "100000"]);

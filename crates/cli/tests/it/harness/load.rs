@@ -1,8 +1,7 @@
-//! Clients under load, what each of them was told, and the audit log it is judged by.
+//! Records the history of client operations, and checks the history against the audit log.
 //!
-//! Every operation has a request id of its own and ends in one of four outcomes. Judging is linear
-//! in the number of operations, because each decided one carries the revision at which it took
-//! effect.
+//! Every operation has a unique request id and ends in one of four outcomes. The check is linear in
+//! the number of operations, because every decided operation carries its revision.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -19,8 +18,8 @@ use super::{Cluster, run};
 /// Log index and position.
 pub type Revision = (u64, u32);
 
-/// A client with all four roles and connections of its own, that begins at the node `first`
-/// (counted from 0, modulo the number of nodes) and tries the others after it.
+/// Creates a client with all four roles and separate connections. The client starts at node index
+/// `first` (modulo the number of nodes) and fails over to the following nodes.
 pub fn client(cluster: &Cluster, first: usize, timeout: Duration) -> Client {
     let env = cluster.env();
     let files = TlsFiles {
@@ -36,7 +35,7 @@ pub fn client(cluster: &Cluster, first: usize, timeout: Duration) -> Client {
     Client::new(ClientConfig { endpoints, domain: None, tls, timeout }).unwrap()
 }
 
-/// What is asked for. Keys are named by ARN, as the audit log names them.
+/// A request. Keys are named by ARN, as in the audit log.
 #[derive(Clone, Debug)]
 pub enum Action {
     CreateKey,
@@ -72,7 +71,7 @@ impl Action {
     }
 }
 
-/// What an acknowledged operation was answered.
+/// The result of an acknowledged operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
     Key { arn: String, state: String },
@@ -80,25 +79,25 @@ pub enum Answer {
     Plaintext(Vec<u8>),
 }
 
-/// What a client knows of an operation.
+/// The outcome of an operation, as seen by the client.
 #[derive(Clone, Debug)]
 pub enum Outcome {
     Acknowledged {
         revision: Revision,
         answer: Answer,
     },
-    /// Decided, and no.
+    /// The cluster refused the operation.
     Refused {
         name: String,
         revision: Option<Revision>,
     },
-    /// The client was told that nothing was done.
+    /// The operation certainly had no effect.
     NotDone,
-    /// It may have been done, once, or may yet be.
+    /// The operation may have been applied once, or may still be applied.
     Unknown,
 }
 
-/// One operation, all its attempts together.
+/// A completed operation, including all retries.
 #[derive(Clone, Debug)]
 pub struct Op {
     pub action: Action,
@@ -116,7 +115,7 @@ impl Op {
         }
     }
 
-    /// Where it was decided, if the client was told.
+    /// The revision of the decision, if the client received it.
     pub fn revision(&self) -> Option<Revision> {
         match &self.outcome {
             Outcome::Acknowledged { revision, .. } => Some(*revision),
@@ -130,7 +129,7 @@ impl Op {
     }
 }
 
-/// Sends one operation under a new request id, as often as the client library does.
+/// Sends an operation under a new request id, with the retries of the client library.
 pub async fn send(client: &Client, action: Action) -> Op {
     let request_id = RequestId::random();
     let client = client.with_request_id(request_id.clone());
@@ -190,12 +189,12 @@ async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientEr
     }
 }
 
-/// The audit log as an auditor receives it, once `audit verify` has accepted it.
+/// An export of the audit log, accepted by `audit verify`.
 pub struct AuditLog {
     entries: Vec<(Revision, Entry)>,
-    /// Cluster time as each revision was stamped, milliseconds since 1970.
+    /// The cluster time of every revision, in Unix milliseconds.
     stamps_ms: HashMap<Revision, u64>,
-    /// What each entry is committed to by, in order, with the index of its log entry.
+    /// The log index and commitment of every audit entry, in order.
     commitments: Vec<(u64, [u8; 32])>,
 }
 
@@ -219,13 +218,13 @@ impl AuditLog {
         Self { entries, stamps_ms, commitments }
     }
 
-    /// The cluster time that was stamped on a revision, milliseconds since 1970.
+    /// The cluster time of a revision, in Unix milliseconds.
     pub fn stamp_ms(&self, revision: Revision) -> Option<u64> {
         self.stamps_ms.get(&revision).copied()
     }
 
-    /// The commitments of all audit entries, with the index of the log entry that holds each: bytes
-    /// by which a log entry is found in a file.
+    /// The log index and commitment of every audit entry. A commitment serves to locate a log entry
+    /// in a file.
     pub fn commitments(&self) -> &[(u64, [u8; 32])] {
         &self.commitments
     }
@@ -234,7 +233,7 @@ impl AuditLog {
         self.entries.len()
     }
 
-    /// Every operation stands in the log as its client was told, and no mutation stands in it twice.
+    /// Asserts that the log matches the outcome of every operation, and contains no mutation twice.
     pub fn assert_tells(&self, ops: &[Op]) {
         let by_revision: HashMap<Revision, &Entry> =
             self.entries.iter().map(|(revision, entry)| (*revision, entry)).collect();
@@ -285,8 +284,8 @@ impl AuditLog {
         }
     }
 
-    /// In the order of revisions, no disabled key is used, and no enabled one refused as disabled.
-    /// Gives for each key that was created in this log whether it ends enabled.
+    /// Replays the log and asserts that every use agrees with the key's state. Returns for every
+    /// created key whether the key ends up enabled.
     pub fn replay(&self) -> BTreeMap<String, bool> {
         let mut keys = BTreeMap::new();
         let mut last = (0, 0);
@@ -315,7 +314,7 @@ impl AuditLog {
     }
 }
 
-/// What ended before something else began also stands before it in the log.
+/// Asserts that the revision order respects the real-time order of non-overlapping operations.
 pub fn assert_real_time(ops: &[Op]) {
     let decided = || ops.iter().filter_map(|op| op.revision().map(|revision| (op, revision)));
     let mut by_end: Vec<_> = decided().collect();

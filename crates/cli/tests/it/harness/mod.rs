@@ -1,4 +1,4 @@
-//! A cluster started by `conclave dev`, and what tests do to it.
+//! Starts and controls clusters of real processes, with `conclave dev`.
 
 pub mod faults;
 pub mod image;
@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-/// Generous: tests wait for conditions, this only ends a wait that would never end.
+/// A generous timeout. Tests wait for conditions, so only a stuck test reaches the timeout.
 pub const LONG: Duration = Duration::from_secs(60);
 
 /// Runs a test with operator seals and with SoftHSM. Afterwards, all members must open after a cold start.
@@ -54,7 +54,7 @@ pub struct NodeInfo {
     pub peer: String,
     pub data_dir: PathBuf,
     pub config: PathBuf,
-    /// What its process needs in its environment.
+    /// Extra environment variables for the node's process.
     pub env: BTreeMap<String, String>,
 }
 
@@ -72,7 +72,7 @@ pub struct Cluster {
     pub nodes: Vec<NodeInfo>,
     restarted: BTreeMap<String, Child>,
     env: BTreeMap<String, String>,
-    /// The folder with the operator shares that count.
+    /// The directory of the current operator shares.
     operator_shares: PathBuf,
 }
 
@@ -100,7 +100,7 @@ impl Cluster {
                 _ => panic!("conclave dev ended before it was ready: {:?}", dev.wait()),
             }
         }
-        // Keep its standard output drained.
+        // Keep draining stdout.
         std::thread::spawn(move || lines.for_each(drop));
         let info: Value =
             serde_json::from_slice(&std::fs::read(dir.path().join("cluster.json")).unwrap())
@@ -144,7 +144,7 @@ impl Cluster {
         &self.env
     }
 
-    /// The command line as the client with all four roles, at every endpoint.
+    /// A `conclave` command for the client with all four roles, using every endpoint.
     pub fn cli(&self) -> Command {
         let mut command = conclave();
         let start_codes = start_code_files(&self.nodes);
@@ -152,7 +152,7 @@ impl Cluster {
         command
     }
 
-    /// The command line as the client of that role.
+    /// A `conclave` command for the client with the given role.
     pub fn cli_as(&self, role: &str) -> Command {
         let mut command = self.cli();
         command
@@ -161,7 +161,7 @@ impl Cluster {
         command
     }
 
-    /// The command line, at one node only.
+    /// A `conclave` command that calls only node `id`.
     pub fn cli_at(&self, id: &str) -> Command {
         let mut command = self.cli();
         command.env("CONCLAVE_ENDPOINTS", format!("https://{}", self.node(id).api));
@@ -176,7 +176,7 @@ impl Cluster {
         status_by(&mut self.cli_at(id))
     }
 
-    /// What that node says of itself.
+    /// The status that a node reports about itself.
     pub fn own_status(&self, id: &str) -> Option<Value> {
         let status = self.status_at(id)?;
         status["nodes"].as_array()?.iter().find(|node| node["id"] == id).cloned()
@@ -186,13 +186,13 @@ impl Cluster {
         wait_for("a leader", LONG, || self.status()?["leader"].as_str().map(str::to_owned))
     }
 
-    /// Some node that does not lead.
+    /// Any node except the leader.
     pub fn follower(&self) -> String {
         let leader = self.leader();
         self.nodes.iter().map(|node| &node.id).find(|id| **id != leader).unwrap().clone()
     }
 
-    /// `kill -9`. Gives the moment at which the signal had been sent.
+    /// Sends SIGKILL and waits for the exit. Returns the time just after the signal.
     pub fn kill(&mut self, id: &str) -> Instant {
         self.signal(id, "-KILL");
         let killed = Instant::now();
@@ -200,7 +200,7 @@ impl Cluster {
         killed
     }
 
-    /// Asks a node to stop, and waits until it has.
+    /// Sends SIGTERM and waits for the exit.
     pub fn terminate(&mut self, id: &str) {
         self.signal(id, "-TERM");
         self.reap(id);
@@ -217,13 +217,13 @@ impl Cluster {
         }
     }
 
-    /// Starts a killed node again; it comes up sealed.
+    /// Restarts a stopped node and waits for a response. The node starts sealed.
     pub fn restart(&mut self, id: &str) {
         self.launch(id, &[]);
         wait_for("the node to answer", LONG, || self.own_status(id));
     }
 
-    /// Starts the process of a node that does not run, with this in its environment.
+    /// Starts a stopped node with extra environment variables, without waiting.
     pub fn launch(&mut self, id: &str, env: &[(String, String)]) {
         let log = std::fs::OpenOptions::new()
             .append(true)
@@ -249,7 +249,7 @@ impl Cluster {
         let domain = std::fs::read_dir(domains).unwrap().next().unwrap().unwrap().path();
         let files = std::fs::read_dir(domain.join("shares")).unwrap();
         let names = files.map(|file| file.unwrap().file_name().into_string().unwrap());
-        // A file that is being written has another name.
+        // Temporary files have non-numeric names.
         names.filter_map(|name| name.parse().ok()).collect()
     }
 
@@ -262,7 +262,7 @@ impl Cluster {
         files[number - 1].clone()
     }
 
-    /// Enters those operator shares at a node.
+    /// Enters the numbered operator shares at a node.
     pub fn enter_shares(&self, id: &str, numbers: &[usize]) -> Output {
         let mut command = self.cli_at(id);
         command.args(["--output", "json", "operator", "unseal"]);
@@ -300,17 +300,16 @@ impl Cluster {
         self.signal(id, "-CONT");
     }
 
-    /// The process id of that node.
     pub fn pid(&self, id: &str) -> u32 {
         self.restarted.get(id).map_or(self.node(id).pid, Child::id)
     }
 
-    /// The process id of `conclave dev`.
     pub fn dev_pid(&self) -> u32 {
         self.dev.id()
     }
 
-    /// Waits until that node has applied what the other has, and has the same audit log.
+    /// Waits until two nodes have audit logs of equal size, asserts equal heads, and returns the
+    /// size.
     pub fn wait_same_audit(&self, id: &str, other: &str) -> u64 {
         wait_for(&format!("{id} to have the audit log of {other}"), LONG, || {
             let (one, two) = (self.own_status(id)?, self.own_status(other)?);
@@ -349,18 +348,18 @@ impl Drop for Cluster {
     }
 }
 
-/// Whether the figures that the project promises are to be held against this run: on a machine that
-/// does nothing else, with a release build (`scripts/soak`). They are printed in any case.
+/// Whether `scripts/soak` runs the test, with a release build on an idle machine. Measurements are
+/// always printed, but only a soak run asserts the promised limits.
 pub fn figures_count() -> bool {
     std::env::var_os("CONCLAVE_SOAK").is_some()
 }
 
-/// A count from the environment, so that the same test runs briefly often and for long once.
+/// Reads a count from the environment, so a test can have a short and a long size.
 pub fn count_from(name: &str, default: usize) -> usize {
     std::env::var(name).map_or(default, |text| text.parse().expect("a whole number"))
 }
 
-/// An address on loopback that is the caller's until this process ends, whether it listens there or not.
+/// Reserves a loopback address until the process exits, even while no socket is bound.
 pub fn address() -> String {
     static CLAIMED: Mutex<Vec<ports::Ports>> = Mutex::new(Vec::new());
     let claimed = ports::Ports::claim(1).unwrap();
@@ -369,7 +368,7 @@ pub fn address() -> String {
     address
 }
 
-/// Runs a command that must succeed, and gives what it printed.
+/// Runs a command that must succeed, and returns stdout.
 pub fn run(command: &mut Command) -> Vec<u8> {
     let output = command.output().unwrap();
     assert!(
@@ -381,7 +380,7 @@ pub fn run(command: &mut Command) -> Vec<u8> {
     output.stdout
 }
 
-/// Runs a command with something on its standard input.
+/// Runs a command with `input` on stdin.
 pub fn run_with_input(command: &mut Command, input: &[u8]) -> Output {
     let mut child = command
         .stdin(Stdio::piped())
@@ -389,12 +388,12 @@ pub fn run_with_input(command: &mut Command, input: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // It may end before it has read everything: that is its answer.
+    // The command may exit before reading all input. The exit status reports the reason.
     let _ = child.stdin.take().unwrap().write_all(input);
     child.wait_with_output().unwrap()
 }
 
-/// Runs a command and parses the JSON it printed.
+/// Runs a command and parses stdout as JSON. A failure returns stderr.
 pub fn json(command: &mut Command) -> Result<Value, String> {
     let output = command.output().unwrap();
     if !output.status.success() {
@@ -403,13 +402,13 @@ pub fn json(command: &mut Command) -> Result<Value, String> {
     serde_json::from_slice(&output.stdout).map_err(|error| error.to_string())
 }
 
-/// What `conclave status` prints, with or without a quorum. `None`: no node answers.
+/// The output of `conclave status`, with or without a quorum. Returns `None` if no node responds.
 pub fn status_by(command: &mut Command) -> Option<Value> {
     let output = command.args(["--timeout", "3", "--output", "json", "status"]).output().unwrap();
     serde_json::from_slice(&output.stdout).ok()
 }
 
-/// Waits for a condition; panics if it does not come.
+/// Polls `condition` for a value. Panics after `limit`.
 pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Option<T>) -> T {
     let began = Instant::now();
     loop {
@@ -421,10 +420,9 @@ pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> O
     }
 }
 
-/// What the tests of membership, founding and catching up need beside.
 impl Cluster {
-    /// Starts a node that belongs to nothing yet, with a certificate of the cluster's authority.
-    /// The command line does not call it before [`Cluster::know`].
+    /// Starts an empty node with a certificate from the cluster's CA. Commands do not call the node
+    /// before [`Cluster::set_endpoints`].
     pub fn add_spare_node(&mut self, id: &str) {
         let folder = self.dir.path().join(id);
         let node = spare_node(&self.pki(), &folder, id);
@@ -461,7 +459,7 @@ impl Cluster {
         command
     }
 
-    /// Removes a node that was stolen. The new operator shares and the new domain id count from then on.
+    /// Removes a stolen node, and switches to the new operator shares and domain id.
     pub fn remove_compromised(&mut self, id: &str) -> Value {
         let folder = tempfile::tempdir_in(self.dir.path()).unwrap().keep();
         let removed = json(&mut self.remove_compromised_command(id, &folder)).unwrap();
@@ -480,20 +478,19 @@ impl Cluster {
         command
     }
 
-    /// Puts the nodes among the endpoints of [`Cluster::cli`].
+    /// Sets the endpoints of [`Cluster::cli`].
     pub fn know(&mut self, ids: &[&str]) {
         let endpoints: Vec<String> =
             ids.iter().map(|id| format!("https://{}", self.node(id).api)).collect();
         self.env.insert("CONCLAVE_ENDPOINTS".to_owned(), endpoints.join(","));
     }
 
-    /// The nodes as that node sees them.
+    /// The status of all nodes, as seen by node `id`.
     pub fn nodes_at(&self, id: &str) -> Option<Vec<Value>> {
         self.status_at(id)?["nodes"].as_array().cloned()
     }
 
-    /// Waits until these nodes, and no others, have applied and audited the same, as they say
-    /// themselves; gives the size and the head.
+    /// Waits until the given nodes report equal audit heads. Returns the size and the head.
     pub fn wait_same_head(&self, ids: &[&str]) -> (u64, String) {
         wait_for("equal audit heads", LONG, || {
             let nodes = self.nodes_at(ids[0])?;
@@ -510,19 +507,19 @@ impl Cluster {
         })
     }
 
-    /// The node's own log.
+    /// The log output of a node.
     pub fn log_of(&self, id: &str) -> String {
         std::fs::read_to_string(self.dir.path().join(id).join("log")).unwrap_or_default()
     }
 }
 
-/// Where these nodes show their start codes, as `CONCLAVE_START_CODES` has it.
+/// The value of `CONCLAVE_START_CODES` for the given nodes.
 pub fn start_code_files(nodes: &[NodeInfo]) -> String {
     let file = |node: &NodeInfo| node.start_code_file().display().to_string();
     nodes.iter().map(file).collect::<Vec<_>>().join(":")
 }
 
-/// Issues a certificate and writes the configuration of a node in a folder of its own.
+/// Issues a node certificate and writes a node configuration into `folder`.
 pub fn spare_node(pki: &Path, folder: &Path, id: &str) -> NodeInfo {
     std::fs::create_dir_all(folder).unwrap();
     run(conclave()

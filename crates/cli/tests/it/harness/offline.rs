@@ -1,5 +1,5 @@
-//! Every secret of a development cluster, out of a copy of a stopped node's folder and the
-//! operators' shares: what a search for them must know.
+//! Extracts every secret of a test cluster from a disk copy and the operator shares, so tests can
+//! search for leaks.
 
 use std::fs;
 use std::path::PathBuf;
@@ -20,7 +20,7 @@ use tonic::transport::{Channel, Endpoint};
 use crate::harness::scanner::Marker;
 use crate::harness::{Cluster, LONG, run, wait_for};
 
-/// Reaches nobody: a replica that runs alone on a copy.
+/// A dialer that reaches no peer, for a replica that runs on a disk copy.
 struct Nobody;
 
 impl PeerDialer for Nobody {
@@ -29,14 +29,14 @@ impl PeerDialer for Nobody {
     }
 }
 
-/// The secrets of the domain, each by what it is, from the folder of `node`, which does not run.
+/// The labelled secrets of the domain, from the disk of a stopped node.
 pub fn every_secret(cluster: &Cluster, node: &str) -> Vec<Marker> {
     let shares: Vec<PathBuf> = (1..=5).map(|number| cluster.share_file(number)).collect();
     read_all(cluster, node, &shares, |_| {})
 }
 
-/// The same from the folder of a node that runs, under these operator shares. It is stopped while its
-/// folder is copied: what is in its files then is what a `kill -9` would leave.
+/// Like [`every_secret`], for a running node and the given operator shares. The node is paused
+/// during the copy, so the copy looks like a disk after `kill -9`.
 pub fn every_secret_now(cluster: &Cluster, node: &str, shares: &[PathBuf]) -> Vec<Marker> {
     read_all(cluster, node, shares, |stop| match stop {
         true => cluster.stop_process(node),
@@ -63,7 +63,7 @@ fn read_all(cluster: &Cluster, node: &str, shares: &[PathBuf], stop: impl Fn(boo
     runtime.block_on(read(config, &Epochs::of(&status), &texts))
 }
 
-/// What the records are to be of.
+/// The key generations that the replica must reach before the secrets are read.
 #[derive(Debug, PartialEq)]
 struct Epochs {
     operators: u64,

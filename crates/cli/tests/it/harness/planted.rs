@@ -1,4 +1,4 @@
-//! What a thief writes to the disk of a stopped node.
+//! Access to the disk of a stopped node, as a thief has.
 
 use std::fs;
 use std::path::PathBuf;
@@ -24,7 +24,8 @@ impl Cluster {
         DomainId(hex::decode(name).unwrap().try_into().unwrap())
     }
 
-    /// Writes a vote of a later term to the Raft log. The log is sound, because its checksums need no key.
+    /// Writes a vote of a later term to the Raft log. The log stays well-formed, because the
+    /// checksums need no key.
     pub fn plant_vote(&self, id: &str, raft_id: u64) {
         let owner = Owner { domain: self.domain_id(id).0, raft_id };
         let vote = Vote { leader_id: Leader { term: 1_000, node_id: raft_id }, committed: true };

@@ -1,4 +1,4 @@
-//! Finds markers in files, however a careless writer might have spelt them.
+//! Searches files for secrets in all common encodings.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,20 +6,20 @@ use std::path::{Path, PathBuf};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 
-/// Something that must stand nowhere.
+/// A secret that must not leak.
 pub struct Marker {
     pub what: &'static str,
     pub bytes: Vec<u8>,
 }
 
-/// One way of spelling one marker.
+/// A marker in a particular encoding.
 pub struct Pattern {
     pub what: &'static str,
     pub spelling: String,
     pub bytes: Vec<u8>,
 }
 
-/// Patterns by their first two bytes: one pass over a file finds all.
+/// Finds all patterns in a single pass, with an index on the first two bytes.
 pub struct Scanner {
     patterns: Vec<Pattern>,
     by_start: Vec<Vec<usize>>,
@@ -42,7 +42,7 @@ impl Scanner {
         &self.patterns
     }
 
-    /// What stands in these bytes, as "what (spelling)".
+    /// Describes every match in `bytes`.
     pub fn scan(&self, bytes: &[u8]) -> Vec<String> {
         let mut found = Vec::new();
         for (at, pair) in bytes.windows(2).enumerate() {
@@ -56,7 +56,7 @@ impl Scanner {
         found
     }
 
-    /// What stands in the files of a folder and the folders in it, and in their names.
+    /// Recursively scans file contents and names. Returns the scanned files and the matches.
     pub fn scan_folder(&self, folder: &Path) -> (Vec<PathBuf>, Vec<String>) {
         let (mut files, mut found) = (Vec::new(), Vec::new());
         let mut folders = vec![folder.to_owned()];
@@ -69,7 +69,7 @@ impl Scanner {
                 } else {
                     match fs::read(&path) {
                         Ok(bytes) => here.extend(self.scan(&bytes)),
-                        // A node that runs removes what it no longer needs.
+                        // A running node may delete a file during the scan.
                         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
                         Err(error) => panic!("{}: {error}", path.display()),
                     }
@@ -96,7 +96,8 @@ fn spellings(marker: &Marker) -> Vec<Pattern> {
         ("list of numbers".to_owned(), decimal.join(", ").into_bytes()),
     ];
     for before in 0..3 {
-        // Only characters whose six bits all come from the marker are the same wherever it stands.
+        // Keep only the characters whose six bits all come from the marker. The rest depend on the
+        // neighbouring bytes.
         let shifted = [&[0; 2][..before], bytes].concat();
         let inner = (before * 8).div_ceil(6)..shifted.len() * 8 / 6;
         for (name, text) in [

@@ -1,7 +1,7 @@
-//! SoftHSM tokens of a cluster's nodes, and the module that fails as it is told.
+//! SoftHSM tokens for nodes, and a PKCS#11 module with injectable faults.
 //!
-//! `conclave dev --seal pkcs11` keeps each node's token in `DIR/<node>/hsm`. A node is told by its
-//! environment where its tokens are ([`NodeInfo::env`]), so both last over [`Cluster::restart`].
+//! `conclave dev --seal pkcs11` keeps a node's HSM token in `DIR/<node>/hsm`. The path is in
+//! [`NodeInfo::env`], so the token survives [`Cluster::restart`].
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ use conclave_hsm_faults::softhsm::{self, SoftHsm};
 use super::{Cluster, NodeInfo};
 
 impl Cluster {
-    /// Starts a cluster whose nodes have a token each.
+    /// Starts a cluster with an HSM token per node.
     pub fn start_with_tokens(nodes: usize) -> Self {
         Self::start_with(nodes, &["--seal", "pkcs11"])
     }
@@ -37,13 +37,13 @@ impl Cluster {
         }
     }
 
-    /// The tokens of that node, to be taken out and put back.
+    /// The SoftHSM of a node, for removing and reinserting the token.
     pub fn tokens(&self, id: &str) -> SoftHsm {
         SoftHsm::open(&self.hsm_folder(id))
     }
 
-    /// Puts a module that fails as it is told before that node's tokens, from its next start on.
-    /// Nothing goes wrong until [`Control::set`].
+    /// Puts the fault-injecting module in front of the node's HSM, from the next start on. No fault
+    /// is active before [`Control::set`].
     pub fn make_hsm_faulty(&mut self, id: &str) -> Control {
         let control = Control::new(&self.hsm_folder(id).join("faults"));
         let node = self.node_mut(id);
@@ -56,13 +56,13 @@ impl Cluster {
         control
     }
 
-    /// Gives a node that has none a token, from its next start on, and makes it its seal.
+    /// Creates an HSM token and makes the token the node's seal, from the next start on.
     pub fn give_token(&mut self, id: &str) {
         let folder = self.hsm_folder(id);
         give_token(self.node_mut(id), folder);
     }
 
-    /// As [`Cluster::add_spare_node`], with a token.
+    /// Like [`Cluster::add_spare_node`], with an HSM.
     pub fn add_spare_node_with_token(&mut self, id: &str) {
         let node = super::spare_node(&self.pki(), &self.dir.path().join(id), id);
         self.nodes.push(node);
@@ -70,7 +70,7 @@ impl Cluster {
         self.restart(id);
     }
 
-    /// What `[seal] type` says, from that node's next start on.
+    /// Changes `[seal] type` for the node's next start.
     pub fn set_seal(&self, id: &str, from: &str, to: &str) {
         let config = &self.node(id).config;
         let text = std::fs::read_to_string(config).unwrap();
@@ -88,7 +88,7 @@ impl Cluster {
     }
 }
 
-/// Makes a token in a new folder and writes it into the node's configuration.
+/// Creates an HSM token in `folder` and adds the token to the node's configuration.
 pub fn give_token(node: &mut NodeInfo, folder: PathBuf) {
     use std::os::unix::fs::PermissionsExt;
 

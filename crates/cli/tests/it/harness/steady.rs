@@ -1,7 +1,7 @@
-//! Sixteen clients that go on through a fault, and what must hold afterwards.
+//! A workload of sixteen clients that runs through a fault, and the checks afterwards.
 //!
-//! Each makes a key, uses it, forbids it, tries it, allows it, uses it; then the next. Nobody else
-//! changes its keys, so what it was told decides what must be there in the end.
+//! Every client repeats a cycle: create a key, use, disable, try to use, enable, use. Clients share
+//! no keys, so a client's responses determine the final state of its keys.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,11 +18,12 @@ use super::load::{self, Action, Answer, AuditLog, Op, Outcome, send};
 use super::{Cluster, LONG, wait_for};
 
 const CLIENTS: usize = 16;
-/// Operations that must be acknowledged for there to be progress.
+/// The number of acknowledged operations that counts as progress.
 const PROGRESS: usize = 64;
-/// So few that a debug build elects in time, so many that each fault meets some in flight.
+/// The pause between operations. The load must allow a debug build to elect in time, yet keep
+/// requests in flight during every fault.
 const PACE: Duration = Duration::from_millis(40);
-/// Most wait longer than a fault lasts, some do not and are left in doubt.
+/// Most clients wait longer than a fault lasts. The short timeout produces unknown outcomes.
 const PATIENCE: [Duration; 4] = [
     Duration::from_secs(30),
     Duration::from_secs(30),
@@ -30,7 +31,7 @@ const PATIENCE: [Duration; 4] = [
     Duration::from_millis(700),
 ];
 
-/// The clients at work.
+/// The running workload.
 pub struct Load {
     runtime: Runtime,
     clients: Vec<JoinHandle<Vec<Op>>>,
@@ -44,7 +45,7 @@ struct Progress {
 }
 
 impl Load {
-    /// Starts them, each at another node first, and waits until they get on.
+    /// Starts the clients, spread over the nodes, and waits for progress.
     pub fn start(cluster: &Cluster) -> Self {
         let runtime = Runtime::new().unwrap();
         let progress = Arc::new(Progress::default());
@@ -66,7 +67,7 @@ impl Load {
         self.progress.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until more are acknowledged; says how long it took.
+    /// Waits for progress and returns the waiting time.
     pub fn wait_for_more(&self) -> Duration {
         let began = Instant::now();
         let goal = self.acknowledged() + PROGRESS;
@@ -84,20 +85,20 @@ impl Load {
         Stopped { runtime: self.runtime, ops }
     }
 
-    /// Ends the load, and everything that it was told must hold: see [`judge`].
+    /// Stops the workload and runs [`verify_history`].
     pub fn stop_and_judge(self, cluster: &Cluster) -> Vec<Op> {
         self.stop().judge(cluster)
     }
 }
 
-/// What a load was told.
+/// The history of a stopped workload.
 pub struct Stopped {
     runtime: Runtime,
     ops: Vec<Op>,
 }
 
 impl Stopped {
-    /// Everything that it was told must hold: see [`judge`].
+    /// Runs [`verify_history`].
     pub fn judge(self, cluster: &Cluster) -> Vec<Op> {
         self.runtime.block_on(judge(cluster, &self.ops));
         self.ops
@@ -107,7 +108,7 @@ impl Stopped {
 async fn one_client(client: Client, number: usize, progress: Arc<Progress>) -> Vec<Op> {
     let mut ops = Vec::new();
     let mut key: Option<String> = None;
-    // A plaintext with its ciphertext under that key.
+    // The latest plaintext and ciphertext under `key`.
     let mut sealed: Option<(Vec<u8>, Vec<u8>)> = None;
     let mut step = 0;
     while !progress.stop.load(Ordering::Relaxed) {
@@ -148,9 +149,12 @@ async fn one_client(client: Client, number: usize, progress: Arc<Progress>) -> V
     ops
 }
 
-/// All nodes are open and equal; every acknowledged operation is exactly one audit entry at its
-/// revision; every created key is on every node, in the state in which its client left it; every
-/// acknowledged ciphertext opens on every node.
+/// Checks the cluster against the history:
+///
+/// - All nodes are open and have equal audit logs.
+/// - Every acknowledged operation has exactly one audit entry at its revision.
+/// - Every created key is on every node, in the last acknowledged state.
+/// - Every acknowledged ciphertext decrypts on every node.
 async fn judge(cluster: &Cluster, ops: &[Op]) {
     print(ops);
     let acknowledged = ops.iter().filter(|op| op.acknowledged().is_some()).count();

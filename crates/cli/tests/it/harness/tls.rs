@@ -1,5 +1,5 @@
-//! Speaking TLS to a node with certificates that the command line would not take, and reading what
-//! the node counts.
+//! Raw TLS connections with certificates that the command line would reject, and access to a node's
+//! metrics.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -22,12 +22,12 @@ use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName}
 use tokio_rustls::rustls::version::TLS13;
 use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, RootCertStore};
 
-/// Ends a wait that would never end.
+/// A generous timeout that only a stuck test reaches.
 pub const LONG: Duration = Duration::from_secs(20);
 
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// A certificate chain and its key, of whatever authority.
+/// A certificate chain and private key from any CA.
 #[derive(Clone)]
 pub struct Certificate {
     pub cert_pem: String,
@@ -43,7 +43,7 @@ impl Certificate {
     }
 }
 
-/// An authority that signs anything, unlike `conclave pki`.
+/// A CA that signs any identity, unlike `conclave pki`.
 pub struct Ca {
     pub cert_pem: String,
     pub key_pem: String,
@@ -56,7 +56,7 @@ impl Ca {
         Self { cert_pem, key_pem }
     }
 
-    /// Another authority, of the same name.
+    /// Creates an unrelated CA with the name of `cluster`.
     pub fn new(cluster: &str) -> Self {
         let now = std::time::SystemTime::now();
         let issued = new_authority(&cluster.parse().unwrap(), 30, now).unwrap();
@@ -66,13 +66,14 @@ impl Ca {
         }
     }
 
-    /// For both sides of TLS, so that it is the name that is looked at.
+    /// Issues a certificate with client and server usage, so only the identity can cause a
+    /// rejection.
     pub fn issue(&self, uri: &str) -> Certificate {
         let now = SystemTime::now();
         self.issue_for(uri, now - DAY, now + DAY)
     }
 
-    /// The same, valid from one time to another.
+    /// Like [`Self::issue`], with the given validity period.
     pub fn issue_for(&self, uri: &str, from: SystemTime, to: SystemTime) -> Certificate {
         let ca_key = KeyPair::from_pem(&self.key_pem).unwrap();
         let issuer = Issuer::from_ca_cert_pem(&self.cert_pem, ca_key).unwrap();
@@ -89,7 +90,7 @@ impl Ca {
 }
 
 pub const HTTP_1: &[u8] = b"GET /healthz HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n";
-/// The connection preface and an empty SETTINGS frame: a server answers with its own.
+/// The HTTP/2 preface and an empty SETTINGS frame. A server responds with SETTINGS.
 pub const HTTP_2: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 pub fn http_1(path: &str) -> Vec<u8> {
@@ -138,14 +139,14 @@ pub async fn shake_hands(
     timeout(LONG, shaking).await.expect("a handshake that ends")
 }
 
-/// A connection from another of this machine's own addresses, 127.0.0.N.
+/// Connects from the source address 127.0.0.`host`.
 pub async fn tcp_from(host: u8, address: &str) -> std::io::Result<TcpStream> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::from(([127, 0, 0, host], 0)))?;
     socket.connect(address.parse().unwrap()).await
 }
 
-/// Shakes hands, asks, and gives the first bytes of the answer.
+/// Connects, sends `request`, and returns the first bytes of the response.
 pub async fn attempt(
     address: &str,
     certificate: Option<&Certificate>,
@@ -161,7 +162,8 @@ pub async fn attempt(
     Ok(answer)
 }
 
-/// Is told so by a TLS alert if it waits, and gets no byte of an answer if it does not.
+/// Asserts that the node rejects the certificate. A waiting client must get a TLS alert, and a
+/// client that sends a request must get no response.
 pub async fn refused(
     address: &str,
     certificate: Option<&Certificate>,
@@ -171,7 +173,8 @@ pub async fn refused(
 ) {
     let mut told = connect(address, certificate, ca, request).await;
     if let Ok(stream) = &mut told {
-        // The handshake of TLS 1.3 is over for a client before its certificate has been looked at.
+        // In TLS 1.3, the client finishes the handshake before the server checks the client's
+        // certificate.
         let read = timeout(LONG, stream.read(&mut [0; 1024])).await;
         let read = read.unwrap_or_else(|_| panic!("{who}: let in at {address}"));
         match read {
@@ -215,12 +218,12 @@ pub async fn get(
     Ok(String::from_utf8(answer).unwrap())
 }
 
-/// gRPC with a certificate that the command line would not take.
+/// A gRPC channel to the API, with any certificate.
 pub fn channel(address: &str, certificate: &Certificate, ca: &Ca) -> tonic::transport::Channel {
     channel_after(address, certificate, ca, None)
 }
 
-/// The same to a peer listener, by a node that cannot prove to be open.
+/// A channel to a peer listener, from a node that cannot prove to be open.
 pub fn peer_channel(
     address: &str,
     certificate: &Certificate,
@@ -229,7 +232,7 @@ pub fn peer_channel(
     channel_after(address, certificate, ca, Some(Arc::default()))
 }
 
-/// The same, and the node `own.0` proves to hold the root keys `own.1`.
+/// A channel to a peer listener, from the node `own.0` with a proof of the root keys `own.1`.
 pub fn proving_channel(
     address: &str,
     certificate: &Certificate,
@@ -264,7 +267,7 @@ fn channel_after(
         }))
 }
 
-/// Exchanges frames. Without root keys, this is what a sealed node does.
+/// Exchanges proofs with a peer. Without root keys, the frame is the frame of a sealed node.
 async fn send_proof(
     stream: &mut TlsStream<TcpStream>,
     (name, roots): &(&'static str, HeldRoots),
@@ -277,7 +280,7 @@ async fn send_proof(
     timeout(LONG, read_proof(stream)).await.expect("a proof or an end").map(drop)
 }
 
-/// What the other end of a connection between nodes proves with.
+/// Reads the proof at the start of a peer connection.
 pub async fn read_proof(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<Vec<u8>> {
     let mut proof = vec![0; FRAME_LEN + 1];
     stream.read_exact(&mut proof).await?;
@@ -286,7 +289,7 @@ pub async fn read_proof(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Resul
     Ok([proof, keys].concat())
 }
 
-/// What the node counts, by the name that Prometheus sees.
+/// A scrape of a node's Prometheus metrics.
 pub struct Metrics(String);
 
 impl Metrics {

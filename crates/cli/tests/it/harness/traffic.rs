@@ -1,4 +1,4 @@
-//! Steady traffic from several clients that try every endpoint; nothing may fail.
+//! Steady traffic from several clients with failover. No request may fail.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,9 +12,9 @@ use futures::future::join_all;
 
 use super::{Cluster, LONG, wait_for};
 
-/// How long one request may take, all its attempts together.
+/// The timeout of a request, including retries.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(10);
-/// Round trips of one client before it connects anew, at another endpoint first.
+/// The number of round trips before a client reconnects, starting at the next endpoint.
 const ROUNDS_PER_CLIENT: usize = 10;
 
 fn tls(cluster: &Cluster) -> TlsMaterial {
@@ -32,13 +32,14 @@ fn client(tls: &TlsMaterial, endpoints: &[String], timeout: Duration) -> Client 
     Client::new(ClientConfig { endpoints, domain: None, tls: tls.clone(), timeout }).unwrap()
 }
 
-/// Encrypts this often at these nodes, so much of it at once. Panics if one fails.
+/// Sends `times` Encrypt requests to the given nodes, `at_once` in parallel. Panics if a request
+/// fails.
 pub fn encrypt_often(cluster: &Cluster, key: &str, ids: &[&str], times: u64, at_once: usize) {
     send_often(cluster, ids, times, at_once, &encrypt_request(key));
 }
 
-/// Adds this many entries of 8 KiB to the audit log, and so to the Raft log, through these nodes.
-/// Panics if a request fails.
+/// Adds `count` entries of 8 KiB to the audit log, and so to the Raft log. Panics if a request
+/// fails.
 pub fn add_large_entries(cluster: &Cluster, key: &str, ids: &[&str], count: u64) {
     let context = [("filler".to_owned(), "x".repeat(8_000))];
     let request = EncryptRequest { encryption_context: context.into(), ..encrypt_request(key) };
@@ -81,12 +82,12 @@ fn encrypt_request(key: &str) -> EncryptRequest {
     }
 }
 
-/// How it went.
+/// The statistics of a run.
 #[derive(Debug, Default)]
 pub struct Tally {
     /// Requests that succeeded.
     pub done: u64,
-    /// The longest time that one took.
+    /// The highest latency of a request.
     pub slowest: Duration,
     pub failures: Vec<String>,
 }
@@ -122,20 +123,20 @@ impl Traffic {
         traffic
     }
 
-    /// From now on these are tried too, for as long as it runs.
+    /// Adds nodes to the endpoints of the running clients.
     pub fn also_at(&self, cluster: &Cluster, ids: &[&str]) {
         let new = ids.iter().map(|id| format!("https://{}", cluster.node(id).api));
         self.endpoints.lock().unwrap().extend(new);
     }
 
-    /// Requests that succeeded so far. Panics if one has failed.
+    /// The number of successful requests so far. Panics if a request has failed.
     pub fn done(&self) -> u64 {
         let tally = self.tally.lock().unwrap();
         assert!(tally.failures.is_empty(), "{:#?}", tally.failures);
         tally.done
     }
 
-    /// Waits until this many more requests have succeeded.
+    /// Waits for `more` additional successful requests.
     pub fn wait_for_more(&self, more: u64) {
         let target = self.done() + more;
         wait_for("more requests to succeed", LONG, || (self.done() >= target).then_some(()));
@@ -186,7 +187,7 @@ impl One<'_> {
         }
     }
 
-    /// What was encrypted decrypts to itself, whoever does which.
+    /// Encrypts and decrypts, possibly at different nodes, and compares the plaintexts.
     async fn round(&self, client: &Client, key: &str) {
         let encrypted = self.timed(client.encrypt(encrypt_request(key))).await;
         let Some(encrypted) = encrypted else { return };

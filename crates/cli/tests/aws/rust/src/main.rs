@@ -1,5 +1,5 @@
-//! The AWS SDK for Rust against a cluster that `conclave dev` started: what it seals, signs and is refused
-//! through one node holds on the others. `guide.rs` is the Rust of docs/aws-compatibility.md.
+//! The AWS SDK for Rust against a `conclave dev` cluster. Ciphertexts, signatures and errors must
+//! be consistent across nodes. `guide.rs` is the Rust example of docs/aws-compatibility.md.
 
 mod guide;
 
@@ -99,7 +99,7 @@ async fn macs([one, two, _]: &[Client; 3]) -> Checked {
     Ok(())
 }
 
-/// Each arrives as the type that the SDK has for it.
+/// Every error must arrive as the matching type of the SDK.
 async fn refusals([one, two, three]: &[Client; 3]) -> Checked {
     let refused = one.describe_key().key_id("fake").send().await.expect_err("no such key");
     let status = refused.raw_response().map(|response| response.status().as_u16());
@@ -115,7 +115,7 @@ async fn refusals([one, two, three]: &[Client; 3]) -> Checked {
     let refused = refused.into_service_error();
     assert!(refused.is_invalid_ciphertext_exception(), "{refused:?}");
 
-    // It is modelled nowhere.
+    // The SDK has no type for this error.
     let refused = three.create_key().key_spec("X".into()).send().await.expect_err("no such spec");
     let refused = refused.into_service_error();
     assert_eq!(refused.code(), Some("ValidationException"), "{refused:?}");

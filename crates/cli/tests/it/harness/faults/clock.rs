@@ -8,8 +8,8 @@ use conclave_faults::Clock;
 use super::super::{Cluster, LONG, conclave, run, wait_for};
 
 impl Cluster {
-    /// Waits until that node's clock is so many seconds off, as it shows itself: it writes the time,
-    /// to the hour, into its log, and does so (at `debug`) when somebody knocks and says nothing.
+    /// Waits until the node's log timestamps show a clock offset of `seconds`, to the hour. An
+    /// empty connection provokes a debug log line.
     pub fn wait_clock_off(&self, id: &str, seconds: i64) {
         wait_for(&format!("the clock of {id} to be {seconds:+} s off"), LONG, || {
             let _ = std::net::TcpStream::connect(&self.node(id).api);
@@ -25,7 +25,7 @@ impl Cluster {
     }
 }
 
-/// Issues all certificates anew for ten years, and starts every node with a clock of its own.
+/// Reissues all certificates for ten years, and restarts every node with a separate fake clock.
 pub fn with_clocks_of_their_own(cluster: &mut Cluster) -> Vec<Clock> {
     let (pki, names) = (cluster.pki(), cluster.names());
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
@@ -35,7 +35,7 @@ pub fn with_clocks_of_their_own(cluster: &mut Cluster) -> Vec<Clock> {
         .iter()
         .map(|id| Clock::create(cluster.dir.path().join(id).join("clock")).unwrap())
         .collect();
-    // Valid since the day before, for whoever is hours back.
+    // Backdate the certificates by a day, for nodes with a clock that is hours behind.
     clocks[0].shift(-86_400).unwrap();
     let conclave = || {
         let mut command = conclave();

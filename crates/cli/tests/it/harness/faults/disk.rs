@@ -9,8 +9,8 @@ use super::super::Cluster;
 use super::tool;
 
 impl Cluster {
-    /// Stops these nodes, moves their data folders to disks of their own, and starts and unseals
-    /// them again. The disks go before the cluster does, so that its folder can be removed.
+    /// Stops the nodes, moves every data directory to a separate disk, then restarts and unseals
+    /// the nodes. Drop the disks before the cluster, so the cluster's directory can be removed.
     pub fn move_to_disks(&mut self, ids: &[&str]) -> Vec<Disk> {
         ids.iter().for_each(|id| self.terminate(id));
         let disks = ids.iter().map(|id| self.move_to_disk(id)).collect();

@@ -1,6 +1,6 @@
-//! Bytes that change on a node's disk, and folders that go back to what they were.
+//! Bit rot and rollbacks on a node's disk.
 //!
-//! Where things are is found by what they hold, so that the layout of the log may change.
+//! Entries are located by content, so the tests do not depend on the layout of the log.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, OpenOptions};
@@ -11,7 +11,7 @@ use super::super::load::AuditLog;
 use super::super::{Cluster, LONG, run, wait_for};
 use super::{Dice, tool};
 
-/// A part of a node's data folder.
+/// A kind of file on a node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
     Index,
@@ -21,7 +21,7 @@ pub enum Part {
 }
 
 impl Cluster {
-    /// The files of a part of that node's data folder, sorted; there are some.
+    /// The node's files of the given kind, sorted. Panics if there are no files.
     pub fn files_of(&self, id: &str, part: Part) -> Vec<PathBuf> {
         let found = self.find_files(id, part);
         assert!(!found.is_empty(), "{id} has no {part:?}");
@@ -48,8 +48,8 @@ impl Cluster {
         files.iter().filter(holds).cloned().collect()
     }
 
-    /// The log entries that a node keeps after its snapshot and that hold audit entries, in order:
-    /// the bytes by which they are found. What stands before may be waste that nobody reads.
+    /// Search patterns for the log entries after the node's snapshot: an audit commitment per
+    /// entry, in log order. Earlier entries may be garbage that is never read.
     pub fn kept_entries(&self, id: &str, log: &AuditLog) -> Vec<[u8; 32]> {
         let snapshots = self.find_files(id, Part::Snapshot);
         let after = snapshots.iter().filter_map(|file| {
@@ -65,7 +65,7 @@ impl Cluster {
         let mut kept = BTreeMap::new();
         for file in self.files_of(id, Part::Log) {
             let text = fs::read(file).unwrap();
-            // Much of a log file may be zeros that nobody wrote.
+            // Skip the preallocated zeros.
             let starts = (0..text.len().saturating_sub(32)).filter(|at| text[*at] != 0);
             for at in starts {
                 let Some((index, commitment)) = by_start.get(&text[at..at + 8]) else { continue };
@@ -77,8 +77,8 @@ impl Cluster {
         kept.into_values().collect()
     }
 
-    /// Empties the data folder of a node that does not run, and has it come back under a new Raft
-    /// id by the one command that there is for it.
+    /// Empties the data directory of a stopped node, and adds the node again under a new Raft id
+    /// with `node replace`.
     pub fn rejoin(&mut self, id: &str) {
         let other = self.names().into_iter().find(|name| name != id).unwrap();
         fs::remove_dir_all(&self.node(id).data_dir).unwrap();
@@ -89,8 +89,8 @@ impl Cluster {
     }
 }
 
-/// Changes a bit at the same distance from each place where these bytes stand: a log may hold older
-/// copies of an entry beside the one that counts.
+/// Flips a bit at `distance` from every occurrence of `bytes`. A log may hold stale copies of an
+/// entry beside the live copy.
 pub fn flip_near(files: &[PathBuf], bytes: &[u8], distance: usize, bit: u8) {
     let mut changed = 0;
     for file in files {
@@ -103,8 +103,8 @@ pub fn flip_near(files: &[PathBuf], bytes: &[u8], distance: usize, bit: u8) {
     assert!(changed > 0);
 }
 
-/// Changes a bit somewhere in the newest of these files, but not in the zeros that nobody wrote. A
-/// running node may have replaced a file meanwhile, so they are looked up until one is there.
+/// Flips a bit of a random non-zero byte in the newest file. Retries if a running node has replaced
+/// the file meanwhile.
 pub fn flip_somewhere(files: impl Fn() -> Vec<PathBuf>, dice: &mut Dice) {
     wait_for("a file to change", LONG, || flip_last(&files(), dice));
 }
@@ -119,8 +119,8 @@ fn flip_last(files: &[PathBuf], dice: &mut Dice) -> Option<()> {
     Some(())
 }
 
-/// In place, so that a process that has the file open sees it.
-/// None: it is there no more.
+/// Flips a bit in place, so a process with the file open sees the change. Returns `None` if the
+/// file is gone.
 fn flip(path: &Path, place: usize, bit: u8) -> Option<()> {
     let file = OpenOptions::new().read(true).write(true).open(path).ok()?;
     let mut byte = [0];
@@ -148,7 +148,7 @@ fn files_under(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Puts a copy of `from` in the place of `to`.
+/// Replaces `to` with a copy of `from`.
 pub fn put(from: &Path, to: &Path) {
     if to.is_dir() {
         fs::remove_dir_all(to).unwrap();

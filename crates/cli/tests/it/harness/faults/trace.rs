@@ -1,4 +1,4 @@
-//! System calls that fail or take long, by strace attached to a running node.
+//! Injects errors and delays into the system calls of a running node, with strace.
 
 use std::fs;
 use std::path::PathBuf;
@@ -7,32 +7,33 @@ use std::time::Duration;
 
 use super::super::{Cluster, LONG, wait_for};
 
-/// The direct writes of the Raft log, which nothing else in a node makes. A write of a batch syncs, too.
+/// The system call for direct writes, used only by the Raft log. The write of a batch includes the
+/// sync.
 pub const LOG_WRITES: &str = "pwritev2";
 
-/// An attached strace; it lets go when this is dropped.
+/// An attached strace, which detaches on drop.
 pub struct Tampering {
     strace: Child,
     output: PathBuf,
 }
 
 impl Tampering {
-    /// The `nth` of these calls that a thread makes from now on fails with EIO, and so do all after it.
+    /// Fails `calls` with EIO, from the `nth` call of a thread on.
     pub fn failing(cluster: &Cluster, id: &str, calls: &str, nth: u64) -> Self {
         Self::attach(cluster, id, calls, &format!("error=EIO:when={nth}+"))
     }
 
-    /// Direct writes of the log are refused, as by a file system that has none.
+    /// Rejects direct writes to the log, like a file system without direct I/O.
     pub fn refusing_direct_writes(cluster: &Cluster, id: &str) -> Self {
         Self::attach(cluster, id, LOG_WRITES, "error=EINVAL")
     }
 
-    /// Each of these calls takes that much longer.
+    /// Delays every call in `calls`.
     pub fn slow(cluster: &Cluster, id: &str, calls: &str, by: Duration) -> Self {
         Self::attach(cluster, id, calls, &format!("delay_enter={}", by.as_micros()))
     }
 
-    /// The node is killed with SIGKILL as a thread makes the `nth` of these calls.
+    /// Sends SIGKILL to the node at the `nth` call of a thread.
     pub fn killing(cluster: &Cluster, id: &str, calls: &str, nth: u64) -> Self {
         Self::attach(cluster, id, calls, &format!("signal=KILL:when={nth}"))
     }
@@ -62,13 +63,13 @@ impl Tampering {
         tampering
     }
 
-    /// How many calls it has changed so far.
+    /// The number of calls affected so far.
     pub fn acted(&self) -> usize {
         let text = fs::read_to_string(&self.output).unwrap_or_default();
         text.matches("(INJECTED)").count() + text.matches("(DELAYED)").count()
     }
 
-    /// Waits until it has changed that many.
+    /// Waits until `times` calls were affected.
     pub fn wait_acted(&self, times: usize) {
         wait_for("the fault to act", LONG, || (self.acted() >= times).then_some(()));
     }
@@ -76,7 +77,7 @@ impl Tampering {
 
 impl Drop for Tampering {
     fn drop(&mut self) {
-        // SIGTERM lets it detach; after SIGKILL the node might go with it.
+        // SIGTERM lets strace detach. SIGKILL might kill the node too.
         let pid = self.strace.id().to_string();
         let _ = Command::new("kill").args(["-TERM", &pid]).status();
         let _ = self.strace.wait();
