@@ -42,7 +42,7 @@ def keys_that_are_not_there():
     refused("alias managed", node().disable_key, code, lambda told: told, KeyId="alias/aws-clients")
 
 
-def keys_that_cannot_be():
+def invalid_key_parameters():
     create = node().create_key
     message = "You must specify a KeyUsage value for all KMS keys except for symmetric encryption keys."
     for spec in ("HMAC_256", "RSA_2048", "ECC_NIST_P256", "ML_DSA_44", "ML_KEM_768"):
@@ -77,7 +77,7 @@ def keys_that_cannot_be():
         refused(message, create, INVALID, message, KeyUsage=usage, KeySpec=spec)
 
 
-def tags_that_cannot_be():
+def invalid_tags():
     def tag(key, value="v"):
         return {"TagKey": key, "TagValue": value}
 
@@ -100,7 +100,7 @@ def tags_that_cannot_be():
         refused(f"tags, long {member}", unchecked.create_key, INVALID, message, Tags=tags)
 
 
-def keys_for_something_else():
+def wrong_key_usage():
     symmetric, signing = made[SYMMETRIC], made["ECC_NIST_P256", "SIGN_VERIFY"]
     public = spki(ec.generate_private_key(ec.SECP256R1()).public_key())
     sign = {"SigningAlgorithm": "ECDSA_SHA_256", "Message": b"m"}
@@ -135,7 +135,7 @@ METHODS = {
 }  # fmt: skip
 
 
-def ciphertexts_that_do_not_open():
+def invalid_ciphertexts():
     key, other = made[SYMMETRIC], make_key()["Arn"]
     context = {"a": "b"}
     sealed = NODES[0].encrypt(KeyId=key, Plaintext=b"x", EncryptionContext=context)
@@ -166,7 +166,7 @@ def ciphertexts_that_do_not_open():
     refused("ML-KEM", node().decapsulate, code, "", **kem)
 
 
-def signatures_and_macs_that_do_not_hold():
+def invalid_signatures_and_macs():
     for spec, algorithm in (
         ("RSA_2048", "RSASSA_PSS_SHA_256"),
         ("ECC_NIST_P256", "ECDSA_SHA_256"),
@@ -254,7 +254,7 @@ def keys_in_the_wrong_state():
     refused("import", node().enable_key, code, message, KeyId=external)
 
 
-def rotations_that_cannot_be():
+def invalid_rotations():
     code = "UnsupportedOperationException"
     for kind in (("RSA_2048", "SIGN_VERIFY"), ("HMAC_256", "GENERATE_VERIFY_MAC")):
         refused(f"{kind}", node().rotate_key_on_demand, code, "", KeyId=made[kind])
@@ -320,14 +320,14 @@ def public_keys_of_another_curve():
 
 SECTIONS = [
     keys_that_are_not_there,
-    keys_that_cannot_be,
-    tags_that_cannot_be,
-    keys_for_something_else,
-    ciphertexts_that_do_not_open,
-    signatures_and_macs_that_do_not_hold,
+    invalid_key_parameters,
+    invalid_tags,
+    wrong_key_usage,
+    invalid_ciphertexts,
+    invalid_signatures_and_macs,
     what_is_too_large_or_missing,
     keys_in_the_wrong_state,
-    rotations_that_cannot_be,
+    invalid_rotations,
     dry_runs_do_nothing,
     public_keys_of_another_curve,
 ]

@@ -15,7 +15,7 @@ from pathlib import Path
 from flood_wire import Wire, framed
 from guide import rows
 from harness import ENDPOINTS, NODES, expect, expect_that, fail, make_key
-from hostile import good, told_off
+from hostile import good, expect_client_error
 
 SEED = 20
 REQUESTS = 10_000
@@ -285,7 +285,7 @@ def ten_thousand_are_refused():
         if answer is None:
             fail(f"{request.what}: no answer")
         elif not (request.may_succeed and answer.status == 200):
-            name = told_off(request.what, answer)
+            name = expect_client_error(request.what, answer)
             if request.names:
                 expect_that(f"{request.what}: name", name in request.names, name)
         tally[request.group, answer and answer.status] += 1
@@ -297,7 +297,7 @@ def ten_thousand_are_refused():
     print("grown by " + ", ".join(f"{node} {mib:.1f} MiB" for node, mib in grown.items()), flush=True)
 
 
-def frames_that_are_none():
+def malformed_http():
     """Malformed HTTP is refused or disconnected, without affecting normal clients."""
     head = b"POST / HTTP/1.1\r\nHost: x\r\nX-Amz-Target: TrentService.ListKeys\r\n"
     chunked = head + b"Transfer-Encoding: chunked\r\n\r\n"
@@ -335,4 +335,4 @@ def nothing_panicked():
     expect("every node is there", [Path(f"/proc/{node['pid']}").exists() for node in nodes()], [True] * 3)
 
 
-SECTIONS = [ten_thousand_are_refused, frames_that_are_none, nothing_panicked]
+SECTIONS = [ten_thousand_are_refused, malformed_http, nothing_panicked]

@@ -5,7 +5,7 @@ import itertools
 import socket
 import urllib.parse
 
-from harness import Answer, _tls
+from harness import Response, _tls
 
 TIMEOUT_S = 60
 
@@ -51,7 +51,7 @@ class Wire:
         try:
             response = http.client.HTTPResponse(self.socket, method="POST")
             response.begin()
-            answer = Answer(response, response.read())
+            answer = Response(response, response.read())
         except (OSError, http.client.HTTPException):
             self.close()
             return None

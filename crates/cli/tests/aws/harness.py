@@ -116,7 +116,7 @@ def make_key(**arguments):
     return node().create_key(**arguments)["KeyMetadata"]
 
 
-class Answer:
+class Response:
     def __init__(self, response, body):
         self.status = response.status
         self.headers = {name.lower(): value for name, value in response.getheaders()}
@@ -141,7 +141,7 @@ def post(body, target="TrentService.ListKeys", endpoint=0, headers=None, path="/
     try:
         connection.request("POST", path, body, sent)
         response = connection.getresponse()
-        return Answer(response, response.read())
+        return Response(response, response.read())
     finally:
         connection.close()
 

@@ -13,7 +13,7 @@ SEED = 20
 RANDOM_BODIES = 100
 
 
-def told_off(what, answer):
+def expect_client_error(what, answer):
     """4xx, with a JSON body that names the error."""
     if not 400 <= answer.status < 500:
         fail(f"{what}: answered {answer.status} {answer.body!r:.200}, wanted 4xx")
@@ -36,7 +36,7 @@ def good(what):
         expect(f"after {what}", post("{}", endpoint=endpoint).status, 200)
 
 
-def targets_that_are_none():
+def unknown_targets():
     unknown = "UnknownOperationException"
     for target in (
         None, "", "ListKeys", "TrentService", "TrentService.", "TrentService.Nothing",
@@ -45,7 +45,7 @@ def targets_that_are_none():
     ):  # fmt: skip
         if target == "TrentService.ListKeys ":
             continue  # HTTP has no trailing blanks.
-        expect(f"target {target!r:.60}", told_off(repr(target)[:60], post("{}", target)), unknown)
+        expect(f"target {target!r:.60}", expect_client_error(repr(target)[:60], post("{}", target)), unknown)
     good("no operation")
 
 
@@ -56,12 +56,12 @@ def bodies_that_are_not_json():
         b'{"Marker":"\\ud800"}', b'{"Marker":"\\x"}', b'{"Limit":01}', b'{"Limit":1e999}',
         b'{"Limit":NaN}', b"\xef\xbb\xbf{}", b"Limit=1", b"<Limit>1</Limit>",
     ):  # fmt: skip
-        told = told_off(repr(body), post(body))
+        told = expect_client_error(repr(body), post(body))
         expect(f"{body!r}: name", told, "SerializationException")
     good("bodies that are not JSON")
 
 
-def members_of_another_type():
+def parameters_of_the_wrong_type():
     key = made[SYMMETRIC]
     blob = base64.b64encode(b"x").decode()
     for operation, bodies in {
@@ -101,17 +101,17 @@ def members_of_another_type():
     }.items():  # fmt: skip
         for body in bodies:
             text = json.dumps(body)
-            told_off(f"{operation} {text:.120}", post(text, f"TrentService.{operation}"))
+            expect_client_error(f"{operation} {text:.120}", post(text, f"TrentService.{operation}"))
     good("members of another type")
 
 
-def repeated_members():
+def repeated_parameters():
     key = made[SYMMETRIC]
     body = f'{{"KeyId":"{key}","KeyId":"fake"}}'
-    told_off("KeyId twice", post(body, "TrentService.DescribeKey"))
+    expect_client_error("KeyId twice", post(body, "TrentService.DescribeKey"))
     context = '{"a":"1","a":"2"}'
     body = f'{{"KeyId":"{key}","Plaintext":"eA==","EncryptionContext":{context}}}'
-    told_off("a pair of the context twice", post(body, "TrentService.Encrypt"))
+    expect_client_error("a pair of the context twice", post(body, "TrentService.Encrypt"))
     unknown = '{"Unknown":1,"Unknown":{"a":[null]},"limit":"lower case"}'
     expect("unknown members are ignored", post(unknown).status, 200)
     good("repeated members")
@@ -120,9 +120,9 @@ def repeated_members():
 def deep_and_large():
     for depth in (100, 1000, 10_000):
         nested = "[" * depth + "]" * depth
-        told_off(f"{depth} deep", post(f'{{"Marker":{nested}}}'))
-        told_off(f"{depth} deep at the top", post(nested))
-        told_off(f"{depth} deep, not closed", post('{"a":' * depth))
+        expect_client_error(f"{depth} deep", post(f'{{"Marker":{nested}}}'))
+        expect_client_error(f"{depth} deep at the top", post(nested))
+        expect_client_error(f"{depth} deep, not closed", post('{"a":' * depth))
         answer = post(f'{{"Unknown":{nested}}}')
         expect_that(f"{depth} deep and unknown", answer.status in (200, 400), answer.status)
     most = 64 * 1024
@@ -131,7 +131,7 @@ def deep_and_large():
     for size in (most + 1, most + 4096, 1 << 20):
         body = "{" + " " * (size - 2) + "}"
         try:
-            told = told_off(f"{size} bytes", post(body))
+            told = expect_client_error(f"{size} bytes", post(body))
         except OSError as error:
             # The node may respond and disconnect before the whole body is sent.
             expect_that(f"{size} bytes", size > most + 4096, error)
@@ -147,7 +147,7 @@ def other_regions():
             "SignedHeaders=host, Signature=00"
         }
 
-    told = told_off("us-east-1", post("{}", headers=signed("us-east-1")))
+    told = expect_client_error("us-east-1", post("{}", headers=signed("us-east-1")))
     expect("us-east-1", told, "InvalidSignatureException")
     expect("local", post("{}", headers=signed("local")).status, 200)
     for text in ("", "Credential=", "Credential=a/b", "Bearer x", "\xff", "Credential=" + "/" * 99):
@@ -190,15 +190,15 @@ def random_bodies():
                 body.insert(place, source.choice(b'{}[]",:0\\'))
         answer = post(bytes(body), f"TrentService.{operation}", number % len(ENDPOINTS))
         if answer.status != 200:
-            told_off(f"seed {SEED}, {number}: {bytes(body)!r:.120}", answer)
+            expect_client_error(f"seed {SEED}, {number}: {bytes(body)!r:.120}", answer)
     good("random bodies")
 
 
 SECTIONS = [
-    targets_that_are_none,
+    unknown_targets,
     bodies_that_are_not_json,
-    members_of_another_type,
-    repeated_members,
+    parameters_of_the_wrong_type,
+    repeated_parameters,
     deep_and_large,
     other_regions,
     random_bodies,

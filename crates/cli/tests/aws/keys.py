@@ -48,7 +48,7 @@ def has_old_name(spec):
     return not spec.startswith(("ML_", "ECC_NIST_EDWARDS"))
 
 
-def metadata_members(spec, listed, *more):
+def metadata_fields(spec, listed, *more):
     of_spec = {listed, *more}
     if has_old_name(spec):
         of_spec.add("CustomerMasterKeySpec")
@@ -65,7 +65,7 @@ def every_kind_is_made_and_described():
         answer = node().create_key(KeySpec=spec, KeyUsage=usage, Description=description)
         metadata = answer["KeyMetadata"]
         made[spec, usage] = metadata["Arn"]
-        members(what, metadata, metadata_members(spec, listed))
+        members(what, metadata, metadata_fields(spec, listed))
         expect(f"{what}: algorithms", sorted(metadata[listed]), algorithms)
         key_id = metadata["KeyId"]
         expect_that(f"{what}: KeyId", re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", key_id))
@@ -96,12 +96,12 @@ def what_is_not_said_has_its_default():
     old = make_key(CustomerMasterKeySpec="RSA_2048", KeyUsage="SIGN_VERIFY")
     expect("CreateKey by the old name", old["KeySpec"], "RSA_2048")
     tagged = make_key(Tags=[{"TagKey": "team", "TagValue": "a"}, {"TagKey": "x", "TagValue": ""}])
-    members("CreateKey with tags", tagged, metadata_members("SYMMETRIC_DEFAULT", "EncryptionAlgorithms"))
+    members("CreateKey with tags", tagged, metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms"))
 
 
 def a_key_for_import_waits_for_it():
     metadata = make_key(Origin="EXTERNAL")
-    wanted = metadata_members("SYMMETRIC_DEFAULT", "EncryptionAlgorithms") - {"CurrentKeyMaterialId"}
+    wanted = metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms") - {"CurrentKeyMaterialId"}
     members("CreateKey EXTERNAL", metadata, wanted)
     told = {name: metadata[name] for name in ("Enabled", "KeyState", "Origin")}
     expect("its state", told, {"Enabled": False, "KeyState": "PendingImport", "Origin": "EXTERNAL"})
@@ -143,7 +143,7 @@ def a_key_goes_through_its_states():
     days = (answer["DeletionDate"] - metadata["CreationDate"]).total_seconds() / 86400
     expect_that("its date", 7 <= days < 7.1, days)
     told = NODES[0].describe_key(KeyId=arn)["KeyMetadata"]
-    wanted = metadata_members("SYMMETRIC_DEFAULT", "EncryptionAlgorithms", "DeletionDate")
+    wanted = metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms", "DeletionDate")
     members("DescribeKey, pending deletion", told, wanted)
     expect("its date again", told["DeletionDate"], answer["DeletionDate"])
     answer = members("CancelKeyDeletion", NODES[1].cancel_key_deletion(KeyId=arn), {"KeyId"})

@@ -78,7 +78,7 @@ def pages_of_aliases_hold_each_once():
     refused("one too many", once, "LimitExceededException", message, AliasName=fresh(), TargetKeyId=key)
 
 
-def aliases_that_cannot_be():
+def invalid_aliases():
     symmetric, hmac_key = make_key()["Arn"], made["HMAC_256", "GENERATE_VERIFY_MAC"]
     taken, none, unknown = fresh("taken"), fresh("none"), str(uuid.uuid4())
     node().create_alias(AliasName=taken, TargetKeyId=symmetric)
@@ -206,7 +206,7 @@ def there_are_no_custom_key_stores():
 SECTIONS = [
     an_alias_is_made_moved_and_deleted,
     pages_of_aliases_hold_each_once,
-    aliases_that_cannot_be,
+    invalid_aliases,
     tags_come_and_go,
     a_key_is_described_anew,
     a_key_that_goes_keeps_its_labels,

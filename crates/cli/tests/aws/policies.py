@@ -54,7 +54,7 @@ def another_policy():
     expect_that("roles alone decide", node().encrypt(KeyId=key, Plaintext=b"x")["CiphertextBlob"])
 
 
-def policies_that_are_none():
+def malformed_policies():
     key = make_key()["KeyId"]
     put = node().put_key_policy
     principals = "Policy contains a statement with one or more invalid principals."
@@ -90,4 +90,4 @@ def policies_that_are_none():
     expect_that("still shown", node().get_key_policy(KeyId=key)["Policy"])
 
 
-SECTIONS = [the_default_policy, another_policy, policies_that_are_none]
+SECTIONS = [the_default_policy, another_policy, malformed_policies]

@@ -69,7 +69,7 @@ class Lossy(http.server.BaseHTTPRequestHandler):
         is_first = call not in [earlier for earlier, _ in self.calls]
         self.calls.append((call, sent))
         # Send every attempt to a different node.
-        answer = pass_on(ENDPOINTS[len(self.calls) % len(ENDPOINTS)], body, self.headers)
+        answer = forward(ENDPOINTS[len(self.calls) % len(ENDPOINTS)], body, self.headers)
         if is_first:
             self.close_connection = True
             return
@@ -84,7 +84,7 @@ class Lossy(http.server.BaseHTTPRequestHandler):
         pass
 
 
-def pass_on(endpoint, body, headers):
+def forward(endpoint, body, headers):
     address = urllib.parse.urlsplit(endpoint)
     connection = http.client.HTTPSConnection(address.hostname, address.port, context=harness._tls, timeout=60)
     connection.request("POST", "/", body, dict(headers.items()))

@@ -138,7 +138,7 @@ fn an_export_verifies_offline_and_an_altered_one_does_not() {
 }
 
 #[test]
-fn online_the_nodes_bear_witness() {
+fn online_verification_compares_the_heads_of_the_nodes() {
     let (behind, log) = world(3, 3, 0);
     let verified = behind.json(&["audit", "verify", "--audit-key", &log.key()]);
     assert_eq!((&verified["verified"], &verified["agreed_size"]), (&true.into(), &3.into()));

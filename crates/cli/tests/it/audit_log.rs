@@ -90,7 +90,7 @@ fn an_export_proves_itself_and_what_was_altered_is_found() {
 }
 
 #[test]
-fn online_a_majority_of_the_voters_must_bear_witness() {
+fn online_verification_needs_a_majority_of_the_voters() {
     let mut cluster = Cluster::start(3);
     key_in_use(&cluster);
     let online = |cluster: &Cluster| {
@@ -121,7 +121,7 @@ fn online_a_majority_of_the_voters_must_bear_witness() {
 fn a_listing_shows_what_it_was_asked_for() {
     let mut cluster = Cluster::start(3);
     // With more endpoints, a slow call gets a second attempt and a second audit entry.
-    cluster.know(&["n1"]);
+    cluster.set_endpoints(&["n1"]);
     let key = key_in_use(&cluster);
     let (arn, id) = (key["arn"].as_str().unwrap(), key["key_id"].as_str().unwrap());
     let other = key_in_use(&cluster);

@@ -4,12 +4,12 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::harness::figures_count;
+use crate::harness::is_soak_run;
 
 #[test]
 fn aws_clients_find_what_they_know() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/aws-clients");
-    let with_rust = if figures_count() { "yes" } else { "no" };
+    let with_rust = if is_soak_run() { "yes" } else { "no" };
     let output = Command::new(script)
         .env("CONCLAVE_BIN", env!("CARGO_BIN_EXE_conclave"))
         .env("CONCLAVE_AWS_RUST", with_rust)

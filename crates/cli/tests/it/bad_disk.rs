@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use crate::harness::faults::trace::{LOG_WRITES, Tampering};
+use crate::harness::faults::trace::{LOG_WRITES, SyscallFault};
 use crate::harness::faults::{self, thread_states};
 use crate::harness::steady::Load;
 use crate::harness::traffic::add_large_entries;
@@ -58,20 +58,20 @@ fn a_failed_write_or_sync_stops_the_node_and_loses_nothing() {
         let id = node_as(&cluster, role);
         let from = cluster.log_of(&id).len();
         let began = Instant::now();
-        let tampering = Tampering::failing(&cluster, &id, call, nth);
-        tampering.wait_acted(1);
-        let words = cluster.wait_ended(&id, from);
+        let injection = SyscallFault::failing(&cluster, &id, call, nth);
+        injection.wait_triggered(1);
+        let words = cluster.wait_exited(&id, from);
         let why = words.lines().find(|line| line.contains("the replica stopped"));
         let why = why.unwrap_or_else(|| panic!("{id} does not say why it stopped: {words}"));
         eprintln!("{role:?} {id}, {call} {nth}: ended after {:.1?}: {why}", began.elapsed());
         assert!(why.contains("Input/output error"), "it says something else: {words}");
-        drop(tampering);
+        drop(injection);
         // The two healthy nodes continue, and the failed node rejoins once its disk works.
         load.wait_for_more();
         cluster.restart(&id);
         cluster.unseal_all(&[&id]);
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
@@ -82,12 +82,12 @@ fn the_log_does_without_direct_writes() {
     let cluster = Cluster::start(NODES);
     let load = Load::start(&cluster);
     let names = cluster.names();
-    let refusing = names.iter().map(|id| Tampering::refusing_direct_writes(&cluster, id));
-    let refusing: Vec<Tampering> = refusing.collect();
-    refusing.iter().for_each(|tampering| tampering.wait_acted(50));
+    let refusing = names.iter().map(|id| SyscallFault::refusing_direct_writes(&cluster, id));
+    let refusing: Vec<SyscallFault> = refusing.collect();
+    refusing.iter().for_each(|injection| injection.wait_triggered(50));
     load.wait_for_more();
     drop(refusing);
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
@@ -100,22 +100,22 @@ fn a_slow_disk_slows_and_stops_nothing() {
     for role in ROLES {
         let id = node_as(&cluster, role);
         let term = cluster.term(&id).unwrap();
-        let tampering = Tampering::slow(&cluster, &id, LOG_WRITES, SLOW);
-        tampering.wait_acted(3);
+        let injection = SyscallFault::slow(&cluster, &id, LOG_WRITES, SLOW);
+        injection.wait_triggered(3);
         let took = load.wait_for_more();
         let terms = cluster.term(&id).unwrap() - term;
         eprintln!("{role:?} {id} is slow: progress after {took:.1?}, {terms} elections");
-        drop(tampering);
+        drop(injection);
     }
     let names = cluster.names();
-    let all = names.iter().map(|id| Tampering::slow(&cluster, id, LOG_WRITES, SLOW));
-    let all: Vec<Tampering> = all.collect();
-    all.iter().for_each(|tampering| tampering.wait_acted(3));
+    let all = names.iter().map(|id| SyscallFault::slow(&cluster, id, LOG_WRITES, SLOW));
+    let all: Vec<SyscallFault> = all.collect();
+    all.iter().for_each(|injection| injection.wait_triggered(3));
     let (took, terms) = (load.wait_for_more(), cluster.term(&names[0]));
     eprintln!("all are slow: progress after {took:.1?}, in term {terms:?}");
     drop(all);
     assert!(names.iter().all(|id| cluster.own_status(id).unwrap()["state"] == "open"));
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
@@ -148,11 +148,11 @@ fn a_disk_that_hangs_comes_back_without_a_person() {
         // The node is open without any operator action.
         cluster.wait_state(&id, "open");
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
-fn a_full_disk_takes_up_again_when_there_is_room() {
+fn a_node_with_a_full_disk_resumes_when_space_is_free() {
     if !faults::ready() {
         return;
     }
@@ -182,7 +182,7 @@ fn a_full_disk_takes_up_again_when_there_is_room() {
         load.wait_for_more();
         cluster.wait_state(&id, "open");
         assert_eq!(cluster.pid(&id), pid, "{id} was started again");
-        assert!(!cluster.has_ended(&id), "{id} did not wait for room");
+        assert!(!cluster.has_exited(&id), "{id} did not wait for room");
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }

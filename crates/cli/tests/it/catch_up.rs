@@ -8,7 +8,7 @@ use crate::harness::{Cluster, faults, json, run, wait_for};
 /// The number of log entries that the node misses. The soak test uses 10,000.
 const ENTRIES: (&str, u64) = ("CONCLAVE_MISSED_ENTRIES", 2_000);
 /// Long enough for a debug build on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(120);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn entries() -> u64 {
     faults::count(ENTRIES.0, ENTRIES.1)
@@ -34,7 +34,7 @@ fn miss_and_return(cluster: &mut Cluster, at_once: usize) -> String {
     let wanted = cluster.own_status(up[0]).unwrap()["audit_size"].as_u64().unwrap();
     assert!(wanted > entries);
     cluster.unseal(&away);
-    wait_for("the node to have caught up", PATIENCE, || {
+    wait_for("the node to have caught up", CATCH_UP_TIMEOUT, || {
         (cluster.own_status(&away)?["audit_size"].as_u64()? >= wanted).then_some(())
     });
     eprintln!("caught up in {:?}", began.elapsed());

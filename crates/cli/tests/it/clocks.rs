@@ -5,9 +5,9 @@
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use crate::harness::faults::clock::with_clocks_of_their_own;
+use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::faults::{self, process_state};
-use crate::harness::load::{AuditLog, Op};
+use crate::harness::load::{AuditLog, Operation};
 use crate::harness::steady::Load;
 use crate::harness::{Cluster, LONG, json, wait_for};
 use serde_json::Value;
@@ -16,7 +16,7 @@ const NODES: usize = 3;
 const TWO_YEARS: i64 = 2 * 365 * 86_400;
 const TWO_HOURS: i64 = 2 * 3_600;
 /// The maximum difference between cluster time and the clocks of the majority.
-const APART: Duration = Duration::from_secs(5);
+const SKEW_MAX: Duration = Duration::from_secs(5);
 /// The duration of the load with a wrong clock, in seconds.
 const WRONG_SECS: (&str, u64) = ("CONCLAVE_CLOCK_SECS", 2);
 /// The duration of a process pause, in seconds. The soak test uses 30.
@@ -30,42 +30,42 @@ fn one_wrong_clock_moves_nothing() {
         return;
     }
     let mut cluster = Cluster::start(NODES);
-    let clocks = with_clocks_of_their_own(&mut cluster);
-    let watched = Watched::new(&cluster);
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let canaries = CanaryKeys::new(&cluster);
     let load = Load::start(&cluster);
     let wrong = Duration::from_secs(faults::count(WRONG_SECS.0, WRONG_SECS.1));
     for leads in [false, true] {
         for seconds in [TWO_YEARS, -TWO_HOURS] {
             let (id, other) = (pick(&cluster, leads), pick(&cluster, !leads));
             let (leader, term) = (cluster.leader(), cluster.term(&other).unwrap());
-            clocks[number(&id)].shift(seconds).unwrap();
-            cluster.wait_clock_off(&id, seconds);
+            clocks[node_index(&id)].shift(seconds).unwrap();
+            cluster.wait_clock_offset(&id, seconds);
             let began = Instant::now();
             while began.elapsed() < wrong {
                 load.wait_for_more();
-                watched.assert_unmoved(&cluster);
+                canaries.assert_unchanged(&cluster);
             }
             let terms = cluster.term(&other).unwrap() - term;
             let who = if leads { "leader" } else { "follower" };
             eprintln!("the clock of {who} {id} is {seconds:+} s off: {terms} elections");
             assert!(terms < ELECTIONS_MAX, "leadership flaps: {leader} led before");
-            clocks[number(&id)].shift(0).unwrap();
-            cluster.wait_clock_off(&id, 0);
+            clocks[node_index(&id)].shift(0).unwrap();
+            cluster.wait_clock_offset(&id, 0);
         }
     }
 
     // A node also starts with a wrong clock.
     let id = cluster.follower();
     cluster.kill(&id);
-    clocks[number(&id)].shift(TWO_YEARS).unwrap();
-    cluster.launch(&id, &clocks[number(&id)].env());
+    clocks[node_index(&id)].shift(TWO_YEARS).unwrap();
+    cluster.launch(&id, &clocks[node_index(&id)].env());
     cluster.unseal_all(&[&id]);
-    cluster.wait_clock_off(&id, TWO_YEARS);
+    cluster.wait_clock_offset(&id, TWO_YEARS);
     load.wait_for_more();
-    watched.assert_unmoved(&cluster);
+    canaries.assert_unchanged(&cluster);
 
-    let began = watched.began;
-    let ops = load.stop_and_judge(&cluster);
+    let began = canaries.began;
+    let ops = load.stop_and_verify(&cluster);
     assert_cluster_time(&AuditLog::export(&cluster), &ops, began);
 }
 
@@ -75,7 +75,7 @@ fn a_paused_process_takes_nothing_back() {
         return;
     }
     let cluster = Cluster::start(NODES);
-    let watched = Watched::new(&cluster);
+    let canaries = CanaryKeys::new(&cluster);
     let load = Load::start(&cluster);
     let pause = Duration::from_secs(faults::count(PAUSE_SECS.0, PAUSE_SECS.1));
     for leads in [false, true] {
@@ -93,14 +93,14 @@ fn a_paused_process_takes_nothing_back() {
         load.wait_for_more();
         cluster.wait_state(&id, "open");
         load.wait_for_more();
-        watched.assert_unmoved(&cluster);
+        canaries.assert_unchanged(&cluster);
         let terms = cluster.term(&other).unwrap() - term;
         let who = if leads { "leader" } else { "follower" };
         eprintln!("{who} {id} paused {pause:?}: progress after {took:.1?}, {terms} elections");
         assert!(terms <= ELECTIONS_MAX, "leadership flaps");
     }
-    let began = watched.began;
-    let ops = load.stop_and_judge(&cluster);
+    let began = canaries.began;
+    let ops = load.stop_and_verify(&cluster);
     assert_cluster_time(&AuditLog::export(&cluster), &ops, began);
 }
 
@@ -110,12 +110,12 @@ fn pick(cluster: &Cluster, leads: bool) -> String {
 }
 
 /// The index of a node: `n2` has index 1.
-fn number(id: &str) -> usize {
+fn node_index(id: &str) -> usize {
     id[1..].parse::<usize>().unwrap() - 1
 }
 
 /// Two keys whose state a clock could change.
-struct Watched {
+struct CanaryKeys {
     began: (Instant, SystemTime),
     disabled: String,
     pending: String,
@@ -123,7 +123,7 @@ struct Watched {
     deletion: Value,
 }
 
-impl Watched {
+impl CanaryKeys {
     fn new(cluster: &Cluster) -> Self {
         let key = |args: &[&str]| {
             json(cluster.cli().args(["--output", "json", "key"]).args(args)).unwrap()
@@ -139,7 +139,7 @@ impl Watched {
     }
 
     /// Asserts at every node that the key states and the deletion date are unchanged.
-    fn assert_unmoved(&self, cluster: &Cluster) {
+    fn assert_unchanged(&self, cluster: &Cluster) {
         for id in cluster.names() {
             let describe = |key: &str| {
                 let mut command = cluster.cli_at(&id);
@@ -154,19 +154,22 @@ impl Watched {
 
 /// Asserts that the timestamp of every acknowledged operation lies between request and response,
 /// within [`SKEW_MAX`]. The test process has the clock of the majority.
-fn assert_cluster_time(log: &AuditLog, ops: &[Op], began: (Instant, SystemTime)) {
+fn assert_cluster_time(log: &AuditLog, ops: &[Operation], began: (Instant, SystemTime)) {
     let wall_ms = |at: Instant| {
         let since = began.1.duration_since(UNIX_EPOCH).unwrap();
         let now = if at > began.0 { since + (at - began.0) } else { since - (began.0 - at) };
         i64::try_from(now.as_millis()).unwrap()
     };
-    let apart = i64::try_from(APART.as_millis()).unwrap();
+    let skew_ms = i64::try_from(SKEW_MAX.as_millis()).unwrap();
     let (mut least, mut most) = (i64::MAX, i64::MIN);
     for op in ops {
         let Some((revision, _)) = op.acknowledged() else { continue };
         let stamp = i64::try_from(log.stamp_ms(revision).unwrap()).unwrap();
         let (early, late) = (stamp - wall_ms(op.began), stamp - wall_ms(op.ended));
-        assert!(early >= -apart && late <= apart, "stamped {stamp}, {early} {late} ms off: {op:?}");
+        assert!(
+            early >= -skew_ms && late <= skew_ms,
+            "stamped {stamp}, {early} {late} ms off: {op:?}"
+        );
         (least, most) = (least.min(early), most.max(late));
     }
     eprintln!("stamps: at least {least} ms after the request, at most {most} ms after its answer");

@@ -37,9 +37,9 @@ use tonic::transport::{Channel, Endpoint};
 use crate::harness::tls::{Ca, Certificate, proving_channel};
 use crate::harness::{Cluster, LONG, json, run, wait_for, with_each_seal};
 
-struct Nobody;
+struct NullDialer;
 
-impl PeerDialer for Nobody {
+impl PeerDialer for NullDialer {
     fn dial(&self, _: &str, _: &str) -> Channel {
         Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
     }
@@ -47,7 +47,7 @@ impl PeerDialer for Nobody {
 
 /// Copies the domain directory of a running node.
 pub fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
-    let folder = cluster.domain_folder(id);
+    let folder = cluster.domain_dir(id);
     cluster.stop_process(id);
     run(Command::new("cp").arg("-r").arg(&folder).arg(to));
     cluster.continue_process(id);
@@ -57,11 +57,11 @@ pub fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
 /// The keys in the memory of an open node, reconstructed from the operator shares and the disk.
 pub fn memory_of(cluster: &Cluster, id: &str) -> Keyring {
     let shares = [1, 2, 3].map(|number| cluster.share_file(number));
-    opened_by(cluster, id, &shares).unwrap()
+    open_keyring(cluster, id, &shares).unwrap()
 }
 
 /// Tries to open the keyring on a copy of the disk with three operator shares.
-fn opened_by(cluster: &Cluster, id: &str, shares: &[PathBuf; 3]) -> Option<Keyring> {
+fn open_keyring(cluster: &Cluster, id: &str, shares: &[PathBuf; 3]) -> Option<Keyring> {
     let dir = tempfile::tempdir().unwrap();
     let copy = copy_disk(cluster, id, dir.path());
     let raft_id = cluster.own_status(id).unwrap()["raft_id"].as_u64().unwrap();
@@ -69,7 +69,7 @@ fn opened_by(cluster: &Cluster, id: &str, shares: &[PathBuf; 3]) -> Option<Keyri
     let share = |file| OperatorShare::from_text(&std::fs::read_to_string(file).unwrap()).unwrap();
     let shares = shares.each_ref().map(share);
     Runtime::new().unwrap().block_on(async {
-        let replica = Replica::start(config, Arc::new(Nobody)).await.unwrap();
+        let replica = Replica::start(config, Arc::new(NullDialer)).await.unwrap();
         let blob = |kind| replica.view().blob(&RecordId::singleton(kind)).unwrap();
         let operator = wait_for("the records", LONG, || blob(Kind::OperatorKey));
         let operator = OperatorKeyRecord::parse(&operator).unwrap();
@@ -86,7 +86,7 @@ fn opened_by(cluster: &Cluster, id: &str, shares: &[PathBuf; 3]) -> Option<Keyri
 pub fn remove(cluster: &mut Cluster, id: &str) -> serde_json::Value {
     let removed = cluster.remove_compromised(id);
     cluster.kill(id);
-    cluster.know(&["n1", "n2", "n3"]);
+    cluster.set_endpoints(&["n1", "n2", "n3"]);
     removed
 }
 
@@ -145,9 +145,9 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
 fn operator_shares_that_a_stolen_node_got_open_nothing_later() {
     let mut cluster = Cluster::start(4);
     let captured = [1, 2, 3].map(|number| cluster.share_file(number));
-    assert!(opened_by(&cluster, "n1", &captured).is_some());
+    assert!(open_keyring(&cluster, "n1", &captured).is_some());
     remove(&mut cluster, "n4");
-    assert!(opened_by(&cluster, "n1", &captured).is_none());
+    assert!(open_keyring(&cluster, "n1", &captured).is_none());
     assert!(
         !cluster.add_command_approved_by(&["n4"], &captured).output().unwrap().status.success()
     );
@@ -275,7 +275,7 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
 }
 
 /// The session ids registered in the log of node `id`, by Raft id.
-fn writers(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
+fn sessions(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
     let dir = tempfile::tempdir().unwrap();
     let copy = copy_disk(cluster, id, dir.path());
     let raft_id = cluster.own_status(id).unwrap()["raft_id"].as_u64().unwrap();
@@ -299,7 +299,7 @@ fn a_stolen_member_does_not_answer_later_requests() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
     let raft_id = cluster.own_status("n2").unwrap()["raft_id"].as_u64().unwrap();
-    let writer = writers(&cluster, "n4")[&raft_id];
+    let writer = sessions(&cluster, "n4")[&raft_id];
     let outcomes = propose(&cluster, "n4", &memory, Some(writer), vec![Vec::new(); 500]).unwrap();
     let is_planted = |it: &store::Outcome| matches!(it.result, Some(outcome::Result::Committed(_)));
     assert!(outcomes.into_iter().filter(is_planted).count() > 400);
@@ -418,7 +418,7 @@ fn a_damaged_record_of_the_operators_key_does_not_stop_a_removal() {
 /// The operator key record in the newest share file of a node.
 pub fn operators_of(cluster: &Cluster, id: &str) -> OperatorKeyRecord {
     let newest = cluster.shares_of(id).into_iter().max().unwrap().to_string();
-    let share = std::fs::read(cluster.domain_folder(id).join("shares").join(newest)).unwrap();
+    let share = std::fs::read(cluster.domain_dir(id).join("shares").join(newest)).unwrap();
     StoredShare::parse(&share).unwrap().plan.operator
 }
 
@@ -442,7 +442,7 @@ fn forge_share_for(
     identity: &IdentityKey,
 ) -> Key {
     let (domain, number, entropy) = (memory.domain(), EpochNumber(1_000_000), &mut SystemEntropy);
-    let shares = cluster.domain_folder(id).join("shares");
+    let shares = cluster.domain_dir(id).join("shares");
     let (root, disk_key) = (Key::generate(entropy), Key::generate(entropy));
     let dealing = ShareEpoch::deal(domain, number, &root, &[RaftId(raft_id)]).unwrap();
     let own = dealing.dealt_to(domain, &root, RaftId(raft_id)).unwrap();
@@ -478,11 +478,11 @@ fn a_forged_share_does_not_vouch_for_a_forged_log() {
 /// Writes a vote of a later term, and MACs under the attacker's disk key.
 fn forge_log(cluster: &Cluster, id: &str, raft_id: u64, disk_key: Key) {
     cluster.plant_vote(id, raft_id);
-    let (folder, domain) = (cluster.domain_folder(id), cluster.domain_id(id));
+    let (folder, domain) = (cluster.domain_dir(id), cluster.domain_id(id));
     let mut config = ReplicaConfig::new(&folder, "dev", domain.0, raft_id, id);
     config.starts_silent = true;
     Runtime::new().unwrap().block_on(async {
-        let replica = Replica::start(config, Arc::new(Nobody)).await.unwrap();
+        let replica = Replica::start(config, Arc::new(NullDialer)).await.unwrap();
         replica.set_disk_key(disk_key).unwrap();
         replica.write_code().await.unwrap();
         replica.shutdown().await;
@@ -515,7 +515,7 @@ fn operators_of_the_attacker_do_not_vouch_for_a_forged_log() {
     cluster.kill("n1");
     let (operator, identity, share) = false_operators(&cluster, "n1", &memory);
     let disk_key = forge_share_for(&cluster, ("n1", raft_id), &memory, operator, &identity);
-    std::fs::remove_file(cluster.domain_folder("n1").join("shares/1")).unwrap();
+    std::fs::remove_file(cluster.domain_dir("n1").join("shares/1")).unwrap();
     forge_log(&cluster, "n1", raft_id, disk_key);
 
     cluster.restart("n1");
@@ -545,7 +545,7 @@ fn new_operator_shares_open_no_share_that_a_removed_node_forged() {
     let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
     cluster.kill("n1");
     forge_share(&cluster, "n1", raft_id, &memory);
-    let shares = cluster.domain_folder("n1").join("shares");
+    let shares = cluster.domain_dir("n1").join("shares");
     let real = std::fs::read(shares.join("2")).unwrap();
     std::fs::remove_file(shares.join("2")).unwrap();
     cluster.restart("n1");

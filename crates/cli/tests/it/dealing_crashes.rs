@@ -4,7 +4,7 @@
 //! The nodes unseal themselves with HSMs. `CONCLAVE_DEALING_CRASHES` sets the number of steps to
 //! try, up to 26.
 
-use crate::harness::faults::trace::{LOG_WRITES, Tampering};
+use crate::harness::faults::trace::{LOG_WRITES, SyscallFault};
 use crate::harness::faults::{count, ready};
 use crate::harness::traffic::encrypt_often;
 use crate::harness::{Cluster, LONG, json, run, run_with_input, wait_for};
@@ -46,7 +46,7 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
     }
     let taken = count("CONCLAVE_DEALING_CRASHES", SHORT).min(steps.len() as u64);
     let every = steps.len().div_ceil(usize::try_from(taken).unwrap());
-    let (mut acted, mut tried) = (0, 0);
+    let (mut triggered, mut tried) = (0, 0);
     for (victim, calls, nth) in steps.into_iter().step_by(every) {
         tried += 1;
         let (dealer, member) = ("n1", "n2");
@@ -55,32 +55,32 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
             Victim::Member => member,
         };
         let before = cluster.status_at("n3").unwrap()["share_epoch"].as_u64().unwrap();
-        let tampering = Tampering::killing(&cluster, hit, calls, nth);
+        let injection = SyscallFault::killing(&cluster, hit, calls, nth);
         let mut rotate = cluster.cli_at(dealer);
         let said = rotate.args(["--timeout", "30", "operator", "rotate-root"]).output().unwrap();
         // The fault may hit the background work of the dealing.
         let killed = (0..20).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(100));
-            cluster.has_ended(hit)
+            cluster.has_exited(hit)
         });
-        drop(tampering);
+        drop(injection);
         eprintln!(
             "{victim:?} at {calls} {nth}: {}, dealing {}",
             if killed { "killed" } else { "not reached" },
             if said.status.success() { "committed" } else { "broken off" },
         );
-        acted += usize::from(killed);
+        triggered += usize::from(killed);
         if killed {
             cluster.launch(hit, &[]);
         }
-        settled(&cluster, before);
+        wait_settled(&cluster, before);
         let opened = run_with_input(cluster.cli_at(hit).args(["decrypt"]), &encrypted.stdout);
         assert_eq!(opened.stdout, b"kept");
     }
-    eprintln!("{acted} of {tried} steps were reached");
-    assert!(acted * 3 >= tried * 2, "{acted} of {tried}");
+    eprintln!("{triggered} of {tried} steps were reached");
+    assert!(triggered * 3 >= tried * 2, "{triggered} of {tried}");
     if taken > SHORT {
-        assert!(acted >= 20, "{acted} steps were hit, 20 are promised");
+        assert!(triggered >= 20, "{triggered} steps were hit, 20 are promised");
     }
     encrypt_often(&cluster, &key, &ALL, 30, 3);
     run(cluster.cli().args(["operator", "rotate-root"]));
@@ -89,7 +89,7 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
 }
 
 /// All nodes are open, nothing is pending, and no share of an older epoch is left.
-fn settled(cluster: &Cluster, before: u64) {
+fn wait_settled(cluster: &Cluster, before: u64) {
     for id in ALL {
         cluster.wait_state(id, "open");
     }

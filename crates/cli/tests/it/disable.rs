@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use crate::harness::load::{self, Action, Answer, AuditLog, Op, send};
+use crate::harness::load::{self, Action, AuditLog, Operation, Response, send};
 use crate::harness::{Cluster, count_from};
 use conclave_client::Client;
 use tokio::runtime::Runtime;
@@ -14,7 +14,7 @@ const NODES: usize = 3;
 const USERS_PER_NODE: usize = 3;
 /// The number of disable and enable cycles. The soak test uses 1,000.
 const ROUNDS: (&str, usize) = ("CONCLAVE_DISABLE_ROUNDS", 200);
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 const DISABLED: &str = "DisabledException";
 
 #[test]
@@ -23,7 +23,7 @@ fn no_use_between_disable_and_enable() {
     let cluster = Cluster::start(NODES);
     let runtime = Runtime::new().unwrap();
     let began = Instant::now();
-    let (changes, uses) = runtime.block_on(play(&cluster, rounds));
+    let (changes, uses) = runtime.block_on(run_workload(&cluster, rounds));
     let took = began.elapsed();
 
     let used = uses.iter().filter(|op| op.acknowledged().is_some()).count();
@@ -37,32 +37,34 @@ fn no_use_between_disable_and_enable() {
 
     assert_revision_order(&changes, &uses);
     assert_windows(&changes, &uses, rounds);
-    let ops: Vec<Op> = changes.into_iter().chain(uses).collect();
+    let ops: Vec<Operation> = changes.into_iter().chain(uses).collect();
     load::assert_real_time(&ops);
     let log = AuditLog::export(&cluster);
-    log.assert_tells(&ops);
+    log.assert_matches(&ops);
     log.replay();
 }
 
 /// Runs the workload. Returns the state changes in order, starting with the creation, and all uses.
-async fn play(cluster: &Cluster, rounds: usize) -> (Vec<Op>, Vec<Op>) {
+async fn run_workload(cluster: &Cluster, rounds: usize) -> (Vec<Operation>, Vec<Operation>) {
     let controllers: Vec<Client> =
-        (0..NODES).map(|node| load::client(cluster, node, PATIENCE)).collect();
+        (0..NODES).map(|node| load::client(cluster, node, TIMEOUT)).collect();
     let created = send(&controllers[0], Action::CreateKey).await;
-    let Some((_, Answer::Key { arn, .. })) = created.acknowledged() else { panic!("{created:?}") };
+    let Some((_, Response::Key { arn, .. })) = created.acknowledged() else {
+        panic!("{created:?}")
+    };
     let key = arn.clone();
 
-    let (moment, moments) = watch::channel(Moment { changes: 1, changing: false });
+    let (state, states) = watch::channel(ControllerState { changes: 1, changing: false });
     let (report, mut reports) = mpsc::unbounded_channel();
     let users: Vec<_> = (0..NODES * USERS_PER_NODE)
         .map(|number| {
             let user = User {
-                client: load::client(cluster, number, PATIENCE).at_first(),
+                client: load::client(cluster, number, TIMEOUT).at_first(),
                 node: number % NODES,
                 races: number >= NODES,
                 key: key.clone(),
             };
-            tokio::spawn(user.run(moments.clone(), report.clone()))
+            tokio::spawn(user.run(states.clone(), report.clone()))
         })
         .collect();
 
@@ -72,22 +74,22 @@ async fn play(cluster: &Cluster, rounds: usize) -> (Vec<Op>, Vec<Op>) {
             [Action::DisableKey { key: key.clone() }, Action::EnableKey { key: key.clone() }]
         {
             all_nodes_used(&mut reports, changes.len()).await;
-            moment.send_modify(|moment| moment.changing = true);
+            state.send_modify(|state| state.changing = true);
             let change = send(&controllers[round % NODES], action).await;
             assert!(change.acknowledged().is_some(), "round {round}: {change:?}");
             changes.push(change);
-            moment.send_replace(Moment { changes: changes.len(), changing: false });
+            state.send_replace(ControllerState { changes: changes.len(), changing: false });
         }
     }
     all_nodes_used(&mut reports, changes.len()).await;
-    drop(moment);
+    drop(state);
     let uses = futures::future::join_all(users).await.into_iter().flat_map(Result::unwrap);
     (changes, uses.collect())
 }
 
 /// The progress of the controller.
 #[derive(Clone, Copy)]
-struct Moment {
+struct ControllerState {
     /// The number of acknowledged changes, including the creation.
     changes: usize,
     /// Whether the next change is in flight.
@@ -98,7 +100,7 @@ struct Moment {
 async fn all_nodes_used(reports: &mut mpsc::UnboundedReceiver<(usize, usize)>, changes: usize) {
     let mut nodes = BTreeSet::new();
     while nodes.len() < NODES {
-        let report = timeout(PATIENCE, reports.recv()).await.expect("every node decides uses");
+        let report = timeout(TIMEOUT, reports.recv()).await.expect("every node decides uses");
         nodes.extend(report.filter(|(_, after)| *after == changes).map(|(node, _)| node));
     }
 }
@@ -115,14 +117,14 @@ struct User {
 impl User {
     async fn run(
         self,
-        mut moments: watch::Receiver<Moment>,
+        mut states: watch::Receiver<ControllerState>,
         report: mpsc::UnboundedSender<(usize, usize)>,
-    ) -> Vec<Op> {
+    ) -> Vec<Operation> {
         let mut ops = Vec::new();
-        moments.mark_changed();
+        states.mark_changed();
         // The channel closes when the controller finishes.
-        while let Ok(()) = moments.changed().await {
-            let Moment { changes, changing } = *moments.borrow_and_update();
+        while let Ok(()) = states.changed().await {
+            let ControllerState { changes, changing } = *states.borrow_and_update();
             if changing != self.races {
                 continue;
             }
@@ -146,7 +148,7 @@ impl User {
 }
 
 /// In revision order, a use succeeds exactly if the preceding change left the key enabled.
-fn assert_revision_order(changes: &[Op], uses: &[Op]) {
+fn assert_revision_order(changes: &[Operation], uses: &[Operation]) {
     for op in uses {
         let Some(revision) = op.revision() else { continue };
         let before = changes.partition_point(|change| change.revision().unwrap() < revision);
@@ -157,7 +159,7 @@ fn assert_revision_order(changes: &[Op], uses: &[Op]) {
 }
 
 /// In real time, a use that lies entirely between two changes must reflect the first change.
-fn assert_windows(changes: &[Op], uses: &[Op], rounds: usize) {
+fn assert_windows(changes: &[Operation], uses: &[Operation], rounds: usize) {
     let mut within = [0, 0];
     for op in uses.iter().filter(|op| op.revision().is_some()) {
         let before = changes.partition_point(|change| change.ended <= op.began);

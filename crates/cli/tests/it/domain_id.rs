@@ -9,7 +9,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
-use crate::false_voter::tls_of;
+use crate::false_voter::stolen_server_config;
 use crate::harness::tls::Certificate;
 use crate::harness::{Cluster, LONG, json, wait_for};
 
@@ -24,7 +24,7 @@ fn a_client_that_knows_the_domain_sends_a_false_node_nothing() {
     let certificate = Certificate::load(&cluster.dir.path().join("n3"), "node");
     cluster.kill("n3");
 
-    let acceptor = TlsAcceptor::from(tls_of(&certificate, &["conclave/1", "h2"]));
+    let acceptor = TlsAcceptor::from(stolen_server_config(&certificate, &["conclave/1", "h2"]));
     let (runtime, received) = (Runtime::new().unwrap(), Arc::<AtomicUsize>::default());
     let listener = runtime.block_on(TcpListener::bind(&cluster.node("n3").api)).unwrap();
     let counted = Arc::clone(&received);

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, LONG, count_from, figures_count, json, load, wait_for};
+use crate::harness::{Cluster, LONG, count_from, is_soak_run, json, load, wait_for};
 use conclave_client::Client;
 use conclave_proto::v1;
 use futures::stream::{self, StreamExt};
@@ -24,7 +24,7 @@ const CLIENTS: usize = 16;
 /// Every nth request creates a key. The rest encrypt and decrypt.
 const CREATES_ONE_IN: u64 = 64;
 /// The minimum fraction of the normal throughput during re-encryption.
-const SHARE_MIN: f64 = 0.8;
+const THROUGHPUT_RATIO_MIN: f64 = 0.8;
 /// The length of a throughput sample.
 const WINDOW: Duration = Duration::from_secs(1);
 /// The number of samples before every rotation and after the last rotation.
@@ -32,7 +32,7 @@ const WINDOWS: usize = 6;
 /// The timeout of a request, including retries.
 const REQUEST_LIMIT: Duration = Duration::from_secs(25);
 /// A generous timeout for re-encrypting all records.
-const SEALED_AGAIN_MAX: Duration = Duration::from_secs(900);
+const REENCRYPTION_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// A domain has at most 16 domain keys.
 #[test]
@@ -52,7 +52,7 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
     let runtime = Runtime::new().unwrap();
     let _inside = runtime.enter();
     let count = count_from("CONCLAVE_ROTATION_KEYS", KEYS);
-    let keys: Arc<[Key]> = runtime.block_on(make_keys(&cluster, count)).into();
+    let keys: Arc<[Key]> = runtime.block_on(create_keys(&cluster, count)).into();
     let (mut load, mut rates) = (Load::start(&runtime, &cluster, &keys), Rates::default());
     load.window();
     let rotations = count_from("CONCLAVE_ROTATIONS", ROTATIONS) as u64;
@@ -67,7 +67,7 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
             if is_busy() {
                 rates.busy.push(rate);
             }
-            assert!(began.elapsed() < SEALED_AGAIN_MAX, "{:?}", cluster.status());
+            assert!(began.elapsed() < REENCRYPTION_TIMEOUT, "{:?}", cluster.status());
         }
         eprintln!("domain key {epoch}: everything sealed again after {:?}", began.elapsed());
     }
@@ -75,14 +75,14 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
     wait_retired(&cluster, 1 + rotations);
     let done = load.stop(&runtime);
     eprintln!("{done} requests, none failed");
-    rates.tell();
+    rates.report();
 
     let sealed: u64 = audited(&cluster, "ReSealRecords").iter().map(count_of).sum();
     assert!(sealed >= rotations * count as u64, "{sealed} records sealed again");
     assert!(!audited(&cluster, "RetireDomainKey").is_empty());
     assert_eq!(audited(&cluster, "RotateDomainKey").len() as u64, rotations);
     runtime.block_on(assert_decrypts(&cluster, &keys));
-    cluster.assert_whole();
+    cluster.assert_consistent();
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn a_leader_killed_in_the_middle_leaves_the_rest_to_the_next() {
     let runtime = Runtime::new().unwrap();
     let _inside = runtime.enter();
     let count = count_from("CONCLAVE_ROTATION_KEYS", KEYS).min(5_000);
-    let keys: Arc<[Key]> = runtime.block_on(make_keys(&cluster, count)).into();
+    let keys: Arc<[Key]> = runtime.block_on(create_keys(&cluster, count)).into();
     let load = Load::start(&runtime, &cluster, &keys);
     rotate(&cluster, 2);
     let leader = cluster.leader();
@@ -113,11 +113,11 @@ fn a_leader_killed_in_the_middle_leaves_the_rest_to_the_next() {
     let by: BTreeSet<&str> = entries.iter().map(|it| it["node"].as_str().unwrap()).collect();
     assert!(by.len() >= 2, "one node did it all: {by:?}");
     runtime.block_on(assert_decrypts(&cluster, &keys));
-    cluster.assert_whole();
+    cluster.assert_consistent();
 }
 
 #[test]
-fn a_retried_rotation_is_one_and_whoever_is_no_operator_makes_none() {
+fn a_rotation_is_idempotent_and_only_for_operators() {
     let cluster = Cluster::start(1);
     let rotate = |id: &str| {
         let mut cli = cluster.cli();
@@ -148,7 +148,7 @@ struct Key {
     ciphertext: Vec<u8>,
 }
 
-async fn make_keys(cluster: &Cluster, count: usize) -> Vec<Key> {
+async fn create_keys(cluster: &Cluster, count: usize) -> Vec<Key> {
     let began = Instant::now();
     let clients: Vec<Client> =
         (0..CLIENTS).map(|number| load::client(cluster, number, REQUEST_LIMIT)).collect();
@@ -264,7 +264,7 @@ struct Rates {
 }
 
 impl Rates {
-    fn tell(&self) {
+    fn report(&self) {
         let mean = |rates: &[f64]| rates.iter().sum::<f64>() / rates.len() as f64;
         let (quiet, busy) = (mean(&self.quiet), mean(&self.busy));
         let share = busy / quiet;
@@ -275,9 +275,9 @@ impl Rates {
             windows.1,
             100.0 * share
         );
-        if figures_count() {
+        if is_soak_run() {
             assert!(windows.1 >= WINDOWS, "too few windows to tell: take more keys");
-            assert!(share >= SHARE_MIN, "{share:.2} of the throughput is left");
+            assert!(share >= THROUGHPUT_RATIO_MIN, "{share:.2} of the throughput is left");
         }
     }
 }
@@ -299,13 +299,13 @@ fn left(runtime: &Runtime, cluster: &Cluster, epoch: u64) -> Option<u64> {
 
 /// Waits until `epoch` is the only domain key, and no snapshot or log contains an older key.
 fn wait_retired(cluster: &Cluster, epoch: u64) {
-    wait_for("the old domain keys to be retired", SEALED_AGAIN_MAX, || {
+    wait_for("the old domain keys to be retired", REENCRYPTION_TIMEOUT, || {
         let status = cluster.status()?;
         assert_eq!(status["domain_key"], epoch);
         status["older_domain_keys"].as_array()?.is_empty().then_some(())
     });
     for node in &cluster.nodes {
-        wait_for("the snapshot without the old domain keys", SEALED_AGAIN_MAX, || {
+        wait_for("the snapshot without the old domain keys", REENCRYPTION_TIMEOUT, || {
             let log = cluster.log_of(&node.id);
             log.contains("neither snapshot nor log").then_some(())
         });

@@ -8,27 +8,27 @@ use conclave_proto::v1::EncryptRequest;
 use serde_json::Value;
 
 #[test]
-fn a_drained_leader_hands_over_and_sends_clients_on_until_it_is_undrained() {
+fn a_drained_leader_transfers_leadership_and_refuses_clients_until_undrained() {
     let cluster = Cluster::start(3);
-    let key = make_key(&cluster);
+    let key = create_key(&cluster);
     let drained = cluster.leader();
-    let term = own(&cluster, &drained, "term");
+    let term = status_field(&cluster, &drained, "term");
 
     run(cluster.cli().args(["node", "drain", &drained]));
     let leader = cluster.leader();
     assert_ne!(leader, drained);
     let ids = cluster.nodes.iter().map(|node| node.id.clone());
     let follower = ids.into_iter().find(|id| *id != leader && *id != drained).unwrap();
-    assert_eq!(own(&cluster, &drained, "drained"), true);
-    assert_eq!(own(&cluster, &drained, "state"), "open", "it votes and holds its keys");
+    assert_eq!(status_field(&cluster, &drained, "drained"), true);
+    assert_eq!(status_field(&cluster, &drained, "state"), "open", "it votes and holds its keys");
     assert_eq!(
-        own(&cluster, &drained, "term").as_u64().unwrap(),
+        status_field(&cluster, &drained, "term").as_u64().unwrap(),
         term.as_u64().unwrap() + 1,
         "handed over, not lost: one election"
     );
 
     // The drained node turns clients away. Clients with more endpoints fail over.
-    let (only, all) = (at(&cluster, &drained, &key), encrypt_anywhere(&cluster, &key));
+    let (only, all) = (encrypt_at(&cluster, &drained, &key), encrypt_anywhere(&cluster, &key));
     assert!(matches!(only, Err(ClientError::Unreachable { .. })), "{only:?}");
     assert!(only.unwrap_err().to_string().contains("drained"));
     assert!(all.is_ok());
@@ -42,8 +42,8 @@ fn a_drained_leader_hands_over_and_sends_clients_on_until_it_is_undrained() {
     assert!(String::from_utf8_lossy(&denied.stderr).contains("AccessDenied"), "{denied:?}");
 
     run(cluster.cli_at(&serving).args(["node", "undrain", &drained]));
-    assert!(at(&cluster, &drained, &key).is_ok());
-    assert_eq!(own(&cluster, &drained, "drained"), false);
+    assert!(encrypt_at(&cluster, &drained, &key).is_ok());
+    assert_eq!(status_field(&cluster, &drained, "drained"), false);
 
     let audited = |action: &str| {
         let mut list = cluster.cli_as("auditor");
@@ -58,14 +58,14 @@ fn a_drained_leader_hands_over_and_sends_clients_on_until_it_is_undrained() {
 #[test]
 fn a_restart_ends_a_drain() {
     let mut cluster = Cluster::start(3);
-    let key = make_key(&cluster);
+    let key = create_key(&cluster);
     let id = cluster.follower();
     run(cluster.cli().args(["node", "drain", &id]));
     cluster.terminate(&id);
     cluster.restart(&id);
     cluster.unseal(&id);
-    assert_eq!(own(&cluster, &id, "drained"), false);
-    assert!(at(&cluster, &id, &key).is_ok());
+    assert_eq!(status_field(&cluster, &id, "drained"), false);
+    assert!(encrypt_at(&cluster, &id, &key).is_ok());
 }
 
 #[test]
@@ -80,20 +80,20 @@ fn a_sealed_leader_hands_leadership_to_an_open_voter() {
         let state = &nodes.iter().find(|node| node["id"] == leader.as_str())?["state"];
         (leader != sealed && state == "open").then_some(())
     });
-    assert_eq!(own(&cluster, &sealed, "state"), "sealed");
+    assert_eq!(status_field(&cluster, &sealed, "state"), "sealed");
 }
 
-fn make_key(cluster: &Cluster) -> String {
+fn create_key(cluster: &Cluster) -> String {
     let made = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     made["key_id"].as_str().or(made["arn"].as_str()).unwrap().to_owned()
 }
 
-fn own(cluster: &Cluster, id: &str, field: &str) -> Value {
+fn status_field(cluster: &Cluster, id: &str, field: &str) -> Value {
     wait_for("its status", LONG, || Some(cluster.own_status(id)?[field].clone()))
 }
 
 /// Makes a single attempt to encrypt at node `id`.
-fn at(cluster: &Cluster, id: &str, key: &str) -> Result<(), ClientError> {
+fn encrypt_at(cluster: &Cluster, id: &str, key: &str) -> Result<(), ClientError> {
     let position = cluster.nodes.iter().position(|node| node.id == id).unwrap();
     encrypt(cluster, position, key, true)
 }

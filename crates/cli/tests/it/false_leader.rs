@@ -32,7 +32,7 @@ fn raft_of_n1(cluster: &Cluster, memory: &Keyring) -> Raft {
 }
 
 /// Sends a pre-vote request from the thief of n4 to n1. Returns whether n1 grants the vote.
-fn stand(cluster: &Cluster, memory: &Keyring, vote: Vote) -> Result<bool, Status> {
+fn request_vote(cluster: &Cluster, memory: &Keyring, vote: Vote) -> Result<bool, Status> {
     Runtime::new().unwrap().block_on(async {
         let mut raft = raft_of_n1(cluster, memory);
         // If n1 believed this disk position, the rollback detector would later stop an honest node.
@@ -53,11 +53,11 @@ fn a_member_speaks_for_itself_and_uses_up_no_terms() {
     let memory = memory_of(&cluster, "n4");
     let vote = |term, leader| Vote { term, leader, committed: false };
     let raft_id = |id| cluster.own_status(id).unwrap()["raft_id"].as_u64().unwrap();
-    let refused = stand(&cluster, &memory, vote(1, raft_id("n2"))).unwrap_err();
+    let refused = request_vote(&cluster, &memory, vote(1, raft_id("n2"))).unwrap_err();
     assert_eq!(refused.code(), Code::PermissionDenied, "{refused}");
-    let refused = stand(&cluster, &memory, vote(u64::MAX - 2, raft_id("n4"))).unwrap_err();
+    let refused = request_vote(&cluster, &memory, vote(u64::MAX - 2, raft_id("n4"))).unwrap_err();
     assert!(refused.message().contains("is impossible"), "{refused}");
-    assert!(!stand(&cluster, &memory, vote(1, raft_id("n4"))).unwrap());
+    assert!(!request_vote(&cluster, &memory, vote(1, raft_id("n4"))).unwrap());
 }
 
 /// In the log, an entry that no node can apply would stop each node at every start.

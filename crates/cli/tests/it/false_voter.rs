@@ -128,7 +128,7 @@ struct FalseNode {
 
 impl FalseNode {
     fn start(address: &str, certificate: &Certificate, code: &'static str) -> Self {
-        let acceptor = TlsAcceptor::from(tls_of(certificate, &["h2"]));
+        let acceptor = TlsAcceptor::from(stolen_server_config(certificate, &["h2"]));
         let (runtime, calls) = (Runtime::new().unwrap(), Arc::<AtomicUsize>::default());
         let listener = runtime.block_on(TcpListener::bind(address)).unwrap();
         let counted = Arc::clone(&calls);
@@ -147,7 +147,7 @@ impl FalseNode {
 }
 
 /// A server configuration with the stolen TLS key of a node.
-pub fn tls_of(certificate: &Certificate, protocols: &[&str]) -> Arc<ServerConfig> {
+pub fn stolen_server_config(certificate: &Certificate, protocols: &[&str]) -> Arc<ServerConfig> {
     let chain = CertificateDer::pem_slice_iter(certificate.cert_pem.as_bytes());
     let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
     let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
@@ -186,7 +186,7 @@ async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) ->
                 if message.is_empty() {
                     continue; // The end of the stream may come in a frame of its own.
                 }
-                answers.send_data(yes(&path, message), false).ok()?;
+                answers.send_data(positive_response(&path, message), false).ok()?;
             }
             let trailers = [("grpc-status".parse().unwrap(), OK.parse().unwrap())];
             answers.send_trailers(http::HeaderMap::from_iter(trailers)).ok()
@@ -197,7 +197,7 @@ async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) ->
 
 /// Builds a positive response to `message`. Request and response both have the five-byte gRPC
 /// prefix.
-fn yes(path: &str, mut message: Bytes) -> Bytes {
+fn positive_response(path: &str, mut message: Bytes) -> Bytes {
     let clock_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let clock_ms = u64::try_from(clock_ms).unwrap();
     let answer = if path.ends_with("/Vote") {

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 use std::time::SystemTime;
 
-use crate::false_voter::tls_of;
+use crate::false_voter::stolen_server_config;
 use crate::harness::tls::{Ca, Certificate, peer_channel, proving_channel, tls};
 use crate::harness::{
     LONG, NodeInfo, address, conclave, json, run, spare_node, start_code_files, wait_for,
@@ -31,13 +31,13 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Running nodes that belong to no domain yet.
-struct Nodes {
+struct EmptyNodes {
     dir: tempfile::TempDir,
     nodes: Vec<NodeInfo>,
     running: BTreeMap<String, Child>,
 }
 
-impl Nodes {
+impl EmptyNodes {
     fn start(ids: &[&str]) -> Self {
         let dir = tempfile::Builder::new().prefix("conclave-test-").tempdir().unwrap();
         let pki = dir.path().join("pki");
@@ -135,11 +135,11 @@ impl Nodes {
     }
 
     /// Initializes a domain and unseals every member with two operator shares.
-    fn found_and_open(&self, at: &str, members: &[&str]) -> Value {
+    fn init_and_unseal(&self, at: &str, members: &[&str]) -> Value {
         let (output, shares) = self.init(at, members, "2-of-3");
-        let founded = succeeded(&output);
+        let initialized = succeeded(&output);
         members.iter().for_each(|id| self.unseal(id, &shares));
-        founded
+        initialized
     }
 
     fn unseal(&self, id: &str, shares: &Path) {
@@ -160,7 +160,7 @@ impl Nodes {
     }
 }
 
-impl Drop for Nodes {
+impl Drop for EmptyNodes {
     fn drop(&mut self) {
         for child in self.running.values_mut() {
             let _ = child.kill();
@@ -193,8 +193,8 @@ fn refused(output: &Output, code: i32, why: &str) {
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
 
 #[test]
-fn a_domain_is_founded_once_and_by_nodes_that_are_free() {
-    let mut nodes = Nodes::start(&["n1", "n2", "n3", "n4", "n5"]);
+fn init_works_once_and_only_on_empty_nodes() {
+    let mut nodes = EmptyNodes::start(&["n1", "n2", "n3", "n4", "n5"]);
     nodes.kill("n5");
 
     for shares in ["0-of-3", "4-of-3", "1-of-999", "3", "three-of-five"] {
@@ -214,8 +214,8 @@ fn a_domain_is_founded_once_and_by_nodes_that_are_free() {
     }
 
     let (output, first) = nodes.init("n1", &THREE, "2-of-3");
-    let founded = succeeded(&output);
-    assert_eq!(founded["principal"], "ops");
+    let initialized = succeeded(&output);
+    assert_eq!(initialized["principal"], "ops");
     assert_eq!(std::fs::read_dir(&first).unwrap().count(), 3);
 
     for at in THREE {
@@ -233,8 +233,8 @@ fn a_domain_is_founded_once_and_by_nodes_that_are_free() {
 }
 
 #[test]
-fn killed_right_after_the_commit_all_founders_come_back_founded() {
-    let mut nodes = Nodes::start(&THREE);
+fn init_survives_a_crash_of_all_nodes_right_after_the_commit() {
+    let mut nodes = EmptyNodes::start(&THREE);
     let (output, shares) = nodes.init("n2", &THREE, "2-of-3");
     THREE.iter().for_each(|id| nodes.kill(id));
     let key = succeeded(&output)["audit_verifier_key"].as_str().unwrap().to_owned();
@@ -258,16 +258,16 @@ fn killed_right_after_the_commit_all_founders_come_back_founded() {
 }
 
 /// The thief of n3's TLS key and n1's start code gives n1 a new domain with `root`.
-fn plant_domain(nodes: &Nodes, root: (EpochNumber, &Key)) -> Result<(), tonic::Status> {
+fn plant_domain(nodes: &EmptyNodes, root: (EpochNumber, &Key)) -> Result<(), tonic::Status> {
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
-    let authority = Ca::of(&nodes.dir.path().join("pki"));
+    let ca = Ca::of(&nodes.dir.path().join("pki"));
     let target = nodes.node("n1");
     let file = std::fs::read_to_string(target.start_code_file()).unwrap();
     let start_code = file.trim().rsplit(' ').next().unwrap();
     let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
     let domain = identity.keys().domain();
     blocking(async {
-        let mut members = MembersClient::new(peer_channel(&target.peer, &stolen, &authority));
+        let mut members = MembersClient::new(peer_channel(&target.peer, &stolen, &ca));
         let hello = members.hello(peer::HelloRequest {}).await?.into_inner();
         let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
         let (to, process) = ((domain, RaftId(7), Way::Founding), (&start_key, start_code));
@@ -281,8 +281,8 @@ fn plant_domain(nodes: &Nodes, root: (EpochNumber, &Key)) -> Result<(), tonic::S
 /// In the thief's domain, n1 would take the thief for an open node and release a share of the real
 /// root key.
 #[test]
-fn a_founder_cannot_be_moved_to_another_domain_during_the_founding() {
-    let mut nodes = Nodes::start(&THREE);
+fn a_node_cannot_be_moved_to_another_domain_during_init() {
+    let mut nodes = EmptyNodes::start(&THREE);
     let prepared = prepare(&nodes, "n1");
     nodes.kill("n3");
     commit(&nodes, "n1", prepared.init_id).unwrap_err();
@@ -294,7 +294,7 @@ fn a_founder_cannot_be_moved_to_another_domain_during_the_founding() {
 /// Two admissions with different root keys make the node leave the thief's domain, so that the node looks empty again.
 #[test]
 fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
-    let nodes = Nodes::start(&THREE);
+    let nodes = EmptyNodes::start(&THREE);
     assert_eq!(admit_n1(&nodes, &[7, 7]), [true, false]);
     refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "has already entered a domain");
 }
@@ -302,21 +302,20 @@ fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
 /// An attacker on the network delivers earlier admissions. The node would return to a Raft id with an empty log.
 #[test]
 fn a_process_never_returns_to_an_earlier_raft_id() {
-    let accepted = admit_n1(&Nodes::start(&THREE), &[8, 7, 8, 8, 9]);
+    let accepted = admit_n1(&EmptyNodes::start(&THREE), &[8, 7, 8, 8, 9]);
     assert_eq!(accepted, [true, false, false, false, true]);
 }
 
 /// Admits n1 to one domain under each Raft id, each time with another root key. Returns which admissions n1 accepts.
-fn admit_n1(nodes: &Nodes, raft_ids: &[u64]) -> Vec<bool> {
+fn admit_n1(nodes: &EmptyNodes, raft_ids: &[u64]) -> Vec<bool> {
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
-    let authority = Ca::of(&nodes.dir.path().join("pki"));
+    let ca = Ca::of(&nodes.dir.path().join("pki"));
     let file = std::fs::read_to_string(nodes.node("n1").start_code_file()).unwrap();
     let start_code = file.trim().rsplit(' ').next().unwrap();
     let identity = IdentityKey::first(Key::generate(&mut SystemEntropy));
     let (domain, entropy) = (identity.keys().domain(), &mut SystemEntropy);
     blocking(async {
-        let mut members =
-            MembersClient::new(peer_channel(&nodes.node("n1").peer, &stolen, &authority));
+        let mut members = MembersClient::new(peer_channel(&nodes.node("n1").peer, &stolen, &ca));
         let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
         let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
         let (encrypted, reply_key) =
@@ -343,24 +342,25 @@ fn admit_n1(nodes: &Nodes, raft_ids: &[u64]) -> Vec<bool> {
 /// The thief gives the empty n1 a domain and a root key. After a restart, `operator init` replaces the domain, and the root key
 /// must go with it.
 #[test]
-fn a_root_key_from_before_the_founding_proves_nothing() {
-    let mut nodes = Nodes::start(&THREE);
+fn a_root_key_from_before_init_proves_nothing() {
+    let mut nodes = EmptyNodes::start(&THREE);
     let stolen = Certificate::load(&nodes.dir.path().join("n3"), "n3");
-    let authority = Ca::of(&nodes.dir.path().join("pki"));
+    let ca = Ca::of(&nodes.dir.path().join("pki"));
     let target = nodes.node("n1").clone();
     let false_root = Key::generate(&mut SystemEntropy);
     plant_domain(&nodes, (EpochNumber(1_000_000), &false_root)).unwrap();
     refused(&nodes.init("n1", &THREE, "2-of-3").0, 1, "restart the node");
     nodes.restart("n1");
-    let founded = succeeded(&nodes.init("n1", &THREE, "2-of-3").0);
+    let initialized = succeeded(&nodes.init("n1", &THREE, "2-of-3").0);
     nodes.wait_open(&THREE);
 
-    let founded = hex::decode(founded["domain_id"].as_str().unwrap()).unwrap().try_into().unwrap();
+    let initialized =
+        hex::decode(initialized["domain_id"].as_str().unwrap()).unwrap().try_into().unwrap();
     let refused = blocking(async {
         let mut roots = HeldRoots::default();
         roots.insert(EpochNumber(1_000_000), false_root);
-        let channel = proving_channel(&target.peer, &stolen, &authority, ("n3", roots));
-        let addressed = Identity::new("test", founded).addressed_to(1).unwrap();
+        let channel = proving_channel(&target.peer, &stolen, &ca, ("n3", roots));
+        let addressed = Identity::new("test", initialized).addressed_to(1).unwrap();
         let mut members = MembersClient::with_interceptor(channel, addressed);
         members.drain(peer::DrainRequest { drained: true, log_index: 1 }).await.unwrap_err()
     });
@@ -370,19 +370,19 @@ fn a_root_key_from_before_the_founding_proves_nothing() {
 /// The relay has the TLS keys of all founders and reads every byte between them.
 #[test]
 fn no_share_goes_through_a_relay() {
-    let nodes = Nodes::start(&THREE);
+    let nodes = EmptyNodes::start(&THREE);
     let (runtime, ca) = (Runtime::new().unwrap(), Ca::of(&nodes.dir.path().join("pki")));
     let mut members = vec![format!("n1={}", nodes.node("n1").peer)];
     for id in ["n2", "n3"] {
         let stolen = |id: &str| Certificate::load(&nodes.dir.path().join(id), id);
-        let accepts = TlsAcceptor::from(tls_of(&stolen(id), &["h2"]));
+        let accepts = TlsAcceptor::from(stolen_server_config(&stolen(id), &["h2"]));
         let dials = TlsConnector::from(tls(Some(&stolen("n1")), &ca, b"h2"));
         let (relay, real) = (address(), nodes.node(id).peer.clone());
         let listener = runtime.block_on(TcpListener::bind(&relay)).unwrap();
         members.push(format!("{id}={relay}"));
         runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
-                tokio::spawn(pass_on(accepts.clone(), dials.clone(), real.clone(), stream));
+                tokio::spawn(forward(accepts.clone(), dials.clone(), real.clone(), stream));
             }
         });
     }
@@ -392,7 +392,7 @@ fn no_share_goes_through_a_relay() {
     assert!(said.contains("These shares belong to CONCLAVE_DOMAIN="), "{said}");
 }
 
-async fn pass_on(
+async fn forward(
     accepts: TlsAcceptor,
     dials: TlsConnector,
     real: String,
@@ -407,18 +407,18 @@ async fn pass_on(
 /// The relay has the TLS key of the node that the operator calls, and a client certificate of its own.
 #[test]
 fn a_relay_does_not_become_the_first_operator() {
-    let nodes = Nodes::start(&THREE);
+    let nodes = EmptyNodes::start(&THREE);
     let refused = prepare_as(&nodes, "n1", "somebody").unwrap_err();
     assert!(refused.contains("another machine answers in place of this node"), "{refused}");
 }
 
 /// Sends `PrepareInit`, the first of the two calls of an init.
-fn prepare(nodes: &Nodes, at: &str) -> InitShares {
+fn prepare(nodes: &EmptyNodes, at: &str) -> InitShares {
     prepare_as(nodes, at, "ops").unwrap()
 }
 
 /// The plan of `principal`, sent with the certificate of `ops`.
-fn prepare_as(nodes: &Nodes, at: &str, principal: &str) -> Result<InitShares, String> {
+fn prepare_as(nodes: &EmptyNodes, at: &str, principal: &str) -> Result<InitShares, String> {
     let member = |id: &&str| {
         let NodeInfo { peer, data_dir, .. } = nodes.node(id);
         let text = std::fs::read_to_string(data_dir.with_file_name("start-code")).unwrap();
@@ -451,7 +451,7 @@ fn prepare_as(nodes: &Nodes, at: &str, principal: &str) -> Result<InitShares, St
     })
 }
 
-fn commit(nodes: &Nodes, at: &str, init_id: Vec<u8>) -> Result<(), String> {
+fn commit(nodes: &EmptyNodes, at: &str, init_id: Vec<u8>) -> Result<(), String> {
     let request = CommitInitRequest { init_id };
     blocking(async {
         let committed = nodes.client_at(at).at_first().commit_init(request).await;
@@ -464,8 +464,8 @@ fn blocking<T>(work: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn a_founding_that_was_prepared_and_left_gives_way() {
-    let nodes = Nodes::start(&THREE);
+fn a_new_init_replaces_an_abandoned_init() {
+    let nodes = EmptyNodes::start(&THREE);
     let left = prepare(&nodes, "n1");
     assert_eq!(left.operator_shares.len(), 3);
     let said = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
@@ -473,15 +473,15 @@ fn a_founding_that_was_prepared_and_left_gives_way() {
     // A wrong id discards the prepared init, so prepare again.
     let left = prepare(&nodes, "n1");
 
-    nodes.found_and_open("n1", &THREE);
+    nodes.init_and_unseal("n1", &THREE);
     nodes.wait_open(&THREE);
     let said = commit(&nodes, "n1", left.init_id).unwrap_err();
     assert!(said.contains("founding works once"), "{said}");
 }
 
 #[test]
-fn a_founding_that_broke_off_can_be_repeated() {
-    let mut nodes = Nodes::start(&THREE);
+fn an_interrupted_init_can_be_repeated() {
+    let mut nodes = EmptyNodes::start(&THREE);
     // n1 and n2 already host the domain when the call to n3 fails.
     let prepared = prepare(&nodes, "n1");
     nodes.kill("n3");
@@ -494,7 +494,7 @@ fn a_founding_that_broke_off_can_be_repeated() {
     nodes.restart("n2");
     refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "n3");
     nodes.run("n3");
-    nodes.found_and_open("n2", &THREE);
+    nodes.init_and_unseal("n2", &THREE);
     nodes.wait_open(&THREE);
     let heads = wait_for("equal audit heads", LONG, || {
         let status = nodes.status("n1")?;
@@ -509,8 +509,8 @@ fn a_founding_that_broke_off_can_be_repeated() {
 /// Two of three nodes die after all shares are delivered. The operator must be able to continue
 /// whether or not the first txn was committed.
 #[test]
-fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
-    let mut nodes = Nodes::start(&THREE);
+fn after_a_crash_before_the_first_txn_init_is_complete_or_repeatable() {
+    let mut nodes = EmptyNodes::start(&THREE);
     let prepared = prepare(&nodes, "n1");
     let shares = nodes.dir.path().join("prepared");
     std::fs::create_dir(&shares).unwrap();
@@ -534,10 +534,10 @@ fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
         nodes.running.remove(id).unwrap().wait().unwrap();
         nodes.run(id);
     }
-    let is_founded =
+    let is_initialized =
         |id: &str| nodes.status(id).is_some_and(|status| status["initialized"] == true);
     if committed.is_ok() {
-        wait_for("what was acknowledged", LONG, || is_founded("n1").then_some(()));
+        wait_for("what was acknowledged", LONG, || is_initialized("n1").then_some(()));
     }
     let (mut output, mut again) = nodes.init("n1", &THREE, "2-of-3");
     if String::from_utf8_lossy(&output.stderr).contains("Move their data folders aside") {

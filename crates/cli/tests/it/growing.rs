@@ -19,9 +19,9 @@ fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
     let key = created["key_id"].as_str().unwrap().to_owned();
     let load = Traffic::start(&cluster, &key, &["n1"], CLIENTS);
     for id in ["n2", "n3", "n4", "n5"] {
-        cluster.add_spare_node_with_token(id);
+        cluster.add_spare_node_with_hsm(id);
     }
-    load.also_at(&cluster, &["n2", "n3", "n4", "n5"]);
+    load.add_endpoints(&cluster, &["n2", "n3", "n4", "n5"]);
     let mut epoch = 1;
     for round in 1..=rounds {
         grow(&mut cluster, &["n1"], &["n2", "n3"], &mut epoch);
@@ -36,15 +36,15 @@ fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
         }
         eprintln!("round {round} of {rounds}: share epoch {epoch}");
     }
-    let tally = load.stop();
-    eprintln!("{} requests, the slowest took {:?}", tally.done, tally.slowest);
-    assert!(tally.failures.is_empty(), "{:#?}", tally.failures);
+    let stats = load.stop();
+    eprintln!("{} requests, the slowest took {:?}", stats.done, stats.slowest);
+    assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
     let verified = json(cluster.cli().args(["--output", "json", "audit", "verify"])).unwrap();
     assert_eq!(verified["verified"], true, "{verified}");
 }
 
 fn grow(cluster: &mut Cluster, members: &[&str], new: &[&str], epoch: &mut u64) {
-    cluster.know(members);
+    cluster.set_endpoints(members);
     run(&mut cluster.add_command(new));
     let all: Vec<&str> = members.iter().chain(new).copied().collect();
     settle(cluster, &all, epoch);
@@ -52,15 +52,15 @@ fn grow(cluster: &mut Cluster, members: &[&str], new: &[&str], epoch: &mut u64) 
 
 /// Removes `gone` and restarts the node with an empty data directory, ready to be added again.
 fn shrink(cluster: &mut Cluster, left: &[&str], gone: &str, epoch: &mut u64) {
-    cluster.know(left);
-    run(patient(cluster).args(["node", "remove", gone]));
+    cluster.set_endpoints(left);
+    run(cli_with_long_timeout(cluster).args(["node", "remove", gone]));
     settle(cluster, left, epoch);
     cluster.kill(gone);
     std::fs::remove_dir_all(&cluster.node(gone).data_dir).unwrap();
     cluster.restart(gone);
 }
 
-fn patient(cluster: &Cluster) -> Command {
+fn cli_with_long_timeout(cluster: &Cluster) -> Command {
     let mut command = cluster.cli();
     command.args(["--timeout", "120"]);
     command

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use crate::harness::{Cluster, json, run};
 
 /// Longer than the transit time that a node accepts.
-const HELD: Duration = Duration::from_secs(4);
+const DELAY: Duration = Duration::from_secs(4);
 /// All bytes of a request arrive within this time.
-const AT_ONCE: Duration = Duration::from_millis(500);
+const REQUEST_SPAN: Duration = Duration::from_millis(500);
 
 /// A proxy for a single connection. The proxy forwards the client's two TLS flights, and holds the
 /// third flight, the request, until `release`.
@@ -42,15 +42,15 @@ impl Relay {
                 }
             });
             let (mut request, mut began) = (Vec::new(), None);
-            let mut said = 0;
+            let mut flights = 0;
             while let Some(bytes) = read(&mut client) {
-                if turns.try_iter().count() > 0 || said == 0 {
-                    said += 1;
+                if turns.try_iter().count() > 0 || flights == 0 {
+                    flights += 1;
                 }
-                match said {
+                match flights {
                     ..3 => server.write_all(&bytes).unwrap(),
                     // Later, the client cancels the request.
-                    _ if began.get_or_insert_with(Instant::now).elapsed() < AT_ONCE => {
+                    _ if began.get_or_insert_with(Instant::now).elapsed() < REQUEST_SPAN => {
                         request.extend(bytes);
                     }
                     _ => {}
@@ -89,7 +89,7 @@ fn a_request_that_was_held_back_undoes_nothing() {
     // The operator enables the key at another node, and disables it later.
     run(cluster.cli_at("n2").args(["key", "enable", key]));
     run(cluster.cli_at("n2").args(["key", "disable", key]));
-    sleep(HELD);
+    sleep(DELAY);
     relay.release.send(()).unwrap();
     relay.answered.recv().unwrap();
     let shown = json(cluster.cli_at("n1").args(["--output", "json", "key", "describe", key]));

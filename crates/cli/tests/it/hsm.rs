@@ -82,7 +82,7 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
 
 /// After `operator seal`, the HSM must not unseal the node. Only operator shares can.
 #[test]
-fn a_node_with_a_token_that_is_sealed_by_order_stays_sealed_until_the_operators_end_it() {
+fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {
     let cluster = Cluster::start_with_tokens(3);
     let id = cluster.follower();
     run(cluster.cli_at(&id).args(["operator", "seal"]));
@@ -183,7 +183,7 @@ fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
     // The share of n1 still has the operator seal. Moving the share to the HSM takes many slow
     // calls.
     cluster.terminate("n1");
-    cluster.give_token("n1");
+    cluster.attach_hsm("n1");
     let control = cluster.make_hsm_faulty("n1");
     control.set(&Faults { delay_ms: 2_000, ..Faults::default() });
     cluster.restart("n1");
@@ -242,7 +242,7 @@ fn nodes_move_from_the_operators_to_tokens_and_back_one_at_a_time() {
     load.wait_for_more(10);
     for id in ALL {
         cluster.terminate(id);
-        cluster.give_token(id);
+        cluster.attach_hsm(id);
         cluster.restart(id);
         // The share still has the operator seal, so operators must unseal once more.
         cluster.unseal(id);

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::harness::faults::clock::with_clocks_of_their_own;
+use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::keys::{audited, key};
 use crate::harness::{Cluster, LONG, count_from, faults, run, wait_for};
 
@@ -15,13 +15,13 @@ const DAY: i64 = 24 * HOUR;
 const TWO_YEARS: i64 = 2 * 365 * DAY;
 
 /// A key with imported material, and a ciphertext under the key.
-struct Imported {
+struct ImportedKey {
     id: String,
     material: PathBuf,
     ciphertext: PathBuf,
 }
 
-impl Imported {
+impl ImportedKey {
     /// Creates a key, imports 32 bytes of `number`, and encrypts the key's id.
     fn new(cluster: &Cluster, number: u8, expires: Option<&str>) -> Self {
         let made = key(cluster, &["create", "--external"]).unwrap();
@@ -59,7 +59,7 @@ impl Imported {
         Some(described["state"].as_str().unwrap().to_owned())
     }
 
-    fn waits(&self, cluster: &Cluster) -> bool {
+    fn is_pending_import(&self, cluster: &Cluster) -> bool {
         self.state(cluster).as_deref() == Some("PendingImport")
     }
 
@@ -80,7 +80,7 @@ impl Imported {
     }
 
     /// Asserts that all given nodes refuse to decrypt because the material is gone.
-    fn assert_waits(&self, cluster: &Cluster, nodes: &[String]) {
+    fn assert_pending_import(&self, cluster: &Cluster, nodes: &[String]) {
         assert_eq!(self.state(cluster).as_deref(), Some("PendingImport"));
         for node in nodes {
             let refused = self.decrypt(cluster.cli_at(node)).unwrap_err();
@@ -90,7 +90,7 @@ impl Imported {
 }
 
 /// The index of a node: `n2` has index 1.
-fn number_of(id: &str) -> usize {
+fn node_index(id: &str) -> usize {
     id[1..].parse::<usize>().unwrap() - 1
 }
 
@@ -100,28 +100,30 @@ fn material_expires_once_though_the_leader_dies_in_the_middle() {
         return;
     }
     let mut cluster = Cluster::start(3);
-    let clocks = with_clocks_of_their_own(&mut cluster);
+    let clocks = restart_with_fake_clocks(&mut cluster);
     let nodes = cluster.names();
-    let keys: Vec<Imported> = (0..count_from("CONCLAVE_DUE_KEYS", 4))
-        .map(|number| Imported::new(&cluster, u8::try_from(number).unwrap(), Some("30d")))
+    let keys: Vec<ImportedKey> = (0..count_from("CONCLAVE_DUE_KEYS", 4))
+        .map(|number| ImportedKey::new(&cluster, u8::try_from(number).unwrap(), Some("30d")))
         .collect();
-    let later = Imported::new(&cluster, 200, Some("300d"));
-    let never = Imported::new(&cluster, 201, None);
+    let later = ImportedKey::new(&cluster, 200, Some("300d"));
+    let never = ImportedKey::new(&cluster, 201, None);
     for (round, days) in (1_usize..).zip([31_i64, 61, 91]) {
         let leader = cluster.leader();
         clocks.iter().for_each(|clock| clock.shift(days * DAY).unwrap());
         // Kill the leader as soon as the expiries have begun.
-        wait_for("the first of them to expire", LONG, || keys[0].waits(&cluster).then_some(()));
+        wait_for("the first of them to expire", LONG, || {
+            keys[0].is_pending_import(&cluster).then_some(())
+        });
         cluster.kill(&leader);
         let others: Vec<String> = nodes.iter().filter(|id| **id != leader).cloned().collect();
         wait_for("all of them to expire", LONG, || {
-            keys.iter().all(|key| key.waits(&cluster)).then_some(())
+            keys.iter().all(|key| key.is_pending_import(&cluster)).then_some(())
         });
-        keys.iter().for_each(|key| key.assert_waits(&cluster, &others[..1]));
-        keys[0].assert_waits(&cluster, &others);
-        cluster.launch(&leader, &clocks[number_of(&leader)].env());
+        keys.iter().for_each(|key| key.assert_pending_import(&cluster, &others[..1]));
+        keys[0].assert_pending_import(&cluster, &others);
+        cluster.launch(&leader, &clocks[node_index(&leader)].env());
         cluster.unseal_all(&[&leader]);
-        keys[0].assert_waits(&cluster, &nodes);
+        keys[0].assert_pending_import(&cluster, &nodes);
 
         let done = audited(&cluster, "DeleteExpiredKeyMaterial");
         let expected: BTreeMap<_, _> = keys.iter().map(|key| (key.id.clone(), round)).collect();
@@ -137,7 +139,7 @@ fn material_expires_once_though_the_leader_dies_in_the_middle() {
         }
     }
     keys.iter().for_each(|key| key.assert_works(&cluster, &nodes));
-    cluster.assert_whole();
+    cluster.assert_consistent();
 }
 
 #[test]
@@ -146,21 +148,21 @@ fn one_clock_expires_no_material_and_brings_none_back() {
         return;
     }
     let mut cluster = Cluster::start(3);
-    let clocks = with_clocks_of_their_own(&mut cluster);
+    let clocks = restart_with_fake_clocks(&mut cluster);
     let nodes = cluster.names();
-    let key = Imported::new(&cluster, 1, Some("30d"));
+    let key = ImportedKey::new(&cluster, 1, Some("30d"));
     for leads in [false, true] {
         let ahead = if leads { cluster.leader() } else { cluster.follower() };
-        clocks[number_of(&ahead)].shift(TWO_YEARS).unwrap();
-        cluster.wait_clock_off(&ahead, TWO_YEARS);
+        clocks[node_index(&ahead)].shift(TWO_YEARS).unwrap();
+        cluster.wait_clock_offset(&ahead, TWO_YEARS);
         // Let the scheduler run several times. Its interval is a second, and every iteration here
         // takes a commit.
         for _ in 0..100 {
             assert_eq!(key.state(&cluster).as_deref(), Some("Enabled"));
         }
         key.assert_works(&cluster, &nodes);
-        clocks[number_of(&ahead)].shift(0).unwrap();
-        cluster.wait_clock_off(&ahead, 0);
+        clocks[node_index(&ahead)].shift(0).unwrap();
+        cluster.wait_clock_offset(&ahead, 0);
     }
     assert_eq!(audited(&cluster, "DeleteExpiredKeyMaterial").get(&key.id), None);
 
@@ -168,22 +170,22 @@ fn one_clock_expires_no_material_and_brings_none_back() {
     // stays there across a restart.
     let past = 30 * DAY + HOUR;
     clocks.iter().for_each(|clock| clock.shift(past).unwrap());
-    wait_for("the material to expire", LONG, || key.waits(&cluster).then_some(()));
+    wait_for("the material to expire", LONG, || key.is_pending_import(&cluster).then_some(()));
     for leads in [false, true] {
         let back = if leads { cluster.leader() } else { cluster.follower() };
-        let clock = &clocks[number_of(&back)];
+        let clock = &clocks[node_index(&back)];
         clock.shift(past - 2 * HOUR).unwrap();
-        cluster.wait_clock_off(&back, past - 2 * HOUR);
+        cluster.wait_clock_offset(&back, past - 2 * HOUR);
         for _ in 0..50 {
-            assert!(key.waits(&cluster));
+            assert!(key.is_pending_import(&cluster));
         }
-        key.assert_waits(&cluster, &nodes);
+        key.assert_pending_import(&cluster, &nodes);
         cluster.kill(&back);
         cluster.launch(&back, &clock.env());
         cluster.unseal_all(&[&back]);
-        key.assert_waits(&cluster, &nodes);
+        key.assert_pending_import(&cluster, &nodes);
         clock.shift(past).unwrap();
-        cluster.wait_clock_off(&back, past);
+        cluster.wait_clock_offset(&back, past);
     }
     assert_eq!(audited(&cluster, "DeleteExpiredKeyMaterial").get(&key.id), Some(&1));
     key.import(&cluster, None).unwrap();
@@ -195,7 +197,8 @@ fn one_clock_expires_no_material_and_brings_none_back() {
 fn deleted_material_is_gone_and_imported_material_is_there_whoever_dies() {
     let mut cluster = Cluster::start(3);
     let nodes = cluster.names();
-    let (changed, kept) = (Imported::new(&cluster, 1, None), Imported::new(&cluster, 2, None));
+    let (changed, kept) =
+        (ImportedKey::new(&cluster, 1, None), ImportedKey::new(&cluster, 2, None));
     for all_die in [false, true] {
         for imports in [false, true] {
             let dying = if all_die { nodes.clone() } else { vec![cluster.leader()] };
@@ -215,7 +218,7 @@ fn deleted_material_is_gone_and_imported_material_is_there_whoever_dies() {
                 if imports {
                     changed.assert_works(cluster, nodes);
                 } else {
-                    changed.assert_waits(cluster, nodes);
+                    changed.assert_pending_import(cluster, nodes);
                 }
             };
             if !all_die {
@@ -229,5 +232,5 @@ fn deleted_material_is_gone_and_imported_material_is_there_whoever_dies() {
     let times = |action| audited(&cluster, action).remove(&changed.id);
     assert_eq!(times("DeleteImportedKeyMaterial"), Some(2));
     assert_eq!(times("ImportKeyMaterial"), Some(3));
-    cluster.assert_whole();
+    cluster.assert_consistent();
 }

@@ -20,7 +20,7 @@ const OUTDATED: &str = "is older than the last change";
 
 /// Writes a join token and adds the token to the node's configuration. Returns the file and the
 /// start code.
-fn give_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf, String) {
+fn give_join_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf, String) {
     let file = cluster.memory_dir.path().join(format!("{id}-{}", uuid::Uuid::new_v4()));
     let mut token = cluster.cli();
     token.args(["--output", "json", "node", "token", id, "--out"]).arg(&file);
@@ -61,7 +61,7 @@ fn a_thief_of_the_tls_key_does_not_keep_a_new_node_out() {
     let mut cluster = Cluster::start(3);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n4"), "n4");
     cluster.nodes.push(node);
-    give_token(&cluster, "n4", &[1, 2, 3]);
+    give_join_token(&cluster, "n4", &[1, 2, 3]);
     let certificate = Certificate::load(&cluster.dir.path().join("n4"), "n4");
     let ca = Ca::of(&cluster.pki());
     let runtime = Runtime::new().unwrap();
@@ -93,7 +93,7 @@ fn a_join_token_is_good_for_one_membership() {
     let mut cluster = Cluster::start(3);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n4"), "n4");
     cluster.nodes.push(node);
-    let (used, start_code) = give_token(&cluster, "n4", &[1, 2]);
+    let (used, start_code) = give_join_token(&cluster, "n4", &[1, 2]);
     // A restart before the node is a member does no harm.
     let members = ["n1", "n2", "n3"];
     members.iter().for_each(|id| cluster.stop_process(id));
@@ -130,7 +130,7 @@ fn a_join_token_is_good_for_one_membership() {
     cluster.kill("n4");
 
     fs::remove_file(used).unwrap();
-    give_token(&cluster, "n4", &[1, 2, 3]);
+    give_join_token(&cluster, "n4", &[1, 2, 3]);
     cluster.restart("n4");
     cluster.wait_state("n4", "open");
     let shown = cluster.node("n4").start_code_file();
@@ -148,7 +148,7 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
     let mut cluster = Cluster::start(3);
     cluster.add_spare_node("n4");
     // The running process does not read the token.
-    give_token(&cluster, "n4", &[1, 2, 3]);
+    give_join_token(&cluster, "n4", &[1, 2, 3]);
     run(&mut cluster.add_command(&["n4"]));
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n4"]));
     cluster.kill("n4");
@@ -162,11 +162,11 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
 #[test]
 fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
     let mut cluster = Cluster::start_with_tokens(1);
-    cluster.add_spare_node_with_token("n2");
+    cluster.add_spare_node_with_hsm("n2");
     cluster.kill("n2");
     let hsm = cluster.make_hsm_faulty("n2");
     cluster.restart("n2");
-    give_token(&cluster, "n2", &[1, 2, 3]);
+    give_join_token(&cluster, "n2", &[1, 2, 3]);
     // The slow HSM keeps the node from becoming a member.
     hsm.set(&Faults { delay_ms: 10_000, ..Faults::default() });
     let mut add = cluster.add_command(&["n2"]).spawn().unwrap();
@@ -189,7 +189,7 @@ fn a_recovery_ends_all_join_tokens() {
     let mut cluster = Cluster::start(1);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n2"), "n2");
     cluster.nodes.push(node);
-    give_token(&cluster, "n2", &[1, 2, 3]);
+    give_join_token(&cluster, "n2", &[1, 2, 3]);
     cluster.terminate("n1");
     let (n1, copy) = (cluster.node("n1").clone(), cluster.dir.path().join("copy"));
     fs::rename(&n1.data_dir, &copy).unwrap();
@@ -209,7 +209,7 @@ fn a_node_refuses_a_join_token_on_a_disk() {
     let mut cluster = Cluster::start(1);
     let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n2"), "n2");
     cluster.nodes.push(node);
-    let (token, _) = give_token(&cluster, "n2", &[1, 2, 3]);
+    let (token, _) = give_join_token(&cluster, "n2", &[1, 2, 3]);
     let on_disk = tempfile::NamedTempFile::new_in("/var/tmp").unwrap();
     fs::copy(&token, &on_disk).unwrap();
     // The configured path stays on the tmpfs.
@@ -224,11 +224,11 @@ fn a_node_refuses_a_join_token_on_a_disk() {
 #[test]
 fn a_join_token_gives_the_root_key_to_one_process() {
     let mut cluster = Cluster::start_with_tokens(1);
-    cluster.add_spare_node_with_token("n2");
+    cluster.add_spare_node_with_hsm("n2");
     cluster.kill("n2");
     let hsm = cluster.make_hsm_faulty("n2");
-    let (older, _) = give_token(&cluster, "n2", &[1, 2, 3]);
-    let (used, _) = give_token(&cluster, "n2", &[1, 2, 3]);
+    let (older, _) = give_join_token(&cluster, "n2", &[1, 2, 3]);
+    let (used, _) = give_join_token(&cluster, "n2", &[1, 2, 3]);
     hsm.set(&Faults { delay_ms: 10_000, ..Faults::default() });
     cluster.restart("n2");
     wait_for("the node to catch up", LONG, || {
@@ -247,7 +247,7 @@ fn a_join_token_gives_the_root_key_to_one_process() {
     let listed = String::from_utf8(run(cluster.cli().args(list))).unwrap();
     assert!(listed.contains("another process has used"), "{listed}");
 
-    give_token(&cluster, "n2", &[1, 2, 3]);
+    give_join_token(&cluster, "n2", &[1, 2, 3]);
     cluster.restart("n2");
     wait_for("the node to be a member", LONG, || {
         cluster.log_of("n2").contains("this node is a member").then_some(())
@@ -260,7 +260,7 @@ fn a_join_token_does_not_replace_an_open_member() {
     let twin = spare_node(&cluster.pki(), &cluster.dir.path().join("twin"), "n3");
     // From here on, the name leads to the second machine.
     cluster.nodes.insert(0, twin);
-    give_token(&cluster, "n3", &[1, 2, 3]);
+    give_join_token(&cluster, "n3", &[1, 2, 3]);
     cluster.restart("n3");
     is_refused(&cluster, "n3", "replaces only a lost member");
 }

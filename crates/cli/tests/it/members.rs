@@ -9,7 +9,7 @@ use serde_json::Value;
 
 /// Waits until every voter sees exactly `voters` open, the given threshold and a newer share epoch.
 /// Returns the epoch.
-fn check(cluster: &Cluster, voters: &[&str], threshold: u64, epoch_before: u64) -> u64 {
+fn wait_voters(cluster: &Cluster, voters: &[&str], threshold: u64, epoch_before: u64) -> u64 {
     let mut epoch = 0;
     for id in voters {
         epoch = wait_for(&format!("{voters:?} to be voters and open at {id}"), LONG, || {
@@ -30,7 +30,7 @@ fn check(cluster: &Cluster, voters: &[&str], threshold: u64, epoch_before: u64) 
 }
 
 /// Asserts that all voters agree on the common prefix of the audit log.
-fn logs_agree(cluster: &Cluster, voters: u64) {
+fn assert_logs_agree(cluster: &Cluster, voters: u64) {
     let verified = json(cluster.cli().args(["--output", "json", "audit", "verify"])).unwrap();
     assert_eq!(verified["verified"], true, "{verified}");
     assert_eq!(verified["voters_agreeing"], voters, "{verified}");
@@ -62,7 +62,7 @@ fn leader_at(cluster: &Cluster, id: &str) -> String {
 fn one_to_three_to_five_to_three_under_load() {
     let mut cluster = Cluster::start(1);
     let key = new_key(&cluster);
-    let epoch = check(&cluster, &["n1"], 1, 0);
+    let epoch = wait_voters(&cluster, &["n1"], 1, 0);
     let load = Traffic::start(&cluster, &key, &["n1"], 4);
     load.wait_for_more(20);
 
@@ -70,60 +70,60 @@ fn one_to_three_to_five_to_three_under_load() {
         cluster.add_spare_node(id);
     }
     run(&mut add(&cluster, &["n2", "n3"]));
-    load.also_at(&cluster, &["n2", "n3"]);
+    load.add_endpoints(&cluster, &["n2", "n3"]);
     cluster.unseal("n2");
     cluster.unseal("n3");
-    cluster.know(&["n1", "n2", "n3"]);
-    let epoch = check(&cluster, &["n1", "n2", "n3"], 2, epoch);
-    logs_agree(&cluster, 3);
+    cluster.set_endpoints(&["n1", "n2", "n3"]);
+    let epoch = wait_voters(&cluster, &["n1", "n2", "n3"], 2, epoch);
+    assert_logs_agree(&cluster, 3);
     load.wait_for_more(50);
 
     for id in ["n4", "n5"] {
         cluster.add_spare_node(id);
     }
     run(&mut add(&cluster, &["n4", "n5"]));
-    load.also_at(&cluster, &["n4", "n5"]);
+    load.add_endpoints(&cluster, &["n4", "n5"]);
     cluster.unseal("n4");
     cluster.unseal("n5");
-    cluster.know(&["n1", "n2", "n3", "n4", "n5"]);
-    let epoch = check(&cluster, &["n1", "n2", "n3", "n4", "n5"], 3, epoch);
-    logs_agree(&cluster, 5);
+    cluster.set_endpoints(&["n1", "n2", "n3", "n4", "n5"]);
+    let epoch = wait_voters(&cluster, &["n1", "n2", "n3", "n4", "n5"], 3, epoch);
+    assert_logs_agree(&cluster, 5);
     load.wait_for_more(50);
 
     // The leader removes itself. Then a different node requests the removal of the new leader.
     let all = ["n1", "n2", "n3", "n4", "n5"];
     let first = cluster.leader();
     let four: Vec<&str> = all.into_iter().filter(|id| *id != first).collect();
-    cluster.know(&all);
+    cluster.set_endpoints(&all);
     run(&mut remove(&cluster, &first));
-    cluster.know(&four);
-    let epoch = check(&cluster, &four, 3, epoch);
-    logs_agree(&cluster, 4);
+    cluster.set_endpoints(&four);
+    let epoch = wait_voters(&cluster, &four, 3, epoch);
+    assert_logs_agree(&cluster, 4);
     load.wait_for_more(50);
     let second = leader_at(&cluster, four[0]);
     assert_ne!(second, first);
     run(&mut remove(&cluster, &second));
     let three: Vec<&str> = four.into_iter().filter(|id| *id != second).collect();
-    cluster.know(&three);
-    check(&cluster, &three, 2, epoch);
+    cluster.set_endpoints(&three);
+    wait_voters(&cluster, &three, 2, epoch);
     load.wait_for_more(100);
 
     for gone in [&first, &second] {
-        refused(&cluster, gone, &three, &key);
+        assert_removed(&cluster, gone, &three, &key);
     }
 
-    let tally = load.stop();
-    assert!(tally.failures.is_empty(), "{:#?}", tally.failures);
-    assert!(tally.slowest <= REQUEST_LIMIT, "{:?}", tally.slowest);
-    eprintln!("{} requests, the slowest took {:?}", tally.done, tally.slowest);
+    let stats = load.stop();
+    assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
+    assert!(stats.slowest <= REQUEST_LIMIT, "{:?}", stats.slowest);
+    eprintln!("{} requests, the slowest took {:?}", stats.done, stats.slowest);
     let (size, _) = cluster.wait_same_head(&three);
-    assert!(size > tally.done);
-    logs_agree(&cluster, 3);
+    assert!(size > stats.done);
+    assert_logs_agree(&cluster, 3);
 }
 
 /// Asserts that a removed node has wiped its keys, is unlisted, is ignored by peers, and serves no
 /// client.
-fn refused(cluster: &Cluster, gone: &str, members: &[&str], key: &str) {
+fn assert_removed(cluster: &Cluster, gone: &str, members: &[&str], key: &str) {
     let own = wait_for(&format!("{gone} to have wiped its keys"), LONG, || {
         cluster.own_status(gone).filter(|own| own["state"] != "open")
     });
@@ -175,7 +175,7 @@ fn a_node_is_added_while_a_voter_is_sealed() {
     assert_eq!(cluster.own_status(&sealed).unwrap()["state"], "sealed");
     cluster.unseal(&sealed);
     cluster.unseal("n4");
-    check(&cluster, &["n1", "n2", "n3", "n4"], 3, 1);
+    wait_voters(&cluster, &["n1", "n2", "n3", "n4"], 3, 1);
 }
 
 /// The node never receives the log entry of its removal, and must learn of the removal from the
@@ -188,12 +188,12 @@ fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
     let rest: Vec<String> =
         cluster.nodes.iter().map(|node| node.id.clone()).filter(|id| *id != gone).collect();
     let rest: Vec<&str> = rest.iter().map(String::as_str).collect();
-    cluster.know(&rest);
+    cluster.set_endpoints(&rest);
     cluster.stop_process(&gone);
     run(&mut remove(&cluster, &gone));
-    check(&cluster, &rest, 2, 1);
+    wait_voters(&cluster, &rest, 2, 1);
     cluster.continue_process(&gone);
-    refused(&cluster, &gone, &rest, &key);
+    assert_removed(&cluster, &gone, &rest, &key);
 
     // The node's disk still records the old membership. Only an empty node can join.
     let output = add(&cluster, &[&gone]).output().unwrap();
@@ -209,7 +209,7 @@ fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
     cluster.restart(&gone);
     run(&mut add(&cluster, &[&gone]));
     cluster.unseal(&gone);
-    check(&cluster, &[rest[0], rest[1], &gone], 2, 2);
+    wait_voters(&cluster, &[rest[0], rest[1], &gone], 2, 2);
     assert!(cluster.log_of(&gone).contains("a snapshot was installed"));
     cluster.wait_same_head(&[rest[0], rest[1], &gone]);
 }
@@ -233,7 +233,7 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("still has its disk"), "{said}");
-    check(&cluster, &["n1", "n2", "n3"], 2, 0);
+    wait_voters(&cluster, &["n1", "n2", "n3"], 2, 0);
 
     cluster.kill(&lost);
     std::fs::remove_dir_all(&cluster.node(&lost).data_dir).unwrap();
@@ -241,13 +241,13 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
     cluster.restart(&lost);
     run(&mut replace(&cluster));
     cluster.unseal(&lost);
-    check(&cluster, &["n1", "n2", "n3"], 2, 2);
+    wait_voters(&cluster, &["n1", "n2", "n3"], 2, 2);
     load.wait_for_more(50);
-    let tally = load.stop();
-    assert!(tally.failures.is_empty(), "{:#?}", tally.failures);
+    let stats = load.stop();
+    assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
     assert!(raft_id(&cluster).unwrap() > before);
     cluster.wait_same_head(&["n1", "n2", "n3"]);
-    logs_agree(&cluster, 3);
+    assert_logs_agree(&cluster, 3);
 }
 
 /// The old machine is paused while a new machine takes its name. The members must refuse the old
@@ -264,7 +264,7 @@ fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
     let new = spare_node(&cluster.pki(), &cluster.dir.path().join("new-machine"), "n3");
     cluster.nodes.push(new);
     cluster.restart("n3");
-    cluster.know(&["n1", "n2"]);
+    cluster.set_endpoints(&["n1", "n2"]);
     run(&mut cluster.replace_command("n3"));
     cluster.unseal("n3");
     assert!(raft_id(&cluster) > before);
@@ -277,19 +277,19 @@ fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
         let nodes = status["nodes"].as_array()?;
         nodes.iter().any(|node| node["id"] == "n3" && node["state"] == "sealed").then_some(())
     });
-    check(&cluster, &["n1", "n2", "n3"], 2, 0);
+    wait_voters(&cluster, &["n1", "n2", "n3"], 2, 0);
 }
 
 /// An interrupted admission resumes, even for a former member. The node keeps its Raft id and the
 /// fetched data across all retries.
 #[test]
-fn an_admission_that_broke_off_is_gone_on_with() {
+fn an_interrupted_admission_resumes() {
     let mut cluster = Cluster::start_with_tokens(1);
-    cluster.add_spare_node_with_token("n2");
+    cluster.add_spare_node_with_hsm("n2");
     run(&mut add(&cluster, &["n2"]));
-    let epoch = check(&cluster, &["n1", "n2"], 2, 1);
+    let epoch = wait_voters(&cluster, &["n1", "n2"], 2, 1);
     run(&mut remove(&cluster, "n2"));
-    let epoch = check(&cluster, &["n1"], 1, epoch);
+    let epoch = wait_voters(&cluster, &["n1"], 1, epoch);
     cluster.kill("n2");
     std::fs::remove_dir_all(&cluster.node("n2").data_dir).unwrap();
     let control = cluster.make_hsm_faulty("n2");
@@ -310,7 +310,7 @@ fn an_admission_that_broke_off_is_gone_on_with() {
     cluster.restart("n1");
     cluster.wait_state("n1", "open");
     run(&mut add(&cluster, &["n2"]));
-    check(&cluster, &["n1", "n2"], 2, epoch);
+    wait_voters(&cluster, &["n1", "n2"], 2, epoch);
     let log = cluster.log_of("n2").split_off(begins);
     assert_eq!(log.matches("hosting a domain").count(), 1, "{log}");
 }

@@ -6,7 +6,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
-use crate::harness::image::{Searched, search};
+use crate::harness::image::{SearchResult, search};
 use crate::harness::offline::{every_secret, every_secret_now};
 use crate::harness::scanner::{Marker, Scanner};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
@@ -37,7 +37,7 @@ fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
 
     let secrets = Secrets::new(secrets, planted);
     let held = ["root key", "domain key", "backing key", "node share", "audit key"];
-    secrets.assert_kept_while_open(&cluster, &held);
+    secrets.assert_protected_while_open(&cluster, &held);
     secrets.assert_wiped_when_sealed(&cluster);
 }
 
@@ -95,7 +95,7 @@ fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
     }
 
     let secrets = Secrets::new(secrets, planted);
-    secrets.assert_kept_while_open(&cluster, &["root key", "domain key", "backing key"]);
+    secrets.assert_protected_while_open(&cluster, &["root key", "domain key", "backing key"]);
     secrets.assert_wiped_when_sealed(&cluster);
 }
 
@@ -136,14 +136,14 @@ impl Secrets {
 
     /// Asserts that open nodes hold keys only on protected pages. In the readable node, the search
     /// must find the planted marker and every kind of key in `held`.
-    fn assert_kept_while_open(&self, cluster: &Cluster, held: &[&str]) {
+    fn assert_protected_while_open(&self, cluster: &Cluster, held: &[&str]) {
         let planted = search(cluster.pid(READABLE), &self.planted);
         assert_ne!(planted.found.len(), 0, "the search finds nothing");
         for node in NODES {
             let searched = search(cluster.pid(node), &self.scanner);
             assert!(searched.bytes > 10 << 20, "{node}: only {} bytes read", searched.bytes);
             let exposed: Vec<_> =
-                searched.found.iter().filter(|found| !found.in_mapping.is_kept()).collect();
+                searched.found.iter().filter(|found| !found.in_mapping.is_protected()).collect();
             assert!(exposed.is_empty(), "{node}, open: {} of {exposed:#?}", exposed.len());
             if node == READABLE {
                 assert_eq!(searched.secret_bytes, 0);
@@ -163,7 +163,7 @@ impl Secrets {
             cluster.wait_state(node, "sealed");
         }
         for node in NODES {
-            let Searched { found, .. } = search(cluster.pid(node), &self.scanner);
+            let SearchResult { found, .. } = search(cluster.pid(node), &self.scanner);
             assert!(found.is_empty(), "{node}, sealed: {} of {found:#?}", found.len());
         }
     }

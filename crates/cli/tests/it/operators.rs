@@ -16,7 +16,7 @@ fn with_shares<'a>(command: &'a mut Command, files: &[PathBuf]) -> &'a mut Comma
 }
 
 /// The operator shares from `operator init`.
-fn founding_shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
+fn initial_shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
     numbers.iter().map(|number| cluster.share_file(*number)).collect()
 }
 
@@ -60,7 +60,7 @@ fn new_operator_shares_take_the_place_of_the_old_ones() {
     let mut cluster = Cluster::start(3);
     let out = tempfile::tempdir().unwrap();
     let (first, second) = (out.path().join("first"), out.path().join("second"));
-    let old = founding_shares(&cluster, &[1, 2, 3, 4, 5]);
+    let old = initial_shares(&cluster, &[1, 2, 3, 4, 5]);
 
     let too_few = deal(&cluster, &old[..2], "2-of-3", &first);
     assert!(said(&too_few).contains("2 operators approved"), "{}", said(&too_few));
@@ -121,7 +121,7 @@ fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
             let mut command = cluster.cli_at("n1");
             command.args(["--timeout", "120", "operator", "deal", "--shares", "2-of-3"]);
             command.arg("--shares-out").arg(&folder);
-            with_shares(&mut command, &founding_shares(&cluster, &[1, 2, 3])).output().unwrap()
+            with_shares(&mut command, &initial_shares(&cluster, &[1, 2, 3])).output().unwrap()
         });
         wait_for("the dealing to have begun", LONG, || {
             (steps("deal", "success")? == 1).then_some(())
@@ -153,7 +153,7 @@ fn a_node_that_was_away_is_unsealed_with_the_shares_it_knows() {
     let out = tempfile::tempdir().unwrap();
     let folder = out.path().join("new");
     cluster.kill("n3");
-    let old = founding_shares(&cluster, &[1, 2, 3]);
+    let old = initial_shares(&cluster, &[1, 2, 3]);
     let dealt = deal(&cluster, &old, "2-of-2", &folder);
     assert!(dealt.status.success(), "{}", said(&dealt));
     let again = deal(&cluster, &old, "2-of-2", &out.path().join("again"));
@@ -187,7 +187,7 @@ fn new_shares_can_be_encrypted_to_each_operator_by_age() {
     let folder = out.path().join("new");
     let people: Vec<age::x25519::Identity> =
         (0..2).map(|_| age::x25519::Identity::generate()).collect();
-    let old = founding_shares(&cluster, &[1, 2, 3]);
+    let old = initial_shares(&cluster, &[1, 2, 3]);
     let command = |people: &[age::x25519::Identity]| {
         let mut command = cluster.cli_at("n1");
         command.args(["operator", "deal", "--shares", "2-of-2", "--shares-out"]).arg(&folder);
@@ -240,7 +240,7 @@ fn when_all_hsms_are_lost_k_operator_shares_open_the_domain_and_deal_anew() {
             (status["state"] == "sealed" && missed).then_some(())
         });
     }
-    let shares = founding_shares(&cluster, &[2, 4, 5]);
+    let shares = initial_shares(&cluster, &[2, 4, 5]);
     let refused = unseal(&cluster, "n1", &shares);
     assert!(said(&refused).contains("HSM"), "{}", said(&refused));
     let refused = recover(&cluster, "n1", &shares[..2]);

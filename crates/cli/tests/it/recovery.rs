@@ -16,19 +16,19 @@ use serde_json::Value;
 const ALL: [&str; 3] = ["n1", "n2", "n3"];
 
 /// A ciphertext, with the key and the log index of the encryption.
-struct Written {
+struct AcknowledgedWrite {
     key: String,
     ciphertext: PathBuf,
     log_index: u64,
 }
 
 /// A thread that creates keys and encrypts, until stopped or until a request fails.
-struct Writing {
+struct Workload {
     stop: Arc<AtomicBool>,
-    thread: JoinHandle<Vec<Written>>,
+    thread: JoinHandle<Vec<AcknowledgedWrite>>,
 }
 
-impl Writing {
+impl Workload {
     fn start(cluster: &Cluster) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
         let (told, env) = (stop.clone(), cluster.env().clone());
@@ -45,13 +45,17 @@ impl Writing {
     }
 
     /// Stops the thread and returns the acknowledged writes.
-    fn end(self) -> Vec<Written> {
+    fn end(self) -> Vec<AcknowledgedWrite> {
         self.stop.store(true, Ordering::Relaxed);
         self.thread.join().unwrap()
     }
 }
 
-fn write_one(env: &BTreeMap<String, String>, folder: &Path, number: usize) -> Option<Written> {
+fn write_one(
+    env: &BTreeMap<String, String>,
+    folder: &Path,
+    number: usize,
+) -> Option<AcknowledgedWrite> {
     let cli = || {
         let mut command = conclave();
         command.envs(env).args(["--timeout", "5", "--output", "json"]);
@@ -67,16 +71,16 @@ fn write_one(env: &BTreeMap<String, String>, folder: &Path, number: usize) -> Op
     let encrypted = json(&mut encrypt).ok()?;
     let revision = encrypted["revision"].as_str()?.to_owned();
     let log_index = revision.split(':').nth(1)?.parse().ok()?;
-    Some(Written { key, ciphertext, log_index })
+    Some(AcknowledgedWrite { key, ciphertext, log_index })
 }
 
 /// Reads all files under `folder`, by path.
-fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+fn read_tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
-            found.extend(content(&path));
+            found.extend(read_tree(&path));
         } else {
             found.insert(path.clone(), fs::read(&path).unwrap());
         }
@@ -84,7 +88,7 @@ fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     found
 }
 
-fn copy_folder(from: &Path, to: &Path) {
+fn copy_tree(from: &Path, to: &Path) {
     run(Command::new("cp").arg("-a").arg(from).arg(to));
 }
 
@@ -117,7 +121,7 @@ fn shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
 }
 
 /// Decrypts all ciphertexts acknowledged up to the log index `up_to`, and returns the count.
-fn check_written(cluster: &Cluster, written: &[Written], up_to: u64) -> usize {
+fn check_written(cluster: &Cluster, written: &[AcknowledgedWrite], up_to: u64) -> usize {
     let mut checked = 0;
     for (number, one) in written.iter().enumerate() {
         if one.log_index > up_to {
@@ -165,7 +169,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
         cluster.status()?["pending_epoch"].is_null().then_some(())
     });
 
-    let writing = Writing::start(&cluster);
+    let workload = Workload::start(&cluster);
     let traffic_key = wait_for("a key to work with", LONG, || {
         let listed = json(cluster.cli().args(["--output", "json", "key", "create"])).ok()?;
         listed["key_id"].as_str().map(str::to_owned)
@@ -179,19 +183,19 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     for id in ALL {
         cluster.kill(id);
     }
-    let written = writing.end();
+    let written = workload.end();
     assert!(!written.is_empty());
 
     // A single disk survives. Keep a copy of a second disk, to bring back later.
     let other = ALL.into_iter().find(|id| *id != survivor).unwrap();
     let old_disk = cluster.dir.path().join("old-disk");
-    copy_folder(&cluster.node(other).data_dir, &old_disk);
+    copy_tree(&cluster.node(other).data_dir, &old_disk);
     let source = cluster.dir.path().join("surviving");
     fs::rename(&data, &source).unwrap();
     for id in ALL {
         let _ = fs::remove_dir_all(&cluster.node(id).data_dir);
     }
-    let as_it_was = content(&source);
+    let original = read_tree(&source);
     let from = ["--data-dir", source.to_str().unwrap()];
     let stated = inspect(&from).unwrap();
     eprintln!("{stated:#}");
@@ -204,12 +208,12 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
     let last_index = stated["last_index"].as_u64().unwrap();
     assert!(stated["committed_index"].as_u64().unwrap() <= last_index);
 
-    interrupted(&cluster, &survivor, &from, &source, &as_it_was, &newer);
+    interrupted(&cluster, &survivor, &from, &source, &original, &newer);
     let config = &cluster.node(&survivor).config;
     let made = json(&mut begin(&from, config, &newer)).unwrap();
     let raft_id = made["raft_id"].as_u64().unwrap();
     assert!(raft_id > last_index + (1 << 40), "{made}");
-    assert!(content(&source) == as_it_was, "the source was changed");
+    assert!(read_tree(&source) == original, "the source was changed");
     // A second recovery must not overwrite the first.
     let refused = json(&mut begin(&from, config, &newer)).unwrap_err();
     assert!(refused.contains("not empty"), "{refused}");
@@ -249,7 +253,7 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
         }
     });
     assert_eq!((&opened["alone"], &opened["state"]), (&true.into(), &"open".into()));
-    cluster.know(&[&survivor]);
+    cluster.set_endpoints(&[&survivor]);
     let status = cluster.status().unwrap();
     assert_eq!(status["share_threshold"], 1, "{status:#}");
     assert_eq!(status["nodes"].as_array().unwrap().len(), 1, "{status:#}");
@@ -276,7 +280,7 @@ fn interrupted(
     id: &str,
     from: &[&str],
     source: &Path,
-    as_it_was: &BTreeMap<PathBuf, Vec<u8>>,
+    original: &BTreeMap<PathBuf, Vec<u8>>,
     shares: &[PathBuf],
 ) {
     let data = cluster.node(id).data_dir.clone();
@@ -291,7 +295,7 @@ fn interrupted(
         let ended = child.try_wait().unwrap();
         child.kill().unwrap();
         child.wait().unwrap();
-        assert!(content(source) == *as_it_was, "the source was changed after {after_ms} ms");
+        assert!(read_tree(source) == *original, "the source was changed after {after_ms} ms");
         let is_made = data.join("domains").exists();
         assert!(is_made || ended.is_none(), "it ended and made nothing");
         if is_made {
@@ -318,7 +322,7 @@ fn an_old_disk_is_refused(
     disk: &Path,
     shares: &[PathBuf],
 ) {
-    copy_folder(disk, &cluster.node(other).data_dir.clone());
+    copy_tree(disk, &cluster.node(other).data_dir.clone());
     cluster.restart(other);
     let before = cluster.own_status(survivor).unwrap();
     let refused = json(&mut cluster.add_command_approved_by(&[other], shares)).unwrap_err();
@@ -355,7 +359,7 @@ fn grow(cluster: &mut Cluster, first: &str, shares: &[PathBuf]) {
     }
     run(&mut cluster.add_command_approved_by(&others, shares));
     others.iter().for_each(|id| unseal_with(cluster, id, shares));
-    cluster.know(&ALL);
+    cluster.set_endpoints(&ALL);
     for id in ALL {
         wait_for(&format!("all to be voters at {id}"), LONG, || {
             let nodes = cluster.nodes_at(id)?;
@@ -425,13 +429,13 @@ fn a_changed_disk_is_not_recovered_from() {
 #[test]
 fn a_domain_is_recovered_when_all_tokens_are_lost() {
     let mut cluster = Cluster::start_with_tokens(3);
-    let writing = Writing::start(&cluster);
+    let workload = Workload::start(&cluster);
     std::thread::sleep(Duration::from_secs(3));
     let survivor = cluster.follower();
     for id in ALL {
         cluster.kill(id);
     }
-    let written = writing.end();
+    let written = workload.end();
     let source = cluster.dir.path().join("surviving");
     fs::rename(&cluster.node(&survivor).data_dir, &source).unwrap();
     for id in ALL {
@@ -469,7 +473,7 @@ fn a_domain_is_recovered_from_a_snapshot() {
     for id in ALL {
         cluster.kill(id);
     }
-    copy_folder(&domain, &backup);
+    copy_tree(&domain, &backup);
     let mut snapshots: Vec<PathBuf> = fs::read_dir(backup.join("snapshot"))
         .unwrap()
         .map(|file| file.unwrap().path())
@@ -503,5 +507,5 @@ fn opened(cluster: &mut Cluster, id: &str, shares: &[PathBuf]) {
     cluster.restart(id);
     let opened = wait_for("the shares to be let in", LONG, || recover(cluster, id, shares).ok());
     assert_eq!(opened["alone"], true, "{opened}");
-    cluster.know(&[id]);
+    cluster.set_endpoints(&[id]);
 }

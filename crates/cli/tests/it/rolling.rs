@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use crate::harness::load::{self, Action, Answer, Op, Outcome, send};
-use crate::harness::{Cluster, LONG, count_from, figures_count, run, wait_for};
+use crate::harness::load::{self, Action, Operation, Outcome, Response, send};
+use crate::harness::{Cluster, LONG, count_from, is_soak_run, run, wait_for};
 use conclave_client::Client;
 use tokio::runtime::Runtime;
 
 const CLIENTS: usize = 16;
 const PACE: Duration = Duration::from_millis(20);
 /// The timeout of an attempt, longer than a node needs to report a failure.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// The default for `CONCLAVE_ROUNDS`.
 const ROUNDS: usize = 1;
 /// The promised maximum time without a successful request.
@@ -35,7 +35,7 @@ fn a_rolling_restart_costs_nobody_more_than_one_retry() {
         }
     }
     load.wait_for_more();
-    load.judge(began);
+    load.verify_history(began);
 }
 
 #[test]
@@ -52,13 +52,13 @@ fn draining_the_leader_costs_nobody_more_than_one_retry() {
         run(cluster.cli().args(["node", "undrain", &leader]));
     }
     load.wait_for_more();
-    load.judge(began);
+    load.verify_history(began);
 }
 
 struct Load {
     runtime: Runtime,
     shared: Arc<Shared>,
-    clients: Vec<tokio::task::JoinHandle<Vec<Tried>>>,
+    clients: Vec<tokio::task::JoinHandle<Vec<Attempts>>>,
 }
 
 #[derive(Default)]
@@ -68,13 +68,13 @@ struct Shared {
 }
 
 /// The first attempt of an operation, and the retry if needed.
-struct Tried {
-    first: Op,
-    retry: Option<Op>,
+struct Attempts {
+    first: Operation,
+    retry: Option<Operation>,
 }
 
-impl Tried {
-    fn last(&self) -> &Op {
+impl Attempts {
+    fn last(&self) -> &Operation {
         self.retry.as_ref().unwrap_or(&self.first)
     }
 }
@@ -87,8 +87,8 @@ impl Load {
         let clients = (0..CLIENTS)
             .map(|number| {
                 // Every client has separate connections to all nodes. The first endpoint varies.
-                let client = load::client(cluster, number, PATIENCE);
-                runtime.spawn(one_client(client, Arc::clone(&shared)))
+                let client = load::client(cluster, number, TIMEOUT);
+                runtime.spawn(run_client(client, Arc::clone(&shared)))
             })
             .collect();
         drop(entered);
@@ -103,9 +103,9 @@ impl Load {
     }
 
     /// Stops the load and checks the retries, and the gaps since `began`.
-    fn judge(self, began: Instant) {
+    fn verify_history(self, began: Instant) {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let tried: Vec<Tried> = self
+        let tried: Vec<Attempts> = self
             .runtime
             .block_on(futures::future::join_all(self.clients))
             .into_iter()
@@ -129,21 +129,21 @@ impl Load {
             gap.as_millis(),
             slowest.unwrap().as_millis()
         );
-        if figures_count() {
+        if is_soak_run() {
             assert!(gap <= GAP_MAX, "no success for {gap:?}");
         }
     }
 }
 
 /// Creates a key, then encrypts and decrypts. Every attempt goes to a single node.
-async fn one_client(client: Client, shared: Arc<Shared>) -> Vec<Tried> {
+async fn run_client(client: Client, shared: Arc<Shared>) -> Vec<Attempts> {
     let nodes: Vec<Client> =
         client.endpoints().map(|endpoint| client.at(endpoint).unwrap()).collect();
     let (mut at, mut tried) = (0, Vec::new());
     let mut key: Option<String> = None;
-    let mut sealed: Option<Vec<u8>> = None;
+    let mut encrypted: Option<Vec<u8>> = None;
     while !shared.stop.load(Ordering::Relaxed) {
-        let action = match (&key, sealed.take()) {
+        let action = match (&key, encrypted.take()) {
             (None, _) => Action::CreateKey,
             (Some(key), None) => {
                 Action::Encrypt { key: key.clone(), plaintext: b"rolling".to_vec() }
@@ -151,15 +151,15 @@ async fn one_client(client: Client, shared: Arc<Shared>) -> Vec<Tried> {
             (Some(key), Some(ciphertext)) => Action::Decrypt { key: key.clone(), ciphertext },
         };
         let first = send(&nodes[at], action.clone()).await;
-        let mut one = Tried { first, retry: None };
+        let mut one = Attempts { first, retry: None };
         if !matches!(one.first.outcome, Outcome::Acknowledged { .. }) {
             at = (at + 1) % nodes.len();
             one.retry = Some(send(&nodes[at], action).await);
         }
         match one.last().acknowledged() {
-            Some((_, Answer::Key { arn, .. })) => key = Some(arn.clone()),
-            Some((_, Answer::Ciphertext(ciphertext))) => sealed = Some(ciphertext.clone()),
-            Some((_, Answer::Plaintext(plaintext))) => assert_eq!(plaintext, b"rolling"),
+            Some((_, Response::Key { arn, .. })) => key = Some(arn.clone()),
+            Some((_, Response::Ciphertext(ciphertext))) => encrypted = Some(ciphertext.clone()),
+            Some((_, Response::Plaintext(plaintext))) => assert_eq!(plaintext, b"rolling"),
             None => {}
         }
         shared.done.fetch_add(1, Ordering::Relaxed);

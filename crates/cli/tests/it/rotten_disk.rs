@@ -3,8 +3,8 @@
 
 use std::path::PathBuf;
 
-use crate::harness::faults::rot::{Part, flip_near, flip_somewhere, put};
-use crate::harness::faults::{self, Dice, Started};
+use crate::harness::faults::rot::{FileKind, flip_near, flip_somewhere, replace_with_copy};
+use crate::harness::faults::{self, SeededRng, StartOutcome};
 use crate::harness::load::AuditLog;
 use crate::harness::steady::Load;
 use crate::harness::{self, Cluster, json};
@@ -52,7 +52,7 @@ fn a_changed_bit_is_detected_or_repaired() {
     if !faults::ready() {
         return;
     }
-    let mut dice = Dice::new();
+    let mut rng = SeededRng::new();
     let mut cluster = Cluster::start_with(NODES, &["--snapshot-entries", "150"]);
     let load = Load::start(&cluster);
     let damages = usize::try_from(faults::count(DAMAGES.0, DAMAGES.1)).unwrap();
@@ -60,7 +60,7 @@ fn a_changed_bit_is_detected_or_repaired() {
         let id = pick(&cluster, leads);
         wait_for_snapshot(&cluster, &id, &load);
         cluster.kill(&id);
-        while !do_damage(&cluster, &id, damage, &mut dice) {
+        while !do_damage(&cluster, &id, damage, &mut rng) {
             eprintln!("no log after the snapshot of {id}: once more");
             cluster.restart(&id);
             cluster.unseal_all(&[&id]);
@@ -68,13 +68,13 @@ fn a_changed_bit_is_detected_or_repaired() {
             cluster.kill(&id);
         }
         match cluster.try_restart(&id) {
-            Started::Serving => {
+            StartOutcome::Serving => {
                 eprintln!("{damage:?} of {id}, which led: {leads}: it serves");
                 let may_serve = matches!(damage, Index | Audit);
                 assert!(may_serve, "{id} did not see the damage to its {damage:?}");
                 cluster.unseal_all(&[&id]);
             }
-            Started::Refused(words) => {
+            StartOutcome::Refused(words) => {
                 let why = refusal(&words);
                 eprintln!("{damage:?} of {id}, which led: {leads}: {why}");
                 assert_ne!(damage, Index, "what can be rebuilt stops nobody");
@@ -83,7 +83,7 @@ fn a_changed_bit_is_detected_or_repaired() {
         }
         load.wait_for_more();
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
@@ -91,7 +91,7 @@ fn every_bit_of_a_log_entry_counts() {
     if !faults::ready() {
         return;
     }
-    let mut dice = Dice::new();
+    let mut rng = SeededRng::new();
     let mut cluster = Cluster::start(NODES);
     let load = Load::start(&cluster);
     let id = pick(&cluster, false);
@@ -100,31 +100,31 @@ fn every_bit_of_a_log_entry_counts() {
     // The node refuses to start before contacting any peer, so more load would add no coverage.
     let told = load.stop();
     let log = AuditLog::export(&cluster);
-    let kept = cluster.kept_entries(&id, &log);
+    let kept = cluster.retained_entries(&id, &log);
     let entry = kept[kept.len() / 2];
-    let files = cluster.files_of(&id, Part::Log);
+    let files = cluster.files_of(&id, FileKind::Log);
     let images: Vec<PathBuf> = files.iter().map(|file| file.with_extension("image")).collect();
-    files.iter().zip(&images).for_each(|(file, image)| put(file, image));
+    files.iter().zip(&images).for_each(|(file, image)| replace_with_copy(file, image));
 
     let all = ENTRY_BYTES * 8;
     let wanted = faults::count(BITS.0, BITS.1).min(all);
-    let first = dice.below(all);
+    let first = rng.below(all);
     for number in 0..wanted {
         let bit = (first + number * all / wanted) % all;
         let (distance, bit) = (usize::try_from(bit / 8).unwrap(), u8::try_from(bit % 8).unwrap());
         flip_near(&files, &entry, distance, bit);
         let words = cluster.try_restart(&id).refusal();
         refusal(&words);
-        files.iter().zip(&images).for_each(|(file, image)| put(image, file));
+        files.iter().zip(&images).for_each(|(file, image)| replace_with_copy(image, file));
         if number % 100 == 99 {
             eprintln!("{} bits refused", number + 1);
         }
     }
     eprintln!("{wanted} of {all} bits: refused each time");
     images.iter().for_each(|image| std::fs::remove_file(image).unwrap());
-    assert!(matches!(cluster.try_restart(&id), Started::Serving), "as it was, it is sound");
+    assert!(matches!(cluster.try_restart(&id), StartOutcome::Serving), "as it was, it is sound");
     cluster.unseal_all(&[&id]);
-    told.judge(&cluster);
+    told.verify_history(&cluster);
 }
 
 #[test]
@@ -132,15 +132,15 @@ fn what_rots_under_a_running_node_is_never_served() {
     if !faults::ready() {
         return;
     }
-    let mut dice = Dice::new();
+    let mut rng = SeededRng::new();
     let mut cluster = Cluster::start_with(NODES, &["--snapshot-entries", "150"]);
     let load = Load::start(&cluster);
     for leads in [false, true] {
         let id = pick(&cluster, leads);
         wait_for_snapshot(&cluster, &id, &load);
         let from = cluster.log_of(&id).len();
-        for part in [Part::Index, Part::Audit, Part::Snapshot] {
-            flip_somewhere(|| cluster.files_of(&id, part), &mut dice);
+        for part in [FileKind::Index, FileKind::Audit, FileKind::Snapshot] {
+            flip_somewhere(|| cluster.files_of(&id, part), &mut rng);
         }
         load.wait_for_more();
         // The damaged node must refuse the export or return a valid log.
@@ -155,25 +155,25 @@ fn what_rots_under_a_running_node_is_never_served() {
         }
         eprintln!("{id}, which led: {leads}: {}", String::from_utf8_lossy(&told.stderr).trim());
         load.wait_for_more();
-        if cluster.has_ended(&id) {
+        if cluster.has_exited(&id) {
             eprintln!("it stopped: {}", refusal(&cluster.log_of(&id)[from..]));
         } else {
             cluster.kill(&id);
         }
         match cluster.try_restart(&id) {
-            Started::Serving => cluster.unseal_all(&[&id]),
-            Started::Refused(words) => {
+            StartOutcome::Serving => cluster.unseal_all(&[&id]),
+            StartOutcome::Refused(words) => {
                 eprintln!("started again: {}", refusal(&words));
                 cluster.rejoin(&id);
             }
         }
         load.wait_for_more();
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
-fn an_index_that_went_back_is_rebuilt() {
+fn a_rolled_back_index_is_rebuilt() {
     if !faults::ready() {
         return;
     }
@@ -184,8 +184,8 @@ fn an_index_that_went_back_is_rebuilt() {
         let image = cluster.dir.path().join("index-image");
         // Copy the index after a clean shutdown.
         cluster.terminate(&id);
-        let folder = cluster.files_of(&id, Part::Index)[0].parent().unwrap().to_owned();
-        put(&folder, &image);
+        let folder = cluster.files_of(&id, FileKind::Index)[0].parent().unwrap().to_owned();
+        replace_with_copy(&folder, &image);
         cluster.restart(&id);
         cluster.unseal_all(&[&id]);
         load.wait_for_more();
@@ -194,18 +194,18 @@ fn an_index_that_went_back_is_rebuilt() {
         } else {
             cluster.kill(&id);
         }
-        put(&image, &folder);
+        replace_with_copy(&image, &folder);
         match cluster.try_restart(&id) {
-            Started::Serving => cluster.unseal_all(&[&id]),
-            Started::Refused(words) => panic!("what can be rebuilt stops nobody: {words}"),
+            StartOutcome::Serving => cluster.unseal_all(&[&id]),
+            StartOutcome::Refused(words) => panic!("what can be rebuilt stops nobody: {words}"),
         }
         load.wait_for_more();
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 #[test]
-fn a_disk_that_went_back_stops_the_node() {
+fn a_rolled_back_disk_stops_the_node() {
     if !faults::ready() {
         return;
     }
@@ -215,24 +215,24 @@ fn a_disk_that_went_back_stops_the_node() {
         let id = pick(&cluster, leads);
         let image = cluster.dir.path().join("image");
         cluster.terminate(&id);
-        put(&cluster.node(&id).data_dir, &image);
+        replace_with_copy(&cluster.node(&id).data_dir, &image);
         cluster.restart(&id);
         cluster.unseal_all(&[&id]);
         load.wait_for_more();
         cluster.kill(&id);
-        put(&image, &cluster.node(&id).data_dir);
+        replace_with_copy(&image, &cluster.node(&id).data_dir);
         // Once open, the node asks its peers, detects the rollback and stops.
         let from = cluster.log_of(&id).len();
         cluster.launch(&id, &[]);
         harness::wait_for("the node to take the shares", harness::LONG, || {
             cluster.enter_shares(&id, &[1, 2, 3]).status.success().then_some(())
         });
-        let words = cluster.wait_ended(&id, from);
+        let words = cluster.wait_exited(&id, from);
         eprintln!("{id}, which led: {leads}: {}", refusal(&words));
         cluster.rejoin(&id);
         load.wait_for_more();
     }
-    load.stop_and_judge(&cluster);
+    load.stop_and_verify(&cluster);
 }
 
 /// The leader, or else a follower.
@@ -254,10 +254,10 @@ fn wait_for_snapshot(cluster: &Cluster, id: &str, load: &Load) {
 }
 
 /// Flips a bit. Returns `false` if there is no suitable target right now.
-fn do_damage(cluster: &Cluster, id: &str, damage: Damage, dice: &mut Dice) -> bool {
+fn do_damage(cluster: &Cluster, id: &str, damage: Damage, rng: &mut SeededRng) -> bool {
     let part = match damage {
         FirstEntry | MiddleEntry | LastEntry => {
-            let kept = cluster.kept_entries(id, &AuditLog::export(cluster));
+            let kept = cluster.retained_entries(id, &AuditLog::export(cluster));
             if kept.is_empty() {
                 return false;
             }
@@ -266,19 +266,19 @@ fn do_damage(cluster: &Cluster, id: &str, damage: Damage, dice: &mut Dice) -> bo
                 MiddleEntry => kept.len() / 2,
                 _ => kept.len() - 1,
             };
-            let distance = usize::try_from(dice.below(ENTRY_BYTES)).unwrap();
+            let distance = usize::try_from(rng.below(ENTRY_BYTES)).unwrap();
             eprintln!("entry {number} of the {} kept, byte {distance}", kept.len());
-            flip_near(&cluster.files_of(id, Part::Log), &kept[number], distance, 3);
+            flip_near(&cluster.files_of(id, FileKind::Log), &kept[number], distance, 3);
             return true;
         }
-        Snapshot => Part::Snapshot,
-        Audit => Part::Audit,
-        Index => Part::Index,
+        Snapshot => FileKind::Snapshot,
+        Audit => FileKind::Audit,
+        Index => FileKind::Index,
     };
     // Take the largest file, because the rest may be almost empty.
     let files = cluster.files_of(id, part);
     let largest = files.iter().max_by_key(|file| file.metadata().unwrap().len()).unwrap();
-    flip_somewhere(|| vec![largest.clone()], dice);
+    flip_somewhere(|| vec![largest.clone()], rng);
     true
 }
 

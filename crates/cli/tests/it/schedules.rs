@@ -1,14 +1,14 @@
 //! Scheduled rotation and deletion of keys. An action runs exactly once despite a leader crash, and
 //! only when due by the clocks of a majority.
 
-use crate::harness::faults::clock::with_clocks_of_their_own;
+use crate::harness::faults::clock::restart_with_fake_clocks;
 use crate::harness::keys::{audited, key};
 use crate::harness::{Cluster, LONG, count_from, faults, wait_for};
 
 const DAY: i64 = 86_400;
 const TWO_YEARS: i64 = 2 * 365 * DAY;
 
-fn make(cluster: &Cluster) -> String {
+fn create_key(cluster: &Cluster) -> String {
     key(cluster, &["create"]).unwrap()["key_id"].as_str().unwrap().to_owned()
 }
 
@@ -26,15 +26,15 @@ fn rotation_and_deletion_happen_once_though_the_leader_dies_in_the_middle() {
         return;
     }
     let mut cluster = Cluster::start(3);
-    let clocks = with_clocks_of_their_own(&mut cluster);
+    let clocks = restart_with_fake_clocks(&mut cluster);
     let set_all = |seconds| clocks.iter().for_each(|clock| clock.shift(seconds).unwrap());
     let count = count_from("CONCLAVE_DUE_KEYS", 20);
-    let rotated: Vec<String> = (0..count).map(|_| make(&cluster)).collect();
+    let rotated: Vec<String> = (0..count).map(|_| create_key(&cluster)).collect();
     for id in &rotated {
         key(&cluster, &["rotation", "enable", id, "--days", "90"]).unwrap();
     }
     for (round, days) in (1_u64..).zip([91_i64, 182, 273]) {
-        let deleted: Vec<String> = (0..count / 2).map(|_| make(&cluster)).collect();
+        let deleted: Vec<String> = (0..count / 2).map(|_| create_key(&cluster)).collect();
         for id in &deleted {
             key(&cluster, &["schedule-deletion", id, "--days", "7"]).unwrap();
         }
@@ -72,15 +72,16 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         return;
     }
     let mut cluster = Cluster::start(3);
-    let clocks = with_clocks_of_their_own(&mut cluster);
-    let (rotated, deleted, canary) = (make(&cluster), make(&cluster), make(&cluster));
+    let clocks = restart_with_fake_clocks(&mut cluster);
+    let (rotated, deleted, canary) =
+        (create_key(&cluster), create_key(&cluster), create_key(&cluster));
     key(&cluster, &["rotation", "enable", &rotated, "--days", "90"]).unwrap();
     key(&cluster, &["schedule-deletion", &deleted, "--days", "7"]).unwrap();
     for leads in [false, true] {
         let id = if leads { cluster.leader() } else { cluster.follower() };
         let number = id[1..].parse::<usize>().unwrap() - 1;
         clocks[number].shift(TWO_YEARS).unwrap();
-        cluster.wait_clock_off(&id, TWO_YEARS);
+        cluster.wait_clock_offset(&id, TWO_YEARS);
         // Let the scheduler run several times. Its interval is a second, and every iteration here
         // takes a commit.
         for _ in 0..100 {
@@ -89,7 +90,7 @@ fn one_clock_ahead_destroys_and_rotates_nothing() {
         assert_eq!(versions(&cluster, &rotated), 1);
         assert_eq!(key(&cluster, &["describe", &deleted]).unwrap()["state"], "PendingDeletion");
         clocks[number].shift(0).unwrap();
-        cluster.wait_clock_off(&id, 0);
+        cluster.wait_clock_offset(&id, 0);
     }
     // Two clocks are a majority. The third clock is hours behind and cannot prevent the deletion.
     let others: Vec<usize> =

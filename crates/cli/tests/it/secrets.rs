@@ -24,12 +24,12 @@ const CALLS: usize = 80;
 #[test]
 fn no_plaintext_in_any_file_or_log() {
     let mut cluster = Cluster::start_with(3, &["--snapshot-entries", SNAPSHOT_ENTRIES]);
-    let mut world = World::new();
-    world.admit_principal(&cluster);
-    world.make_keys(&cluster);
-    world.use_keys(&cluster, "n1");
-    world.encrypt_often(&cluster);
-    world.enter_shares(&cluster);
+    let mut workload = Workload::new();
+    workload.admit_principal(&cluster);
+    workload.create_keys(&cluster);
+    workload.use_keys(&cluster, "n1");
+    workload.encrypt_often(&cluster);
+    workload.mark_operator_shares(&cluster);
     let first = wait_for("a snapshot at every node", LONG, || all_snapshots(&cluster));
 
     // Repeat after restarting every node with debug logging.
@@ -40,17 +40,17 @@ fn no_plaintext_in_any_file_or_log() {
         config.write_all(b"\n[log]\nlevel = \"debug\"\n").unwrap();
         cluster.restart(id);
         cluster.unseal(id);
-        world.use_keys(&cluster, id);
+        workload.use_keys(&cluster, id);
     }
-    world.encrypt_often(&cluster);
+    workload.encrypt_often(&cluster);
     wait_for("a newer snapshot at every node", LONG, || {
         let now = all_snapshots(&cluster)?;
         now.is_disjoint(&first).then_some(())
     });
     // The principal's name must not leak through `operator seal` either.
-    run(cluster.cli_as(&world.principal).args(["operator", "seal"]));
+    run(cluster.cli_as(&workload.principal).args(["operator", "seal"]));
 
-    let scanner = Scanner::new(&world.markers);
+    let scanner = Scanner::new(&workload.markers);
     let mut files = Vec::new();
     for node in &cluster.nodes {
         let folder = cluster.dir.path().join(&node.id);
@@ -89,7 +89,7 @@ fn the_scanner_finds_every_spelling_of_every_marker() {
             found.iter().any(|found| found.contains(pattern.what)),
             "{} as {} was not found",
             pattern.what,
-            pattern.spelling
+            pattern.encoding
         );
     }
     // The marker inside a longer Base64 text, at every alignment.
@@ -107,7 +107,7 @@ fn the_scanner_finds_every_spelling_of_every_marker() {
 }
 
 /// A workload that collects every secret it creates, for the search.
-struct World {
+struct Workload {
     markers: Vec<Marker>,
     principal: String,
     plaintext: String,
@@ -116,7 +116,7 @@ struct World {
     key: String,
 }
 
-impl World {
+impl Workload {
     fn new() -> Self {
         Self {
             markers: Vec::new(),
@@ -147,7 +147,7 @@ impl World {
         self.must_not_show("principal", name);
     }
 
-    fn make_keys(&mut self, cluster: &Cluster) {
+    fn create_keys(&mut self, cluster: &Cluster) {
         let (tag, value) = (marker("tag-key-"), marker("tag-value-"));
         let description = marker("description-");
         let made = json(cluster.cli_as(&self.principal).args([
@@ -248,7 +248,7 @@ impl World {
     }
 
     /// Adds the operator shares to the markers, both as text and decoded.
-    fn enter_shares(&mut self, cluster: &Cluster) {
+    fn mark_operator_shares(&mut self, cluster: &Cluster) {
         for number in 1..=5 {
             let text = fs::read_to_string(cluster.share_file(number)).unwrap().trim().to_owned();
             let encoded = text.split(':').nth(1).unwrap();

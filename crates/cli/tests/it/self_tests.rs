@@ -21,7 +21,7 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
     let writer = Mutex::new(File::create(&log).unwrap());
     tracing_subscriber::fmt().with_ansi(false).with_writer(writer).init();
     let config = cluster.node(BROKEN).config.clone();
-    let answers: Vec<KnownAnswer> = known_answers().into_iter().map(spoil_one).collect();
+    let answers: Vec<KnownAnswer> = known_answers().into_iter().map(corrupt_ed25519).collect();
     std::thread::spawn(move || conclave_server::run_tested(&config, &answers).unwrap());
 
     let status = wait_for("the node to have caught up", LONG, || {
@@ -48,7 +48,7 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
     run(cluster.cli_at("n1").args(["encrypt", "--key", key, "--in", "/proc/version"]));
 }
 
-fn spoil_one(answer: KnownAnswer) -> KnownAnswer {
+fn corrupt_ed25519(answer: KnownAnswer) -> KnownAnswer {
     match answer.algorithm {
         Algorithm::Ed25519 => answer.spoilt(),
         _ => answer,

@@ -84,7 +84,7 @@ fn a_node_that_claims_an_hsm_gets_no_share() {
         let thief = &mut cluster.nodes[2];
         thief.config.set_file_name("thief.toml");
         std::fs::write(&thief.config, config.split("[seal]").next().unwrap()).unwrap();
-        crate::harness::softhsm::give_token(thief, cluster.dir.path().join("thief-hsm"));
+        crate::harness::softhsm::attach_hsm(thief, cluster.dir.path().join("thief-hsm"));
         cluster.restart("n3");
 
         let rotated = json(cluster.cli().args(["--output", "json", "operator", "rotate-root"]));

@@ -17,7 +17,7 @@ use crate::harness::{
 };
 
 /// The time to watch a stolen node, enough for many rounds of share requests.
-const WATCHED: Duration = Duration::from_secs(12);
+const OBSERVATION_TIME: Duration = Duration::from_secs(12);
 
 fn key_and_ciphertext(cluster: &Cluster) -> (String, Vec<u8>) {
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
@@ -27,10 +27,10 @@ fn key_and_ciphertext(cluster: &Cluster) -> (String, Vec<u8>) {
 }
 
 /// Asserts that the node unwraps its own share but never opens.
-fn never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {
+fn assert_never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {
     cluster.wait_state(id, "share-ready");
     let began = Instant::now();
-    while began.elapsed() < WATCHED {
+    while began.elapsed() < OBSERVATION_TIME {
         let status = cluster.own_status(id).unwrap();
         assert_eq!(status["state"], "share-ready", "{status}");
         std::thread::sleep(Duration::from_millis(200));
@@ -50,7 +50,7 @@ fn one_stolen_node_of_three_opens_nothing_and_two_do() {
         cluster.kill(id);
     }
     cluster.launch("n1", &[]);
-    never_opens(&cluster, "n1", &ciphertext);
+    assert_never_opens(&cluster, "n1", &ciphertext);
     cluster.launch("n2", &[]);
     for id in ["n1", "n2"] {
         cluster.wait_state(id, "open");
@@ -66,7 +66,7 @@ fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
     let mut cluster = Cluster::start_with_tokens(5);
     let (_, ciphertext) = key_and_ciphertext(&cluster);
     cluster.stop_process("n5");
-    cluster.know(&["n1", "n2", "n3"]);
+    cluster.set_endpoints(&["n1", "n2", "n3"]);
     cluster.kill("n4");
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n4"]));
     for id in ["n1", "n2", "n3"] {
@@ -74,7 +74,7 @@ fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
     }
     cluster.continue_process("n5");
     cluster.launch("n4", &[]);
-    never_opens(&cluster, "n4", &ciphertext);
+    assert_never_opens(&cluster, "n4", &ciphertext);
 
     // When the majority is back, n4 is refused and n5 rejoins.
     for id in ["n1", "n2", "n3"] {
@@ -96,7 +96,7 @@ fn a_removed_node_gets_no_share() {
     let mut cluster = Cluster::start_with_tokens(5);
     let (_, ciphertext) = key_and_ciphertext(&cluster);
     let rest = ["n1", "n2", "n3", "n4"];
-    cluster.know(&rest);
+    cluster.set_endpoints(&rest);
     cluster.stop_process("n5");
     run(cluster.cli().args(["--timeout", "60", "node", "remove", "n5"]));
     for id in ["n1", "n2", "n3", "n4", "n5"] {
@@ -152,7 +152,7 @@ fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
         assert!(!cluster.log_of(id).contains("this node is sealed"), "{id} lost its last root key");
     }
     cluster.kill("n4");
-    cluster.know(&rest);
+    cluster.set_endpoints(&rest);
     for id in rest {
         cluster.kill(id);
     }
@@ -211,7 +211,7 @@ fn a_replacement_that_broke_off_keeps_the_share_threshold() {
 fn a_node_with_a_forged_share_does_not_start() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n1");
-    let folder = cluster.domain_folder("n1");
+    let folder = cluster.domain_dir("n1");
     let (domain, number) = (cluster.domain_id("n1"), EpochNumber(1_000_000));
     let stored = std::fs::read(folder.join("shares/1")).unwrap();
     let operator = StoredShare::parse(&stored).unwrap().plan.operator;
@@ -243,7 +243,7 @@ fn a_node_with_a_planted_log_serves_nothing() {
     cluster.kill("n1");
     cluster.plant_vote("n1", raft_id);
     // The thief also removes the disk key, and claims that the operators recovered the disk.
-    let folder = cluster.domain_folder("n1");
+    let folder = cluster.domain_dir("n1");
     let share = folder.join("shares/1");
     let real = std::fs::read(&share).unwrap();
     let mut stored = seal::StoredShare::decode(&real[..]).unwrap();
@@ -273,7 +273,7 @@ fn a_node_with_a_planted_log_serves_nothing() {
 fn a_node_with_links_on_its_disk_does_not_start() {
     let mut cluster = Cluster::start(1);
     cluster.kill("n1");
-    let folder = cluster.domain_folder("n1");
+    let folder = cluster.domain_dir("n1");
     let (snapshot, kept) = (folder.join("snapshot"), cluster.dir.path().join("kept"));
     std::fs::rename(&snapshot, &kept).unwrap();
     std::os::unix::fs::symlink(folder.join("raft"), &snapshot).unwrap();
@@ -293,7 +293,7 @@ fn a_node_with_links_on_its_disk_does_not_start() {
 fn a_changed_file_destroys_no_key_in_an_hsm() {
     let mut cluster = Cluster::start_with_tokens(3);
     cluster.kill("n1");
-    let file = cluster.domain_folder("n1").join("shares/1");
+    let file = cluster.domain_dir("n1").join("shares/1");
     let real = std::fs::read(&file).unwrap();
     let mut stored = seal::StoredShare::decode(&real[..]).unwrap();
     let share = stored.share.as_mut().unwrap();
@@ -315,7 +315,7 @@ fn a_changed_file_destroys_no_key_in_an_hsm() {
 fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n1");
-    let (folder, copy) = (cluster.domain_folder("n1"), cluster.dir.path().join("copy"));
+    let (folder, copy) = (cluster.domain_dir("n1"), cluster.dir.path().join("copy"));
     let copy_all = |from: &Path, to: &Path| {
         run(Command::new("cp").arg("-a").arg(from).arg(to));
     };
@@ -344,14 +344,14 @@ fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
 /// The share of a single node is the root key. When more nodes join, the domain key is rotated
 /// automatically, all records are re-encrypted, and the old key is retired.
 #[test]
-fn what_a_lone_node_knew_opens_nothing_once_it_has_company() {
+fn growing_from_one_node_replaces_the_domain_key() {
     let mut cluster = Cluster::start_with_tokens(1);
     let (key, ciphertext) = key_and_ciphertext(&cluster);
     for id in ["n2", "n3"] {
-        cluster.add_spare_node_with_token(id);
+        cluster.add_spare_node_with_hsm(id);
     }
     run(&mut cluster.add_command(&["n2", "n3"]));
-    cluster.know(&["n1", "n2", "n3"]);
+    cluster.set_endpoints(&["n1", "n2", "n3"]);
     wait_for("the old domain key to be gone", 2 * LONG, || {
         let status = cluster.status()?;
         let older = status["older_domain_keys"].as_array()?;

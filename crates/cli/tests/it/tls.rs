@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use crate::harness::tls::{
-    Ca, Certificate, HTTP_1, HTTP_2, Metrics, attempt, channel, get, http_1, refused, shake_hands,
+    Ca, Certificate, HTTP_1, HTTP_2, Metrics, attempt, channel, get, handshake, http_1, refused,
 };
 use crate::harness::{Cluster, json, run, run_with_input};
 use conclave_pki::{
@@ -109,7 +109,7 @@ async fn tls_1_3_alone_post_quantum_and_every_session_from_the_start() {
         let eager = Arc::new(eager);
         for config in [&config, &eager, &eager, &eager] {
             let stream = TcpStream::connect(address).await.unwrap();
-            let mut stream = shake_hands(stream, Arc::clone(config)).await.unwrap();
+            let mut stream = handshake(stream, Arc::clone(config)).await.unwrap();
             stream.write_all(HTTP_2).await.unwrap();
             assert!(stream.read(&mut [0; 1024]).await.unwrap() > 0, "its SETTINGS");
             let session = stream.get_ref().1;
@@ -130,7 +130,7 @@ async fn tls_1_3_alone_post_quantum_and_every_session_from_the_start() {
         .with_root_certificates(tokio_rustls::rustls::RootCertStore::empty())
         .with_no_client_auth();
         let stream = TcpStream::connect(address).await.unwrap();
-        let error = shake_hands(stream, Arc::new(old)).await.map(drop).unwrap_err();
+        let error = handshake(stream, Arc::new(old)).await.map(drop).unwrap_err();
         let alert = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
         let version = Error::AlertReceived(AlertDescription::ProtocolVersion);
         assert_eq!(alert, Some(&version), "{error:?}");

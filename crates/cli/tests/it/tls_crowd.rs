@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use crate::harness::tls::{Ca, Certificate, HTTP_2, Metrics, channel, shake_hands, tcp_from, tls};
+use crate::harness::tls::{Ca, Certificate, HTTP_2, Metrics, channel, handshake, tcp_from, tls};
 use crate::harness::{self, Cluster, json};
 use bytes::Bytes;
 use conclave_proto::v1::EncryptRequest;
@@ -23,10 +23,10 @@ const BODY: Duration = Duration::from_secs(10);
 const PINGS: Duration = Duration::from_secs(20);
 const STALL: Duration = Duration::from_secs(30);
 /// The node's limit of concurrent handshakes per source address.
-const SHAKING_MAX: usize = 128;
+const HANDSHAKES_MAX: usize = 128;
 
 /// Limits the concurrent handshakes of the test.
-static SHAKING: Semaphore = Semaphore::const_new(SHAKING_MAX / 2);
+static HANDSHAKES: Semaphore = Semaphore::const_new(HANDSHAKES_MAX / 2);
 
 /// The extra time allowed for a timeout on a busy machine.
 const SLACK: Duration = Duration::from_secs(25);
@@ -39,41 +39,41 @@ const SLOWER_MAX: u32 = 6;
 async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     let cluster = Cluster::start(1);
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
-    let normal = Normal {
+    let normal = NormalClient {
         api: cluster.nodes[0].api.clone(),
         ca: Arc::new(Ca::of(&cluster.pki())),
         own: Certificate::load(&cluster.pki(), "dev"),
         auditor: Certificate::load(&cluster.pki(), "auditor"),
         key: key["key_id"].as_str().unwrap().to_owned(),
     };
-    normal.middle_requests().await;
-    let alone = normal.middle_requests().await;
+    normal.median_latencies().await;
+    let alone = normal.median_latencies().await;
 
     // Idle connections respond to pings and send no requests. The node must keep them.
-    let mut living = Vec::new();
+    let mut idle = Vec::new();
     for host in [2, 3, 4] {
-        let opened: Vec<JoinHandle<_>> = (0..200).map(|_| normal.spawn_living(host)).collect();
-        living.extend(join_all(opened).await.into_iter().map(Result::unwrap));
+        let opened: Vec<JoinHandle<_>> = (0..200).map(|_| normal.spawn_idle(host)).collect();
+        idle.extend(join_all(opened).await.into_iter().map(Result::unwrap));
     }
     // Stalled connections fall silent before or after the handshake.
-    let mut cut = Vec::new();
+    let mut stalled = Vec::new();
     for host in [5, 6] {
         for _ in 0..100 {
-            cut.push(normal.spawn("silent", HANDSHAKE, host, silent));
+            stalled.push(normal.spawn("silent", HANDSHAKE, host, silent));
         }
     }
     for host in [7, 8] {
         for _ in 0..100 {
-            cut.push(normal.spawn("half open", PINGS, host, half_open));
+            stalled.push(normal.spawn("half open", PINGS, host, half_open));
         }
     }
     for _ in 0..20 {
-        cut.push(normal.spawn("slow greeting", HEAD, 9, slow_greeting));
-        cut.push(normal.spawn("slow head, HTTP/1", HEAD, 9, slow_head_1));
-        cut.push(normal.spawn("slow head, HTTP/2", PINGS, 10, slow_head_2));
-        cut.push(normal.spawn("slow body", BODY, 10, slow_body));
-        cut.push(normal.spawn("takes no answer, HTTP/2", STALL, 11, no_window));
-        cut.push(normal.spawn("reads nothing, HTTP/1", STALL, 11, reads_nothing));
+        stalled.push(normal.spawn("slow greeting", HEAD, 9, slow_preface));
+        stalled.push(normal.spawn("slow head, HTTP/1", HEAD, 9, slow_head_1));
+        stalled.push(normal.spawn("slow head, HTTP/2", PINGS, 10, slow_head_2));
+        stalled.push(normal.spawn("slow body", BODY, 10, slow_body));
+        stalled.push(normal.spawn("takes no answer, HTTP/2", STALL, 11, no_window));
+        stalled.push(normal.spawn("reads nothing, HTTP/1", STALL, 11, reads_nothing));
     }
 
     // Wait for all connections except the silent kind, which never completes a handshake.
@@ -83,18 +83,18 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
         tokio::time::sleep(Duration::from_millis(200)).await;
         open = normal.metrics().await.value("conclave_api_open_connections");
     }
-    let crowded = normal.middle_requests().await;
+    let crowded = normal.median_latencies().await;
 
     // A host without a certificate is held to its handshake limit and does not affect other hosts.
-    let flood: Vec<_> = (0..4 * SHAKING_MAX).map(|_| tcp_from(12, &normal.api)).collect();
+    let flood: Vec<_> = (0..4 * HANDSHAKES_MAX).map(|_| tcp_from(12, &normal.api)).collect();
     let flood: Vec<TcpStream> = join_all(flood).await.into_iter().filter_map(Result::ok).collect();
-    let flooded = normal.middle_requests().await;
+    let flooded = normal.median_latencies().await;
     let turned_away = normal.metrics().await.value("conclave_api_connections_turned_away_total");
-    assert!(turned_away as usize >= 2 * SHAKING_MAX, "{turned_away} turned away");
+    assert!(turned_away as usize >= 2 * HANDSHAKES_MAX, "{turned_away} turned away");
     drop(flood);
 
     let mut slowest = std::collections::BTreeMap::new();
-    for waiting in cut {
+    for waiting in stalled {
         let (what, limit, took) = waiting.await.unwrap();
         assert!(took <= limit + SLACK, "{what}: cut after {took:?}, its limit is {limit:?}");
         let slowest = slowest.entry(what).or_insert(took);
@@ -113,13 +113,13 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     assert!(counted >= 80, "{counted} cut by a deadline of ours");
 
     // The idle connections are still open.
-    assert_eq!(living.iter().filter(|one| one.is_closed()).count(), 0);
+    assert_eq!(idle.iter().filter(|one| one.is_closed()).count(), 0);
     let open = metrics.value("conclave_api_open_connections");
     assert!((600..800).contains(&open), "{open} left");
 }
 
 /// A well-behaved client, and the certificate for the slow connections.
-struct Normal {
+struct NormalClient {
     api: String,
     ca: Arc<Ca>,
     own: Certificate,
@@ -127,9 +127,9 @@ struct Normal {
     key: String,
 }
 
-impl Normal {
+impl NormalClient {
     /// The median latency on a reused connection and on new connections.
-    async fn middle_requests(&self) -> [Duration; 2] {
+    async fn median_latencies(&self) -> [Duration; 2] {
         let lasting = channel(&self.api, &self.own, &self.ca);
         let mut times = [Vec::new(), Vec::new()];
         for number in 0..MEASURED {
@@ -161,12 +161,12 @@ impl Normal {
     }
 
     /// Opens an idle HTTP/2 connection.
-    fn spawn_living(&self, host: u8) -> JoinHandle<Living> {
+    fn spawn_idle(&self, host: u8) -> JoinHandle<IdleConnection> {
         let peer = self.peer();
         tokio::spawn(async move {
             let stream = peer.connect(host, b"h2").await;
             let (send, connection) = h2::client::handshake(stream).await.unwrap();
-            Living {
+            IdleConnection {
                 _send: send,
                 connection: tokio::spawn(async move { connection.await.is_ok() }),
             }
@@ -192,12 +192,12 @@ impl Normal {
     }
 }
 
-struct Living {
+struct IdleConnection {
     _send: h2::client::SendRequest<Bytes>,
     connection: JoinHandle<bool>,
 }
 
-impl Living {
+impl IdleConnection {
     fn is_closed(&self) -> bool {
         self.connection.is_finished()
     }
@@ -222,12 +222,12 @@ impl Peer {
     {
         let began = Instant::now();
         loop {
-            let shaking = SHAKING.acquire().await.unwrap();
+            let permit = HANDSHAKES.acquire().await.unwrap();
             let connected = match dial().await {
-                Ok(stream) => shake_hands(stream, tls(Some(&self.own), &self.ca, protocol)).await,
+                Ok(stream) => handshake(stream, tls(Some(&self.own), &self.ca, protocol)).await,
                 Err(error) => Err(error),
             };
-            drop(shaking);
+            drop(permit);
             match connected {
                 Ok(stream) => return stream,
                 Err(error) => assert!(began.elapsed() < harness::LONG, "not let in: {error}"),
@@ -275,7 +275,7 @@ async fn half_open(peer: Peer, host: u8) -> Duration {
     until_closed(stream, Instant::now()).await
 }
 
-async fn slow_greeting(peer: Peer, host: u8) -> Duration {
+async fn slow_preface(peer: Peer, host: u8) -> Duration {
     trickle(peer.connect(host, b"h2").await, HTTP_2).await
 }
 

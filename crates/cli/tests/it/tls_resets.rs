@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use crate::harness::tls::{Ca, Certificate, HTTP_2, Metrics, channel, shake_hands, tcp_from, tls};
+use crate::harness::tls::{Ca, Certificate, HTTP_2, Metrics, channel, handshake, tcp_from, tls};
 use crate::harness::{self, Cluster, json};
 use conclave_proto::v1::EncryptRequest;
 use conclave_proto::v1::kms_client::KmsClient;
@@ -43,15 +43,15 @@ async fn connections_that_reset_rapidly_are_cut_and_others_are_served() {
     let auditor = Certificate::load(&cluster.pki(), "auditor");
     let before = Metrics::read(&api, &auditor, &ca).await;
 
-    let attacks: Vec<JoinHandle<Vec<Cut>>> = (2..2 + ATTACKERS)
+    let attacks: Vec<JoinHandle<Vec<Disconnect>>> = (2..2 + ATTACKERS)
         .map(|host| {
             let (api, ca, certificate) = (api.clone(), ca.clone(), auditor.clone());
             tokio::spawn(async move {
-                let mut cuts = Vec::new();
+                let mut disconnects = Vec::new();
                 for _ in 0..ROUNDS {
-                    cuts.push(attack(host, &api, &certificate, &ca).await);
+                    disconnects.push(attack(host, &api, &certificate, &ca).await);
                 }
-                cuts
+                disconnects
             })
         })
         .collect();
@@ -61,20 +61,22 @@ async fn connections_that_reset_rapidly_are_cut_and_others_are_served() {
         let request = EncryptRequest { key_id, plaintext, ..Default::default() };
         client.encrypt(request).await.unwrap();
     }
-    let cuts: Vec<Cut> = join_all(attacks).await.into_iter().flat_map(Result::unwrap).collect();
+    let disconnects: Vec<Disconnect> =
+        join_all(attacks).await.into_iter().flat_map(Result::unwrap).collect();
 
-    let sent: u64 = cuts.iter().map(|cut| u64::from(cut.sent)).sum();
-    let most = cuts.iter().map(|cut| cut.sent).max().unwrap();
-    let told = cuts.iter().filter(|cut| cut.told == Some(ENHANCE_YOUR_CALM)).count();
+    let sent: u64 = disconnects.iter().map(|closed| u64::from(closed.sent)).sum();
+    let most = disconnects.iter().map(|closed| closed.sent).max().unwrap();
+    let warned =
+        disconnects.iter().filter(|closed| closed.goaway_code == Some(ENHANCE_YOUR_CALM)).count();
     let after = Metrics::read(&api, &auditor, &ca).await;
     let read = |metrics: &Metrics| metrics.value("conclave_api_requests_read_total");
     let begun = read(&after) - read(&before) - SERVED as u64;
     println!(
-        "{} connections, {sent} resets, {most} at most; {told} told; {begun} begun",
-        cuts.len()
+        "{} connections, {sent} resets, {most} at most; {warned} warned; {begun} begun",
+        disconnects.len()
     );
     assert!(most < RESETS, "one was never cut");
-    assert!(told > 0, "nobody was told to calm down: {cuts:?}");
+    assert!(warned > 0, "nobody was told to calm down: {disconnects:?}");
     assert!(begun <= sent / BEGUN_ONE_IN, "{begun} of {sent} requests were begun");
     // New connections work after the attack.
     let own = channel(&api, &own, &ca);
@@ -85,16 +87,16 @@ async fn connections_that_reset_rapidly_are_cut_and_others_are_served() {
 
 /// The end of an attacking connection.
 #[derive(Debug)]
-struct Cut {
+struct Disconnect {
     /// The number of requests sent and cancelled.
     sent: u32,
     /// The error code of the node's GOAWAY frame, if received.
-    told: Option<u32>,
+    goaway_code: Option<u32>,
 }
 
-async fn attack(host: u8, api: &str, certificate: &Certificate, ca: &Ca) -> Cut {
+async fn attack(host: u8, api: &str, certificate: &Certificate, ca: &Ca) -> Disconnect {
     let stream = tcp_from(host, api).await.unwrap();
-    let stream = shake_hands(stream, tls(Some(certificate), ca, b"h2")).await.unwrap();
+    let stream = handshake(stream, tls(Some(certificate), ca, b"h2")).await.unwrap();
     let (mut read, mut write) = tokio::io::split(stream);
     let reading = tokio::spawn(async move {
         let mut answers = Vec::new();
@@ -103,21 +105,21 @@ async fn attack(host: u8, api: &str, certificate: &Certificate, ca: &Ca) -> Cut 
     });
     let head = head(api);
     let mut sent = 0;
-    let mut cut = write.write_all(HTTP_2).await.is_err();
-    while !cut && sent < RESETS {
+    let mut closed = write.write_all(HTTP_2).await.is_err();
+    while !closed && sent < RESETS {
         let mut burst = Vec::new();
         for number in sent..sent + BURST {
             let stream = 2 * number + 1;
             burst.extend(frame(HEADERS, END_HEADERS, stream, &head));
             burst.extend(frame(RST_STREAM, 0, stream, &CANCEL.to_be_bytes()));
         }
-        cut = write.write_all(&burst).await.is_err() || write.flush().await.is_err();
-        cut |= reading.is_finished();
+        closed = write.write_all(&burst).await.is_err() || write.flush().await.is_err();
+        closed |= reading.is_finished();
         sent += BURST;
     }
     drop(write);
     let answers = tokio::time::timeout(harness::LONG, reading).await.expect("an end").unwrap();
-    Cut { sent, told: goaway(&answers) }
+    Disconnect { sent, goaway_code: goaway(&answers) }
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -142,14 +144,14 @@ fn head(api: &str) -> Vec<u8> {
 
 /// The reason in the last GOAWAY among these frames.
 fn goaway(mut frames: &[u8]) -> Option<u32> {
-    let mut told = None;
+    let mut goaway_code = None;
     while let Some((head, rest)) = frames.split_first_chunk::<9>() {
         let len = u32::from_be_bytes([0, head[0], head[1], head[2]]) as usize;
         let payload = rest.get(..len)?;
         if head[3] == GOAWAY {
-            told = Some(u32::from_be_bytes(payload[4..8].try_into().unwrap()));
+            goaway_code = Some(u32::from_be_bytes(payload[4..8].try_into().unwrap()));
         }
         frames = &rest[len..];
     }
-    told
+    goaway_code
 }

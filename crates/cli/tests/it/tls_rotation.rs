@@ -30,10 +30,10 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
 
     // New certificates and keys from the same CA.
     for node in &cluster.nodes {
-        let before = serial_shown(&node.api, &first).await;
+        let before = served_serial(&node.api, &first).await;
         renew(node, &first, &cluster.dir.path().join("renewed").join(&node.id));
         until(node, &first, "conclave_tls_files_replaced_total", 1).await;
-        assert_ne!(serial_shown(&node.api, &first).await, before);
+        assert_ne!(served_serial(&node.api, &first).await, before);
         load.wait_for_more(20).await;
     }
 
@@ -44,7 +44,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     bundle(&[&first, &second], &both);
     for node in &cluster.nodes {
         replace(&folder(node).join("ca.pem"), &fs::read(&both).unwrap(), 0o644);
-        hang_up(&cluster, node);
+        send_sighup(&cluster, node);
         until(node, &first, "conclave_tls_files_replaced_total", 2).await;
     }
     let old = TlsPaths::of(&first, "dev");
@@ -56,7 +56,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     issue_client(&second, "auditor");
     for node in &cluster.nodes {
         renew(node, &second, &cluster.dir.path().join("issued-2").join(&node.id));
-        hang_up(&cluster, node);
+        send_sighup(&cluster, node);
         until_trusting(node, &both, &second, "conclave_tls_files_replaced_total", 3).await;
         load.wait_for_more(20).await;
     }
@@ -66,7 +66,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     let new_ca = fs::read(second.join("ca.pem")).unwrap();
     for node in &cluster.nodes {
         replace(&folder(node).join("ca.pem"), &new_ca, 0o644);
-        hang_up(&cluster, node);
+        send_sighup(&cluster, node);
         until_trusting(node, &second, &second, "conclave_tls_files_replaced_total", 4).await;
         load.wait_for_more(20).await;
     }
@@ -104,12 +104,12 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn files_that_do_not_hold_are_refused_and_the_old_ones_stay() {
+async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
     let cluster = Cluster::start(1);
     let (node, pki) = (cluster.nodes[0].clone(), cluster.pki());
     let at = folder(&node);
     let good = ["ca.pem", "node.pem", "node.key"].map(|name| fs::read(at.join(name)).unwrap());
-    let serial = serial_shown(&node.api, &pki).await;
+    let serial = served_serial(&node.api, &pki).await;
     let put = |[ca, cert, key]: [&[u8]; 3]| {
         replace(&at.join("ca.pem"), ca, 0o644);
         replace(&at.join("node.pem"), cert, 0o644);
@@ -150,9 +150,9 @@ async fn files_that_do_not_hold_are_refused_and_the_old_ones_stay() {
 
     for (number, (what, set, words)) in bad.iter().enumerate() {
         put([&set[0], &set[1], &set[2]]);
-        hang_up(&cluster, &node);
+        send_sighup(&cluster, &node);
         until(&node, &pki, "conclave_tls_files_refused_total", number as u64 + 1).await;
-        assert_eq!(serial_shown(&node.api, &pki).await, serial, "{what}");
+        assert_eq!(served_serial(&node.api, &pki).await, serial, "{what}");
         let log = cluster.log_of(&node.id);
         let line = log.lines().rfind(|line| line.contains("TLS files refused")).unwrap();
         assert!(line.contains("WARN") && line.contains(words), "{what}: {line}");
@@ -168,7 +168,7 @@ async fn files_that_do_not_hold_are_refused_and_the_old_ones_stay() {
     let [cert, key] = pem(&fresh);
     put([good()[0], &cert, &key]);
     until(&node, &pki, "conclave_tls_files_replaced_total", 1).await;
-    assert_ne!(serial_shown(&node.api, &pki).await, serial);
+    assert_ne!(served_serial(&node.api, &pki).await, serial);
     assert_eq!(
         counted(&node, &pki, "conclave_tls_files_refused_total").await,
         bad.len() as u64 + 1
@@ -218,13 +218,13 @@ fn bundle(pkis: &[&Path], out: &Path) {
 }
 
 /// Makes the node reload its TLS files now.
-fn hang_up(cluster: &Cluster, node: &NodeInfo) {
+fn send_sighup(cluster: &Cluster, node: &NodeInfo) {
     let pid = cluster.node(&node.id).pid;
     assert!(Command::new("kill").args(["-HUP", &pid.to_string()]).status().unwrap().success());
 }
 
 /// The serial number of the certificate that a node shows to a new connection.
-async fn serial_shown(address: &str, pki: &Path) -> String {
+async fn served_serial(address: &str, pki: &Path) -> String {
     let auditor = Certificate::load(pki, "auditor");
     let stream = connect(address, Some(&auditor), &Ca::of(pki), HTTP_1).await.unwrap();
     let shown = stream.get_ref().1.peer_certificates().unwrap()[0].clone();
@@ -244,7 +244,7 @@ async fn until(node: &NodeInfo, pki: &Path, name: &str, value: u64) {
     }
 }
 
-/// Like [`wait_for_metric`], during a CA rotation. Uses a client certificate from `pki`, and trusts
+/// Like [`until`], during a CA rotation. Uses a client certificate from `pki`, and trusts
 /// `trusted`: a CA file or a directory with `ca.pem`.
 async fn until_trusting(node: &NodeInfo, trusted: &Path, pki: &Path, name: &str, value: u64) {
     let trusted = if trusted.is_dir() { trusted.join("ca.pem") } else { trusted.to_owned() };

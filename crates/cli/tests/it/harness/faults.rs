@@ -17,20 +17,20 @@ use std::time::{Duration, Instant};
 use super::{Cluster, LONG, wait_for};
 
 /// Set this variable to 1 to skip the tests that need root.
-const LEAVE_OUT: &str = "CONCLAVE_NO_FAULTS";
+const SKIP_VARIABLE: &str = "CONCLAVE_NO_FAULTS";
 /// A node that refuses to start has usually exited by this time.
-const REFUSAL: Duration = Duration::from_secs(1);
+const REFUSED_START_TIME: Duration = Duration::from_secs(1);
 const TOOLS: [&str; 7] =
     ["strace", "mkfs.ext4", "mount", "umount", "fsfreeze", "perl", "fallocate"];
 
 /// Returns `false` if fault tests are switched off. Panics if a prerequisite is missing.
 pub fn ready() -> bool {
-    if std::env::var(LEAVE_OUT).is_ok_and(|value| value == "1") {
-        eprintln!("!! {LEAVE_OUT}=1: THIS FAULT TEST WAS LEFT OUT, it shows nothing");
+    if std::env::var(SKIP_VARIABLE).is_ok_and(|value| value == "1") {
+        eprintln!("!! {SKIP_VARIABLE}=1: THIS FAULT TEST WAS LEFT OUT, it shows nothing");
         return false;
     }
     let root = rustix::process::geteuid().is_root();
-    assert!(root, "faults are injected as root; {LEAVE_OUT}=1 leaves these tests out");
+    assert!(root, "faults are injected as root; {SKIP_VARIABLE}=1 leaves these tests out");
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let folders: Vec<_> = std::env::split_paths(&folders).collect();
     let missing: Vec<_> =
@@ -48,9 +48,9 @@ pub fn count(variable: &str, default: u64) -> u64 {
 }
 
 /// A small seeded generator (xorshift64*), for repeatable runs.
-pub struct Dice(u64);
+pub struct SeededRng(u64);
 
-impl Dice {
+impl SeededRng {
     /// Takes the seed from `CONCLAVE_FAULT_SEED` or the clock, and prints the seed.
     pub fn new() -> Self {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
@@ -69,18 +69,18 @@ impl Dice {
 
 /// The result of starting a node.
 #[derive(Debug)]
-pub enum Started {
+pub enum StartOutcome {
     /// The node responds to requests.
     Serving,
     /// The node exited, with the given log output.
     Refused(String),
 }
 
-impl Started {
+impl StartOutcome {
     /// The log output of the refused start. Panics if the node is serving.
     pub fn refusal(self) -> String {
         match self {
-            Self::Refused(words) => words,
+            Self::Refused(log) => log,
             Self::Serving => panic!("the node serves"),
         }
     }
@@ -88,27 +88,27 @@ impl Started {
 
 impl Cluster {
     /// Starts a node and waits until the node responds or exits.
-    pub fn try_restart(&mut self, id: &str) -> Started {
+    pub fn try_restart(&mut self, id: &str) -> StartOutcome {
         let from = self.log_of(id).len();
         self.launch(id, &[]);
         let launched = Instant::now();
         let ended = wait_for(&format!("{id} to answer or to end"), LONG, || {
-            if self.has_ended(id) {
+            if self.has_exited(id) {
                 return Some(true);
             }
             // Wait first, because `status` would keep retrying a node that exits meanwhile.
-            (launched.elapsed() > REFUSAL).then_some(())?;
+            (launched.elapsed() > REFUSED_START_TIME).then_some(())?;
             self.own_status(id).map(|_| false)
         });
         if !ended {
-            return Started::Serving;
+            return StartOutcome::Serving;
         }
         self.restarted.remove(id);
-        Started::Refused(self.log_of(id)[from..].to_owned())
+        StartOutcome::Refused(self.log_of(id)[from..].to_owned())
     }
 
     /// Whether the node's process has exited.
-    pub fn has_ended(&mut self, id: &str) -> bool {
+    pub fn has_exited(&mut self, id: &str) -> bool {
         match self.restarted.get_mut(id) {
             Some(child) => child.try_wait().unwrap().is_some(),
             None => !Path::new(&format!("/proc/{}", self.node(id).pid)).exists(),
@@ -116,8 +116,8 @@ impl Cluster {
     }
 
     /// Waits for a node to exit, and returns the node's log from byte `from` on.
-    pub fn wait_ended(&mut self, id: &str, from: usize) -> String {
-        wait_for(&format!("{id} to stop by itself"), LONG, || self.has_ended(id).then_some(()));
+    pub fn wait_exited(&mut self, id: &str, from: usize) -> String {
+        wait_for(&format!("{id} to stop by itself"), LONG, || self.has_exited(id).then_some(()));
         self.restarted.remove(id);
         self.log_of(id)[from..].to_owned()
     }
@@ -142,7 +142,7 @@ impl Cluster {
     }
 
     /// Asserts that all nodes are open, have equal audit heads, and confirm a valid audit log.
-    pub fn assert_whole(&self) {
+    pub fn assert_consistent(&self) {
         let names = self.names();
         let ids: Vec<&str> = names.iter().map(String::as_str).collect();
         ids.iter().for_each(|id| self.wait_state(id, "open"));

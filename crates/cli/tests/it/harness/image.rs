@@ -15,7 +15,7 @@ const OVERLAP: usize = 1 << 10;
 const PAGE: usize = 4_096;
 /// Mappings that even root cannot read: `memfd_secret` and the kernel's special pages.
 const SECRET_PAGES: &str = "/secretmem";
-const KERNELS: [&str; 3] = ["[vvar]", "[vvar_vclock]", "[vsyscall]"];
+const KERNEL_PAGES: [&str; 3] = ["[vvar]", "[vvar_vclock]", "[vsyscall]"];
 
 /// A memory mapping of a process.
 #[derive(Clone, Debug)]
@@ -30,7 +30,7 @@ pub struct Mapping {
 
 impl Mapping {
     /// Whether the mapping is locked and excluded from dumps.
-    pub fn is_kept(&self) -> bool {
+    pub fn is_protected(&self) -> bool {
         self.has("lo") && self.has("dd")
     }
 
@@ -40,24 +40,24 @@ impl Mapping {
 }
 
 /// An occurrence of a pattern.
-pub struct Found {
+pub struct MemoryMatch {
     pub what: &'static str,
     pub in_mapping: Mapping,
-    spelling: String,
+    encoding: String,
     address: usize,
 }
 
-impl fmt::Debug for Found {
+impl fmt::Debug for MemoryMatch {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Mapping { start, end, permissions, name, flags } = &self.in_mapping;
-        write!(f, "{} ({}) at {:#x} in ", self.what, self.spelling, self.address)?;
+        write!(f, "{} ({}) at {:#x} in ", self.what, self.encoding, self.address)?;
         write!(f, "{start:x}-{end:x} {permissions} {name} {}", flags.join(" "))
     }
 }
 
 /// The result of [`search`].
-pub struct Searched {
-    pub found: Vec<Found>,
+pub struct SearchResult {
+    pub found: Vec<MemoryMatch>,
     /// Bytes that were read.
     pub bytes: usize,
     /// Unreadable bytes on `memfd_secret` pages.
@@ -65,14 +65,14 @@ pub struct Searched {
 }
 
 /// Searches all mapped pages of process `pid` for the scanner's patterns.
-pub fn search(pid: u32, scanner: &Scanner) -> Searched {
+pub fn search(pid: u32, scanner: &Scanner) -> SearchResult {
     let patterns = scanner.patterns();
     let automaton = AhoCorasick::new(patterns.iter().map(|pattern| &pattern.bytes)).unwrap();
     assert!(patterns.iter().all(|pattern| pattern.bytes.len() < OVERLAP));
     let memory = File::open(format!("/proc/{pid}/mem")).unwrap();
-    let mut searched = Searched { found: Vec::new(), bytes: 0, secret_bytes: 0 };
+    let mut searched = SearchResult { found: Vec::new(), bytes: 0, secret_bytes: 0 };
     for mapping in mappings(pid) {
-        if KERNELS.contains(&mapping.name.as_str()) {
+        if KERNEL_PAGES.contains(&mapping.name.as_str()) {
             continue;
         }
         if mapping.name.starts_with(SECRET_PAGES) {
@@ -89,15 +89,15 @@ pub fn search(pid: u32, scanner: &Scanner) -> Searched {
             let fresh = &mut window[OVERLAP..OVERLAP + len];
             searched.bytes += read(&memory, at, fresh, &mapping);
             if !is_zero(&window[..OVERLAP + len]) {
-                for hit in automaton.find_overlapping_iter_or(&window[..OVERLAP + len]) {
+                for hit in automaton.find_overlapping_iter(&window[..OVERLAP + len]) {
                     // A match that ends in the overlap was reported in the previous window.
-                    if hit.1 > OVERLAP {
-                        let pattern = &patterns[hit.2];
-                        searched.found.push(Found {
+                    if hit.end() > OVERLAP {
+                        let pattern = &patterns[hit.pattern().as_usize()];
+                        searched.found.push(MemoryMatch {
                             what: pattern.what,
                             in_mapping: mapping.clone(),
-                            spelling: pattern.spelling.clone(),
-                            address: at + hit.0 - OVERLAP,
+                            encoding: pattern.encoding.clone(),
+                            address: at + hit.start() - OVERLAP,
                         });
                     }
                 }
@@ -107,19 +107,6 @@ pub fn search(pid: u32, scanner: &Scanner) -> Searched {
         }
     }
     searched
-}
-
-/// Overlapping patterns: start, end and which.
-trait Overlapping {
-    fn find_overlapping_iter_or(&self, bytes: &[u8]) -> Vec<(usize, usize, usize)>;
-}
-
-impl Overlapping for AhoCorasick {
-    fn find_overlapping_iter_or(&self, bytes: &[u8]) -> Vec<(usize, usize, usize)> {
-        self.find_overlapping_iter(bytes)
-            .map(|hit| (hit.start(), hit.end(), hit.pattern().as_usize()))
-            .collect()
-    }
 }
 
 /// A quick check to skip the many untouched pages.

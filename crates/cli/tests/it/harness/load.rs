@@ -10,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use conclave_audit::export::Line;
 use conclave_client::{Client, ClientConfig, ClientError, Endpoint, Reply, RequestId};
 use conclave_pki::{Kind, TlsFiles, TlsMaterial};
-use conclave_proto::audit::{Entry, Outcome as Audited};
+use conclave_proto::audit::{Entry, Outcome as AuditOutcome};
 use conclave_proto::v1;
 
 use super::{Cluster, run};
@@ -73,7 +73,7 @@ impl Action {
 
 /// The result of an acknowledged operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     Key { arn: String, state: String },
     Ciphertext(Vec<u8>),
     Plaintext(Vec<u8>),
@@ -84,7 +84,7 @@ pub enum Answer {
 pub enum Outcome {
     Acknowledged {
         revision: Revision,
-        answer: Answer,
+        response: Response,
     },
     /// The cluster refused the operation.
     Refused {
@@ -92,14 +92,14 @@ pub enum Outcome {
         revision: Option<Revision>,
     },
     /// The operation certainly had no effect.
-    NotDone,
+    NotApplied,
     /// The operation may have been applied once, or may still be applied.
     Unknown,
 }
 
 /// A completed operation, including all retries.
 #[derive(Clone, Debug)]
-pub struct Op {
+pub struct Operation {
     pub action: Action,
     pub request_id: RequestId,
     pub began: Instant,
@@ -107,10 +107,10 @@ pub struct Op {
     pub outcome: Outcome,
 }
 
-impl Op {
-    pub fn acknowledged(&self) -> Option<(Revision, &Answer)> {
+impl Operation {
+    pub fn acknowledged(&self) -> Option<(Revision, &Response)> {
         match &self.outcome {
-            Outcome::Acknowledged { revision, answer } => Some((*revision, answer)),
+            Outcome::Acknowledged { revision, response } => Some((*revision, response)),
             _ => None,
         }
     }
@@ -120,7 +120,7 @@ impl Op {
         match &self.outcome {
             Outcome::Acknowledged { revision, .. } => Some(*revision),
             Outcome::Refused { revision, .. } => *revision,
-            Outcome::NotDone | Outcome::Unknown => None,
+            Outcome::NotApplied | Outcome::Unknown => None,
         }
     }
 
@@ -130,37 +130,38 @@ impl Op {
 }
 
 /// Sends an operation under a new request id, with the retries of the client library.
-pub async fn send(client: &Client, action: Action) -> Op {
+pub async fn send(client: &Client, action: Action) -> Operation {
     let request_id = RequestId::random();
     let client = client.with_request_id(request_id.clone());
     let began = Instant::now();
-    let result = ask(&client, &action).await;
+    let result = call(&client, &action).await;
     let ended = Instant::now();
     let at = |it: conclave_client::Revision| (it.log_index, it.position);
     let outcome = match result {
         Ok(reply) => Outcome::Acknowledged {
             revision: reply.revision.map(at).expect("every answer carries its revision"),
-            answer: reply.value,
+            response: reply.value,
         },
         Err(ClientError::Refused(refusal)) => {
             Outcome::Refused { revision: refusal.revision.map(at), name: refusal.name }
         }
-        Err(ClientError::Unreachable { .. }) => Outcome::NotDone,
+        Err(ClientError::Unreachable { .. }) => Outcome::NotApplied,
         Err(ClientError::OutcomeUnknown { .. }) => Outcome::Unknown,
         Err(error) => panic!("{} could not be sent: {error}", action.name()),
     };
-    Op { action, request_id, began, ended, outcome }
+    Operation { action, request_id, began, ended, outcome }
 }
 
-async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientError> {
+async fn call(client: &Client, action: &Action) -> Result<Reply<Response>, ClientError> {
     let changed = |key: Option<v1::KeyChange>| {
         let key = key.unwrap_or_default();
-        Answer::Key { arn: key.arn, state: key.key_state }
+        Response::Key { arn: key.arn, state: key.key_state }
     };
     match action.clone() {
         Action::CreateKey => {
             let reply = client.create_key(v1::CreateKeyRequest::default()).await?;
-            let created = |key: v1::KeyMetadata| Answer::Key { arn: key.arn, state: key.key_state };
+            let created =
+                |key: v1::KeyMetadata| Response::Key { arn: key.arn, state: key.key_state };
             Ok(reply.map(|value| created(value.key_metadata.unwrap_or_default())))
         }
         Action::DisableKey { key } => {
@@ -176,7 +177,7 @@ async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientEr
             Ok(client
                 .encrypt(request)
                 .await?
-                .map(|value| Answer::Ciphertext(value.ciphertext_blob)))
+                .map(|value| Response::Ciphertext(value.ciphertext_blob)))
         }
         Action::Decrypt { key, ciphertext } => {
             let request = v1::DecryptRequest {
@@ -184,7 +185,7 @@ async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientEr
                 key_id: key,
                 ..Default::default()
             };
-            Ok(client.decrypt(request).await?.map(|value| Answer::Plaintext(value.plaintext)))
+            Ok(client.decrypt(request).await?.map(|value| Response::Plaintext(value.plaintext)))
         }
     }
 }
@@ -234,7 +235,7 @@ impl AuditLog {
     }
 
     /// Asserts that the log matches the outcome of every operation, and contains no mutation twice.
-    pub fn assert_tells(&self, ops: &[Op]) {
+    pub fn assert_matches(&self, ops: &[Operation]) {
         let by_revision: HashMap<Revision, &Entry> =
             self.entries.iter().map(|(revision, entry)| (*revision, entry)).collect();
         assert_eq!(by_revision.len(), self.entries.len(), "a revision names two entries");
@@ -246,7 +247,8 @@ impl AuditLog {
         for op in ops {
             let entries =
                 by_request.get(op.request_id.as_str()).map(Vec::as_slice).unwrap_or_default();
-            let done = entries.iter().filter(|entry| entry.outcome() == Audited::Success).count();
+            let done =
+                entries.iter().filter(|entry| entry.outcome() == AuditOutcome::Success).count();
             let at = op.revision().map(|revision| {
                 let entry = by_revision.get(&revision);
                 let entry = entry.unwrap_or_else(|| panic!("no entry at {revision:?}: {op:?}"));
@@ -255,20 +257,20 @@ impl AuditLog {
                 *entry
             });
             match (&op.outcome, at) {
-                (Outcome::Acknowledged { answer, .. }, Some(entry)) => {
-                    assert_eq!(entry.outcome(), Audited::Success, "{op:?}");
-                    let key = match (answer, op.action.key()) {
-                        (Answer::Key { arn, .. }, _) => arn,
+                (Outcome::Acknowledged { response, .. }, Some(entry)) => {
+                    assert_eq!(entry.outcome(), AuditOutcome::Success, "{op:?}");
+                    let key = match (response, op.action.key()) {
+                        (Response::Key { arn, .. }, _) => arn,
                         (_, key) => key.unwrap(),
                     };
                     assert_eq!(entry.resources, [key], "{op:?}");
                 }
                 (Outcome::Refused { name, .. }, Some(entry)) => {
-                    assert_eq!(entry.outcome(), Audited::Refused, "{op:?}");
+                    assert_eq!(entry.outcome(), AuditOutcome::Refused, "{op:?}");
                     assert!(entry.reason.starts_with(name), "{op:?}: {}", entry.reason);
                 }
                 (Outcome::Refused { .. }, None) => panic!("refused and not audited: {op:?}"),
-                (Outcome::NotDone, _) => {
+                (Outcome::NotApplied, _) => {
                     assert!(entries.is_empty(), "told that nothing was done: {op:?}\n{entries:?}");
                 }
                 (Outcome::Unknown, _) => {}
@@ -295,16 +297,16 @@ impl AuditLog {
             let Some(key) = entry.resources.first() else { continue };
             let disabled = entry.reason.starts_with("DisabledException");
             match (entry.action.as_str(), entry.outcome()) {
-                ("CreateKey" | "EnableKey", Audited::Success) => {
+                ("CreateKey" | "EnableKey", AuditOutcome::Success) => {
                     keys.insert(key.clone(), true);
                 }
-                ("DisableKey", Audited::Success) => {
+                ("DisableKey", AuditOutcome::Success) => {
                     keys.insert(key.clone(), false);
                 }
-                ("Encrypt" | "Decrypt", Audited::Success) => {
+                ("Encrypt" | "Decrypt", AuditOutcome::Success) => {
                     assert!(keys[key], "used while disabled, at {revision:?}: {entry:?}");
                 }
-                ("Encrypt" | "Decrypt", Audited::Refused) if disabled => {
+                ("Encrypt" | "Decrypt", AuditOutcome::Refused) if disabled => {
                     assert!(!keys[key], "refused while enabled, at {revision:?}: {entry:?}");
                 }
                 _ => {}
@@ -315,7 +317,7 @@ impl AuditLog {
 }
 
 /// Asserts that the revision order respects the real-time order of non-overlapping operations.
-pub fn assert_real_time(ops: &[Op]) {
+pub fn assert_real_time(ops: &[Operation]) {
     let decided = || ops.iter().filter_map(|op| op.revision().map(|revision| (op, revision)));
     let mut by_end: Vec<_> = decided().collect();
     by_end.sort_by_key(|(op, _)| op.ended);
@@ -323,7 +325,7 @@ pub fn assert_real_time(ops: &[Op]) {
     by_begin.sort_by_key(|(op, _)| op.began);
 
     let mut ended = by_end.into_iter().peekable();
-    let mut latest: Option<(&Op, Revision)> = None;
+    let mut latest: Option<(&Operation, Revision)> = None;
     for (op, revision) in by_begin {
         while let Some(earlier) = ended.next_if(|(earlier, _)| earlier.ended < op.began) {
             latest = latest.filter(|known| known.1 > earlier.1).or(Some(earlier));

@@ -350,7 +350,7 @@ impl Drop for Cluster {
 
 /// Whether `scripts/soak` runs the test, with a release build on an idle machine. Measurements are
 /// always printed, but only a soak run asserts the promised limits.
-pub fn figures_count() -> bool {
+pub fn is_soak_run() -> bool {
     std::env::var_os("CONCLAVE_SOAK").is_some()
 }
 
@@ -479,7 +479,7 @@ impl Cluster {
     }
 
     /// Sets the endpoints of [`Cluster::cli`].
-    pub fn know(&mut self, ids: &[&str]) {
+    pub fn set_endpoints(&mut self, ids: &[&str]) {
         let endpoints: Vec<String> =
             ids.iter().map(|id| format!("https://{}", self.node(id).api)).collect();
         self.env.insert("CONCLAVE_ENDPOINTS".to_owned(), endpoints.join(","));

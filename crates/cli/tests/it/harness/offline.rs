@@ -21,9 +21,9 @@ use crate::harness::scanner::Marker;
 use crate::harness::{Cluster, LONG, run, wait_for};
 
 /// A dialer that reaches no peer, for a replica that runs on a disk copy.
-struct Nobody;
+struct NullDialer;
 
-impl PeerDialer for Nobody {
+impl PeerDialer for NullDialer {
     fn dial(&self, _: &str, _: &str) -> Channel {
         Endpoint::from_static("http://127.0.0.1:1").connect_lazy()
     }
@@ -81,7 +81,7 @@ impl Epochs {
 }
 
 async fn read(config: ReplicaConfig, epochs: &Epochs, texts: &[String]) -> Vec<Marker> {
-    let replica = Replica::start(config, Arc::new(Nobody)).await.unwrap();
+    let replica = Replica::start(config, Arc::new(NullDialer)).await.unwrap();
     let blob = |kind| replica.view().blob(&RecordId::singleton(kind)).unwrap();
     let operator = wait_for("the records", LONG, || {
         let operator = blob(Kind::OperatorKey)?;

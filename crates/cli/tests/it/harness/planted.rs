@@ -12,14 +12,14 @@ use super::Cluster;
 
 impl Cluster {
     /// The folder of the domain on the disk of a node.
-    pub fn domain_folder(&self, id: &str) -> PathBuf {
+    pub fn domain_dir(&self, id: &str) -> PathBuf {
         let domains = self.node(id).data_dir.join("domains");
         fs::read_dir(domains).unwrap().next().unwrap().unwrap().path()
     }
 
     /// The domain that the disk of a node belongs to.
     pub fn domain_id(&self, id: &str) -> DomainId {
-        let folder = self.domain_folder(id);
+        let folder = self.domain_dir(id);
         let name = folder.file_name().unwrap().to_str().unwrap();
         DomainId(hex::decode(name).unwrap().try_into().unwrap())
     }
@@ -29,7 +29,7 @@ impl Cluster {
     pub fn plant_vote(&self, id: &str, raft_id: u64) {
         let owner = Owner { domain: self.domain_id(id).0, raft_id };
         let vote = Vote { leader_id: Leader { term: 1_000, node_id: raft_id }, committed: true };
-        let mut log = LogStore::open(&self.domain_folder(id).join("raft"), owner).unwrap();
+        let mut log = LogStore::open(&self.domain_dir(id).join("raft"), owner).unwrap();
         tokio::runtime::Runtime::new().unwrap().block_on(log.save_vote(&vote)).unwrap();
     }
 }

@@ -15,7 +15,7 @@ pub struct Marker {
 /// A marker in a particular encoding.
 pub struct Pattern {
     pub what: &'static str,
-    pub spelling: String,
+    pub encoding: String,
     pub bytes: Vec<u8>,
 }
 
@@ -27,12 +27,12 @@ pub struct Scanner {
 
 impl Scanner {
     pub fn new(markers: &[Marker]) -> Self {
-        let mut patterns: Vec<Pattern> = markers.iter().flat_map(spellings).collect();
+        let mut patterns: Vec<Pattern> = markers.iter().flat_map(encodings).collect();
         patterns.dedup_by(|a, b| a.bytes == b.bytes);
         let mut by_start = vec![Vec::new(); 1 << 16];
         for (number, pattern) in patterns.iter().enumerate() {
             // A short pattern would be found by chance.
-            assert!(pattern.bytes.len() >= 14, "{} as {}", pattern.what, pattern.spelling);
+            assert!(pattern.bytes.len() >= 14, "{} as {}", pattern.what, pattern.encoding);
             by_start[start(&pattern.bytes)].push(number);
         }
         Self { patterns, by_start }
@@ -49,7 +49,7 @@ impl Scanner {
             for number in &self.by_start[start(pair)] {
                 let pattern = &self.patterns[*number];
                 if bytes[at..].starts_with(&pattern.bytes) {
-                    found.push(format!("{} ({}) at byte {at}", pattern.what, pattern.spelling));
+                    found.push(format!("{} ({}) at byte {at}", pattern.what, pattern.encoding));
                 }
             }
         }
@@ -86,10 +86,10 @@ fn start(bytes: &[u8]) -> usize {
     usize::from(bytes[0]) << 8 | usize::from(bytes[1])
 }
 
-fn spellings(marker: &Marker) -> Vec<Pattern> {
+fn encodings(marker: &Marker) -> Vec<Pattern> {
     let bytes = &marker.bytes;
     let decimal: Vec<String> = bytes.iter().map(u8::to_string).collect();
-    let mut spelt = vec![
+    let mut encoded = vec![
         ("raw".to_owned(), bytes.clone()),
         ("hex".to_owned(), hex::encode(bytes).into_bytes()),
         ("upper-case hex".to_owned(), hex::encode_upper(bytes).into_bytes()),
@@ -104,12 +104,12 @@ fn spellings(marker: &Marker) -> Vec<Pattern> {
             ("base64", STANDARD_NO_PAD.encode(&shifted)),
             ("base64url", URL_SAFE_NO_PAD.encode(&shifted)),
         ] {
-            let spelling = format!("{name} after {before} bytes");
-            spelt.push((spelling, text.as_bytes()[inner.clone()].to_vec()));
+            let encoding = format!("{name} after {before} bytes");
+            encoded.push((encoding, text.as_bytes()[inner.clone()].to_vec()));
         }
     }
-    spelt
+    encoded
         .into_iter()
-        .map(|(spelling, bytes)| Pattern { what: marker.what, spelling, bytes })
+        .map(|(encoding, bytes)| Pattern { what: marker.what, encoding, bytes })
         .collect()
 }

@@ -32,7 +32,7 @@ impl Cluster {
     /// Starts an empty node with the same kind of seal as the members.
     pub fn add_similar_node(&mut self, id: &str) {
         match self.has_hsms() {
-            true => self.add_spare_node_with_token(id),
+            true => self.add_spare_node_with_hsm(id),
             false => self.add_spare_node(id),
         }
     }
@@ -57,16 +57,16 @@ impl Cluster {
     }
 
     /// Creates an HSM token and makes the token the node's seal, from the next start on.
-    pub fn give_token(&mut self, id: &str) {
+    pub fn attach_hsm(&mut self, id: &str) {
         let folder = self.hsm_folder(id);
-        give_token(self.node_mut(id), folder);
+        attach_hsm(self.node_mut(id), folder);
     }
 
     /// Like [`Cluster::add_spare_node`], with an HSM.
-    pub fn add_spare_node_with_token(&mut self, id: &str) {
+    pub fn add_spare_node_with_hsm(&mut self, id: &str) {
         let node = super::spare_node(&self.pki(), &self.dir.path().join(id), id);
         self.nodes.push(node);
-        self.give_token(id);
+        self.attach_hsm(id);
         self.restart(id);
     }
 
@@ -89,7 +89,7 @@ impl Cluster {
 }
 
 /// Creates an HSM token in `folder` and adds the token to the node's configuration.
-pub fn give_token(node: &mut NodeInfo, folder: PathBuf) {
+pub fn attach_hsm(node: &mut NodeInfo, folder: PathBuf) {
     use std::os::unix::fs::PermissionsExt;
 
     let pin = "8765-4321";

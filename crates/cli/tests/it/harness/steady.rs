@@ -14,7 +14,7 @@ use futures::{StreamExt, future, stream};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
-use super::load::{self, Action, Answer, AuditLog, Op, Outcome, send};
+use super::load::{self, Action, AuditLog, Operation, Outcome, Response, send};
 use super::{Cluster, LONG, wait_for};
 
 const CLIENTS: usize = 16;
@@ -24,7 +24,7 @@ const PROGRESS: usize = 64;
 /// requests in flight during every fault.
 const PACE: Duration = Duration::from_millis(40);
 /// Most clients wait longer than a fault lasts. The short timeout produces unknown outcomes.
-const PATIENCE: [Duration; 4] = [
+const TIMEOUTS: [Duration; 4] = [
     Duration::from_secs(30),
     Duration::from_secs(30),
     Duration::from_secs(30),
@@ -34,12 +34,12 @@ const PATIENCE: [Duration; 4] = [
 /// The running workload.
 pub struct Load {
     runtime: Runtime,
-    clients: Vec<JoinHandle<Vec<Op>>>,
-    progress: Arc<Progress>,
+    clients: Vec<JoinHandle<Vec<Operation>>>,
+    progress: Arc<SharedState>,
 }
 
 #[derive(Default)]
-struct Progress {
+struct SharedState {
     acknowledged: AtomicUsize,
     stop: AtomicBool,
 }
@@ -48,12 +48,12 @@ impl Load {
     /// Starts the clients, spread over the nodes, and waits for progress.
     pub fn start(cluster: &Cluster) -> Self {
         let runtime = Runtime::new().unwrap();
-        let progress = Arc::new(Progress::default());
+        let progress = Arc::new(SharedState::default());
         let entered = runtime.enter();
         let clients = (0..CLIENTS)
             .map(|number| {
-                let client = load::client(cluster, number, PATIENCE[number % PATIENCE.len()]);
-                runtime.spawn(one_client(client, number, Arc::clone(&progress)))
+                let client = load::client(cluster, number, TIMEOUTS[number % TIMEOUTS.len()]);
+                runtime.spawn(run_client(client, number, Arc::clone(&progress)))
             })
             .collect();
         drop(entered);
@@ -78,41 +78,41 @@ impl Load {
     }
 
     /// Ends the load.
-    pub fn stop(self) -> Stopped {
+    pub fn stop(self) -> History {
         self.progress.stop.store(true, Ordering::Relaxed);
         let ended = self.runtime.block_on(future::join_all(self.clients));
         let ops = ended.into_iter().flat_map(Result::unwrap).collect();
-        Stopped { runtime: self.runtime, ops }
+        History { runtime: self.runtime, ops }
     }
 
     /// Stops the workload and runs [`verify_history`].
-    pub fn stop_and_judge(self, cluster: &Cluster) -> Vec<Op> {
-        self.stop().judge(cluster)
+    pub fn stop_and_verify(self, cluster: &Cluster) -> Vec<Operation> {
+        self.stop().verify_history(cluster)
     }
 }
 
 /// The history of a stopped workload.
-pub struct Stopped {
+pub struct History {
     runtime: Runtime,
-    ops: Vec<Op>,
+    ops: Vec<Operation>,
 }
 
-impl Stopped {
+impl History {
     /// Runs [`verify_history`].
-    pub fn judge(self, cluster: &Cluster) -> Vec<Op> {
-        self.runtime.block_on(judge(cluster, &self.ops));
+    pub fn verify_history(self, cluster: &Cluster) -> Vec<Operation> {
+        self.runtime.block_on(verify_history(cluster, &self.ops));
         self.ops
     }
 }
 
-async fn one_client(client: Client, number: usize, progress: Arc<Progress>) -> Vec<Op> {
+async fn run_client(client: Client, number: usize, progress: Arc<SharedState>) -> Vec<Operation> {
     let mut ops = Vec::new();
     let mut key: Option<String> = None;
     // The latest plaintext and ciphertext under `key`.
-    let mut sealed: Option<(Vec<u8>, Vec<u8>)> = None;
+    let mut encrypted: Option<(Vec<u8>, Vec<u8>)> = None;
     let mut step = 0;
     while !progress.stop.load(Ordering::Relaxed) {
-        let action = match (&key, &sealed, step % 8) {
+        let action = match (&key, &encrypted, step % 8) {
             (None, ..) | (_, _, 0) => Action::CreateKey,
             (Some(key), _, 3) => Action::DisableKey { key: key.clone() },
             (Some(key), _, 5) => Action::EnableKey { key: key.clone() },
@@ -128,16 +128,16 @@ async fn one_client(client: Client, number: usize, progress: Arc<Progress>) -> V
         let op = send(&client, action).await;
         match (&op.action, op.acknowledged()) {
             (Action::CreateKey, acknowledged) => {
-                (key, sealed) = (None, None);
-                if let Some((_, Answer::Key { arn, .. })) = acknowledged {
+                (key, encrypted) = (None, None);
+                if let Some((_, Response::Key { arn, .. })) = acknowledged {
                     (key, step) = (Some(arn.clone()), 1);
                 }
             }
-            (Action::Encrypt { plaintext, .. }, Some((_, Answer::Ciphertext(ciphertext)))) => {
-                sealed = Some((plaintext.clone(), ciphertext.clone()));
+            (Action::Encrypt { plaintext, .. }, Some((_, Response::Ciphertext(ciphertext)))) => {
+                encrypted = Some((plaintext.clone(), ciphertext.clone()));
             }
-            (_, Some((_, Answer::Plaintext(opened)))) => {
-                assert_eq!(Some(opened), sealed.as_ref().map(|(plaintext, _)| plaintext));
+            (_, Some((_, Response::Plaintext(decrypted)))) => {
+                assert_eq!(Some(decrypted), encrypted.as_ref().map(|(plaintext, _)| plaintext));
             }
             _ => {}
         }
@@ -155,29 +155,29 @@ async fn one_client(client: Client, number: usize, progress: Arc<Progress>) -> V
 /// - Every acknowledged operation has exactly one audit entry at its revision.
 /// - Every created key is on every node, in the last acknowledged state.
 /// - Every acknowledged ciphertext decrypts on every node.
-async fn judge(cluster: &Cluster, ops: &[Op]) {
+async fn verify_history(cluster: &Cluster, ops: &[Operation]) {
     print(ops);
     let acknowledged = ops.iter().filter(|op| op.acknowledged().is_some()).count();
     assert!(acknowledged * 5 >= ops.len() * 2, "most of the load went nowhere: it shows nothing");
-    cluster.assert_whole();
+    cluster.assert_consistent();
     let log = AuditLog::export(cluster);
-    log.assert_tells(ops);
+    log.assert_matches(ops);
     load::assert_real_time(ops);
     let ends_enabled = log.replay();
-    assert_last_changes_stand(ops, &ends_enabled);
+    assert_last_changes_persist(ops, &ends_enabled);
     assert_keys_and_ciphertexts(cluster, ops, &ends_enabled).await;
     eprintln!("{} audit entries tell {acknowledged} acknowledged operations", log.len());
 }
 
-fn assert_last_changes_stand(ops: &[Op], ends_enabled: &BTreeMap<String, bool>) {
-    let mut told: BTreeMap<&str, (Instant, bool)> = BTreeMap::new();
+fn assert_last_changes_persist(ops: &[Operation], ends_enabled: &BTreeMap<String, bool>) {
+    let mut last_states: BTreeMap<&str, (Instant, bool)> = BTreeMap::new();
     let mut in_doubt = BTreeSet::new();
     for op in ops.iter().filter(|op| op.action.is_mutation()) {
         match (&op.outcome, op.action.key()) {
-            (Outcome::Acknowledged { answer: Answer::Key { arn, state }, .. }, _) => {
+            (Outcome::Acknowledged { response: Response::Key { arn, state }, .. }, _) => {
                 let enabled = state == "Enabled";
                 assert_eq!(enabled, op.action.name() != "DisableKey", "{op:?}");
-                let last = told.entry(arn).or_insert((op.ended, enabled));
+                let last = last_states.entry(arn).or_insert((op.ended, enabled));
                 if last.0 <= op.ended {
                     *last = (op.ended, enabled);
                 }
@@ -188,29 +188,29 @@ fn assert_last_changes_stand(ops: &[Op], ends_enabled: &BTreeMap<String, bool>) 
             _ => {}
         }
     }
-    assert!(!told.is_empty());
-    for (key, (_, enabled)) in told {
+    assert!(!last_states.is_empty());
+    for (key, (_, enabled)) in last_states {
         assert!(in_doubt.contains(key) || ends_enabled.get(key) == Some(&enabled), "{key} is lost");
     }
 }
 
 async fn assert_keys_and_ciphertexts(
     cluster: &Cluster,
-    ops: &[Op],
+    ops: &[Operation],
     ends_enabled: &BTreeMap<String, bool>,
 ) {
     let client = load::client(cluster, 0, LONG);
     let nodes: Vec<Client> =
         client.endpoints().map(|endpoint| client.at(endpoint).unwrap()).collect();
-    let made: BTreeSet<&str> = ops
+    let created: BTreeSet<&str> = ops
         .iter()
         .filter_map(|op| match (&op.action, op.acknowledged()?.1) {
-            (Action::CreateKey, Answer::Key { arn, .. }) => Some(arn.as_str()),
+            (Action::CreateKey, Response::Key { arn, .. }) => Some(arn.as_str()),
             _ => None,
         })
         .collect();
-    let looks = nodes.iter().flat_map(|node| made.iter().map(move |key| (node, *key)));
-    stream::iter(looks)
+    let lookups = nodes.iter().flat_map(|node| created.iter().map(move |key| (node, *key)));
+    stream::iter(lookups)
         .for_each_concurrent(CLIENTS, |(node, key)| async move {
             let request = v1::DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
             let described = node.describe_key(request).await.unwrap().value.key_metadata.unwrap();
@@ -218,7 +218,7 @@ async fn assert_keys_and_ciphertexts(
         })
         .await;
 
-    let disabled = made.iter().filter(|key| !ends_enabled[**key]);
+    let disabled = created.iter().filter(|key| !ends_enabled[**key]);
     stream::iter(disabled)
         .for_each_concurrent(CLIENTS, |key| {
             let (client, key) = (&client, (*key).to_owned());
@@ -226,30 +226,30 @@ async fn assert_keys_and_ciphertexts(
         })
         .await;
 
-    let sealed = ops.iter().filter_map(|op| match (&op.action, op.acknowledged()?.1) {
-        (Action::Encrypt { key, plaintext }, Answer::Ciphertext(ciphertext)) => {
+    let encrypted = ops.iter().filter_map(|op| match (&op.action, op.acknowledged()?.1) {
+        (Action::Encrypt { key, plaintext }, Response::Ciphertext(ciphertext)) => {
             Some((key, plaintext, ciphertext))
         }
         _ => None,
     });
-    let opens = sealed.flat_map(|it| nodes.iter().map(move |node| (node, it)));
-    stream::iter(opens)
+    let decryptions = encrypted.flat_map(|it| nodes.iter().map(move |node| (node, it)));
+    stream::iter(decryptions)
         .for_each_concurrent(CLIENTS, |(node, (key, plaintext, ciphertext))| async move {
             let action = Action::Decrypt { key: key.clone(), ciphertext: ciphertext.clone() };
-            let opened = send(node, action).await;
-            let answer = opened.acknowledged().unwrap_or_else(|| panic!("{opened:?}")).1;
-            assert_eq!(*answer, Answer::Plaintext(plaintext.clone()));
+            let decrypted = send(node, action).await;
+            let response = decrypted.acknowledged().unwrap_or_else(|| panic!("{decrypted:?}")).1;
+            assert_eq!(*response, Response::Plaintext(plaintext.clone()));
         })
         .await;
 }
 
-fn print(ops: &[Op]) {
+fn print(ops: &[Operation]) {
     let mut counts: BTreeMap<(&str, String), usize> = BTreeMap::new();
     for op in ops {
         let outcome = match &op.outcome {
             Outcome::Acknowledged { .. } => "acknowledged".to_owned(),
             Outcome::Refused { name, .. } => format!("refused, {name}"),
-            Outcome::NotDone => "not done".to_owned(),
+            Outcome::NotApplied => "not done".to_owned(),
             Outcome::Unknown => "unknown".to_owned(),
         };
         *counts.entry((op.action.name(), outcome)).or_default() += 1;

@@ -127,10 +127,10 @@ pub async fn connect(
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let protocol: &[u8] = if request.starts_with(b"PRI") { b"h2" } else { b"http/1.1" };
     let stream = TcpStream::connect(address).await.unwrap();
-    shake_hands(stream, tls(certificate, ca, protocol)).await
+    handshake(stream, tls(certificate, ca, protocol)).await
 }
 
-pub async fn shake_hands(
+pub async fn handshake(
     stream: TcpStream,
     config: Arc<ClientConfig>,
 ) -> std::io::Result<TlsStream<TcpStream>> {
@@ -220,7 +220,7 @@ pub async fn get(
 
 /// A gRPC channel to the API, with any certificate.
 pub fn channel(address: &str, certificate: &Certificate, ca: &Ca) -> tonic::transport::Channel {
-    channel_after(address, certificate, ca, None)
+    channel_with_proof(address, certificate, ca, None)
 }
 
 /// A channel to a peer listener, from a node that cannot prove to be open.
@@ -229,7 +229,7 @@ pub fn peer_channel(
     certificate: &Certificate,
     ca: &Ca,
 ) -> tonic::transport::Channel {
-    channel_after(address, certificate, ca, Some(Arc::default()))
+    channel_with_proof(address, certificate, ca, Some(Arc::default()))
 }
 
 /// A channel to a peer listener, from the node `own.0` with a proof of the root keys `own.1`.
@@ -239,10 +239,10 @@ pub fn proving_channel(
     ca: &Ca,
     own: (&'static str, HeldRoots),
 ) -> tonic::transport::Channel {
-    channel_after(address, certificate, ca, Some(Arc::new(own)))
+    channel_with_proof(address, certificate, ca, Some(Arc::new(own)))
 }
 
-fn channel_after(
+fn channel_with_proof(
     address: &str,
     certificate: &Certificate,
     ca: &Ca,

@@ -84,7 +84,7 @@ fn encrypt_request(key: &str) -> EncryptRequest {
 
 /// The statistics of a run.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct TrafficStats {
     /// Requests that succeeded.
     pub done: u64,
     /// The highest latency of a request.
@@ -96,7 +96,7 @@ pub struct Tally {
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     endpoints: Arc<Mutex<Vec<String>>>,
-    tally: Arc<Mutex<Tally>>,
+    stats: Arc<Mutex<TrafficStats>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -105,35 +105,36 @@ impl Traffic {
         let mut traffic = Self {
             stop: Arc::default(),
             endpoints: Arc::default(),
-            tally: Arc::default(),
+            stats: Arc::default(),
             thread: None,
         };
-        traffic.also_at(cluster, ids);
+        traffic.add_endpoints(cluster, ids);
         let (stop, endpoints) = (traffic.stop.clone(), traffic.endpoints.clone());
-        let (tally, tls, key) = (traffic.tally.clone(), tls(cluster), key.to_owned());
+        let (stats, tls, key) = (traffic.stats.clone(), tls(cluster), key.to_owned());
         traffic.thread = Some(std::thread::spawn(move || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(join_all((0..clients).map(|number| {
-                let one = One { stop: &stop, endpoints: &endpoints, tally: &tally, tls: &tls };
+                let worker =
+                    Worker { stop: &stop, endpoints: &endpoints, stats: &stats, tls: &tls };
                 let key = &key;
-                async move { one.run(number, key).await }
+                async move { worker.run(number, key).await }
             })));
         }));
         traffic
     }
 
     /// Adds nodes to the endpoints of the running clients.
-    pub fn also_at(&self, cluster: &Cluster, ids: &[&str]) {
+    pub fn add_endpoints(&self, cluster: &Cluster, ids: &[&str]) {
         let new = ids.iter().map(|id| format!("https://{}", cluster.node(id).api));
         self.endpoints.lock().unwrap().extend(new);
     }
 
     /// The number of successful requests so far. Panics if a request has failed.
     pub fn done(&self) -> u64 {
-        let tally = self.tally.lock().unwrap();
-        assert!(tally.failures.is_empty(), "{:#?}", tally.failures);
-        tally.done
+        let stats = self.stats.lock().unwrap();
+        assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
+        stats.done
     }
 
     /// Waits for `more` additional successful requests.
@@ -142,9 +143,9 @@ impl Traffic {
         wait_for("more requests to succeed", LONG, || (self.done() >= target).then_some(()));
     }
 
-    pub fn stop(mut self) -> Tally {
+    pub fn stop(mut self) -> TrafficStats {
         self.end();
-        std::mem::take(&mut *self.tally.lock().unwrap())
+        std::mem::take(&mut *self.stats.lock().unwrap())
     }
 
     fn end(&mut self) {
@@ -162,14 +163,14 @@ impl Drop for Traffic {
     }
 }
 
-struct One<'a> {
+struct Worker<'a> {
     stop: &'a AtomicBool,
     endpoints: &'a Mutex<Vec<String>>,
-    tally: &'a Mutex<Tally>,
+    stats: &'a Mutex<TrafficStats>,
     tls: &'a TlsMaterial,
 }
 
-impl One<'_> {
+impl Worker<'_> {
     async fn run(&self, number: usize, key: &str) {
         let mut turn = number;
         loop {
@@ -195,7 +196,7 @@ impl One<'_> {
         let request = DecryptRequest { ciphertext_blob: ciphertext, ..DecryptRequest::default() };
         let decrypted = self.timed(client.decrypt(request)).await;
         if decrypted.is_some_and(|decrypted| decrypted.value.plaintext != b"load") {
-            self.tally.lock().unwrap().failures.push("decrypted to something else".to_owned());
+            self.stats.lock().unwrap().failures.push("decrypted to something else".to_owned());
         }
     }
 
@@ -203,15 +204,15 @@ impl One<'_> {
         let began = Instant::now();
         let result = call.await;
         let took = began.elapsed();
-        let mut tally = self.tally.lock().unwrap();
-        tally.slowest = tally.slowest.max(took);
+        let mut stats = self.stats.lock().unwrap();
+        stats.slowest = stats.slowest.max(took);
         match result {
             Ok(value) => {
-                tally.done += 1;
+                stats.done += 1;
                 Some(value)
             }
             Err(error) => {
-                tally.failures.push(format!("after {took:?}: {error}"));
+                stats.failures.push(format!("after {took:?}: {error}"));
                 None
             }
         }

@@ -10,7 +10,7 @@ use super::super::{Cluster, LONG, conclave, run, wait_for};
 impl Cluster {
     /// Waits until the node's log timestamps show a clock offset of `seconds`, to the hour. An
     /// empty connection provokes a debug log line.
-    pub fn wait_clock_off(&self, id: &str, seconds: i64) {
+    pub fn wait_clock_offset(&self, id: &str, seconds: i64) {
         wait_for(&format!("the clock of {id} to be {seconds:+} s off"), LONG, || {
             let _ = std::net::TcpStream::connect(&self.node(id).api);
             let mut date = Command::new("date");
@@ -26,7 +26,7 @@ impl Cluster {
 }
 
 /// Reissues all certificates for ten years, and restarts every node with a separate fake clock.
-pub fn with_clocks_of_their_own(cluster: &mut Cluster) -> Vec<Clock> {
+pub fn restart_with_fake_clocks(cluster: &mut Cluster) -> Vec<Clock> {
     let (pki, names) = (cluster.pki(), cluster.names());
     let ids: Vec<&str> = names.iter().map(String::as_str).collect();
     ids.iter().for_each(|id| cluster.terminate(id));

@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use super::super::load::AuditLog;
 use super::super::{Cluster, LONG, run, wait_for};
-use super::{Dice, tool};
+use super::{SeededRng, tool};
 
 /// A kind of file on a node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum FileKind {
     Index,
     Log,
     Snapshot,
@@ -22,14 +22,14 @@ pub enum Part {
 
 impl Cluster {
     /// The node's files of the given kind, sorted. Panics if there are no files.
-    pub fn files_of(&self, id: &str, part: Part) -> Vec<PathBuf> {
+    pub fn files_of(&self, id: &str, part: FileKind) -> Vec<PathBuf> {
         let found = self.find_files(id, part);
         assert!(!found.is_empty(), "{id} has no {part:?}");
         found
     }
 
-    fn find_files(&self, id: &str, part: Part) -> Vec<PathBuf> {
-        if part == Part::Index {
+    fn find_files(&self, id: &str, part: FileKind) -> Vec<PathBuf> {
+        if part == FileKind::Index {
             return files_under(&self.node(id).config.with_file_name("cache"));
         }
         let domains = self.node(id).data_dir.join("domains");
@@ -39,10 +39,10 @@ impl Cluster {
         let holds = |file: &&PathBuf| {
             let inside = file.strip_prefix(&domain).unwrap().to_str().unwrap();
             match part {
-                Part::Index => false,
-                Part::Log => inside.starts_with("raft") || inside.starts_with("log"),
-                Part::Snapshot => inside.starts_with("snapshot/") && inside.ends_with(".snap"),
-                Part::Audit => inside.starts_with("audit/"),
+                FileKind::Index => false,
+                FileKind::Log => inside.starts_with("raft") || inside.starts_with("log"),
+                FileKind::Snapshot => inside.starts_with("snapshot/") && inside.ends_with(".snap"),
+                FileKind::Audit => inside.starts_with("audit/"),
             }
         };
         files.iter().filter(holds).cloned().collect()
@@ -50,8 +50,8 @@ impl Cluster {
 
     /// Search patterns for the log entries after the node's snapshot: an audit commitment per
     /// entry, in log order. Earlier entries may be garbage that is never read.
-    pub fn kept_entries(&self, id: &str, log: &AuditLog) -> Vec<[u8; 32]> {
-        let snapshots = self.find_files(id, Part::Snapshot);
+    pub fn retained_entries(&self, id: &str, log: &AuditLog) -> Vec<[u8; 32]> {
+        let snapshots = self.find_files(id, FileKind::Snapshot);
         let after = snapshots.iter().filter_map(|file| {
             u64::from_str_radix(file.file_stem().unwrap().to_str().unwrap(), 16).ok()
         });
@@ -63,7 +63,7 @@ impl Cluster {
             .map(|entry| (&entry.1[..8], entry))
             .collect();
         let mut kept = BTreeMap::new();
-        for file in self.files_of(id, Part::Log) {
+        for file in self.files_of(id, FileKind::Log) {
             let text = fs::read(file).unwrap();
             // Skip the preallocated zeros.
             let starts = (0..text.len().saturating_sub(32)).filter(|at| text[*at] != 0);
@@ -95,8 +95,8 @@ pub fn flip_near(files: &[PathBuf], bytes: &[u8], distance: usize, bit: u8) {
     let mut changed = 0;
     for file in files {
         let text = fs::read(file).unwrap();
-        for place in find(&text, bytes) {
-            flip(file, place + distance, bit).unwrap();
+        for offset in find(&text, bytes) {
+            flip(file, offset + distance, bit).unwrap();
             changed += 1;
         }
     }
@@ -105,27 +105,27 @@ pub fn flip_near(files: &[PathBuf], bytes: &[u8], distance: usize, bit: u8) {
 
 /// Flips a bit of a random non-zero byte in the newest file. Retries if a running node has replaced
 /// the file meanwhile.
-pub fn flip_somewhere(files: impl Fn() -> Vec<PathBuf>, dice: &mut Dice) {
-    wait_for("a file to change", LONG, || flip_last(&files(), dice));
+pub fn flip_somewhere(files: impl Fn() -> Vec<PathBuf>, rng: &mut SeededRng) {
+    wait_for("a file to change", LONG, || flip_last(&files(), rng));
 }
 
-fn flip_last(files: &[PathBuf], dice: &mut Dice) -> Option<()> {
+fn flip_last(files: &[PathBuf], rng: &mut SeededRng) -> Option<()> {
     let file = files.last()?;
     let text = fs::read(file).ok()?;
     let written: Vec<usize> = (0..text.len()).filter(|at| text[*at] != 0).collect();
-    let place = written[usize::try_from(dice.below(written.len() as u64)).unwrap()];
-    flip(file, place, u8::try_from(dice.below(8)).unwrap())?;
-    eprintln!("changed byte {place} of {} in {}", text.len(), file.display());
+    let offset = written[usize::try_from(rng.below(written.len() as u64)).unwrap()];
+    flip(file, offset, u8::try_from(rng.below(8)).unwrap())?;
+    eprintln!("changed byte {offset} of {} in {}", text.len(), file.display());
     Some(())
 }
 
 /// Flips a bit in place, so a process with the file open sees the change. Returns `None` if the
 /// file is gone.
-fn flip(path: &Path, place: usize, bit: u8) -> Option<()> {
+fn flip(path: &Path, offset: usize, bit: u8) -> Option<()> {
     let file = OpenOptions::new().read(true).write(true).open(path).ok()?;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, place as u64).unwrap();
-    file.write_all_at(&[byte[0] ^ (1 << bit)], place as u64).unwrap();
+    file.read_exact_at(&mut byte, offset as u64).unwrap();
+    file.write_all_at(&[byte[0] ^ (1 << bit)], offset as u64).unwrap();
     Some(())
 }
 
@@ -149,7 +149,7 @@ fn files_under(folder: &Path) -> Vec<PathBuf> {
 }
 
 /// Replaces `to` with a copy of `from`.
-pub fn put(from: &Path, to: &Path) {
+pub fn replace_with_copy(from: &Path, to: &Path) {
     if to.is_dir() {
         fs::remove_dir_all(to).unwrap();
     }

@@ -12,12 +12,12 @@ use super::super::{Cluster, LONG, wait_for};
 pub const LOG_WRITES: &str = "pwritev2";
 
 /// An attached strace, which detaches on drop.
-pub struct Tampering {
+pub struct SyscallFault {
     strace: Child,
     output: PathBuf,
 }
 
-impl Tampering {
+impl SyscallFault {
     /// Fails `calls` with EIO, from the `nth` call of a thread on.
     pub fn failing(cluster: &Cluster, id: &str, calls: &str, nth: u64) -> Self {
         Self::attach(cluster, id, calls, &format!("error=EIO:when={nth}+"))
@@ -48,7 +48,7 @@ impl Tampering {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let tampering = Self { strace, output };
+        let injection = Self { strace, output };
         wait_for("strace to hold every thread", LONG, || {
             // The fault may be quick, and the node gone already.
             let Ok(tasks) = fs::read_dir(format!("/proc/{pid}/task")) else { return Some(()) };
@@ -60,22 +60,22 @@ impl Tampering {
                 .all(held)
                 .then_some(())
         });
-        tampering
+        injection
     }
 
     /// The number of calls affected so far.
-    pub fn acted(&self) -> usize {
+    pub fn triggered(&self) -> usize {
         let text = fs::read_to_string(&self.output).unwrap_or_default();
         text.matches("(INJECTED)").count() + text.matches("(DELAYED)").count()
     }
 
     /// Waits until `times` calls were affected.
-    pub fn wait_acted(&self, times: usize) {
-        wait_for("the fault to act", LONG, || (self.acted() >= times).then_some(()));
+    pub fn wait_triggered(&self, times: usize) {
+        wait_for("the fault to act", LONG, || (self.triggered() >= times).then_some(()));
     }
 }
 
-impl Drop for Tampering {
+impl Drop for SyscallFault {
     fn drop(&mut self) {
         // SIGTERM lets strace detach. SIGKILL might kill the node too.
         let pid = self.strace.id().to_string();
