@@ -5,17 +5,16 @@ import time
 
 import encryption_sdk
 import errors
-import flood
 import grants
 import guide
 import harness
-import hostile
 import importing
 import keys
 import names
 import policies
 import retries
 import usage
+from malformed import flood, hostile
 
 began = time.monotonic()
 # The first module creates the keys for the later modules.

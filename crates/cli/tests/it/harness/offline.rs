@@ -21,7 +21,7 @@ use crate::harness::scanner::Marker;
 use crate::harness::{Cluster, LONG, run, wait_for};
 
 /// A dialer that reaches no peer, for a replica that runs on a disk copy.
-struct NullDialer;
+pub struct NullDialer;
 
 impl PeerDialer for NullDialer {
     fn dial(&self, _: &str, _: &str) -> Channel {

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::version::TLS13;
-use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, RootCertStore};
+use tokio_rustls::rustls::{AlertDescription, ClientConfig, Error, RootCertStore, ServerConfig};
 
 /// A generous timeout that only a stuck test reaches.
 pub const LONG: Duration = Duration::from_secs(20);
@@ -116,6 +116,20 @@ pub fn tls(certificate: Option<&Certificate>, ca: &Ca, protocol: &[u8]) -> Arc<C
             .unwrap(),
     };
     config.alpn_protocols = vec![protocol.to_vec()];
+    Arc::new(config)
+}
+
+/// A server configuration with the stolen TLS key of a node.
+pub fn stolen_server_config(certificate: &Certificate, protocols: &[&str]) -> Arc<ServerConfig> {
+    let chain = CertificateDer::pem_slice_iter(certificate.cert_pem.as_bytes());
+    let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
+    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_safe_default_protocol_versions()
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(chain.map(Result::unwrap).collect(), key)
+        .unwrap();
+    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
     Arc::new(config)
 }
 

@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::compromised::{memory_of, remove, thief};
+use super::attacker::{memory_of, remove, thief};
 use crate::harness::{Cluster, run};
 
 type Raft = ReplicationClient<InterceptedService<Channel, Addressed>>;

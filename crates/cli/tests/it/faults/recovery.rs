@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use crate::harness::files::{copy_tree, read_tree};
 use crate::harness::{self, Cluster, LONG, conclave, json, run, wait_for};
 use serde_json::Value;
 
@@ -72,24 +73,6 @@ fn write_one(
     let revision = encrypted["revision"].as_str()?.to_owned();
     let log_index = revision.split(':').nth(1)?.parse().ok()?;
     Some(AcknowledgedWrite { key, ciphertext, log_index })
-}
-
-/// Reads all files under `folder`, by path.
-fn read_tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(read_tree(&path));
-        } else {
-            found.insert(path.clone(), fs::read(&path).unwrap());
-        }
-    }
-    found
-}
-
-fn copy_tree(from: &Path, to: &Path) {
-    run(Command::new("cp").arg("-a").arg(from).arg(to));
 }
 
 fn inspect(source: &[&str]) -> Result<Value, String> {

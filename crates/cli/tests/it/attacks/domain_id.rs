@@ -9,8 +9,7 @@ use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
-use crate::false_voter::stolen_server_config;
-use crate::harness::tls::Certificate;
+use crate::harness::tls::{Certificate, stolen_server_config};
 use crate::harness::{Cluster, LONG, json, wait_for};
 
 const OTHER_DOMAIN: &str = "00112233445566778899aabbccddeeff";

@@ -17,12 +17,8 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
-use tokio_rustls::rustls::ServerConfig;
-use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::harness::tls::{Certificate, read_proof};
+use crate::harness::tls::{Certificate, read_proof, stolen_server_config};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 
 #[test]
@@ -144,20 +140,6 @@ impl FalseNode {
     fn calls(&self) -> usize {
         self.calls.load(Ordering::SeqCst)
     }
-}
-
-/// A server configuration with the stolen TLS key of a node.
-pub fn stolen_server_config(certificate: &Certificate, protocols: &[&str]) -> Arc<ServerConfig> {
-    let chain = CertificateDer::pem_slice_iter(certificate.cert_pem.as_bytes());
-    let key = PrivateKeyDer::from_pem_slice(certificate.key_pem.as_bytes()).unwrap();
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
-        .with_safe_default_protocol_versions()
-        .unwrap()
-        .with_no_client_auth()
-        .with_single_cert(chain.map(Result::unwrap).collect(), key)
-        .unwrap();
-    config.alpn_protocols = protocols.iter().map(|name| name.as_bytes().to_vec()).collect();
-    Arc::new(config)
 }
 
 /// Responds to every message on a connection.

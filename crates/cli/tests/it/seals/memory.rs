@@ -6,7 +6,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::PathBuf;
 
-use crate::harness::image::{SearchResult, search};
+use crate::harness::memory_scan::{SearchResult, search};
 use crate::harness::offline::{every_secret, every_secret_now};
 use crate::harness::scanner::{Marker, Scanner};
 use crate::harness::{Cluster, LONG, json, run, wait_for};

@@ -12,10 +12,10 @@ import random
 import time
 from pathlib import Path
 
-from flood_wire import Wire, framed
 from guide import rows
 from harness import ENDPOINTS, NODES, expect, expect_that, fail, make_key
-from hostile import good, expect_client_error
+from malformed.hostile import expect_client_error, good
+from malformed.wire import Wire, framed
 
 SEED = 20
 REQUESTS = 10_000

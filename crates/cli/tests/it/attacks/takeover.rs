@@ -19,7 +19,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::compromised::{copy_disk, operators_of};
+use super::attacker::{copy_disk, operators_of};
 use crate::harness::tls::{Ca, Certificate, peer_channel};
 use crate::harness::{Cluster, json, run, with_each_seal};
 

@@ -1,0 +1,12 @@
+//! Attacks by thieves, impostors and compromised members. See `docs/security-model.md`.
+
+mod approvals;
+mod attacker;
+mod compromised;
+mod delayed_requests;
+mod domain_id;
+mod false_leader;
+mod false_voter;
+mod impostor;
+mod takeover;
+mod theft;

@@ -1,0 +1,9 @@
+//! The command line, the scripts and the AWS clients, as users run them.
+
+mod audit;
+mod audit_log;
+mod aws_clients;
+mod cli;
+mod dev;
+mod limits;
+mod quickstart;

@@ -1,0 +1,9 @@
+//! Crashes, pauses, wrong clocks and failing disks, and the recovery afterwards.
+
+mod bad_disk;
+mod catch_up;
+mod clocks;
+mod dealing_crashes;
+mod hanging;
+mod recovery;
+mod rotten_disk;

@@ -1,0 +1,9 @@
+//! Initializing a domain, and adding, draining, restarting and removing nodes.
+
+mod drain;
+mod empty_nodes;
+mod growing;
+mod init;
+mod join_token;
+mod members;
+mod rolling;

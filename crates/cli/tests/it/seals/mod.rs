@@ -1,0 +1,9 @@
+//! Unsealing, shares and HSMs, and the protection of secrets on disk and in memory.
+
+mod hsm;
+mod memory;
+mod operators;
+mod sealing;
+mod secrets;
+mod self_tests;
+mod share_epochs;

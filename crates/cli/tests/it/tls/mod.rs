@@ -1,0 +1,7 @@
+//! The listeners of a node: authentication, certificate reloads and denial of service.
+
+mod authentication;
+mod rapid_reset;
+mod rotation;
+mod slow_connections;
+mod throttling;
