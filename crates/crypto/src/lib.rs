@@ -42,7 +42,7 @@ pub use asymmetric::{
 };
 pub use symmetric::{aead, digest, hkdf, hmac, key_wrap};
 
-pub use aead::OpenError;
+pub use aead::AeadError;
 pub use digest::{Hash, sha256};
 pub use ed25519::{SigningKey, VerifyingKey};
 pub use entropy::{Entropy, SeededEntropy, SystemEntropy};

@@ -11,6 +11,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 /// The protections that [`ProcessHardening::apply`] obtained. `Display` gives a summary for
 /// operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> Confinement ProcessHardening
 pub struct Confinement {
     /// No core dump is written, and only root can trace the process or read its memory.
     pub undumpable: bool,
@@ -27,6 +28,7 @@ impl Confinement {
     ///
     /// All memory is locked only if there is no lock limit, because a limit would make later
     /// allocations fail. Untouched pages use no RAM even when locked.
+    //> enter apply
     pub fn enter() -> Self {
         let undumpable = set_dumpable_behavior(DumpableBehavior::NotDumpable).is_ok();
         let none = Rlimit { current: Some(0), maximum: Some(0) };

@@ -38,6 +38,7 @@ pub struct DomainId(pub [u8; 16]);
 
 impl DomainId {
     /// Computes the domain id of an identity key.
+    //> of from_public_key
     pub fn of(public_key: &[u8; 32]) -> Self {
         let hash = digest(&SHA256, &[ID_LABEL, public_key].concat());
         let mut id = [0; 16];
@@ -49,6 +50,7 @@ impl DomainId {
     ///
     /// # Errors
     /// [`ProofError`] if the proof is empty, invalid or from a different domain.
+    //> check verify_proof
     pub fn check(&self, proof: &[u8], message: &[u8]) -> Result<(), NotProven> {
         if proof.is_empty() {
             return Err(NotProven::Sealed);
@@ -112,6 +114,7 @@ impl IdentityKeys {
 
     /// Appends `next`, given the newest key's signature over [`next_key_message`]. Returns `None`
     /// if the chain is full.
+    //> followed_by with_next_key
     pub fn followed_by(&self, next: &[u8; 32], signature: &[u8; 64]) -> Option<Self> {
         Self::from_bytes(&[&self.0[..], signature, next].concat())
     }
@@ -133,6 +136,7 @@ pub fn proof_message(exporter: &[u8; 32]) -> Vec<u8> {
 }
 
 /// Encodes a proof for the start of a connection. A sealed node sends an empty proof.
+//> on_connection encode_proof
 pub fn on_connection(proof: &[u8]) -> Vec<u8> {
     let keys = u8::try_from(proof.len() / SIGNED_KEY_LEN).expect("a domain has at most 255 keys");
     [&[keys][..], proof].concat()
@@ -169,6 +173,7 @@ pub struct DomainIdError;
 
 /// Why a node's domain proof was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
+//> NotProven ProofError
 pub enum NotProven {
     /// The node reports being sealed.
     #[error(

@@ -14,6 +14,7 @@ use crate::name::{ClusterName, NameError, NodeName, PrincipalName, truncated};
 
 /// Whether a certificate belongs to a client or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+//> Kind IdentityKind
 pub enum Kind {
     /// Calls the API; never acts as a peer.
     Client,

@@ -31,6 +31,7 @@ pub const HOSTS_MAX: usize = 64;
 ///
 /// # Errors
 /// If `days` is not 1 to [`DAYS_MAX`], or the clock or the randomness is unusable.
+//> new_authority create_ca
 pub fn new_authority(
     cluster: &ClusterName,
     days: u32,
@@ -50,6 +51,7 @@ pub fn new_authority(
 ///
 /// # Errors
 /// If the randomness is unusable.
+//> new_request create_request
 pub fn new_request() -> Result<Requested, IssueError> {
     let key = new_key()?;
     let mut params = CertificateParams::default();
@@ -62,6 +64,7 @@ pub fn new_request() -> Result<Requested, IssueError> {
 
 /// A new certificate signing request with its private key.
 #[derive(Debug)]
+//> Requested GeneratedRequest
 pub struct Requested {
     /// The request to send to the CA's machine.
     pub request_pem: String,
@@ -88,6 +91,7 @@ impl CertificateRequest {
 }
 
 /// The CA of a cluster, with the private key for issuing.
+//> Authority CertificateAuthority
 pub struct Authority {
     certificate: CertificateDer<'static>,
     cluster: ClusterName,
@@ -270,7 +274,7 @@ impl Authority {
 
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority")
+        f.debug_struct("CertificateAuthority")
             .field("cluster", &self.cluster)
             .field("not_after", &day(self.not_after))
             .finish_non_exhaustive()
@@ -279,6 +283,7 @@ impl fmt::Debug for Authority {
 
 /// A new certificate with its private key.
 #[derive(Debug)]
+//> Issued IssuedCertificate
 pub struct Issued {
     /// The certificate.
     pub certificate_pem: String,

@@ -88,6 +88,7 @@ impl fmt::Debug for TlsPem {
 pub struct TlsMaterial {
     identity: Identity,
     not_after: i64,
+    //> authority_not_after ca_not_after
     authority_not_after: i64,
     pub(crate) roots: Arc<RootCertStore>,
     pub(crate) own: Arc<CertifiedKey>,
@@ -145,6 +146,7 @@ impl TlsMaterial {
 
     /// The expiry of the issuing CA, in Unix seconds. If several trusted CAs validate the local
     /// certificate, the latest expiry counts.
+    //> authority_not_after ca_not_after
     pub fn authority_not_after(&self) -> i64 {
         self.authority_not_after
     }
@@ -159,6 +161,7 @@ impl TlsMaterial {
     }
 
     /// The number of trusted CAs: two during a rotation.
+    //> authorities ca_count
     pub fn authorities(&self) -> usize {
         self.roots.len()
     }
@@ -204,7 +207,7 @@ impl fmt::Debug for TlsMaterial {
         f.debug_struct("TlsMaterial")
             .field("identity", &self.identity)
             .field("not_after", &day(self.not_after))
-            .field("authority_not_after", &day(self.authority_not_after))
+            .field("ca_not_after", &day(self.authority_not_after))
             .finish_non_exhaustive()
     }
 }

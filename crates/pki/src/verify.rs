@@ -62,6 +62,7 @@ pub enum CertificateRejection {
 }
 
 /// Describes a failed handshake for an operator, including the next step.
+//> explain explain_handshake_error
 pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(problem) => explain_certificate(error, problem),

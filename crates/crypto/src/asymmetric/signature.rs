@@ -6,6 +6,7 @@ use crate::digest::Hash;
 
 /// The data that a signature covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+//> ToSign SigningInput
 pub enum ToSign<'a> {
     /// A message, to be hashed by this crate.
     Message(&'a [u8]),

@@ -86,6 +86,7 @@ pub struct KnownAnswer {
 impl KnownAnswer {
     /// Corrupts the expected output, to test the handling of a failed self-test.
     #[doc(hidden)]
+    //> spoilt corrupted
     pub fn spoilt(mut self) -> Self {
         self.expected.push(0);
         self

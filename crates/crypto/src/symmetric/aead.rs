@@ -22,6 +22,7 @@ pub const OVERHEAD: usize = NONCE_LEN + TAG_LEN;
 ///
 /// # Panics
 /// If the plaintext is longer than 64 GiB, far beyond every limit of the callers.
+//> seal encrypt
 pub fn seal(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut nonce = [0; NONCE_LEN];
     entropy.fill(&mut nonce);
@@ -40,8 +41,9 @@ pub fn seal(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) 
 ///
 /// # Errors
 /// [`AeadError`]. A wrong key, wrong associated data and a modified message are indistinguishable.
-pub fn open(key: &Key, aad: &[u8], encrypted: &[u8]) -> Result<Secret, OpenError> {
-    let too_short = OpenError::TooShort { found: encrypted.len() };
+//> open decrypt
+pub fn open(key: &Key, aad: &[u8], encrypted: &[u8]) -> Result<Secret, AeadError> {
+    let too_short = AeadError::TooShort { found: encrypted.len() };
     let (nonce, rest) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or(too_short)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;
 
@@ -54,7 +56,7 @@ pub fn open(key: &Key, aad: &[u8], encrypted: &[u8]) -> Result<Secret, OpenError
             secret.expose_mut().into(),
             &Tag::from(*tag),
         )
-        .map_err(|_| OpenError::NotAuthentic)?;
+        .map_err(|_| AeadError::NotAuthentic)?;
     Ok(secret)
 }
 
@@ -64,7 +66,7 @@ fn cipher(key: &Key) -> Xaes256Gcm {
 
 /// Why a message could not be decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum OpenError {
+pub enum AeadError {
     /// The input is shorter than a nonce and a tag.
     #[error("the ciphertext is too short: {found} bytes, at least 40 are needed")]
     TooShort {

@@ -13,9 +13,9 @@ fn every_algorithm_gives_its_known_answer() {
 fn a_wrong_answer_names_its_algorithm_alone() {
     for wrong in 0..known_answers().len() {
         let mut answers = known_answers();
-        let spoilt = answers.remove(wrong).spoilt();
-        let algorithm = spoilt.algorithm;
-        answers.insert(wrong, spoilt);
+        let corrupted = answers.remove(wrong).spoilt();
+        let algorithm = corrupted.algorithm;
+        answers.insert(wrong, corrupted);
         let failed = check(&answers).unwrap_err();
         assert_eq!(failed.failed, [algorithm]);
         assert!(failed.to_string().contains(&algorithm.to_string()));

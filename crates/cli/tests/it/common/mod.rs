@@ -20,6 +20,7 @@ use serde_json::Value;
 use tokio::{net::TcpListener, runtime::Runtime};
 
 /// A temporary directory with certificates from `conclave pki`, and optionally a scripted node.
+//> World CliFixture
 pub(crate) struct World {
     folder: tempfile::TempDir,
     pub(crate) endpoint: String,
@@ -27,6 +28,7 @@ pub(crate) struct World {
 }
 
 impl World {
+    //> alone without_node
     pub(crate) fn alone() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let world = Self { folder, endpoint: "https://127.0.0.1:1".to_owned(), _runtime: None };

@@ -105,10 +105,10 @@ fn corrupted_keys_are_rejected_without_a_panic() {
     for curve in OFFERED {
         let key = PrivateKey::generate(curve).unwrap();
         imports::check_corruptions(key.to_pkcs8().expose(), |der| {
-            PrivateKey::from_pkcs8(curve, der).map(|spoilt| spoilt.agree(key.public()))
+            PrivateKey::from_pkcs8(curve, der).map(|corrupted| corrupted.agree(key.public()))
         });
         imports::check_corruptions(key.public().spki(), |der| {
-            PublicKey::from_spki(curve, der).map(|spoilt| key.agree(&spoilt))
+            PublicKey::from_spki(curve, der).map(|corrupted| key.agree(&corrupted))
         });
     }
 }
