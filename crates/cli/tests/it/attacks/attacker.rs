@@ -20,7 +20,6 @@ use conclave_seal::{
     ShareEpochs, StoredShare,
 };
 use conclave_store::{BatchBuilder, Kind, RecordId, TxnBody, TxnId, View, Write};
-use prost::Message;
 use tokio::runtime::Runtime;
 use tonic::Status;
 use tonic::transport::Channel;

@@ -2,23 +2,21 @@
 //! shares.
 
 use std::collections::BTreeMap;
-use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_crypto::{Key, SystemEntropy};
-use conclave_proto::audit::Entry;
 use conclave_proto::peer::NotedRequest;
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::record::ShareCounter;
-use conclave_proto::store::{self, RegisterWriter, outcome};
+use conclave_proto::store::{self, outcome};
 use conclave_replica::log::{LogStore, Owner};
 use conclave_replica::{Identity, Replica, ReplicaConfig};
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::proof::HeldRoots;
 use conclave_seal::{
-    EpochNumber, IdentityKey, Keyring, OperatorKey, OperatorKeyRecord, OperatorShareText,
-    OperatorSplit, Plan, RaftId, SealKind, ShareEpoch, ShareEpochs, StoredShare, WrappedShare,
+    EpochNumber, IdentityKey, Keyring, OperatorKeyRecord, OperatorShareText, OperatorSplit, Plan,
+    RaftId, SealKind, ShareEpoch, ShareEpochs, StoredShare, WrappedShare,
 };
 use conclave_store::{Kind, RecordId, Write};
 use openraft::storage::RaftLogReader;

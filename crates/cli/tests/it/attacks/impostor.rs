@@ -194,7 +194,7 @@ impl Impostor {
                 peer::ReleaseShareRequest { asker, epoch: 1, ..Default::default() }.encode_to_vec()
             }
             "NodeStatus" => peer::NodeStatusRequest { asker: self.raft_id }.encode_to_vec(),
-            // An empty message is one that these methods read.
+            // The remaining methods accept an empty message.
             "Hello" | "Describe" | "Join" | "InstallSnapshot" | "Attend" | "ReadIndex"
             | "AddLearner" | "ChangeMembers" | "FetchSteps" | "Witness" | "Noted"
             | "StoreShare" | "HandOver" | "Drain" => Vec::new(),

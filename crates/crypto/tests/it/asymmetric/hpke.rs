@@ -11,7 +11,7 @@ use crate::FixedEntropy;
 /// Key generation from ikmR, encryption with ikmE and decryption all match the published bytes.
 #[test]
 fn rfc_9180_vector() {
-    let text = include_str!("../vectors/hpke-rfc9180-x25519-sha256-aes256gcm-base.json");
+    let text = include_str!("../../vectors/hpke-rfc9180-x25519-sha256-aes256gcm-base.json");
     let vector: serde_json::Value = serde_json::from_str(text).unwrap();
     let field = |path: &str| hex::decode(vector.pointer(path).unwrap().as_str().unwrap()).unwrap();
     let (info, aad) = (field("/info"), field("/encryptions/0/aad"));
