@@ -1,4 +1,4 @@
-//! Several authorities of one cluster in one file: what is trusted while one replaces the other.
+//! CA bundles: several CA certificates of a cluster in a single file, for CA rotation.
 
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use thiserror::Error;
@@ -8,68 +8,67 @@ use crate::{
     name::ClusterName,
 };
 
-/// Authorities in one bundle: each is tried at every handshake.
-const AUTHORITIES_MAX: usize = 8;
+/// The maximum size of a bundle. Every handshake may try every CA.
+const CAS_MAX: usize = 8;
 
-/// One PEM text of all authorities in `pems`, each once, in the order given.
+/// Concatenates the CA certificates in `pems`, in order and without duplicates.
 ///
 /// # Errors
-/// If a text is not PEM of certificates, one of them is not a cluster's authority, they are of
-/// different clusters, or there are none or more than 8.
+/// If the PEM is malformed, a certificate is not a cluster CA, the CAs belong to different
+/// clusters, or the number of CAs is not 1 to 8.
+//> bundle_authorities bundle_cas
 pub fn bundle_authorities<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
-    let mut authorities: Vec<CertificateDer<'static>> = Vec::new();
+    let mut cas: Vec<CertificateDer<'static>> = Vec::new();
     let mut cluster: Option<ClusterName> = None;
     for pem in pems {
         for certificate in CertificateDer::pem_slice_iter(pem.as_ref().as_bytes()) {
             let certificate = certificate.map_err(|_| BundleError::Pem)?;
             let parsed = identity::parse(&certificate).map_err(BundleError::Certificate)?;
             if !parsed.is_ca() {
-                return Err(BundleError::NotAuthority);
+                return Err(BundleError::NotCa);
             }
-            let of = identity::authority_cluster(&parsed).map_err(BundleError::Certificate)?;
+            let ca_cluster = identity::ca_cluster(&parsed).map_err(BundleError::Certificate)?;
             match &cluster {
-                Some(first) if *first != of => {
-                    return Err(BundleError::Clusters { one: first.clone(), other: of });
+                Some(first) if *first != ca_cluster => {
+                    return Err(BundleError::Clusters { one: first.clone(), other: ca_cluster });
                 }
-                _ => cluster = Some(of),
+                _ => cluster = Some(ca_cluster),
             }
-            if !authorities.contains(&certificate) {
-                authorities.push(certificate);
+            if !cas.contains(&certificate) {
+                cas.push(certificate);
             }
         }
     }
-    if authorities.is_empty() || authorities.len() > AUTHORITIES_MAX {
-        return Err(BundleError::Count(authorities.len()));
+    if cas.is_empty() || cas.len() > CAS_MAX {
+        return Err(BundleError::Count(cas.len()));
     }
-    Ok(authorities.iter().map(|der| encode(der)).collect())
+    Ok(cas.iter().map(|der| encode(der)).collect())
 }
 
-/// Why authorities cannot stand in one file.
+/// Why a CA bundle cannot be created.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum BundleError {
     /// Damaged PEM.
-    #[error("a file is not intact PEM; copy it again from where it was made")]
+    #[error("a file is not intact PEM; copy the original file again")]
     Pem,
-    /// None or too many.
-    #[error("{0} authorities are not a bundle; give 1 to {AUTHORITIES_MAX} ca.pem files")]
+    /// The bundle would be empty or too large.
+    #[error("cannot bundle {0} CAs; give 1 to {CAS_MAX} ca.pem files")]
     Count(usize),
     /// A client's or node's certificate.
-    #[error("a certificate is not an authority's; give the ca.pem of each authority")]
-    NotAuthority,
-    /// One without a cluster's name.
-    #[error("a certificate is not that of a cluster's authority: {0}")]
+    #[error("a certificate is not a CA certificate; give the ca.pem of each CA")]
+    NotCa,
+    /// A certificate is malformed or names no cluster.
+    #[error("a certificate does not belong to a cluster's CA: {0}")]
     Certificate(#[source] IdentityError),
-    /// Trusting both would let in either's nodes.
-    #[error("one authority is {one}'s and another {other}'s; bundle those of one cluster")]
-    Clusters {
-        /// One.
-        one: ClusterName,
-        /// Another.
-        other: ClusterName,
-    },
+    /// The CAs belong to different clusters. The bundle would admit the nodes of both.
+    #[error(
+        "the CAs belong to different clusters, {one} and {other}; bundle only CAs of one cluster"
+    )]
+    Clusters { one: ClusterName, other: ClusterName },
 }
 
-/// RFC 7468: lines of 64 characters.
+/// Encodes a certificate as PEM, with lines of 64 characters (RFC 7468).
 fn encode(der: &[u8]) -> String {
     pem::encode_config(
         &pem::Pem::new("CERTIFICATE", der),

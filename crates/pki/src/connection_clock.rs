@@ -1,19 +1,21 @@
-//! How a node recognizes a request that somebody held back.
+//! Detection of requests that were delayed in the network.
 //!
-//! Whoever controls the network can deliver a request after its client has given up, and so undo what happened since. With
-//! each request, a client therefore says how long after the beginning of the connection it sent the request. A connection
-//! begins with the [proof](crate::domain) that the node sends. So no wall clocks have to agree.
+//! An attacker on the network can deliver a request after the client has given up, and so undo
+//! later changes. Every request therefore carries its send time, measured from the start of the
+//! connection. A connection starts with the node's [domain proof](crate::domain), so the wall
+//! clocks need not agree.
 
 use std::time::{Duration, Instant};
 
-/// The request header with the time of sending: `MARK-MILLISECONDS`.
+/// The request header with the send time, in the format `TAG-MILLISECONDS`.
+//> SENT SENT_HEADER
 pub const SENT: &str = "conclave-sent";
 
-/// Counts from the beginning of one TLS connection.
+/// Measures time from the start of a TLS connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionClock {
-    /// From the TLS exporter, so both ends know it, and no two connections have the same.
-    mark: u32,
+    /// Identifies the connection. Both ends derive the tag from the TLS exporter.
+    tag: u32,
     began: Instant,
 }
 
@@ -21,20 +23,22 @@ impl ConnectionClock {
     /// The clock of a connection that begins now.
     pub fn start(exporter: &[u8; 32]) -> Self {
         let [a, b, c, d, ..] = *exporter;
-        Self { mark: u32::from_be_bytes([a, b, c, d]), began: Instant::now() }
+        Self { tag: u32::from_be_bytes([a, b, c, d]), began: Instant::now() }
     }
 
     /// The value of the header for a request that is sent now.
     pub fn stamp(&self) -> String {
-        format!("{:08x}-{}", self.mark, self.began.elapsed().as_millis())
+        format!("{:08x}-{}", self.tag, self.began.elapsed().as_millis())
     }
 
-    /// How long the request with this header was under way. Without a header of this connection, the request waited for the
-    /// connection, and was sent when that began.
+    /// The transit time of a request with the header value `stamp`.
+    ///
+    /// A request without a valid stamp for this connection was waiting for the connection to open,
+    /// and counts as sent at the start.
     pub fn delay(&self, stamp: Option<&str>) -> Duration {
-        let (mark, ms) = stamp.and_then(|stamp| stamp.split_once('-')).unwrap_or_default();
-        let is_of_this = u32::from_str_radix(mark, 16) == Ok(self.mark);
-        let sent_ms = ms.parse().ok().filter(|_| is_of_this).unwrap_or_default();
+        let (tag, ms) = stamp.and_then(|stamp| stamp.split_once('-')).unwrap_or_default();
+        let is_this_connection = u32::from_str_radix(tag, 16) == Ok(self.tag);
+        let sent_ms = ms.parse().ok().filter(|_| is_this_connection).unwrap_or_default();
         self.began.elapsed().saturating_sub(Duration::from_millis(sent_ms))
     }
 }
@@ -53,7 +57,7 @@ mod tests {
         assert!(clock.delay(None) >= minute);
         clock.began -= minute;
         assert!(clock.delay(Some(&stamp)) >= minute);
-        // Of the connection before, or malformed.
+        // A stamp from an earlier connection, and malformed stamps.
         for other in ["08080808-120000", "", "07070707", "07070707-", "07070707-x", "-5"] {
             assert!(clock.delay(Some(other)) >= 2 * minute);
         }

@@ -1,8 +1,8 @@
-//! Making a cluster's authority and issuing certificates from it.
+//! Creates the CA of a cluster and issues certificates.
 //!
-//! ECDSA P-256 throughout: every TLS stack takes it. The authority remembers its cluster as
-//! `spiffe://<cluster>` in its own certificate, so that nobody can issue for another one by a slip
-//! of the hand. Keys and serial numbers come from the operating system's randomness.
+//! All keys are ECDSA P-256, which every TLS stack supports. The CA certificate records the cluster
+//! as `spiffe://<cluster>`, to prevent issuing for the wrong cluster by mistake. Keys and serial
+//! numbers come from the operating system's randomness.
 
 use std::{fmt, net::IpAddr, time::SystemTime};
 
@@ -16,64 +16,70 @@ use thiserror::Error;
 use zeroize::Zeroizing;
 
 use crate::{
-    dates::{DAY_SECS, day, since_epoch, unix_secs},
+    dates::{DAY_SECS, date_time, day, unix_secs},
     identity::{self, IdentityError, Kind},
-    name::{ClusterName, NodeName, PrincipalName, shown},
+    name::{ClusterName, NodeName, PrincipalName, truncated},
 };
 
-/// Longest validity that is issued, in days: 20 years, an authority's lifetime.
+/// The maximum validity in days: 20 years, the lifetime of a CA.
 pub const DAYS_MAX: u32 = 7_305;
 
-/// Most host names and addresses in one certificate.
+/// The maximum number of host names and addresses in a certificate.
 pub const HOSTS_MAX: usize = 64;
 
-/// Makes a new self-signed authority for a cluster, valid for `days` from `now`.
+/// Creates a self-signed CA for a cluster, valid for `days` from `now`.
 ///
 /// # Errors
 /// If `days` is not 1 to [`DAYS_MAX`], or the clock or the randomness is unusable.
+//> new_authority create_ca
 pub fn new_authority(
     cluster: &ClusterName,
     days: u32,
     now: SystemTime,
 ) -> Result<Issued, IssueError> {
     let mut params = params(format!("{cluster} Conclave CA"), &Validity::new(days, now)?)?;
-    params.subject_alt_names = vec![uri_name(identity::authority_uri(cluster))?];
+    params.subject_alt_names = vec![uri_name(identity::ca_uri(cluster))?];
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let key = new_key()?;
     let certificate = params.self_signed(&*key).map_err(IssueError::Certificate)?;
-    Ok(Issued { certificate_pem: certificate.pem(), key_pem: PrivateKeyPem::of(&key) })
+    Ok(Issued { certificate_pem: certificate.pem(), key_pem: PrivateKeyPem::from_key(&key) })
 }
 
-/// A private key that stays on its machine, and a request to certify the key (PKCS #10).
+/// Generates a private key and a certificate signing request (PKCS #10), so the key never has to
+/// leave the machine.
 ///
 /// # Errors
 /// If the randomness is unusable.
+//> new_request create_request
 pub fn new_request() -> Result<Requested, IssueError> {
     let key = new_key()?;
     let mut params = CertificateParams::default();
-    // The authority decides who the certificate names.
+    // The CA chooses the subject.
     params.distinguished_name = DistinguishedName::new();
     let request = params.serialize_request(&*key).map_err(IssueError::Certificate)?;
     let request_pem = request.pem().map_err(IssueError::Certificate)?;
-    Ok(Requested { request_pem, key_pem: PrivateKeyPem::of(&key) })
+    Ok(Requested { request_pem, key_pem: PrivateKeyPem::from_key(&key) })
 }
 
-/// A request for a certificate, and its private key.
+/// A new certificate signing request with its private key.
 #[derive(Debug)]
+//> Requested GeneratedRequest
 pub struct Requested {
-    /// The request, for the machine of the authority.
+    /// The request to send to the CA's machine.
     pub request_pem: String,
     /// The private key.
     pub key_pem: PrivateKeyPem,
 }
 
-/// The public key of a request, whose sender has shown that it holds the private key.
+/// The public key of a verified request. The request's signature proves possession of the private
+/// key.
 #[derive(Debug)]
 pub struct CertificateRequest(rcgen::PublicKey);
 
 impl CertificateRequest {
-    /// Reads a request and verifies its signature. Names and extensions in the request count for nothing.
+    /// Parses a request and verifies the signature. Names and extensions in the request are
+    /// ignored.
     ///
     /// # Errors
     /// [`IssueError::Request`].
@@ -84,7 +90,8 @@ impl CertificateRequest {
     }
 }
 
-/// A cluster's authority, ready to issue.
+/// The CA of a cluster, with the private key for issuing.
+//> Authority CertificateAuthority
 pub struct Authority {
     certificate: CertificateDer<'static>,
     cluster: ClusterName,
@@ -94,45 +101,45 @@ pub struct Authority {
 }
 
 impl Authority {
-    /// Loads an authority that [`new_authority`] made.
+    /// Loads a CA created by [`create_ca`].
     ///
     /// # Errors
-    /// If there is not exactly one certificate, it is not that of a cluster's authority, or the
-    /// key is not its key.
+    /// If there is not exactly one certificate, the certificate is not a cluster CA, or the key
+    /// does not match.
     pub fn load(certificate_pem: &str, key_pem: &str) -> Result<Self, IssueError> {
         let certificates: Vec<_> = CertificateDer::pem_slice_iter(certificate_pem.as_bytes())
             .collect::<Result<_, _>>()
-            .map_err(|_| IssueError::AuthorityPem)?;
+            .map_err(|_| IssueError::CaPem)?;
         let [certificate] = <[CertificateDer<'static>; 1]>::try_from(certificates)
-            .map_err(|_| IssueError::AuthorityPem)?;
-        let key = KeyPair::from_pem(key_pem).map_err(|_| IssueError::AuthorityKey)?;
+            .map_err(|_| IssueError::CaPem)?;
+        let key = KeyPair::from_pem(key_pem).map_err(|_| IssueError::CaKey)?;
         let key = Zeroizing::new(key);
 
-        let parsed = identity::parse(&certificate).map_err(IssueError::AuthorityIdentity)?;
+        let parsed = identity::parse(&certificate).map_err(IssueError::CaIdentity)?;
         let signs = matches!(parsed.key_usage(), Ok(Some(usage)) if usage.value.key_cert_sign());
         if !parsed.is_ca() || !signs {
-            return Err(IssueError::NotAuthority);
+            return Err(IssueError::NotCa);
         }
-        let cluster =
-            identity::authority_cluster(&parsed).map_err(IssueError::AuthorityIdentity)?;
+        let cluster = identity::ca_cluster(&parsed).map_err(IssueError::CaIdentity)?;
         if parsed.public_key().raw != key.subject_public_key_info() {
-            return Err(IssueError::AuthorityKeyMismatch);
+            return Err(IssueError::CaKeyMismatch);
         }
         let not_before = parsed.validity().not_before.timestamp();
         let not_after = parsed.validity().not_after.timestamp();
         Ok(Self { certificate, cluster, not_before, not_after, key })
     }
 
-    /// The cluster that this authority issues for.
+    /// The cluster that the CA issues for.
     pub fn cluster(&self) -> &ClusterName {
         &self.cluster
     }
 
-    /// Issues a node's certificate, for the host names and addresses that clients reach it by.
+    /// Issues a node certificate with a new key. `hosts` are the names and addresses that clients
+    /// dial.
     ///
     /// # Errors
-    /// If there are no hosts or more than [`HOSTS_MAX`], one is neither a DNS name nor an IP
-    /// address, or the validity is not within the authority's.
+    /// If the number of hosts is not 1 to [`HOSTS_MAX`], a host is not a DNS name or IP address, or
+    /// the validity exceeds the validity of the CA.
     pub fn issue_node(
         &self,
         name: &NodeName,
@@ -142,13 +149,13 @@ impl Authority {
     ) -> Result<Issued, IssueError> {
         let key = new_key()?;
         let certificate_pem = self.certify_node(name, hosts, days, now, &*key)?;
-        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::of(&key) })
+        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
-    /// Certifies the key of a request as a node's. Gives the certificate in PEM.
+    /// Issues a node certificate, in PEM, for the key in `request`.
     ///
     /// # Errors
-    /// As [`Authority::issue_node`].
+    /// See [`Self::issue_node`].
     pub fn sign_node(
         &self,
         name: &NodeName,
@@ -177,10 +184,10 @@ impl Authority {
         self.certify(params, key)
     }
 
-    /// Issues a client's certificate.
+    /// Issues a client certificate with a new key.
     ///
     /// # Errors
-    /// If the validity is not within the authority's.
+    /// If the validity exceeds the validity of the CA.
     pub fn issue_client(
         &self,
         name: &PrincipalName,
@@ -189,13 +196,13 @@ impl Authority {
     ) -> Result<Issued, IssueError> {
         let key = new_key()?;
         let certificate_pem = self.certify(self.client_params(name, days, now)?, &*key)?;
-        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::of(&key) })
+        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
-    /// Certifies the key of a request as a client's. Gives the certificate in PEM.
+    /// Issues a client certificate, in PEM, for the key in `request`.
     ///
     /// # Errors
-    /// As [`Authority::issue_client`].
+    /// See [`Self::issue_client`].
     pub fn sign_client(
         &self,
         name: &PrincipalName,
@@ -245,19 +252,20 @@ impl Authority {
         Ok(certificate.pem())
     }
 
-    /// A certificate that outlived its authority would end without a warning on its own date.
+    /// Computes a validity period within the validity of the CA. A certificate that outlived the CA
+    /// would stop working before its own expiry date, without warning.
     fn validity(&self, days: u32, now: SystemTime) -> Result<Validity, IssueError> {
         let now_secs = unix_secs(now).ok_or(IssueError::Clock)?;
         let mut validity = Validity::new(days, now)?;
         if self.not_after < now_secs {
-            return Err(IssueError::AuthorityExpired { day: day(self.not_after) });
+            return Err(IssueError::CaExpired { day: day(self.not_after) });
         }
         if now_secs < self.not_before {
-            return Err(IssueError::AuthorityNotYetValid { day: day(self.not_before) });
+            return Err(IssueError::CaNotYetValid { day: day(self.not_before) });
         }
         if validity.not_after > self.not_after {
             let days_left = (self.not_after - now_secs) / DAY_SECS;
-            return Err(IssueError::Outlives { day: day(self.not_after), days_left });
+            return Err(IssueError::OutlivesCa { day: day(self.not_after), days_left });
         }
         validity.not_before = validity.not_before.max(self.not_before);
         Ok(validity)
@@ -266,7 +274,7 @@ impl Authority {
 
 impl fmt::Debug for Authority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Authority")
+        f.debug_struct("CertificateAuthority")
             .field("cluster", &self.cluster)
             .field("not_after", &day(self.not_after))
             .finish_non_exhaustive()
@@ -275,10 +283,11 @@ impl fmt::Debug for Authority {
 
 /// A new certificate with its private key.
 #[derive(Debug)]
+//> Issued IssuedCertificate
 pub struct Issued {
     /// The certificate.
     pub certificate_pem: String,
-    /// Its private key.
+    /// The matching private key.
     pub key_pem: PrivateKeyPem,
 }
 
@@ -286,7 +295,7 @@ pub struct Issued {
 pub struct PrivateKeyPem(Zeroizing<String>);
 
 impl PrivateKeyPem {
-    fn of(key: &KeyPair) -> Self {
+    fn from_key(key: &KeyPair) -> Self {
         Self(Zeroizing::new(key.serialize_pem()))
     }
 
@@ -302,11 +311,12 @@ impl fmt::Debug for PrivateKeyPem {
     }
 }
 
-/// Why nothing was issued.
+/// Why issuing failed.
 #[derive(Debug, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
 pub enum IssueError {
     /// A validity outside the limits.
-    #[error("{0} days is not a validity; choose 1 to {DAYS_MAX} days")]
+    #[error("a validity of {0} days is out of range; choose 1 to {DAYS_MAX} days")]
     Days(u32),
     /// A clock before 1970 or after 9999.
     #[error("the clock is outside 1970 to 9999; set this machine's clock")]
@@ -314,59 +324,48 @@ pub enum IssueError {
     /// No hosts or too many.
     #[error("a node's certificate needs 1 to {HOSTS_MAX} host names or addresses, not {0}")]
     HostCount(usize),
-    /// Neither a DNS name nor an IP address.
+    /// A host is not a DNS name or an IP address.
     #[error("{0:?} is neither a DNS name nor an IP address; give it without port, scheme or `*`")]
     Host(String),
-    /// Not PEM, or not exactly one certificate.
-    #[error("the authority's file must hold exactly one PEM certificate; give the CA's own file")]
-    AuthorityPem,
-    /// Not a key, or of an unknown algorithm.
-    #[error("the authority's key cannot be read; give the PKCS#8 PEM file made with the CA")]
-    AuthorityKey,
+    /// The CA file is not PEM, or does not hold exactly one certificate.
+    #[error("the CA file must hold exactly one PEM certificate; give the CA's own file")]
+    CaPem,
+    /// The CA key is malformed or has an unknown algorithm.
+    #[error("the CA key cannot be read; give the PKCS#8 PEM file created with the CA")]
+    CaKey,
     /// The key belongs to another certificate.
-    #[error("the key is not the authority certificate's; give the two files made together")]
-    AuthorityKeyMismatch,
-    /// A certificate that may sign no others.
-    #[error("the certificate is not an authority's (CA with keyCertSign); give the CA's file")]
-    NotAuthority,
-    /// The authority's certificate does not say which cluster it is of.
-    #[error("the authority's certificate has no usable spiffe://CLUSTER name: {0}")]
-    AuthorityIdentity(#[source] IdentityError),
-    /// The authority is too old.
-    #[error("the authority expired on {day}; make a new one and issue every certificate again")]
-    AuthorityExpired {
-        /// Its last day.
-        day: String,
-    },
-    /// The authority is from the future, or this machine's clock from the past.
-    #[error("the authority is valid only from {day}; check this machine's clock")]
-    AuthorityNotYetValid {
-        /// Its first day.
-        day: String,
-    },
-    /// The certificate would be valid longer than its authority.
-    #[error("the authority expires on {day}; ask for at most {days_left} days or make a new one")]
-    Outlives {
-        /// The authority's last day.
-        day: String,
-        /// Whole days until then.
-        days_left: i64,
-    },
+    #[error("the key does not match the CA certificate; give the two files created together")]
+    CaKeyMismatch,
+    /// The certificate is not allowed to sign certificates.
+    #[error("the certificate is not a CA certificate with keyCertSign; give the CA's file")]
+    NotCa,
+    /// The CA certificate names no cluster.
+    #[error("the CA certificate has no usable spiffe://CLUSTER name: {0}")]
+    CaIdentity(#[source] IdentityError),
+    /// The CA has expired.
+    #[error("the CA expired on {day}; create a new CA and issue every certificate again")]
+    CaExpired { day: String },
+    /// The CA is not valid yet, or the local clock is behind.
+    #[error("the CA is valid only from {day}; check this machine's clock")]
+    CaNotYetValid { day: String },
+    /// The certificate would expire after the CA.
+    #[error("the CA expires on {day}; ask for at most {days_left} days or create a new CA")]
+    OutlivesCa { day: String, days_left: i64 },
     /// The operating system gave no randomness.
     #[error("the operating system gave no randomness; nothing was issued, try again")]
     Randomness,
     /// The request is not PEM, not PKCS #10, or not signed with its own key.
-    #[error("the certificate request cannot be used ({0}); make one with `conclave pki request`")]
+    #[error("the certificate request cannot be used ({0}); create one with `conclave pki request`")]
     Request(#[source] rcgen::Error),
-    /// The certificate could not be made.
-    #[error("the certificate could not be made: {0}")]
+    /// rcgen could not create the certificate.
+    #[error("cannot create the certificate: {0}")]
     Certificate(#[source] rcgen::Error),
 }
 
-/// Clocks of a fleet differ: a certificate is valid from a little before it was made.
+/// Certificates are backdated to tolerate clock skew between machines.
 const BACKDATED_SECS: i64 = 5 * 60;
 
-/// Unix seconds.
+/// A validity period, in Unix seconds.
 struct Validity {
     not_before: i64,
     not_after: i64,
@@ -384,18 +383,17 @@ impl Validity {
 }
 
 fn params(common_name: String, validity: &Validity) -> Result<CertificateParams, IssueError> {
-    let epoch = rcgen::date_time_ymd(1970, 1, 1);
     let mut params = CertificateParams::default();
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
     params.serial_number = Some(new_serial()?);
-    params.not_before = epoch + since_epoch(validity.not_before);
-    params.not_after = epoch + since_epoch(validity.not_after);
+    params.not_before = date_time(validity.not_before);
+    params.not_after = date_time(validity.not_after);
     Ok(params)
 }
 
-/// 16 random bytes, of which the first two bits are fixed to 01: a positive number that is always
-/// 16 bytes long (RFC 5280 section 4.1.2.2).
+/// Generates a random serial number. The first two bits are fixed to 01, so the number is positive
+/// and always 16 bytes long (RFC 5280 section 4.1.2.2).
 fn new_serial() -> Result<SerialNumber, IssueError> {
     let mut bytes = [0; 16];
     aws_lc_rs::rand::fill(&mut bytes).map_err(|_| IssueError::Randomness)?;
@@ -416,8 +414,8 @@ fn host_name(host: &str) -> Result<SanType, IssueError> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(SanType::IpAddress(address));
     }
-    let refused = || IssueError::Host(shown(host));
-    // Verifiers refuse the trailing dot, so a certificate with one would serve nobody.
+    let refused = || IssueError::Host(truncated(host));
+    // Verifiers reject a trailing dot, so the certificate would be useless.
     if DnsName::try_from(host).is_err() || host.ends_with('.') {
         return Err(refused());
     }

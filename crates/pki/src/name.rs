@@ -1,28 +1,28 @@
-//! The three names that stand in certificates: of a cluster, a node and a principal.
+//! The names in certificates: cluster, node and principal.
 //!
-//! Lower case only, and no character that a URI would escape: two names that differ on the page
-//! differ in the certificate, and there is one spelling of each.
+//! Names are lower case and need no escaping in a URI. Every name therefore has a single spelling,
+//! and names that look different are different.
 
 use std::{fmt, str::FromStr};
 
 use thiserror::Error;
 
-/// A name outside its rule.
+/// An invalid name.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{found:?} is no {what}: use {rule}")]
+#[error("{found:?} is not a valid {what}: use {rule}")]
 pub struct NameError {
     what: &'static str,
     rule: &'static str,
-    /// At most [`SHOWN_CHARS_MAX`] characters of what was given.
+    /// The input, truncated to [`QUOTED_CHARS_MAX`] characters.
     found: String,
 }
 
-/// How much of a refused name or URI an error repeats: enough to recognise it, too little to
-/// flood a log from the other side of a connection.
-pub(crate) const SHOWN_CHARS_MAX: usize = 128;
+/// The length limit for a rejected name or URI in an error. The limit keeps the input recognizable,
+/// but stops a remote party from flooding the log.
+pub(crate) const QUOTED_CHARS_MAX: usize = 128;
 
-pub(crate) fn shown(text: &str) -> String {
-    text.chars().take(SHOWN_CHARS_MAX).collect()
+pub(crate) fn truncated(text: &str) -> String {
+    text.chars().take(QUOTED_CHARS_MAX).collect()
 }
 
 const NAME_BYTES_MAX: usize = 63;
@@ -40,7 +40,7 @@ macro_rules! name {
                 if follows_rule(text, $others) {
                     return Ok(Self(text.to_owned()));
                 }
-                Err(NameError { what: $what, rule: $rule, found: shown(text) })
+                Err(NameError { what: $what, rule: $rule, found: truncated(text) })
             }
         }
 
@@ -73,7 +73,7 @@ name!(
     "1 to 63 of a-z, 0-9, '.', '_' and '-', beginning with a letter or digit"
 );
 name!(
-    /// The name of a principal: who a client certificate names.
+    /// The name of a principal: the subject of a client certificate.
     PrincipalName,
     "principal name",
     b"._-",
@@ -112,6 +112,6 @@ mod tests {
     #[test]
     fn an_error_says_the_rule_and_stays_short() {
         let error = "X".repeat(100_000).parse::<NodeName>().unwrap_err().to_string();
-        assert!(error.len() < 300 && error.contains("is no node name: use 1 to 63 of"));
+        assert!(error.len() < 300 && error.contains("is not a valid node name: use 1 to 63 of"));
     }
 }

@@ -1,8 +1,8 @@
-//! The verifiers: rustls' own chain verification, then who the certificate names.
+//! The TLS verifiers: rustls verifies the chain, then we check the identity.
 //!
-//! Both happen inside the handshake, so a refused side gets an alert and no byte of a request is
-//! read. Peers are dialled by address and known by node name, so only the API's clients compare
-//! host names.
+//! Both checks run during the handshake, so a rejected party gets an alert before any request is
+//! read. Only API clients check host names. Peers are dialed by address and identified by node
+//! name.
 
 use std::sync::Arc;
 
@@ -28,57 +28,46 @@ use crate::{
     name::{ClusterName, NodeName},
 };
 
-/// Which node a peer connection is meant for.
+/// The node that a peer connection must reach.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ExpectedPeer {
-    /// This node and no other.
+    /// Exactly the named node.
     Named(NodeName),
-    /// Any node of the cluster: before its name is known.
+    /// Any node of the cluster, for use before the name is known.
     AnyNode,
 }
 
-/// Why a certificate whose chain is good was refused all the same.
+/// Why a certificate with a valid chain was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refusal {
-    /// It names nobody.
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum CertificateRejection {
+    /// The certificate has no valid identity.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// It is of another cluster.
+    /// The certificate belongs to a different cluster.
     #[error(
-        "{found} is of another cluster than {wanted}; \
-         use a certificate issued by {wanted}'s authority, or dial the other cluster"
+        "{found} does not belong to cluster {wanted}; \
+         use a certificate issued by {wanted}'s CA, or dial the other cluster"
     )]
-    Cluster {
-        /// Whom it names.
-        found: Identity,
-        /// The cluster of this side.
-        wanted: ClusterName,
-    },
-    /// A client where only a node may be.
+    Cluster { found: Identity, wanted: ClusterName },
+    /// A client certificate was presented where a node is required.
     #[error(
         "{found} is not a node; clients use the API's address, \
          nodes a certificate from `conclave pki issue node NAME`"
     )]
-    NotNode {
-        /// Whom it names.
-        found: Identity,
-    },
-    /// Another node than the one dialled.
+    NotNode { found: Identity },
+    /// A different node answered at the dialed address.
     #[error("{found} answered where node {wanted} was expected; correct {wanted}'s address")]
-    OtherNode {
-        /// Whom it names.
-        found: Identity,
-        /// Who was dialled.
-        wanted: NodeName,
-    },
+    OtherNode { found: Identity, wanted: NodeName },
 }
 
-/// A failed handshake in words, with what to do next.
+/// Describes a failed handshake for an operator, including the next step.
+//> explain explain_handshake_error
 pub fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(problem) => explain_certificate(error, problem),
         Error::NoCertificatesPresented => {
-            format!("the other side presented no certificate; {}", crate::identity::ISSUE)
+            format!("the other side presented no certificate; {}", crate::identity::ISSUE_HINT)
         }
         Error::AlertReceived(
             alert @ (AlertDescription::BadCertificate
@@ -107,64 +96,70 @@ fn explain_certificate(error: &Error, problem: &CertificateError) -> String {
             "the other side's certificate is valid only from {}; check both machines' clocks",
             day(i64::try_from(not_before.as_secs()).unwrap_or(i64::MAX))
         ),
-        // A bad signature is what another authority of the same name looks like.
+        // A different CA with the same name shows up as a bad signature.
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "the other side's certificate is from an unknown \
-             authority; check that both sides use the same cluster's CA file"
+             CA; check that both sides use the same cluster's CA file"
                 .to_owned()
         }
         CertificateError::NotValidForNameContext { .. } => format!(
             "{error}; dial the node by a name in its certificate, or issue it one with that name"
         ),
-        CertificateError::Other(OtherError(other)) => match other.downcast_ref::<Refusal>() {
-            Some(refusal) => refusal.to_string(),
-            None => error.to_string(),
-        },
+        CertificateError::Other(OtherError(other)) => {
+            match other.downcast_ref::<CertificateRejection>() {
+                Some(rejection) => rejection.to_string(),
+                None => error.to_string(),
+            }
+        }
         _ => error.to_string(),
     }
 }
 
-/// Who gets in, once the chain is good.
+/// The identities to accept after the chain is verified.
 #[derive(Debug)]
-pub(crate) struct Rule {
+pub(crate) struct IdentityPolicy {
     pub(crate) cluster: ClusterName,
-    pub(crate) who: Who,
+    pub(crate) allowed: AllowedPeers,
 }
 
 #[derive(Debug)]
-pub(crate) enum Who {
+pub(crate) enum AllowedPeers {
     ClientOrNode,
     Node(ExpectedPeer),
 }
 
-impl Rule {
+impl IdentityPolicy {
     fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Error> {
-        self.refusal(certificate)
-            .map_err(|refusal| CertificateError::Other(OtherError(Arc::new(refusal))).into())
+        self.check_identity(certificate)
+            .map_err(|rejection| CertificateError::Other(OtherError(Arc::new(rejection))).into())
     }
 
-    fn refusal(&self, certificate: &CertificateDer<'_>) -> Result<(), Refusal> {
+    fn check_identity(&self, certificate: &CertificateDer<'_>) -> Result<(), CertificateRejection> {
         let found = Identity::from_der(certificate)?;
         if *found.cluster() != self.cluster {
-            return Err(Refusal::Cluster { found, wanted: self.cluster.clone() });
+            return Err(CertificateRejection::Cluster { found, wanted: self.cluster.clone() });
         }
-        match &self.who {
-            Who::ClientOrNode => Ok(()),
-            Who::Node(_) if found.kind() != Kind::Node => Err(Refusal::NotNode { found }),
-            Who::Node(ExpectedPeer::AnyNode) => Ok(()),
-            Who::Node(ExpectedPeer::Named(wanted)) if found.node() == Some(wanted) => Ok(()),
-            Who::Node(ExpectedPeer::Named(wanted)) => {
-                Err(Refusal::OtherNode { found, wanted: wanted.clone() })
+        match &self.allowed {
+            AllowedPeers::ClientOrNode => Ok(()),
+            AllowedPeers::Node(_) if found.kind() != Kind::Node => {
+                Err(CertificateRejection::NotNode { found })
+            }
+            AllowedPeers::Node(ExpectedPeer::AnyNode) => Ok(()),
+            AllowedPeers::Node(ExpectedPeer::Named(wanted)) if found.node() == Some(wanted) => {
+                Ok(())
+            }
+            AllowedPeers::Node(ExpectedPeer::Named(wanted)) => {
+                Err(CertificateRejection::OtherNode { found, wanted: wanted.clone() })
             }
         }
     }
 }
 
-/// A listener's verifier.
+/// Verifies the certificate of an incoming connection.
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
     pub(crate) chain: Arc<dyn ClientCertVerifier>,
-    pub(crate) rule: Rule,
+    pub(crate) policy: IdentityPolicy,
 }
 
 impl ClientCertVerifier for ClientVerifier {
@@ -175,7 +170,7 @@ impl ClientCertVerifier for ClientVerifier {
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
         let verified = self.chain.verify_client_cert(end_entity, intermediates, now)?;
-        self.rule.check(end_entity)?;
+        self.policy.check(end_entity)?;
         Ok(verified)
     }
 
@@ -214,20 +209,20 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// A dialler's verifier.
+/// Verifies the certificate of a dialed server.
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
     pub(crate) chain: Arc<WebPkiServerVerifier>,
     pub(crate) host: HostCheck,
-    pub(crate) rule: Rule,
+    pub(crate) policy: IdentityPolicy,
 }
 
-/// Whether the certificate must be for the host that was dialled.
+/// Whether the certificate must cover the dialed host.
 #[derive(Debug)]
 pub(crate) enum HostCheck {
-    /// It must.
-    Dialled,
-    /// The rule names the node instead. The chain is then verified with these.
+    /// The host name is checked.
+    Dialed,
+    /// The policy checks the node name instead. The fields serve to verify the chain.
     None { roots: Arc<RootCertStore>, provider: Arc<CryptoProvider> },
 }
 
@@ -241,7 +236,7 @@ impl ServerCertVerifier for ServerVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         match &self.host {
-            HostCheck::Dialled => {
+            HostCheck::Dialed => {
                 self.chain.verify_server_cert(
                     end_entity,
                     intermediates,
@@ -258,7 +253,7 @@ impl ServerCertVerifier for ServerVerifier {
                 provider.signature_verification_algorithms.all,
             )?,
         }
-        self.rule.check(end_entity)?;
+        self.policy.check(end_entity)?;
         Ok(ServerCertVerified::assertion())
     }
 

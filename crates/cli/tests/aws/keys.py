@@ -1,4 +1,4 @@
-"""The life of keys: made, described, listed, disabled, rotated, deleted; shapes as AWS KMS has them."""
+"""The lifecycle of keys: create, describe, list, disable, rotate and delete, with the responses of AWS KMS."""
 
 import datetime
 import re
@@ -16,7 +16,7 @@ RSA_SIGNING = [
 RSA = ["RSA_2048", "RSA_3072", "RSA_4096"]
 NIST = {"ECC_NIST_P256": "256", "ECC_NIST_P384": "384", "ECC_NIST_P521": "512"}
 
-# Every kind of key and use: (spec, usage) to the member that lists its algorithms, and the list.
+# Maps every (spec, usage) to the name and value of the field that lists the algorithms.
 KINDS = {
     ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT"): ("EncryptionAlgorithms", ["SYMMETRIC_DEFAULT"]),
     ("ECC_SECG_P256K1", "SIGN_VERIFY"): ("SigningAlgorithms", ["ECDSA_SHA_256"]),
@@ -44,11 +44,11 @@ made = {}
 
 
 def has_old_name(spec):
-    """CustomerMasterKeySpec is deprecated: what came later has no name in it."""
+    """CustomerMasterKeySpec is deprecated and lacks the newer key specs."""
     return not spec.startswith(("ML_", "ECC_NIST_EDWARDS"))
 
 
-def metadata_members(spec, listed, *more):
+def metadata_fields(spec, listed, *more):
     of_spec = {listed, *more}
     if has_old_name(spec):
         of_spec.add("CustomerMasterKeySpec")
@@ -65,7 +65,7 @@ def every_kind_is_made_and_described():
         answer = node().create_key(KeySpec=spec, KeyUsage=usage, Description=description)
         metadata = answer["KeyMetadata"]
         made[spec, usage] = metadata["Arn"]
-        members(what, metadata, metadata_members(spec, listed))
+        members(what, metadata, metadata_fields(spec, listed))
         expect(f"{what}: algorithms", sorted(metadata[listed]), algorithms)
         key_id = metadata["KeyId"]
         expect_that(f"{what}: KeyId", re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", key_id))
@@ -96,12 +96,12 @@ def what_is_not_said_has_its_default():
     old = make_key(CustomerMasterKeySpec="RSA_2048", KeyUsage="SIGN_VERIFY")
     expect("CreateKey by the old name", old["KeySpec"], "RSA_2048")
     tagged = make_key(Tags=[{"TagKey": "team", "TagValue": "a"}, {"TagKey": "x", "TagValue": ""}])
-    members("CreateKey with tags", tagged, metadata_members("SYMMETRIC_DEFAULT", "EncryptionAlgorithms"))
+    members("CreateKey with tags", tagged, metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms"))
 
 
 def a_key_for_import_waits_for_it():
     metadata = make_key(Origin="EXTERNAL")
-    wanted = metadata_members("SYMMETRIC_DEFAULT", "EncryptionAlgorithms") - {"CurrentKeyMaterialId"}
+    wanted = metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms") - {"CurrentKeyMaterialId"}
     members("CreateKey EXTERNAL", metadata, wanted)
     told = {name: metadata[name] for name in ("Enabled", "KeyState", "Origin")}
     expect("its state", told, {"Enabled": False, "KeyState": "PendingImport", "Origin": "EXTERNAL"})
@@ -143,7 +143,7 @@ def a_key_goes_through_its_states():
     days = (answer["DeletionDate"] - metadata["CreationDate"]).total_seconds() / 86400
     expect_that("its date", 7 <= days < 7.1, days)
     told = NODES[0].describe_key(KeyId=arn)["KeyMetadata"]
-    wanted = metadata_members("SYMMETRIC_DEFAULT", "EncryptionAlgorithms", "DeletionDate")
+    wanted = metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms", "DeletionDate")
     members("DescribeKey, pending deletion", told, wanted)
     expect("its date again", told["DeletionDate"], answer["DeletionDate"])
     answer = members("CancelKeyDeletion", NODES[1].cancel_key_deletion(KeyId=arn), {"KeyId"})
@@ -170,7 +170,7 @@ def rotation_keeps_what_was_encrypted():
 
 
 def an_alias_of_the_command_line_names_the_key():
-    """What the one face makes the other knows."""
+    """The AWS API sees a key that was created through the gRPC API."""
     command = ["conclave", "key", "create", "--alias", "alias/aws-clients"]
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     alias = f"arn:aws:kms:{REGION}:{ACCOUNT}:alias/aws-clients"

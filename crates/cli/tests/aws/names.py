@@ -1,4 +1,4 @@
-"""Aliases, tags and descriptions; and what there is elsewhere: replicas, custom key stores."""
+"""Aliases, tags and descriptions, and the unsupported features: replicas and custom key stores."""
 
 import datetime
 import uuid
@@ -14,7 +14,7 @@ STORE_NOT_FOUND = "CustomKeyStoreNotFoundException"
 
 
 def fresh(what="alias"):
-    """A name that no earlier run made."""
+    """A unique alias name."""
     return f"alias/{what}-{uuid.uuid4()}"
 
 
@@ -70,7 +70,7 @@ def pages_of_aliases_hold_each_once():
     everything = aliases_of()
     expect("of all keys", names - set(everything), set())
     expect("each of one key", {everything[name]["TargetKeyId"] for name in names}, {key})
-    # boto3 tries again after a refusal for want of room; what a retry is told is shortened.
+    # boto3 retries after an exceeded limit, and the message for a retry is truncated.
     once = client(ENDPOINTS[0], retries={"total_max_attempts": 1}).create_alias
     for _ in range(35):
         node().create_alias(AliasName=fresh("paged"), TargetKeyId=key)
@@ -78,7 +78,7 @@ def pages_of_aliases_hold_each_once():
     refused("one too many", once, "LimitExceededException", message, AliasName=fresh(), TargetKeyId=key)
 
 
-def aliases_that_cannot_be():
+def invalid_aliases():
     symmetric, hmac_key = make_key()["Arn"], made["HMAC_256", "GENERATE_VERIFY_MAC"]
     taken, none, unknown = fresh("taken"), fresh("none"), str(uuid.uuid4())
     node().create_alias(AliasName=taken, TargetKeyId=symmetric)
@@ -206,7 +206,7 @@ def there_are_no_custom_key_stores():
 SECTIONS = [
     an_alias_is_made_moved_and_deleted,
     pages_of_aliases_hold_each_once,
-    aliases_that_cannot_be,
+    invalid_aliases,
     tags_come_and_go,
     a_key_is_described_anew,
     a_key_that_goes_keeps_its_labels,

@@ -5,20 +5,19 @@ import time
 
 import encryption_sdk
 import errors
-import flood
 import grants
 import guide
 import harness
-import hostile
 import importing
 import keys
 import names
 import policies
 import retries
 import usage
+from malformed import flood, hostile
 
 began = time.monotonic()
-# The keys that the first makes are used by the others.
+# The first module creates the keys for the later modules.
 for module in (
     keys, usage, names, importing, errors, policies, grants, retries, hostile, flood,
     encryption_sdk, guide,

@@ -1,7 +1,7 @@
-//! The `conclave` command and whole clusters, as processes. `harness` starts clusters, `common` starts a
-//! scripted node. Every other module is one topic.
+//! End-to-end tests of the `conclave` command and of whole clusters, as real processes.
 //!
-//! `cargo test -p conclave-cli --test it -- failover::` runs one topic.
+//! `harness` starts clusters, and `common` starts a scripted node. The remaining folders group the
+//! tests by subject. To run a subject: `cargo test -p conclave-cli --test it -- seals::`.
 
 #![allow(
     unreachable_pub,
@@ -11,50 +11,12 @@
     reason = "a failed helper fails its test, and long tests print their measurements"
 )]
 
-mod approvals;
-mod audit;
-mod audit_log;
-mod aws_clients;
-mod bad_disk;
-mod catch_up;
-mod cli;
-mod clocks;
+mod attacks;
+mod commands;
 mod common;
-mod compromised;
-mod dealing_crashes;
-mod dev;
-mod disable;
-mod domain_id;
-mod domain_key_rotation;
-mod drain;
-mod false_leader;
-mod false_voter;
-mod founding;
-mod growing;
-mod hanging;
+mod faults;
 mod harness;
-mod held_back;
-mod hsm;
-mod imported;
-mod impostor;
-mod join_token;
-mod limits;
-mod members;
-mod memory;
-mod operators;
-mod quickstart;
-mod recovery;
-mod rolling;
-mod rotten_disk;
-mod schedules;
-mod sealing;
-mod secrets;
-mod self_tests;
-mod share_epochs;
-mod takeover;
-mod theft;
-mod throttling;
+mod keys;
+mod membership;
+mod seals;
 mod tls;
-mod tls_crowd;
-mod tls_resets;
-mod tls_rotation;

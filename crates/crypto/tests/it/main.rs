@@ -1,33 +1,22 @@
-//! Everything that holds this crate to its specifications, in one binary: published vectors,
-//! independent second implementations, properties. Each module has the name of what it tests.
+//! Conformance tests: published vectors, independent implementations and properties. The folders
+//! mirror `src/`.
 
-#![allow(clippy::unwrap_used, reason = "clippy takes helpers of tests for none")]
+#![allow(clippy::unwrap_used, reason = "a failed helper fails its test")]
 
-mod aead;
-mod ecdh;
-mod ecdsa;
-mod ed25519;
+mod asymmetric;
 mod entropy;
-mod hashes;
-mod hpke;
-mod imports;
-mod key_wrap;
-mod macs;
-mod ml_dsa;
-mod ml_kem;
-mod rsa;
-mod rsa_aes_wrap;
 mod secrets;
 mod self_test;
 mod shake;
 mod sharing;
+mod symmetric;
 
 use conclave_crypto::{Entropy, Key};
 
-/// Entropy that a published vector prescribes. Asking for more of it fails the test.
-struct Prescribed(Vec<u8>);
+/// Supplies the "random" bytes of a test vector. Drawing more bytes fails the test.
+struct FixedEntropy(Vec<u8>);
 
-impl Entropy for Prescribed {
+impl Entropy for FixedEntropy {
     fn fill(&mut self, out: &mut [u8]) {
         assert!(out.len() <= self.0.len(), "the vector prescribes less entropy than is drawn");
         let rest = self.0.split_off(out.len());

@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use crate::key;
 
-/// GF(256) as the AES standard has it, by schoolbook: multiply, reduce by 0x11b, invert by search.
+/// A schoolbook implementation of the AES field: multiply, reduce by 0x11b, invert by search.
 mod plain {
     pub(super) fn mul(a: u8, b: u8) -> u8 {
         let mut product = 0u16;
@@ -103,50 +103,51 @@ fn impossible_dealings_are_refused() {
     let refused =
         |threshold, xs: &[u8], len| deal(&key(1), threshold, xs, &counting(len)).unwrap_err();
     assert_eq!(refused(0, &[1, 2], 0), SharingError::ThresholdZero);
-    assert_eq!(refused(3, &[1, 2], 64), SharingError::TooFewPlaces { threshold: 3, places: 2 });
-    assert_eq!(refused(1, &[], 0), SharingError::TooFewPlaces { threshold: 1, places: 0 });
-    assert_eq!(refused(2, &[1, 0], 32), SharingError::PlaceZero);
-    assert_eq!(refused(1, &[0], 0), SharingError::PlaceZero);
-    assert_eq!(refused(2, &[5, 6, 5], 32), SharingError::PlaceTwice { x: 5 });
+    assert_eq!(refused(3, &[1, 2], 64), SharingError::TooFewShares { threshold: 3, count: 2 });
+    assert_eq!(refused(1, &[], 0), SharingError::TooFewShares { threshold: 1, count: 0 });
+    assert_eq!(refused(2, &[1, 0], 32), SharingError::IndexZero);
+    assert_eq!(refused(1, &[0], 0), SharingError::IndexZero);
+    assert_eq!(refused(2, &[5, 6, 5], 32), SharingError::DuplicateIndex { x: 5 });
     for found in [0, 31, 33, 64] {
         let wanted = 32;
         assert_eq!(refused(2, &[1, 2], found), SharingError::CoefficientsLength { wanted, found });
     }
     let refused = share_at(&key(1), 2, 0, &counting(32)).unwrap_err();
-    assert_eq!(refused, SharingError::PlaceZero);
+    assert_eq!(refused, SharingError::IndexZero);
 }
 
 #[test]
 fn impossible_combinations_are_refused() {
     let share = |x| Share { x, y: key(x) };
     assert_eq!(combine(&[]).unwrap_err(), SharingError::NoShares);
-    assert_eq!(combine(&[share(0)]).unwrap_err(), SharingError::PlaceZero);
-    assert_eq!(combine(&[share(1), share(0)]).unwrap_err(), SharingError::PlaceZero);
+    assert_eq!(combine(&[share(0)]).unwrap_err(), SharingError::IndexZero);
+    assert_eq!(combine(&[share(1), share(0)]).unwrap_err(), SharingError::IndexZero);
     let refused = combine(&[share(1), share(2), share(1)]).unwrap_err();
-    assert_eq!(refused, SharingError::PlaceTwice { x: 1 });
+    assert_eq!(refused, SharingError::DuplicateIndex { x: 1 });
 }
 
 #[test]
-fn all_255_places_can_be_dealt() {
+fn all_255_indexes_can_be_dealt() {
     let xs: Vec<u8> = (1..=255).collect();
     let shares = deal(&key(7), 255, &xs, &counting(coefficients_len(255))).unwrap();
     assert!(combine(&shares).unwrap().ct_eq(&key(7)));
 }
 
-/// A secret, a threshold of 2 to 5, that many places or up to three more, and coefficients.
+/// Generates a secret, a threshold of 2 to 5, indexes (up to three more than the threshold) and
+/// coefficients.
 fn dealings() -> impl Strategy<Value = ([u8; 32], u8, Vec<u8>, Vec<u8>)> {
     (2..=5u8, 0..=3usize).prop_flat_map(|(threshold, spare)| {
-        let places = usize::from(threshold) + spare;
+        let count = usize::from(threshold) + spare;
         (
             any::<[u8; 32]>(),
             Just(threshold),
-            prop::sample::subsequence((1..=255).collect::<Vec<u8>>(), places).prop_shuffle(),
+            prop::sample::subsequence((1..=255).collect::<Vec<u8>>(), count).prop_shuffle(),
             prop::collection::vec(any::<u8>(), coefficients_len(threshold)),
         )
     })
 }
 
-/// Every way to take `size` of `shares`, as plain points.
+/// All subsets of `shares` with `size` elements, as plain points.
 fn subsets(shares: &[Share], size: u32) -> Vec<Vec<(u8, [u8; 32])>> {
     (0..1u32 << shares.len())
         .filter(|set| set.count_ones() == size)
@@ -178,7 +179,7 @@ proptest! {
             prop_assert_eq!((alone.x, alone.y.expose()), (share.x, &expected));
         }
 
-        // The threshold is enough, whichever shares they are; all of them are too.
+        // Any `threshold` shares give the secret, and so do all shares together.
         for size in [u32::from(threshold), shares.len() as u32] {
             for points in subsets(&shares, size) {
                 let combined = combine(&ours(&points)).unwrap();
@@ -188,7 +189,7 @@ proptest! {
         }
     }
 
-    /// One share less says something, but not the secret: 32 bytes agree by chance once in 2^256.
+    /// Too few shares combine to a wrong key. The chance of a match is 2^-256.
     #[test]
     fn one_share_less_is_another_key((secret, threshold, xs, coefficients) in dealings()) {
         let key = Key::from_array(Box::new(secret));

@@ -1,8 +1,7 @@
-//! Clients under load, what each of them was told, and the audit log it is judged by.
+//! Records the history of client operations, and checks the history against the audit log.
 //!
-//! Every operation has a request id of its own and ends in one of four outcomes. Judging is linear
-//! in the number of operations, because each decided one carries the revision at which it took
-//! effect.
+//! Every operation has a unique request id and ends in one of four outcomes. The check is linear in
+//! the number of operations, because every decided operation carries its revision.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
@@ -11,7 +10,7 @@ use std::time::{Duration, Instant, SystemTime};
 use conclave_audit::export::Line;
 use conclave_client::{Client, ClientConfig, ClientError, Endpoint, Reply, RequestId};
 use conclave_pki::{Kind, TlsFiles, TlsMaterial};
-use conclave_proto::audit::{Entry, Outcome as Audited};
+use conclave_proto::audit::{Entry, Outcome as AuditOutcome};
 use conclave_proto::v1;
 
 use super::{Cluster, run};
@@ -19,8 +18,8 @@ use super::{Cluster, run};
 /// Log index and position.
 pub type Revision = (u64, u32);
 
-/// A client with all four roles and connections of its own, that begins at the node `first`
-/// (counted from 0, modulo the number of nodes) and tries the others after it.
+/// Creates a client with all four roles and separate connections. The client starts at node index
+/// `first` (modulo the number of nodes) and fails over to the following nodes.
 pub fn client(cluster: &Cluster, first: usize, timeout: Duration) -> Client {
     let env = cluster.env();
     let files = TlsFiles {
@@ -36,7 +35,7 @@ pub fn client(cluster: &Cluster, first: usize, timeout: Duration) -> Client {
     Client::new(ClientConfig { endpoints, domain: None, tls, timeout }).unwrap()
 }
 
-/// What is asked for. Keys are named by ARN, as the audit log names them.
+/// A request. Keys are named by ARN, as in the audit log.
 #[derive(Clone, Debug)]
 pub enum Action {
     CreateKey,
@@ -72,35 +71,35 @@ impl Action {
     }
 }
 
-/// What an acknowledged operation was answered.
+/// The result of an acknowledged operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Answer {
+pub enum Response {
     Key { arn: String, state: String },
     Ciphertext(Vec<u8>),
     Plaintext(Vec<u8>),
 }
 
-/// What a client knows of an operation.
+/// The outcome of an operation, as seen by the client.
 #[derive(Clone, Debug)]
 pub enum Outcome {
     Acknowledged {
         revision: Revision,
-        answer: Answer,
+        response: Response,
     },
-    /// Decided, and no.
+    /// The cluster refused the operation.
     Refused {
         name: String,
         revision: Option<Revision>,
     },
-    /// The client was told that nothing was done.
-    NotDone,
-    /// It may have been done, once, or may yet be.
+    /// The operation certainly had no effect.
+    NotApplied,
+    /// The operation may have been applied once, or may still be applied.
     Unknown,
 }
 
-/// One operation, all its attempts together.
+/// A completed operation, including all retries.
 #[derive(Clone, Debug)]
-pub struct Op {
+pub struct Operation {
     pub action: Action,
     pub request_id: RequestId,
     pub began: Instant,
@@ -108,20 +107,20 @@ pub struct Op {
     pub outcome: Outcome,
 }
 
-impl Op {
-    pub fn acknowledged(&self) -> Option<(Revision, &Answer)> {
+impl Operation {
+    pub fn acknowledged(&self) -> Option<(Revision, &Response)> {
         match &self.outcome {
-            Outcome::Acknowledged { revision, answer } => Some((*revision, answer)),
+            Outcome::Acknowledged { revision, response } => Some((*revision, response)),
             _ => None,
         }
     }
 
-    /// Where it was decided, if the client was told.
+    /// The revision of the decision, if the client received it.
     pub fn revision(&self) -> Option<Revision> {
         match &self.outcome {
             Outcome::Acknowledged { revision, .. } => Some(*revision),
             Outcome::Refused { revision, .. } => *revision,
-            Outcome::NotDone | Outcome::Unknown => None,
+            Outcome::NotApplied | Outcome::Unknown => None,
         }
     }
 
@@ -130,38 +129,39 @@ impl Op {
     }
 }
 
-/// Sends one operation under a new request id, as often as the client library does.
-pub async fn send(client: &Client, action: Action) -> Op {
+/// Sends an operation under a new request id, with the retries of the client library.
+pub async fn send(client: &Client, action: Action) -> Operation {
     let request_id = RequestId::random();
     let client = client.with_request_id(request_id.clone());
     let began = Instant::now();
-    let result = ask(&client, &action).await;
+    let result = call(&client, &action).await;
     let ended = Instant::now();
     let at = |it: conclave_client::Revision| (it.log_index, it.position);
     let outcome = match result {
         Ok(reply) => Outcome::Acknowledged {
             revision: reply.revision.map(at).expect("every answer carries its revision"),
-            answer: reply.value,
+            response: reply.value,
         },
         Err(ClientError::Refused(refusal)) => {
             Outcome::Refused { revision: refusal.revision.map(at), name: refusal.name }
         }
-        Err(ClientError::Unreachable { .. }) => Outcome::NotDone,
+        Err(ClientError::Unreachable { .. }) => Outcome::NotApplied,
         Err(ClientError::OutcomeUnknown { .. }) => Outcome::Unknown,
         Err(error) => panic!("{} could not be sent: {error}", action.name()),
     };
-    Op { action, request_id, began, ended, outcome }
+    Operation { action, request_id, began, ended, outcome }
 }
 
-async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientError> {
+async fn call(client: &Client, action: &Action) -> Result<Reply<Response>, ClientError> {
     let changed = |key: Option<v1::KeyChange>| {
         let key = key.unwrap_or_default();
-        Answer::Key { arn: key.arn, state: key.key_state }
+        Response::Key { arn: key.arn, state: key.key_state }
     };
     match action.clone() {
         Action::CreateKey => {
             let reply = client.create_key(v1::CreateKeyRequest::default()).await?;
-            let created = |key: v1::KeyMetadata| Answer::Key { arn: key.arn, state: key.key_state };
+            let created =
+                |key: v1::KeyMetadata| Response::Key { arn: key.arn, state: key.key_state };
             Ok(reply.map(|value| created(value.key_metadata.unwrap_or_default())))
         }
         Action::DisableKey { key } => {
@@ -177,7 +177,7 @@ async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientEr
             Ok(client
                 .encrypt(request)
                 .await?
-                .map(|value| Answer::Ciphertext(value.ciphertext_blob)))
+                .map(|value| Response::Ciphertext(value.ciphertext_blob)))
         }
         Action::Decrypt { key, ciphertext } => {
             let request = v1::DecryptRequest {
@@ -185,17 +185,17 @@ async fn ask(client: &Client, action: &Action) -> Result<Reply<Answer>, ClientEr
                 key_id: key,
                 ..Default::default()
             };
-            Ok(client.decrypt(request).await?.map(|value| Answer::Plaintext(value.plaintext)))
+            Ok(client.decrypt(request).await?.map(|value| Response::Plaintext(value.plaintext)))
         }
     }
 }
 
-/// The audit log as an auditor receives it, once `audit verify` has accepted it.
+/// An export of the audit log, accepted by `audit verify`.
 pub struct AuditLog {
     entries: Vec<(Revision, Entry)>,
-    /// Cluster time as each revision was stamped, milliseconds since 1970.
+    /// The cluster time of every revision, in Unix milliseconds.
     stamps_ms: HashMap<Revision, u64>,
-    /// What each entry is committed to by, in order, with the index of its log entry.
+    /// The log index and commitment of every audit entry, in order.
     commitments: Vec<(u64, [u8; 32])>,
 }
 
@@ -219,13 +219,13 @@ impl AuditLog {
         Self { entries, stamps_ms, commitments }
     }
 
-    /// The cluster time that was stamped on a revision, milliseconds since 1970.
+    /// The cluster time of a revision, in Unix milliseconds.
     pub fn stamp_ms(&self, revision: Revision) -> Option<u64> {
         self.stamps_ms.get(&revision).copied()
     }
 
-    /// The commitments of all audit entries, with the index of the log entry that holds each: bytes
-    /// by which a log entry is found in a file.
+    /// The log index and commitment of every audit entry. A commitment serves to locate a log entry
+    /// in a file.
     pub fn commitments(&self) -> &[(u64, [u8; 32])] {
         &self.commitments
     }
@@ -234,8 +234,8 @@ impl AuditLog {
         self.entries.len()
     }
 
-    /// Every operation stands in the log as its client was told, and no mutation stands in it twice.
-    pub fn assert_tells(&self, ops: &[Op]) {
+    /// Asserts that the log matches the outcome of every operation, and contains no mutation twice.
+    pub fn assert_matches(&self, ops: &[Operation]) {
         let by_revision: HashMap<Revision, &Entry> =
             self.entries.iter().map(|(revision, entry)| (*revision, entry)).collect();
         assert_eq!(by_revision.len(), self.entries.len(), "a revision names two entries");
@@ -247,7 +247,8 @@ impl AuditLog {
         for op in ops {
             let entries =
                 by_request.get(op.request_id.as_str()).map(Vec::as_slice).unwrap_or_default();
-            let done = entries.iter().filter(|entry| entry.outcome() == Audited::Success).count();
+            let done =
+                entries.iter().filter(|entry| entry.outcome() == AuditOutcome::Success).count();
             let at = op.revision().map(|revision| {
                 let entry = by_revision.get(&revision);
                 let entry = entry.unwrap_or_else(|| panic!("no entry at {revision:?}: {op:?}"));
@@ -256,20 +257,20 @@ impl AuditLog {
                 *entry
             });
             match (&op.outcome, at) {
-                (Outcome::Acknowledged { answer, .. }, Some(entry)) => {
-                    assert_eq!(entry.outcome(), Audited::Success, "{op:?}");
-                    let key = match (answer, op.action.key()) {
-                        (Answer::Key { arn, .. }, _) => arn,
+                (Outcome::Acknowledged { response, .. }, Some(entry)) => {
+                    assert_eq!(entry.outcome(), AuditOutcome::Success, "{op:?}");
+                    let key = match (response, op.action.key()) {
+                        (Response::Key { arn, .. }, _) => arn,
                         (_, key) => key.unwrap(),
                     };
                     assert_eq!(entry.resources, [key], "{op:?}");
                 }
                 (Outcome::Refused { name, .. }, Some(entry)) => {
-                    assert_eq!(entry.outcome(), Audited::Refused, "{op:?}");
+                    assert_eq!(entry.outcome(), AuditOutcome::Refused, "{op:?}");
                     assert!(entry.reason.starts_with(name), "{op:?}: {}", entry.reason);
                 }
                 (Outcome::Refused { .. }, None) => panic!("refused and not audited: {op:?}"),
-                (Outcome::NotDone, _) => {
+                (Outcome::NotApplied, _) => {
                     assert!(entries.is_empty(), "told that nothing was done: {op:?}\n{entries:?}");
                 }
                 (Outcome::Unknown, _) => {}
@@ -285,8 +286,8 @@ impl AuditLog {
         }
     }
 
-    /// In the order of revisions, no disabled key is used, and no enabled one refused as disabled.
-    /// Gives for each key that was created in this log whether it ends enabled.
+    /// Replays the log and asserts that every use agrees with the key's state. Returns for every
+    /// created key whether the key ends up enabled.
     pub fn replay(&self) -> BTreeMap<String, bool> {
         let mut keys = BTreeMap::new();
         let mut last = (0, 0);
@@ -296,16 +297,16 @@ impl AuditLog {
             let Some(key) = entry.resources.first() else { continue };
             let disabled = entry.reason.starts_with("DisabledException");
             match (entry.action.as_str(), entry.outcome()) {
-                ("CreateKey" | "EnableKey", Audited::Success) => {
+                ("CreateKey" | "EnableKey", AuditOutcome::Success) => {
                     keys.insert(key.clone(), true);
                 }
-                ("DisableKey", Audited::Success) => {
+                ("DisableKey", AuditOutcome::Success) => {
                     keys.insert(key.clone(), false);
                 }
-                ("Encrypt" | "Decrypt", Audited::Success) => {
+                ("Encrypt" | "Decrypt", AuditOutcome::Success) => {
                     assert!(keys[key], "used while disabled, at {revision:?}: {entry:?}");
                 }
-                ("Encrypt" | "Decrypt", Audited::Refused) if disabled => {
+                ("Encrypt" | "Decrypt", AuditOutcome::Refused) if disabled => {
                     assert!(!keys[key], "refused while enabled, at {revision:?}: {entry:?}");
                 }
                 _ => {}
@@ -315,8 +316,8 @@ impl AuditLog {
     }
 }
 
-/// What ended before something else began also stands before it in the log.
-pub fn assert_real_time(ops: &[Op]) {
+/// Asserts that the revision order respects the real-time order of non-overlapping operations.
+pub fn assert_real_time(ops: &[Operation]) {
     let decided = || ops.iter().filter_map(|op| op.revision().map(|revision| (op, revision)));
     let mut by_end: Vec<_> = decided().collect();
     by_end.sort_by_key(|(op, _)| op.ended);
@@ -324,7 +325,7 @@ pub fn assert_real_time(ops: &[Op]) {
     by_begin.sort_by_key(|(op, _)| op.began);
 
     let mut ended = by_end.into_iter().peekable();
-    let mut latest: Option<(&Op, Revision)> = None;
+    let mut latest: Option<(&Operation, Revision)> = None;
     for (op, revision) in by_begin {
         while let Some(earlier) = ended.next_if(|(earlier, _)| earlier.ended < op.began) {
             latest = latest.filter(|known| known.1 > earlier.1).or(Some(earlier));

@@ -1,4 +1,4 @@
-//! Steady traffic from several clients that try every endpoint; nothing may fail.
+//! Steady traffic from several clients with failover. No request may fail.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -12,9 +12,9 @@ use futures::future::join_all;
 
 use super::{Cluster, LONG, wait_for};
 
-/// How long one request may take, all its attempts together.
+/// The timeout of a request, including retries.
 pub const REQUEST_LIMIT: Duration = Duration::from_secs(10);
-/// Round trips of one client before it connects anew, at another endpoint first.
+/// The number of round trips before a client reconnects, starting at the next endpoint.
 const ROUNDS_PER_CLIENT: usize = 10;
 
 fn tls(cluster: &Cluster) -> TlsMaterial {
@@ -32,13 +32,14 @@ fn client(tls: &TlsMaterial, endpoints: &[String], timeout: Duration) -> Client 
     Client::new(ClientConfig { endpoints, domain: None, tls: tls.clone(), timeout }).unwrap()
 }
 
-/// Encrypts this often at these nodes, so much of it at once. Panics if one fails.
+/// Sends `times` Encrypt requests to the given nodes, `at_once` in parallel. Panics if a request
+/// fails.
 pub fn encrypt_often(cluster: &Cluster, key: &str, ids: &[&str], times: u64, at_once: usize) {
     send_often(cluster, ids, times, at_once, &encrypt_request(key));
 }
 
-/// Adds this many entries of 8 KiB to the audit log, and so to the Raft log, through these nodes.
-/// Panics if a request fails.
+/// Adds `count` entries of 8 KiB to the audit log, and so to the Raft log. Panics if a request
+/// fails.
 pub fn add_large_entries(cluster: &Cluster, key: &str, ids: &[&str], count: u64) {
     let context = [("filler".to_owned(), "x".repeat(8_000))];
     let request = EncryptRequest { encryption_context: context.into(), ..encrypt_request(key) };
@@ -81,12 +82,12 @@ fn encrypt_request(key: &str) -> EncryptRequest {
     }
 }
 
-/// How it went.
+/// The statistics of a run.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct TrafficStats {
     /// Requests that succeeded.
     pub done: u64,
-    /// The longest time that one took.
+    /// The highest latency of a request.
     pub slowest: Duration,
     pub failures: Vec<String>,
 }
@@ -95,7 +96,7 @@ pub struct Tally {
 pub struct Traffic {
     stop: Arc<AtomicBool>,
     endpoints: Arc<Mutex<Vec<String>>>,
-    tally: Arc<Mutex<Tally>>,
+    stats: Arc<Mutex<TrafficStats>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -104,46 +105,47 @@ impl Traffic {
         let mut traffic = Self {
             stop: Arc::default(),
             endpoints: Arc::default(),
-            tally: Arc::default(),
+            stats: Arc::default(),
             thread: None,
         };
-        traffic.also_at(cluster, ids);
+        traffic.add_endpoints(cluster, ids);
         let (stop, endpoints) = (traffic.stop.clone(), traffic.endpoints.clone());
-        let (tally, tls, key) = (traffic.tally.clone(), tls(cluster), key.to_owned());
+        let (stats, tls, key) = (traffic.stats.clone(), tls(cluster), key.to_owned());
         traffic.thread = Some(std::thread::spawn(move || {
             let runtime =
                 tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
             runtime.block_on(join_all((0..clients).map(|number| {
-                let one = One { stop: &stop, endpoints: &endpoints, tally: &tally, tls: &tls };
+                let worker =
+                    Worker { stop: &stop, endpoints: &endpoints, stats: &stats, tls: &tls };
                 let key = &key;
-                async move { one.run(number, key).await }
+                async move { worker.run(number, key).await }
             })));
         }));
         traffic
     }
 
-    /// From now on these are tried too, for as long as it runs.
-    pub fn also_at(&self, cluster: &Cluster, ids: &[&str]) {
+    /// Adds nodes to the endpoints of the running clients.
+    pub fn add_endpoints(&self, cluster: &Cluster, ids: &[&str]) {
         let new = ids.iter().map(|id| format!("https://{}", cluster.node(id).api));
         self.endpoints.lock().unwrap().extend(new);
     }
 
-    /// Requests that succeeded so far. Panics if one has failed.
+    /// The number of successful requests so far. Panics if a request has failed.
     pub fn done(&self) -> u64 {
-        let tally = self.tally.lock().unwrap();
-        assert!(tally.failures.is_empty(), "{:#?}", tally.failures);
-        tally.done
+        let stats = self.stats.lock().unwrap();
+        assert!(stats.failures.is_empty(), "{:#?}", stats.failures);
+        stats.done
     }
 
-    /// Waits until this many more requests have succeeded.
+    /// Waits for `more` additional successful requests.
     pub fn wait_for_more(&self, more: u64) {
         let target = self.done() + more;
         wait_for("more requests to succeed", LONG, || (self.done() >= target).then_some(()));
     }
 
-    pub fn stop(mut self) -> Tally {
+    pub fn stop(mut self) -> TrafficStats {
         self.end();
-        std::mem::take(&mut *self.tally.lock().unwrap())
+        std::mem::take(&mut *self.stats.lock().unwrap())
     }
 
     fn end(&mut self) {
@@ -161,14 +163,14 @@ impl Drop for Traffic {
     }
 }
 
-struct One<'a> {
+struct Worker<'a> {
     stop: &'a AtomicBool,
     endpoints: &'a Mutex<Vec<String>>,
-    tally: &'a Mutex<Tally>,
+    stats: &'a Mutex<TrafficStats>,
     tls: &'a TlsMaterial,
 }
 
-impl One<'_> {
+impl Worker<'_> {
     async fn run(&self, number: usize, key: &str) {
         let mut turn = number;
         loop {
@@ -186,7 +188,7 @@ impl One<'_> {
         }
     }
 
-    /// What was encrypted decrypts to itself, whoever does which.
+    /// Encrypts and decrypts, possibly at different nodes, and compares the plaintexts.
     async fn round(&self, client: &Client, key: &str) {
         let encrypted = self.timed(client.encrypt(encrypt_request(key))).await;
         let Some(encrypted) = encrypted else { return };
@@ -194,7 +196,7 @@ impl One<'_> {
         let request = DecryptRequest { ciphertext_blob: ciphertext, ..DecryptRequest::default() };
         let decrypted = self.timed(client.decrypt(request)).await;
         if decrypted.is_some_and(|decrypted| decrypted.value.plaintext != b"load") {
-            self.tally.lock().unwrap().failures.push("decrypted to something else".to_owned());
+            self.stats.lock().unwrap().failures.push("decrypted to something else".to_owned());
         }
     }
 
@@ -202,15 +204,15 @@ impl One<'_> {
         let began = Instant::now();
         let result = call.await;
         let took = began.elapsed();
-        let mut tally = self.tally.lock().unwrap();
-        tally.slowest = tally.slowest.max(took);
+        let mut stats = self.stats.lock().unwrap();
+        stats.slowest = stats.slowest.max(took);
         match result {
             Ok(value) => {
-                tally.done += 1;
+                stats.done += 1;
                 Some(value)
             }
             Err(error) => {
-                tally.failures.push(format!("after {took:?}: {error}"));
+                stats.failures.push(format!("after {took:?}: {error}"));
                 None
             }
         }

@@ -1,6 +1,6 @@
-//! Bytes that change on a node's disk, and folders that go back to what they were.
+//! Bit rot and rollbacks on a node's disk.
 //!
-//! Where things are is found by what they hold, so that the layout of the log may change.
+//! Entries are located by content, so the tests do not depend on the layout of the log.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, OpenOptions};
@@ -9,11 +9,11 @@ use std::path::{Path, PathBuf};
 
 use super::super::load::AuditLog;
 use super::super::{Cluster, LONG, run, wait_for};
-use super::{Dice, tool};
+use super::{SeededRng, tool};
 
-/// A part of a node's data folder.
+/// A kind of file on a node's disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum FileKind {
     Index,
     Log,
     Snapshot,
@@ -21,15 +21,15 @@ pub enum Part {
 }
 
 impl Cluster {
-    /// The files of a part of that node's data folder, sorted; there are some.
-    pub fn files_of(&self, id: &str, part: Part) -> Vec<PathBuf> {
+    /// The node's files of the given kind, sorted. Panics if there are no files.
+    pub fn files_of(&self, id: &str, part: FileKind) -> Vec<PathBuf> {
         let found = self.find_files(id, part);
         assert!(!found.is_empty(), "{id} has no {part:?}");
         found
     }
 
-    fn find_files(&self, id: &str, part: Part) -> Vec<PathBuf> {
-        if part == Part::Index {
+    fn find_files(&self, id: &str, part: FileKind) -> Vec<PathBuf> {
+        if part == FileKind::Index {
             return files_under(&self.node(id).config.with_file_name("cache"));
         }
         let domains = self.node(id).data_dir.join("domains");
@@ -39,19 +39,19 @@ impl Cluster {
         let holds = |file: &&PathBuf| {
             let inside = file.strip_prefix(&domain).unwrap().to_str().unwrap();
             match part {
-                Part::Index => false,
-                Part::Log => inside.starts_with("raft") || inside.starts_with("log"),
-                Part::Snapshot => inside.starts_with("snapshot/") && inside.ends_with(".snap"),
-                Part::Audit => inside.starts_with("audit/"),
+                FileKind::Index => false,
+                FileKind::Log => inside.starts_with("raft") || inside.starts_with("log"),
+                FileKind::Snapshot => inside.starts_with("snapshot/") && inside.ends_with(".snap"),
+                FileKind::Audit => inside.starts_with("audit/"),
             }
         };
         files.iter().filter(holds).cloned().collect()
     }
 
-    /// The log entries that a node keeps after its snapshot and that hold audit entries, in order:
-    /// the bytes by which they are found. What stands before may be waste that nobody reads.
-    pub fn kept_entries(&self, id: &str, log: &AuditLog) -> Vec<[u8; 32]> {
-        let snapshots = self.find_files(id, Part::Snapshot);
+    /// Search patterns for the log entries after the node's snapshot: an audit commitment per
+    /// entry, in log order. Earlier entries may be garbage that is never read.
+    pub fn retained_entries(&self, id: &str, log: &AuditLog) -> Vec<[u8; 32]> {
+        let snapshots = self.find_files(id, FileKind::Snapshot);
         let after = snapshots.iter().filter_map(|file| {
             u64::from_str_radix(file.file_stem().unwrap().to_str().unwrap(), 16).ok()
         });
@@ -63,9 +63,9 @@ impl Cluster {
             .map(|entry| (&entry.1[..8], entry))
             .collect();
         let mut kept = BTreeMap::new();
-        for file in self.files_of(id, Part::Log) {
+        for file in self.files_of(id, FileKind::Log) {
             let text = fs::read(file).unwrap();
-            // Much of a log file may be zeros that nobody wrote.
+            // Skip the preallocated zeros.
             let starts = (0..text.len().saturating_sub(32)).filter(|at| text[*at] != 0);
             for at in starts {
                 let Some((index, commitment)) = by_start.get(&text[at..at + 8]) else { continue };
@@ -77,8 +77,8 @@ impl Cluster {
         kept.into_values().collect()
     }
 
-    /// Empties the data folder of a node that does not run, and has it come back under a new Raft
-    /// id by the one command that there is for it.
+    /// Empties the data directory of a stopped node, and adds the node again under a new Raft id
+    /// with `node replace`.
     pub fn rejoin(&mut self, id: &str) {
         let other = self.names().into_iter().find(|name| name != id).unwrap();
         fs::remove_dir_all(&self.node(id).data_dir).unwrap();
@@ -89,43 +89,43 @@ impl Cluster {
     }
 }
 
-/// Changes a bit at the same distance from each place where these bytes stand: a log may hold older
-/// copies of an entry beside the one that counts.
+/// Flips a bit at `distance` from every occurrence of `bytes`. A log may hold stale copies of an
+/// entry beside the live copy.
 pub fn flip_near(files: &[PathBuf], bytes: &[u8], distance: usize, bit: u8) {
     let mut changed = 0;
     for file in files {
         let text = fs::read(file).unwrap();
-        for place in find(&text, bytes) {
-            flip(file, place + distance, bit).unwrap();
+        for offset in find(&text, bytes) {
+            flip(file, offset + distance, bit).unwrap();
             changed += 1;
         }
     }
     assert!(changed > 0);
 }
 
-/// Changes a bit somewhere in the newest of these files, but not in the zeros that nobody wrote. A
-/// running node may have replaced a file meanwhile, so they are looked up until one is there.
-pub fn flip_somewhere(files: impl Fn() -> Vec<PathBuf>, dice: &mut Dice) {
-    wait_for("a file to change", LONG, || flip_last(&files(), dice));
+/// Flips a bit of a random non-zero byte in the newest file. Retries if a running node has replaced
+/// the file meanwhile.
+pub fn flip_somewhere(files: impl Fn() -> Vec<PathBuf>, rng: &mut SeededRng) {
+    wait_for("a file to change", LONG, || flip_last(&files(), rng));
 }
 
-fn flip_last(files: &[PathBuf], dice: &mut Dice) -> Option<()> {
+fn flip_last(files: &[PathBuf], rng: &mut SeededRng) -> Option<()> {
     let file = files.last()?;
     let text = fs::read(file).ok()?;
     let written: Vec<usize> = (0..text.len()).filter(|at| text[*at] != 0).collect();
-    let place = written[usize::try_from(dice.below(written.len() as u64)).unwrap()];
-    flip(file, place, u8::try_from(dice.below(8)).unwrap())?;
-    eprintln!("changed byte {place} of {} in {}", text.len(), file.display());
+    let offset = written[usize::try_from(rng.below(written.len() as u64)).unwrap()];
+    flip(file, offset, u8::try_from(rng.below(8)).unwrap())?;
+    eprintln!("changed byte {offset} of {} in {}", text.len(), file.display());
     Some(())
 }
 
-/// In place, so that a process that has the file open sees it.
-/// None: it is there no more.
-fn flip(path: &Path, place: usize, bit: u8) -> Option<()> {
+/// Flips a bit in place, so a process with the file open sees the change. Returns `None` if the
+/// file is gone.
+fn flip(path: &Path, offset: usize, bit: u8) -> Option<()> {
     let file = OpenOptions::new().read(true).write(true).open(path).ok()?;
     let mut byte = [0];
-    file.read_exact_at(&mut byte, place as u64).unwrap();
-    file.write_all_at(&[byte[0] ^ (1 << bit)], place as u64).unwrap();
+    file.read_exact_at(&mut byte, offset as u64).unwrap();
+    file.write_all_at(&[byte[0] ^ (1 << bit)], offset as u64).unwrap();
     Some(())
 }
 
@@ -148,8 +148,8 @@ fn files_under(folder: &Path) -> Vec<PathBuf> {
     files
 }
 
-/// Puts a copy of `from` in the place of `to`.
-pub fn put(from: &Path, to: &Path) {
+/// Replaces `to` with a copy of `from`.
+pub fn replace_with_copy(from: &Path, to: &Path) {
     if to.is_dir() {
         fs::remove_dir_all(to).unwrap();
     }

@@ -1,0 +1,150 @@
+//! An attacker on the network, without any key, delays a client's request and delivers the request
+//! later.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::sync::mpsc::{Receiver, Sender, channel};
+use std::thread::{sleep, spawn};
+use std::time::{Duration, Instant};
+
+use crate::harness::{Cluster, json, run};
+
+/// Longer than the transit time that a node accepts.
+const DELAY: Duration = Duration::from_secs(4);
+/// All bytes of a request arrive within this time.
+const REQUEST_SPAN: Duration = Duration::from_millis(500);
+
+/// A proxy for a single connection. The proxy forwards the client's two TLS flights, and holds the
+/// third flight, the request, until `release`.
+struct Relay {
+    address: String,
+    release: Sender<()>,
+    /// Signals that the node has responded to the released request and closed the connection.
+    answered: Receiver<()>,
+}
+
+impl Relay {
+    fn start(node: String) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let ((release, released), (answer, answered)) = (channel(), channel());
+        spawn(move || {
+            let (mut client, _) = listener.accept().unwrap();
+            let mut server = TcpStream::connect(node).unwrap();
+            let (turn, turns) = channel();
+            let (mut from_server, mut to_client) =
+                (server.try_clone().unwrap(), client.try_clone().unwrap());
+            spawn(move || {
+                while let Some(bytes) = read(&mut from_server) {
+                    let _ = turn.send(());
+                    // The client may have given up.
+                    let _ = to_client.write_all(&bytes);
+                }
+            });
+            let (mut request, mut began) = (Vec::new(), None);
+            let mut flights = 0;
+            while let Some(bytes) = read(&mut client) {
+                if turns.try_iter().count() > 0 || flights == 0 {
+                    flights += 1;
+                }
+                match flights {
+                    ..3 => server.write_all(&bytes).unwrap(),
+                    // Later, the client cancels the request.
+                    _ if began.get_or_insert_with(Instant::now).elapsed() < REQUEST_SPAN => {
+                        request.extend(bytes);
+                    }
+                    _ => {}
+                }
+            }
+            released.recv().unwrap();
+            turns.try_iter().for_each(drop);
+            server.write_all(&request).unwrap();
+            turns.recv().unwrap();
+            // The node ends the connection: a client with a slow clock needs a new one.
+            while turns.recv().is_ok() {}
+            answer.send(()).unwrap();
+        });
+        Self { address, release, answered }
+    }
+}
+
+fn read(stream: &mut TcpStream) -> Option<Vec<u8>> {
+    let mut bytes = vec![0; 64 << 10];
+    let read = stream.read(&mut bytes).ok().filter(|read| *read > 0)?;
+    bytes.truncate(read);
+    Some(bytes)
+}
+
+#[test]
+fn a_request_that_was_held_back_undoes_nothing() {
+    let cluster = Cluster::start(3);
+    let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
+    let key = created["key_id"].as_str().unwrap();
+    run(cluster.cli().args(["key", "disable", key]));
+
+    let relay = Relay::start(cluster.node("n1").api.clone());
+    let mut enable = cluster.cli();
+    enable.args(["--endpoints", &format!("https://{}", relay.address), "--timeout", "2"]);
+    assert!(!enable.args(["key", "enable", key]).output().unwrap().status.success());
+    // The operator enables the key at another node, and disables it later.
+    run(cluster.cli_at("n2").args(["key", "enable", key]));
+    run(cluster.cli_at("n2").args(["key", "disable", key]));
+    sleep(DELAY);
+    relay.release.send(()).unwrap();
+    relay.answered.recv().unwrap();
+    let shown = json(cluster.cli_at("n1").args(["--output", "json", "key", "describe", key]));
+    assert_eq!(shown.unwrap()["state"], "Disabled");
+}
+
+/// The attacker holds the first attempt until the client has succeeded elsewhere and the operator has given the next
+/// command. For the node, the late attempt is a second request with the same id.
+#[test]
+fn a_late_attempt_of_an_operators_command_undoes_no_later_command() {
+    let mut cluster = Cluster::start(3);
+    let attempt = |cluster: &Cluster, at: &str, verb: &str| {
+        json(cluster.cli_at(at).args([
+            "--output",
+            "json",
+            "--request-id",
+            verb,
+            "node",
+            verb,
+            "n3",
+        ]))
+    };
+    attempt(&cluster, "n1", "drain").unwrap();
+    attempt(&cluster, "n1", "undrain").unwrap();
+    let refused = attempt(&cluster, "n2", "drain").unwrap_err();
+    assert!(refused.contains("a newer drain or undrain"), "{refused}");
+    assert_eq!(cluster.own_status("n3").unwrap()["drained"], false);
+
+    attempt(&cluster, "n1", "remove").unwrap();
+    add_again(&mut cluster, "n3");
+    let refused = attempt(&cluster, "n2", "remove").unwrap_err();
+    assert!(refused.contains("was added after this request began"), "{refused}");
+    assert_eq!(cluster.nodes_at("n1").unwrap().len(), 3);
+}
+
+/// A node that is cut off cannot know whether the name came back, so its records must not confirm a retried removal.
+#[test]
+fn a_node_that_is_cut_off_confirms_no_retried_removal() {
+    let cluster = Cluster::start(3);
+    run(cluster.cli().args(["node", "remove", "n3"]));
+    cluster.wait_same_head(&["n1", "n2"]);
+    // The removed node refuses the first attempt, so n1 gets a retry.
+    cluster.wait_state("n3", "sealed");
+    let endpoints = ["n3", "n1"].map(|id| cluster.node(id).api.clone()).join(",");
+    let mut remove = cluster.cli();
+    remove.env_remove("CONCLAVE_DOMAIN").args(["--endpoints", &endpoints, "--timeout", "4"]);
+    cluster.stop_process("n2");
+    let confirmed = remove.args(["node", "remove", "n3"]).output().unwrap().status.success();
+    cluster.continue_process("n2");
+    assert!(!confirmed);
+}
+
+fn add_again(cluster: &mut Cluster, id: &str) {
+    cluster.kill(id);
+    std::fs::remove_dir_all(&cluster.node(id).data_dir).unwrap();
+    cluster.restart(id);
+    run(&mut cluster.add_command(&[id]));
+}

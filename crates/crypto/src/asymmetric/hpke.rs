@@ -1,0 +1,209 @@
+//! HPKE (RFC 9180): public-key encryption for shares in transit and for the intake key.
+//!
+//! The only suite is DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM, in single-shot base
+//! mode. *Seal* and *open* are the RFC's terms for encrypt and decrypt. An encrypted message is the
+//! encapsulated key (32 bytes) ‖ ciphertext ‖ tag (16 bytes).
+//!
+//! Base mode does not authenticate the sender. Add a [signature](crate::ed25519) where the sender
+//! matters.
+
+use std::fmt;
+
+use ::hpke::aead::{AeadTag, AesGcm256};
+use ::hpke::kdf::HkdfSha256;
+use ::hpke::kem::X25519HkdfSha256;
+use ::hpke::{
+    Deserializable, Kem, OpModeR, OpModeS, Serializable, single_shot_open_inout_detached,
+    single_shot_seal_with_rng,
+};
+
+use crate::entropy::{Entropy, EntropyRng};
+use crate::secret::{Key, Secret};
+
+const ENCAPSULATED_LEN: usize = 32;
+const TAG_LEN: usize = 16;
+
+/// The number of bytes that encryption adds to a plaintext.
+pub const OVERHEAD: usize = ENCAPSULATED_LEN + TAG_LEN;
+
+/// An X25519 private key.
+pub struct HpkePrivateKey {
+    private: Key,
+    public: HpkePublicKey,
+}
+
+impl HpkePrivateKey {
+    /// Derives a key pair from 32 bytes of entropy (RFC 9180, DeriveKeyPair).
+    pub fn generate(entropy: &mut dyn Entropy) -> Self {
+        let (private, public) = X25519HkdfSha256::gen_keypair_with_rng(&mut EntropyRng(entropy));
+        let mut bytes = Key::zeroed();
+        private.write_exact(bytes.expose_mut());
+        Self { private: bytes, public: HpkePublicKey::from_library(&public) }
+    }
+
+    /// Loads a stored private key.
+    ///
+    /// # Errors
+    /// [`HpkeError::KeyLength`] unless there are exactly 32 bytes.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, HpkeError> {
+        let private =
+            Key::from_slice(bytes).map_err(|error| HpkeError::KeyLength { found: error.found })?;
+        let public = HpkePublicKey::from_library(&X25519HkdfSha256::sk_to_pk(&decode(&private)));
+        Ok(Self { private, public })
+    }
+
+    /// Copies the raw private key, to be encrypted and stored.
+    pub fn to_secret(&self) -> Secret {
+        Secret::copy_from(self.private.expose())
+    }
+
+    /// The matching public key.
+    pub fn public(&self) -> HpkePublicKey {
+        self.public
+    }
+}
+
+impl fmt::Debug for HpkePrivateKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("HpkePrivateKey").field("public", &self.public).finish_non_exhaustive()
+    }
+}
+
+/// An X25519 public key.
+///
+/// Any 32 bytes are accepted here. [`hpke_seal`] rejects points of small order.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub struct HpkePublicKey([u8; 32]);
+
+impl HpkePublicKey {
+    /// Parses a raw public key from the wire or from a record.
+    ///
+    /// # Errors
+    /// [`HpkeError::KeyLength`] unless there are exactly 32 bytes.
+    pub fn from_bytes(bytes: &[u8]) -> Result<Self, HpkeError> {
+        bytes.try_into().map(Self).map_err(|_| HpkeError::KeyLength { found: bytes.len() })
+    }
+
+    /// The raw public key.
+    pub fn as_bytes(&self) -> &[u8; 32] {
+        &self.0
+    }
+
+    fn from_library(public: &<X25519HkdfSha256 as Kem>::PublicKey) -> Self {
+        let mut bytes = [0; 32];
+        public.write_exact(&mut bytes);
+        Self(bytes)
+    }
+}
+
+impl fmt::Debug for HpkePublicKey {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("HpkePublicKey(")?;
+        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))?;
+        f.write_str(")")
+    }
+}
+
+/// Encrypts `plaintext` to the public key `to`, bound to `info` and `aad`.
+///
+/// Draws 32 bytes of entropy.
+///
+/// # Errors
+/// [`HpkeError::WeakPublicKey`] if `to` is a point of small order.
+pub fn hpke_seal(
+    to: &HpkePublicKey,
+    info: &[u8],
+    aad: &[u8],
+    plaintext: &[u8],
+    entropy: &mut dyn Entropy,
+) -> Result<Vec<u8>, HpkeError> {
+    let to = <X25519HkdfSha256 as Kem>::PublicKey::from_bytes(&to.0)
+        .expect("32 bytes are a public key of X25519");
+    let (encapsulated, ciphertext) =
+        single_shot_seal_with_rng::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+            &OpModeS::Base,
+            &to,
+            info,
+            plaintext,
+            aad,
+            &mut EntropyRng(entropy),
+        )
+        .map_err(|error| match error {
+            ::hpke::HpkeError::EncapError => HpkeError::WeakPublicKey,
+            _ => HpkeError::TooLong { found: plaintext.len() },
+        })?;
+
+    let mut encrypted = Vec::with_capacity(ENCAPSULATED_LEN + ciphertext.len());
+    encrypted.extend_from_slice(&encapsulated.to_bytes());
+    encrypted.extend_from_slice(&ciphertext);
+    Ok(encrypted)
+}
+
+/// Decrypts a message from [`hpke_seal`], given the recipient's key and the same `info` and `aad`.
+///
+/// # Errors
+/// [`HpkeError::TooShort`] or [`HpkeError::NotAuthentic`].
+pub fn hpke_open(
+    key: &HpkePrivateKey,
+    info: &[u8],
+    aad: &[u8],
+    encrypted: &[u8],
+) -> Result<Secret, HpkeError> {
+    let too_short = HpkeError::TooShort { found: encrypted.len() };
+    let (encapsulated, rest) =
+        encrypted.split_first_chunk::<ENCAPSULATED_LEN>().ok_or(too_short)?;
+    let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;
+    let encapsulated = <X25519HkdfSha256 as Kem>::EncappedKey::from_bytes(encapsulated)
+        .expect("32 bytes are an encapsulated key of X25519");
+    let tag = AeadTag::<AesGcm256>::from_bytes(tag).expect("16 bytes are a tag of AES-GCM");
+
+    // Decrypt in place, so the plaintext never exists outside secret memory.
+    let mut secret = Secret::copy_from(ciphertext);
+    single_shot_open_inout_detached::<AesGcm256, HkdfSha256, X25519HkdfSha256>(
+        &OpModeR::Base,
+        &decode(&key.private),
+        &encapsulated,
+        info,
+        secret.expose_mut().into(),
+        aad,
+        &tag,
+    )
+    .map_err(|_| HpkeError::NotAuthentic)?;
+    Ok(secret)
+}
+
+/// Converts to the library's key type, which wipes itself on drop.
+fn decode(private: &Key) -> <X25519HkdfSha256 as Kem>::PrivateKey {
+    <X25519HkdfSha256 as Kem>::PrivateKey::from_bytes(private.expose())
+        .expect("32 bytes are a private key of X25519")
+}
+
+/// Why an HPKE operation failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum HpkeError {
+    /// A public or private key is not 32 bytes long.
+    #[error("an X25519 key must have 32 bytes, not {found}")]
+    KeyLength {
+        /// The actual length, in bytes.
+        found: usize,
+    },
+    /// The shared secret would be zero for every private key. Honest key generation never yields
+    /// such a public key.
+    #[error("the public key is a point of small order; ask its owner for a valid key")]
+    WeakPublicKey,
+    /// The plaintext exceeds the limit of AES-GCM (64 GiB).
+    #[error("the plaintext is too long for HPKE: {found} bytes")]
+    TooLong {
+        /// The actual length, in bytes.
+        found: usize,
+    },
+    /// The input is shorter than an encapsulated key and a tag.
+    #[error("the HPKE ciphertext is too short: {found} bytes, at least 48 are needed")]
+    TooShort {
+        /// The actual length, in bytes.
+        found: usize,
+    },
+    /// The key, the info or the associated data is wrong, or the message was modified.
+    #[error("HPKE decryption failed: wrong key or context, or the ciphertext was changed")]
+    NotAuthentic,
+}
