@@ -158,8 +158,22 @@ fn parse_date(text: &str) -> Option<OffsetDateTime> {
     if let Ok(seconds) = text.parse() {
         return OffsetDateTime::from_unix_timestamp(seconds).ok();
     }
-    if let Ok(day) = Date::parse(text, &Iso8601::DATE) {
-        return Some(day.with_time(Time::MIDNIGHT).assume_utc());
+    // `Date::parse` would accept a timestamp too, and ignore the time of day.
+    if text.contains('T') {
+        return OffsetDateTime::parse(text, &Iso8601::DEFAULT).ok();
     }
-    OffsetDateTime::parse(text, &Iso8601::DEFAULT).ok()
+    let day = Date::parse(text, &Iso8601::DATE).ok()?;
+    Some(day.with_time(Time::MIDNIGHT).assume_utc())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_date_keeps_its_time_of_day_and_its_offset() {
+        let seconds = |text| parse_date(text).map(OffsetDateTime::unix_timestamp);
+        assert_eq!(seconds("1970-01-02"), Some(86_400));
+        assert_eq!(seconds("1970-01-01T03:00:00+02:00"), Some(3_600));
+    }
 }
