@@ -38,8 +38,8 @@ pub const WRITER_WINDOW: usize = 65_536;
 /// 30 s.
 pub const MAX_IDEMPOTENCY_KEYS: usize = 131_072;
 
-/// Client sessions retained. A Raft id has at most one session; the sessions of removed nodes are
-/// evicted first.
+/// Client sessions retained. A Raft id has at most one session; a full table evicts the oldest
+/// session.
 pub const MAX_SESSIONS: usize = 256;
 
 /// Size at which the audit log rolls over to a new segment, in bytes.

@@ -73,16 +73,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// Resolves a key reference and adds the key to the audit entry. Accepts keys in every state.
     pub(crate) fn find_key(&mut self, key_ref: &KeyRef) -> Result<Arc<KeyRecord>, Abort> {
-        let unknown = |arn| Refusal::UnknownKey { arn };
-        if let Some(arn_domain) =
-            key_ref.arn_domain.as_ref().filter(|arn_domain| *arn_domain != self.domain)
-        {
-            return Err(if arn_domain.name == self.domain.name {
-                unknown(key_ref.arn(self.domain)).into()
-            } else {
-                Refusal::ForeignArn { region: arn_domain.name.clone() }.into()
-            });
-        }
+        self.check_domain(key_ref)?;
         let id = match &key_ref.name {
             KeyName::Id(id) => *id,
             KeyName::Alias(alias) => match self.reads.alias(alias)? {
@@ -90,9 +81,25 @@ impl<'a> TxnBuilder<'a> {
                 None => return Err(Refusal::UnknownAlias { arn: key_ref.arn(self.domain) }.into()),
             },
         };
-        let key = self.reads.key(id)?.ok_or_else(|| unknown(self.domain.key_arn(id)))?;
+        let key = self
+            .reads
+            .key(id)?
+            .ok_or_else(|| Refusal::UnknownKey { arn: self.domain.key_arn(id) })?;
         self.add_key_resource(key.id);
         Ok(key)
+    }
+
+    /// Refuses an ARN of a different region or account.
+    pub(crate) fn check_domain(&self, key_ref: &KeyRef) -> Result<(), Refusal> {
+        match &key_ref.arn_domain {
+            Some(named) if named.name != self.domain.name => {
+                Err(Refusal::ForeignArn { region: named.name.clone() })
+            }
+            Some(named) if named != self.domain => {
+                Err(Refusal::UnknownKey { arn: key_ref.arn(self.domain) })
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Finds a key and registers the use with [`Self::use_key`].

@@ -414,3 +414,12 @@ fn the_key_quota_holds() {
     assert!(service.call("ada", v1::CreateKeyRequest::default()).reply.is_ok());
     assert!(service.call("ada", v1::CreateKeyRequest::default()).reply.is_err());
 }
+
+#[test]
+fn a_symmetric_key_decrypts_only_with_the_symmetric_algorithm() {
+    let mut service = Service::new();
+    let key_id = service.key("alias/a");
+    let request = crate::common::decrypt(&service.encrypt(&key_id, b"x"));
+    let request = v1::DecryptRequest { key_id, encryption_algorithm: "SM2PKE".into(), ..request };
+    assert_eq!(service.call("uma", request).reply.unwrap_err().name(), "InvalidKeyUsageException");
+}

@@ -226,6 +226,9 @@ fn check(service: &mut Service, key: &str, model: &Model) {
         assert!(service.due().is_empty());
         let tombstone = v1::GetKeyTombstoneRequest { key_id: key.to_owned() };
         service.call("aud", tombstone).reply.unwrap();
+        let key_id = format!("arn:aws:kms:us:000000000001:key/{key}");
+        let foreign = service.call("aud", v1::GetKeyTombstoneRequest { key_id }).reply;
+        assert_eq!(foreign.unwrap_err().message(), "Invalid arn us");
         return;
     }
     let result = v1::DescribeKeyResponse::try_from(result.unwrap()).unwrap().key_metadata.unwrap();

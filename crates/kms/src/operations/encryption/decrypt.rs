@@ -136,6 +136,9 @@ pub(crate) fn decrypt(
     let key = txn.reads.key(id)?.ok_or(Refusal::InvalidCiphertext)?;
     txn.add_key_resource(id);
     txn.use_key(&key, KeyUsage::EncryptDecrypt, action)?;
+    if params.algorithm != EncryptionAlgorithm::SymmetricDefault {
+        return Err(Refusal::IncompatibleAlgorithm { algorithm, spec: key.spec.name() }.into());
+    }
     let version = key.version(envelope.header.version).ok_or(Refusal::InvalidCiphertext)?;
     let Some(material) = version.material.as_ref() else {
         return Err(Refusal::PendingImport { arn: txn.domain.key_arn(id) }.into());

@@ -27,6 +27,7 @@ impl Operation for GetKeyTombstone {
 
 impl ReadOperation for GetKeyTombstone {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
+        txn.check_domain(&self.key)?;
         let arn = self.key.arn(txn.domain);
         let found = match self.key.name {
             KeyName::Id(id) => txn.reads.tombstone(id)?,
