@@ -10,6 +10,7 @@ use std::time::Duration;
 use conclave_proto::peer::FetchStepsRequest;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
+use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
 use super::sender::malformed;
@@ -72,7 +73,7 @@ struct Chunks<'a> {
 impl Chunks<'_> {
     async fn next(&mut self) -> Result<Option<SnapshotChunk>, Status> {
         let late = |_| Status::deadline_exceeded("timeout while waiting for a snapshot chunk");
-        let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.chunks.message()).await;
+        let chunk = timeout(CHUNK_TIMEOUT, self.chunks.message()).await;
         let chunk = chunk.map_err(late)??;
         check(self.caller)?;
         Ok(chunk)
@@ -167,8 +168,10 @@ async fn fetch_from(
 ) -> Result<(), Status> {
     let mut client = core.peers.client(member, node)?;
     let (first, end) = stager.missing();
-    let mut responses = client.fetch_steps(FetchStepsRequest { first, end }).await?.into_inner();
-    while let Some(response) = responses.message().await? {
+    let late = |_| Status::deadline_exceeded("timeout while waiting for audit entries");
+    let call = client.fetch_steps(FetchStepsRequest { first, end });
+    let mut responses = timeout(CHUNK_TIMEOUT, call).await.map_err(late)??.into_inner();
+    while let Some(response) = timeout(CHUNK_TIMEOUT, responses.message()).await.map_err(late)?? {
         for entry in &response.steps {
             stager.push(entry).map_err(failed)?;
         }
