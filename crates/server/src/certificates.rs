@@ -19,21 +19,21 @@ use tokio_rustls::rustls::ServerConfig;
 use tracing::{error, info, warn};
 
 /// Between looks at the files.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// A refused set is tried again this often: one that is not valid yet becomes so.
-const RETRY_EVERY: Duration = Duration::from_secs(60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
 /// Days before an end at which the log says so, once each.
 const WARN_DAYS: [i64; 3] = [30, 7, 1];
 const DAY_SECS: i64 = 86_400;
 
 /// What a node's connections are made with, checked.
-pub(crate) struct InForce {
+pub(crate) struct ActiveTls {
     pub(crate) material: TlsMaterial,
     pub(crate) api: Arc<ServerConfig>,
     pub(crate) peer: Arc<ServerConfig>,
 }
 
-impl InForce {
+impl ActiveTls {
     pub(crate) fn new(material: TlsMaterial, cluster: &ClusterName) -> Result<Self, ConfigError> {
         let api = api_server_config(&material, cluster)?;
         let peer = peer_server_config(&material, cluster)?;
@@ -45,7 +45,7 @@ impl InForce {
 pub(crate) struct Certificates {
     files: TlsFiles,
     cluster: ClusterName,
-    in_force: watch::Sender<Arc<InForce>>,
+    active: watch::Sender<Arc<ActiveTls>>,
     /// SHA-256 of the files the material was first read from.
     first_digest: [u8; 32],
     replaced: AtomicU64,
@@ -54,28 +54,28 @@ pub(crate) struct Certificates {
 
 impl Certificates {
     /// Reads and checks the files.
-    pub(crate) fn load(files: &TlsFiles) -> Result<Self, LoadError> {
+    pub(crate) fn load(files: &TlsFiles) -> Result<Self, TlsLoadError> {
         let pem = TlsPem::read(files).map_err(MaterialError::from)?;
         let material = pem.check(&[Kind::Node], SystemTime::now())?;
         let cluster = material.identity().cluster().clone();
-        let in_force = InForce::new(material, &cluster)?;
+        let active = ActiveTls::new(material, &cluster)?;
         Ok(Self {
             files: files.clone(),
             cluster,
-            in_force: watch::Sender::new(Arc::new(in_force)),
+            active: watch::Sender::new(Arc::new(active)),
             first_digest: pem.digest(),
             replaced: AtomicU64::new(0),
             refused: AtomicU64::new(0),
         })
     }
 
-    pub(crate) fn in_force(&self) -> Arc<InForce> {
-        Arc::clone(&self.in_force.borrow())
+    pub(crate) fn active(&self) -> Arc<ActiveTls> {
+        Arc::clone(&self.active.borrow())
     }
 
     /// Follows what is in force.
-    pub(crate) fn watch(&self) -> watch::Receiver<Arc<InForce>> {
-        self.in_force.subscribe()
+    pub(crate) fn watch(&self) -> watch::Receiver<Arc<ActiveTls>> {
+        self.active.subscribe()
     }
 
     /// Sets that were taken since the start.
@@ -89,13 +89,13 @@ impl Certificates {
     }
 
     /// Watches the files and the dates until the task is dropped.
-    pub(crate) async fn keep(self: Arc<Self>, mut hangup: Signal) {
-        let mut looking = Looking::new(self.first_digest);
-        let mut warned = Warned::default();
+    pub(crate) async fn run_reloader(self: Arc<Self>, mut hangup: Signal) {
+        let mut schedule = ReloadSchedule::new(self.first_digest);
+        let mut warnings = ExpiryWarnings::default();
         loop {
-            warned.look(&self.in_force().material, unix_now());
-            let ordered = tokio::select! {
-                () = tokio::time::sleep(LOOK_EVERY) => false,
+            warnings.check(&self.active().material, unix_now());
+            let forced = tokio::select! {
+                () = tokio::time::sleep(POLL_INTERVAL) => false,
                 _ = hangup.recv() => true,
             };
             let files = self.files.clone();
@@ -103,27 +103,29 @@ impl Certificates {
                 TlsPem::read(&files).map_err(|error| error.to_string())
             });
             let Ok(read) = read.await else { continue };
-            let seen = read.as_ref().map(TlsPem::digest).map_err(Clone::clone);
-            match looking.next(seen.clone(), ordered, Instant::now()) {
-                Next::Leave => {}
-                Next::Try { tell } => self.try_take(read, seen, tell, &mut looking),
+            let digest = read.as_ref().map(TlsPem::digest).map_err(Clone::clone);
+            match schedule.next_action(digest.clone(), forced, Instant::now()) {
+                ReloadAction::Skip => {}
+                ReloadAction::Try { report } => {
+                    self.try_reload(read, digest, report, &mut schedule)
+                }
             }
         }
     }
 
-    fn try_take(
+    fn try_reload(
         &self,
         read: Result<TlsPem, String>,
-        seen: Seen,
-        tell: bool,
-        looking: &mut Looking,
+        digest: FilesDigest,
+        report: bool,
+        schedule: &mut ReloadSchedule,
     ) {
-        let taken = read.and_then(|pem| self.take(&pem).map_err(|error| error.to_string()));
-        match taken {
-            Ok(in_force) => {
-                looking.taken(seen);
+        let loaded = read.and_then(|pem| self.activate(&pem).map_err(|error| error.to_string()));
+        match loaded {
+            Ok(active) => {
+                schedule.record_loaded(digest);
                 self.replaced.fetch_add(1, Ordering::Relaxed);
-                let material = &in_force.material;
+                let material = &active.material;
                 info!(
                     serial = material.identity().serial(),
                     not_after = material.not_after(),
@@ -132,8 +134,8 @@ impl Certificates {
                 );
             }
             Err(reason) => {
-                looking.refused(seen, Instant::now());
-                if tell {
+                schedule.record_refused(digest, Instant::now());
+                if report {
                     self.refused.fetch_add(1, Ordering::Relaxed);
                     warn!(reason, "new TLS files refused; the old ones stay in force");
                 }
@@ -141,18 +143,18 @@ impl Certificates {
         }
     }
 
-    fn take(&self, pem: &TlsPem) -> Result<Arc<InForce>, LoadError> {
+    fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, TlsLoadError> {
         let material = pem.check(&[Kind::Node], SystemTime::now())?;
-        material.check_replaces(&self.in_force.borrow().material)?;
-        let in_force = Arc::new(InForce::new(material, &self.cluster)?);
-        self.in_force.send_replace(Arc::clone(&in_force));
-        Ok(in_force)
+        material.check_replaces(&self.active.borrow().material)?;
+        let active = Arc::new(ActiveTls::new(material, &self.cluster)?);
+        self.active.send_replace(Arc::clone(&active));
+        Ok(active)
     }
 }
 
 /// Why TLS files cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum LoadError {
+pub(crate) enum TlsLoadError {
     #[error(transparent)]
     Material(#[from] MaterialError),
     #[error(transparent)]
@@ -166,88 +168,93 @@ pub(crate) fn unix_now() -> i64 {
 }
 
 /// What the files looked like: their digest, or why they could not be read.
-type Seen = Result<[u8; 32], String>;
+type FilesDigest = Result<[u8; 32], String>;
 
 /// When to try what is on disk.
-struct Looking {
-    in_force: Seen,
+struct ReloadSchedule {
+    active: FilesDigest,
     /// Seen once: tried when it is still so at the next look, since files are replaced one by one.
-    settling: Option<Seen>,
-    refused: Option<(Seen, Instant)>,
+    settling: Option<FilesDigest>,
+    refused: Option<(FilesDigest, Instant)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum Next {
-    Leave,
-    Try { tell: bool },
+enum ReloadAction {
+    Skip,
+    Try { report: bool },
 }
 
-impl Looking {
-    fn new(in_force: [u8; 32]) -> Self {
-        Self { in_force: Ok(in_force), settling: None, refused: None }
+impl ReloadSchedule {
+    fn new(active: [u8; 32]) -> Self {
+        Self { active: Ok(active), settling: None, refused: None }
     }
 
-    fn next(&mut self, seen: Seen, ordered: bool, now: Instant) -> Next {
-        if seen == self.in_force {
+    fn next_action(&mut self, digest: FilesDigest, forced: bool, now: Instant) -> ReloadAction {
+        if digest == self.active {
             self.settling = None;
             self.refused = None;
-            return Next::Leave;
+            return ReloadAction::Skip;
         }
-        if ordered {
-            return Next::Try { tell: true };
+        if forced {
+            return ReloadAction::Try { report: true };
         }
         if let Some((refused, at)) = &self.refused
-            && *refused == seen
+            && *refused == digest
         {
-            let again = now.saturating_duration_since(*at) >= RETRY_EVERY;
-            return if again { Next::Try { tell: false } } else { Next::Leave };
+            let again = now.saturating_duration_since(*at) >= RETRY_INTERVAL;
+            return if again { ReloadAction::Try { report: false } } else { ReloadAction::Skip };
         }
-        if self.settling.as_ref() == Some(&seen) {
-            return Next::Try { tell: true };
+        if self.settling.as_ref() == Some(&digest) {
+            return ReloadAction::Try { report: true };
         }
-        self.settling = Some(seen);
-        Next::Leave
+        self.settling = Some(digest);
+        ReloadAction::Skip
     }
 
-    fn taken(&mut self, seen: Seen) {
-        *self = Self { in_force: seen, settling: None, refused: None };
+    fn record_loaded(&mut self, digest: FilesDigest) {
+        *self = Self { active: digest, settling: None, refused: None };
     }
 
-    fn refused(&mut self, seen: Seen, now: Instant) {
+    fn record_refused(&mut self, digest: FilesDigest, now: Instant) {
         self.settling = None;
-        self.refused = Some((seen, now));
+        self.refused = Some((digest, now));
     }
 }
 
 /// Which ends the log has spoken of: (end, days that were left at most).
 #[derive(Default)]
-struct Warned {
+struct ExpiryWarnings {
     certificate: Option<(i64, i64)>,
-    authority: Option<(i64, i64)>,
+    ca: Option<(i64, i64)>,
 }
 
-impl Warned {
-    fn look(&mut self, material: &TlsMaterial, now: i64) {
-        Self::one(&mut self.certificate, "this node's certificate", material.not_after(), now);
-        Self::one(&mut self.authority, "the authority", material.authority_not_after(), now);
+impl ExpiryWarnings {
+    fn check(&mut self, material: &TlsMaterial, now: i64) {
+        Self::warn_once(
+            &mut self.certificate,
+            "this node's certificate",
+            material.not_after(),
+            now,
+        );
+        Self::warn_once(&mut self.ca, "the authority", material.authority_not_after(), now);
     }
 
-    fn one(last: &mut Option<(i64, i64)>, what: &str, not_after: i64, now: i64) {
-        let Some(days) = threshold(not_after, now) else { return };
+    fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, not_after: i64, now: i64) {
+        let Some(days) = warning_threshold_days(not_after, now) else { return };
         if *last == Some((not_after, days)) {
             return;
         }
         *last = Some((not_after, days));
         if days == 0 {
-            error!(not_after, "{what} has expired: replace the files");
+            error!(not_after, "{subject} has expired: replace the files");
         } else {
-            warn!(not_after, "{what} expires in less than {days} days: replace the files");
+            warn!(not_after, "{subject} expires in less than {days} days: replace the files");
         }
     }
 }
 
 /// The smallest of [`WARN_DAYS`] that is left, 0 once it is over; none while there is time.
-fn threshold(not_after: i64, now: i64) -> Option<i64> {
+fn warning_threshold_days(not_after: i64, now: i64) -> Option<i64> {
     if not_after < now {
         return Some(0);
     }
@@ -259,36 +266,47 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_on_disk_is_tried_once_it_has_settled() {
+    fn changed_files_are_loaded_once_they_have_settled() {
         let now = Instant::now();
-        let mut looking = Looking::new([0; 32]);
+        let mut schedule = ReloadSchedule::new([0; 32]);
         let (one, two) = (|| Ok([1; 32]), || Ok([2; 32]));
-        assert_eq!(looking.next(Ok([0; 32]), false, now), Next::Leave);
-        assert_eq!(looking.next(one(), false, now), Next::Leave, "half of it may be written");
-        assert_eq!(looking.next(two(), false, now), Next::Leave, "it changed again");
-        assert_eq!(looking.next(two(), false, now), Next::Try { tell: true });
-        looking.refused(two(), now);
-        assert_eq!(looking.next(two(), false, now), Next::Leave, "told once");
-        let later = now + RETRY_EVERY;
+        assert_eq!(schedule.next_action(Ok([0; 32]), false, now), ReloadAction::Skip);
         assert_eq!(
-            looking.next(two(), false, later),
-            Next::Try { tell: false },
+            schedule.next_action(one(), false, now),
+            ReloadAction::Skip,
+            "half of it may be written"
+        );
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "it changed again");
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Try { report: true });
+        schedule.record_refused(two(), now);
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "told once");
+        let later = now + RETRY_INTERVAL;
+        assert_eq!(
+            schedule.next_action(two(), false, later),
+            ReloadAction::Try { report: false },
             "its day may come"
         );
-        assert_eq!(looking.next(two(), true, now), Next::Try { tell: true }, "by order");
-        looking.taken(two());
-        assert_eq!(looking.next(two(), false, now), Next::Leave);
-        assert_eq!(looking.next(one(), true, now), Next::Try { tell: true });
+        assert_eq!(
+            schedule.next_action(two(), true, now),
+            ReloadAction::Try { report: true },
+            "by order"
+        );
+        schedule.record_loaded(two());
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip);
+        assert_eq!(schedule.next_action(one(), true, now), ReloadAction::Try { report: true });
         let unreadable = || Err("no such file".to_owned());
-        assert_eq!(looking.next(unreadable(), false, now), Next::Leave);
-        assert_eq!(looking.next(unreadable(), false, now), Next::Try { tell: true });
+        assert_eq!(schedule.next_action(unreadable(), false, now), ReloadAction::Skip);
+        assert_eq!(
+            schedule.next_action(unreadable(), false, now),
+            ReloadAction::Try { report: true }
+        );
     }
 
     #[test]
     fn warnings_come_at_30_7_and_1_days_and_at_the_end() {
-        let days = |days: i64| threshold(days * DAY_SECS, 0);
+        let days = |days: i64| warning_threshold_days(days * DAY_SECS, 0);
         assert_eq!([days(31), days(30), days(29), days(7)], [None, None, Some(30), Some(30)]);
         assert_eq!([days(6), days(1), days(0)], [Some(7), Some(7), Some(1)]);
-        assert_eq!(threshold(-1, 0), Some(0));
+        assert_eq!(warning_threshold_days(-1, 0), Some(0));
     }
 }

@@ -100,7 +100,7 @@ pub enum LogFormat {
 
 /// The address that a listener binds to, and the address that others dial.
 #[derive(Clone, Debug)]
-pub struct Listener {
+pub struct ListenerAddresses {
     /// The address bound.
     pub listen: SocketAddr,
     /// host:port told to others.
@@ -140,9 +140,9 @@ pub struct Config {
     /// Threads that serve requests, 1 to 1,024. The log and RSA keys have threads of their own.
     pub worker_threads: usize,
     /// For clients.
-    pub api: Listener,
+    pub api: ListenerAddresses,
     /// For other nodes.
-    pub peer: Listener,
+    pub peer: ListenerAddresses,
     /// Its certificate, key and authority.
     pub tls: TlsFiles,
     /// How it logs.
@@ -195,7 +195,7 @@ pub enum ConfigError {
 /// Most threads that serve requests.
 const WORKER_THREADS_MAX: usize = 1_024;
 /// Longest region or zone name, bytes.
-const PLACE_LEN_MAX: usize = 63;
+const LOCATION_LEN_MAX: usize = 63;
 
 impl Config {
     /// Reads and checks a file. Relative paths in it are relative to its folder.
@@ -205,38 +205,38 @@ impl Config {
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
-        let folder = path.parent().unwrap_or(Path::new("."));
-        Self::parse(&text, path, folder)
+        let base_dir = path.parent().unwrap_or(Path::new("."));
+        Self::parse(&text, path, base_dir)
     }
 
-    pub(crate) fn parse(text: &str, path: &Path, folder: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn parse(text: &str, path: &Path, base_dir: &Path) -> Result<Self, ConfigError> {
         let raw: RawConfig = toml::from_str(text).map_err(|source| ConfigError::Parse {
             path: path.to_owned(),
             source: Box::new(source),
         })?;
         let raft = RaftTimes {
-            heartbeat_ms: ranged(
+            heartbeat_ms: check_range(
                 "raft.heartbeat_ms",
                 raw.raft.heartbeat_ms,
                 HEARTBEAT_MS,
                 10,
                 10_000,
             )?,
-            election_ms_min: ranged(
+            election_ms_min: check_range(
                 "raft.election_ms_min",
                 raw.raft.election_ms_min,
                 ELECTION_MIN_MS,
                 50,
                 60_000,
             )?,
-            election_ms_max: ranged(
+            election_ms_max: check_range(
                 "raft.election_ms_max",
                 raw.raft.election_ms_max,
                 ELECTION_MAX_MS,
                 100,
                 120_000,
             )?,
-            snapshot_entries: ranged(
+            snapshot_entries: check_range(
                 "raft.snapshot_entries",
                 raw.raft.snapshot_entries,
                 20_000,
@@ -253,10 +253,10 @@ impl Config {
                 expected: "needs 3 × heartbeat_ms <= election_ms_min < election_ms_max",
             });
         }
-        let data_dir = folder.join(raw.data_dir);
+        let data_dir = base_dir.join(raw.data_dir);
         let trusted = |key, given: Option<PathBuf>, default: &str| {
-            let path = folder.join(given.unwrap_or_else(|| default.into()));
-            if resolved(&path).starts_with(resolved(&data_dir)) {
+            let path = base_dir.join(given.unwrap_or_else(|| default.into()));
+            if resolve_links(&path).starts_with(resolve_links(&data_dir)) {
                 let expected =
                     "must be outside data_dir, where an attacker with the disk could write";
                 return Err(ConfigError::Value {
@@ -275,17 +275,17 @@ impl Config {
                 "/run/conclave/start-code",
             )?,
             data_dir,
-            domain: raw.domain.map(|text| domain(&text)).transpose()?,
-            join_token: raw.join_token.map(|path| folder.join(path)),
-            region: place("region", raw.region)?,
-            zone: place("zone", raw.zone)?,
+            domain: raw.domain.map(|text| parse_domain_id(&text)).transpose()?,
+            join_token: raw.join_token.map(|path| base_dir.join(path)),
+            region: check_location("region", raw.region)?,
+            zone: check_location("zone", raw.zone)?,
             worker_threads: worker_threads(raw.worker_threads)?,
-            api: listener("api.listen", "api.advertise", raw.api)?,
-            peer: listener("peer.listen", "peer.advertise", raw.peer)?,
+            api: parse_listener("api.listen", "api.advertise", raw.api)?,
+            peer: parse_listener("peer.listen", "peer.advertise", raw.peer)?,
             tls: TlsFiles {
-                ca: folder.join(raw.tls.ca),
-                cert: folder.join(raw.tls.cert),
-                key: folder.join(raw.tls.key),
+                ca: base_dir.join(raw.tls.ca),
+                cert: base_dir.join(raw.tls.cert),
+                key: base_dir.join(raw.tls.key),
             },
             log_format: raw.log.format.unwrap_or_default(),
             log_level: log_level(raw.log.level)?,
@@ -293,19 +293,19 @@ impl Config {
             limits: Limits::check(&raw.limits)?,
             secret_pages: raw.memory.best_pages(),
             probe: raw.probe.as_ref().map(Probe::check).transpose()?,
-            seal: Seal::check(raw.seal, folder)?,
+            seal: Seal::check(raw.seal, base_dir)?,
         })
     }
 }
 
-fn domain(text: &str) -> Result<DomainId, ConfigError> {
+fn parse_domain_id(text: &str) -> Result<DomainId, ConfigError> {
     let expected =
         "takes a domain id: 32 hexadecimal digits, as `conclave operator init` printed them";
     let refused = |_| ConfigError::Value { key: "domain", value: text.to_owned(), expected };
     text.parse().map_err(refused)
 }
 
-fn ranged(
+fn check_range(
     key: &'static str,
     value: Option<u64>,
     default: u64,
@@ -327,7 +327,7 @@ fn ranged(
 fn worker_threads(threads: Option<u64>) -> Result<usize, ConfigError> {
     let processors = std::thread::available_parallelism().map_or(1, NonZero::get);
     let default = processors.min(WORKER_THREADS_MAX) as u64;
-    let threads = ranged("worker_threads", threads, default, 1, WORKER_THREADS_MAX as u64)?;
+    let threads = check_range("worker_threads", threads, default, 1, WORKER_THREADS_MAX as u64)?;
     Ok(threads as usize)
 }
 
@@ -344,8 +344,8 @@ fn log_level(level: Option<String>) -> Result<String, ConfigError> {
     }
 }
 
-fn place(key: &'static str, value: String) -> Result<String, ConfigError> {
-    let fits = value.len() <= PLACE_LEN_MAX
+fn check_location(key: &'static str, value: String) -> Result<String, ConfigError> {
+    let fits = value.len() <= LOCATION_LEN_MAX
         && value.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-');
     if fits {
         return Ok(value);
@@ -353,11 +353,11 @@ fn place(key: &'static str, value: String) -> Result<String, ConfigError> {
     Err(ConfigError::Value { key, value, expected: "takes up to 63 of a-z, 0-9 and '-'" })
 }
 
-fn listener(
+fn parse_listener(
     listen_key: &'static str,
     advertise_key: &'static str,
     raw: RawListener,
-) -> Result<Listener, ConfigError> {
+) -> Result<ListenerAddresses, ConfigError> {
     let Ok(listen) = raw.listen.parse::<SocketAddr>() else {
         return Err(ConfigError::Value {
             key: listen_key,
@@ -380,7 +380,7 @@ fn listener(
             expected: "takes host:port",
         });
     }
-    Ok(Listener { listen, advertise })
+    Ok(ListenerAddresses { listen, advertise })
 }
 
 /// Whether `text` is host:port with a host of at most 253 bytes and a port above 0.
@@ -397,7 +397,7 @@ pub(crate) fn is_host_port(text: &str) -> bool {
 }
 
 /// `path` from the root, without links in the part that exists.
-fn resolved(path: &Path) -> PathBuf {
+fn resolve_links(path: &Path) -> PathBuf {
     let path = Path::new(".").join(path);
     let from = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
     path.ancestors().find_map(from).unwrap_or(path)
@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_hold_is_refused_with_the_key_named() {
+    fn an_invalid_value_is_refused_with_its_key() {
         for (from, to, names) in [
             ("region", "regoin", "regoin"),
             ("data_dir", "cache_dir = 'data'\ndata_dir", "cache_dir"),
@@ -467,7 +467,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_lie_on_the_best_pages_unless_told() {
+    fn secrets_use_the_best_pages_by_default() {
         let with = |pages: &str| parse(&format!("{GOOD}\nmemory = {{ secret_pages = {pages:?} }}"));
         assert_eq!(parse(GOOD).unwrap().secret_pages, PageKind::Secret);
         assert_eq!(with("mlock").unwrap().secret_pages, PageKind::Locked);
@@ -475,15 +475,15 @@ mod tests {
     }
 
     #[test]
-    fn the_probe_is_off_and_stays_at_home_unless_told() {
+    fn the_probe_is_off_and_loopback_only_by_default() {
         let with = |probe: &str| parse(&format!("{GOOD}\nprobe = {{ {probe} }}"));
         assert_eq!(parse(GOOD).unwrap().probe, None);
         let probe = with(r#"listen = "127.0.0.1:7402""#).unwrap().probe.unwrap();
         assert!(!probe.metrics);
-        for away in ["0.0.0.0:7402", "[::]:7402", "10.0.0.1:7402"] {
-            let error = with(&format!("listen = {away:?}")).unwrap_err().to_string();
+        for remote in ["0.0.0.0:7402", "[::]:7402", "10.0.0.1:7402"] {
+            let error = with(&format!("listen = {remote:?}")).unwrap_err().to_string();
             assert!(error.contains("allow_remote"), "{error}");
-            with(&format!("listen = {away:?}, allow_remote = true")).unwrap();
+            with(&format!("listen = {remote:?}, allow_remote = true")).unwrap();
         }
         assert!(with("metrics = true").is_err());
     }

@@ -7,13 +7,13 @@ use std::sync::atomic::AtomicU64;
 pub(crate) struct ListenerCounters {
     pub(crate) accepted: AtomicU64,
     /// Closed at once, over a quota.
-    pub(crate) turned_away: AtomicU64,
+    pub(crate) rejected: AtomicU64,
     /// Let in now.
     pub(crate) open: AtomicU64,
     /// Closed because the peer was too slow.
-    pub(crate) cut: AtomicU64,
+    pub(crate) timed_out: AtomicU64,
     /// Closed because the certificate they were let in with is not good any more.
-    pub(crate) outlived: AtomicU64,
+    pub(crate) certificate_expired: AtomicU64,
     pub(crate) handshake_failures: AtomicU64,
     pub(crate) requests_read: AtomicU64,
 }

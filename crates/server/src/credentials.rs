@@ -52,20 +52,20 @@ impl Credentials {
 
     /// Adds a root key. Returns whether the key is new here.
     pub(crate) fn insert(&self, epoch: EpochNumber, root: Key) -> bool {
-        let mut roots = self.write();
+        let mut roots = self.roots_mut();
         let is_new = !roots.contains(epoch);
         roots.insert(epoch, root);
         is_new
     }
 
     /// Wipes the root keys of epochs that do not count any more.
-    pub(crate) fn retain(&self, counts: impl Fn(EpochNumber) -> bool) {
-        self.write().retain(counts);
+    pub(crate) fn retain(&self, is_valid: impl Fn(EpochNumber) -> bool) {
+        self.roots_mut().retain(is_valid);
     }
 
     /// Wipes the root key of a dealing that can never be committed.
     pub(crate) fn remove(&self, epoch: EpochNumber) {
-        self.write().remove(epoch);
+        self.roots_mut().remove(epoch);
     }
 
     /// Takes the names of former members. Of these, only nodes with a root key of `newest` or later are heard: while a new root
@@ -77,19 +77,19 @@ impl Credentials {
     }
 
     /// Takes the identity key of the domain, with which removed nodes recognize this node.
-    pub(crate) fn identify(&self, identity: IdentityKey) {
+    pub(crate) fn set_identity_key(&self, identity: IdentityKey) {
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = Some(identity);
     }
 
     /// Wipes all keys.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn wipe_keys(&self) {
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = None;
-        *self.write() = HeldRoots::default();
+        *self.roots_mut() = HeldRoots::default();
     }
 
     /// Wipes all keys and ends the connections that rest on them: the node is sealed.
-    pub(crate) fn clear(&self) {
-        self.forget();
+    pub(crate) fn wipe_and_disconnect(&self) {
+        self.wipe_keys();
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut *open).cancel();
     }
@@ -99,7 +99,7 @@ impl Credentials {
         self.roots.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, HeldRoots> {
+    fn roots_mut(&self) -> RwLockWriteGuard<'_, HeldRoots> {
         let roots = self.roots.write().unwrap_or_else(PoisonError::into_inner);
         self.version.fetch_add(1, Ordering::SeqCst);
         roots
@@ -118,7 +118,7 @@ impl Credentials {
         {
             return true;
         }
-        let accepts = self.accepts_under(proof, |_| true);
+        let accepts = self.accepts_in_epochs(proof, |_| true);
         if accepts {
             proof.accepted_in.store(version, Ordering::Relaxed);
         }
@@ -126,17 +126,17 @@ impl Credentials {
     }
 
     /// The same with a root key whose epoch counts.
-    pub(crate) fn accepts_under(
+    pub(crate) fn accepts_in_epochs(
         &self,
         proof: &PeerProof,
-        counts: impl Fn(EpochNumber) -> bool,
+        is_valid: impl Fn(EpochNumber) -> bool,
     ) -> bool {
         let PeerProof { frame, exporter, from_client, name, .. } = proof;
         let binding = Binding { exporter, from_client: *from_client, name };
         let removed = self.removed.read().unwrap_or_else(PoisonError::into_inner);
         let since = removed.get(name).copied();
-        let counts = |epoch| since.is_none_or(|since| epoch >= since) && counts(epoch);
-        self.roots().proves_open(frame, &binding, counts)
+        let is_valid = |epoch| since.is_none_or(|since| epoch >= since) && is_valid(epoch);
+        self.roots().proves_open(frame, &binding, is_valid)
     }
 
     /// Exchanges frames with the node called `peer`, before any other byte. The connection must end when the future
@@ -144,7 +144,7 @@ impl Credentials {
     ///
     /// # Errors
     /// If the connection breaks.
-    pub(crate) async fn exchange(
+    pub(crate) async fn exchange_proofs(
         &self,
         stream: &mut TlsStream<TcpStream>,
         peer: &str,
@@ -162,24 +162,24 @@ impl Credentials {
         // Before the frame: a sealing between the two must end this connection.
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let own = Binding { exporter: &exporter, from_client: dialled, name: &self.name };
-        let greeting = {
+        let proofs = {
             let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
-            let of_domain = identity.as_ref().map(|identity| identity.sign(&member_proof(&own)));
-            let of_domain = domain::on_connection(&of_domain.unwrap_or_default());
-            [&self.roots().frame(&own)[..], &of_domain].concat()
+            let domain_proof = identity.as_ref().map(|identity| identity.sign(&member_proof(&own)));
+            let domain_proof = domain::on_connection(&domain_proof.unwrap_or_default());
+            [&self.roots().frame(&own)[..], &domain_proof].concat()
         };
-        stream.write_all(&greeting).await?;
+        stream.write_all(&proofs).await?;
         stream.flush().await?;
         let mut frame = [0; FRAME_LEN];
         stream.read_exact(&mut frame).await?;
         let keys = usize::from(stream.read_u8().await?);
-        let mut of_domain = vec![0; keys * domain::SIGNED_KEY_LEN];
-        stream.read_exact(&mut of_domain).await?;
+        let mut domain_proof = vec![0; keys * domain::SIGNED_KEY_LEN];
+        stream.read_exact(&mut domain_proof).await?;
         let (name, accepted_in) = (peer.to_owned(), AtomicU64::new(0));
         let from_client = !dialled;
         let member_in = Mutex::default();
         let proof =
-            PeerProof { frame, of_domain, exporter, from_client, name, accepted_in, member_in };
+            PeerProof { frame, domain_proof, exporter, from_client, name, accepted_in, member_in };
         Ok((proof, open.cancelled_owned()))
     }
 }
@@ -189,51 +189,51 @@ impl Credentials {
 #[derive(Debug)]
 pub(crate) struct PeerProof {
     frame: [u8; FRAME_LEN],
-    of_domain: Vec<u8>,
+    domain_proof: Vec<u8>,
     exporter: [u8; 32],
     from_client: bool,
     name: String,
     /// The version of the credentials that accepted this proof last.
     accepted_in: AtomicU64,
-    member_in: Mutex<Option<Membership>>,
+    member_in: Mutex<Option<MembershipVersion>>,
 }
 
 /// The version of the credentials, and the digests of the records that name the members.
-type Membership = (u64, [Option<BlobDigest>; 3]);
+type MembershipVersion = (u64, [Option<BlobDigest>; 3]);
 
 impl PeerProof {
     /// The state in which the sender was found to be a member last.
-    pub(crate) fn member_in(&self) -> Option<Membership> {
+    pub(crate) fn member_in(&self) -> Option<MembershipVersion> {
         *self.member_in.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The sender is a member in this state.
-    pub(crate) fn set_member_in(&self, state: Membership) {
+    pub(crate) fn set_member_in(&self, state: MembershipVersion) {
         *self.member_in.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
     }
 
     /// Whether the sender has the identity key of `domain`, or a newer one. So has each open node, and each node that was open
     /// before it was removed.
-    pub(crate) fn is_of(&self, domain: DomainId) -> bool {
-        let Self { of_domain, exporter, from_client, name, .. } = self;
+    pub(crate) fn proves_domain(&self, domain: DomainId) -> bool {
+        let Self { domain_proof, exporter, from_client, name, .. } = self;
         let binding = Binding { exporter, from_client: *from_client, name };
-        domain.check(of_domain, &member_proof(&binding)).is_ok()
+        domain.check(domain_proof, &member_proof(&binding)).is_ok()
     }
 
     /// Whether the sender says itself that it is sealed.
-    pub(crate) fn is_of_sealed(&self) -> bool {
-        self.of_domain.is_empty() && self.frame.iter().all(|byte| *byte == 0)
+    pub(crate) fn claims_sealed(&self) -> bool {
+        self.domain_proof.is_empty() && self.frame.iter().all(|byte| *byte == 0)
     }
 }
 
 /// A connection that ends when this node is sealed, or when the other end has no root key any more that this node accepts.
-pub(crate) struct WhileProven<S> {
+pub(crate) struct ProvenStream<S> {
     stream: S,
     sealed: Pin<Box<WaitForCancellationFutureOwned>>,
     is_proven: Box<dyn Fn() -> bool + Send>,
 }
 
-impl<S> WhileProven<S> {
+impl<S> ProvenStream<S> {
     pub(crate) fn new(
         stream: S,
         sealed: WaitForCancellationFutureOwned,
@@ -243,7 +243,7 @@ impl<S> WhileProven<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WhileProven<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for ProvenStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -263,7 +263,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for WhileProven<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WhileProven<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for ProvenStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

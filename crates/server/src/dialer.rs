@@ -14,22 +14,22 @@ use tokio_rustls::{TlsConnector, TlsStream};
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::certificates::Certificates;
-use crate::credentials::{Credentials, WhileProven};
+use crate::credentials::{Credentials, ProvenStream};
 
 /// A connection that takes longer counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 /// Pings find a peer that is gone.
-const PING_EVERY: Duration = Duration::from_secs(2);
+const PING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Which nodes a connection is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum RequiredProof {
     /// Sealed nodes as well.
-    Any,
+    None,
     /// Only a node that proves to be open, on the connection itself.
     Open,
     /// Only a node that has the identity key of the domain. This node need not have a root key that counts.
-    Of(DomainId),
+    Domain(DomainId),
 }
 
 /// Dials the peer listeners of other nodes.
@@ -57,43 +57,49 @@ impl Dialer {
     }
 
     /// A channel to the node of that name, connected when it is first used. Each of its connections
-    /// is made with the certificates in force then, and fails unless the node is in the state that `wanted` says.
-    pub(crate) fn channel(&self, name: &str, addr: &str, wanted: Wanted) -> io::Result<Channel> {
-        let name: NodeName = name.parse().map_err(invalid)?;
+    /// is made with the certificates in force then, and fails unless the node is in the state that `required` says.
+    pub(crate) fn channel(
+        &self,
+        name: &str,
+        addr: &str,
+        required: RequiredProof,
+    ) -> io::Result<Channel> {
+        let name: NodeName = name.parse().map_err(invalid_input)?;
         // The scheme is http for tonic, which would otherwise bring TLS of its own.
         let endpoint = Endpoint::from_shared(format!("http://{addr}"))
-            .map_err(invalid)?
+            .map_err(invalid_input)?
             .connect_timeout(CONNECT_TIMEOUT)
             .initial_connection_window_size(8 * 1024 * 1024)
             .initial_stream_window_size(4 * 1024 * 1024)
-            .http2_keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(PING_EVERY)
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_INTERVAL)
             .keep_alive_while_idle(true);
         let (addr, dialer) = (addr.to_owned(), self.clone());
         Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
             let (addr, dialer, name) = (addr.clone(), dialer.clone(), name.clone());
             async move {
-                if wanted == Wanted::Open && dialer.credentials.roots().is_empty() {
+                if required == RequiredProof::Open && dialer.credentials.roots().is_empty() {
                     return Err(io::Error::other("this node is sealed"));
                 }
                 let stream = TcpStream::connect(&addr).await?;
                 stream.set_nodelay(true)?;
-                let in_force = dialer.certificates.in_force();
+                let active = dialer.certificates.active();
                 let expected = ExpectedPeer::Named(name.clone());
-                let tls = peer_client_config(&in_force.material, &dialer.cluster, expected)
-                    .map_err(invalid)?;
+                let tls = peer_client_config(&active.material, &dialer.cluster, expected)
+                    .map_err(invalid_input)?;
                 let stream = TlsConnector::from(tls).connect(peer_server_name(), stream).await?;
                 let mut stream = TlsStream::Client(stream);
                 let credentials = &dialer.credentials;
-                let (proof, sealed) = credentials.exchange(&mut stream, name.as_ref()).await?;
-                let is_wanted = match wanted {
-                    Wanted::Any => true,
-                    Wanted::Open => credentials.accepts(&proof),
-                    Wanted::Of(domain) => proof.is_of(domain),
+                let (proof, sealed) =
+                    credentials.exchange_proofs(&mut stream, name.as_ref()).await?;
+                let is_accepted = match required {
+                    RequiredProof::None => true,
+                    RequiredProof::Open => credentials.accepts(&proof),
+                    RequiredProof::Domain(domain) => proof.proves_domain(domain),
                 };
-                if !is_wanted {
+                if !is_accepted {
                     // For Raft, a sealed node is as gone as a process that has ended.
-                    let kind = match proof.is_of_sealed() {
+                    let kind = match proof.claims_sealed() {
                         true => io::ErrorKind::ConnectionRefused,
                         false => io::ErrorKind::Other,
                     };
@@ -101,14 +107,15 @@ impl Dialer {
                 }
                 let credentials = Arc::clone(credentials);
                 // A node that was removed keeps its old root key, and must not answer in place of a member.
-                let is_proven = move || wanted != Wanted::Open || credentials.accepts(&proof);
-                Ok::<_, io::Error>(TokioIo::new(WhileProven::new(stream, sealed, is_proven)))
+                let is_proven =
+                    move || required != RequiredProof::Open || credentials.accepts(&proof);
+                Ok::<_, io::Error>(TokioIo::new(ProvenStream::new(stream, sealed, is_proven)))
             }
         })))
     }
 }
 
-fn invalid(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
+fn invalid_input(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, error)
 }
 
@@ -116,7 +123,7 @@ impl PeerDialer for Dialer {
     fn dial(&self, name: &str, addr: &str) -> Channel {
         // Names and addresses come from checked records; one that cannot be dialled is a node
         // that cannot be reached.
-        self.channel(name, addr, Wanted::Open).unwrap_or_else(|error| {
+        self.channel(name, addr, RequiredProof::Open).unwrap_or_else(|error| {
             tracing::error!(name, addr, %error, "a member cannot be dialled");
             Endpoint::from_static("http://0.0.0.0:0").connect_lazy()
         })

@@ -16,9 +16,9 @@ use tonic::service::Routes;
 use tonic::{Request, Response, Status};
 
 use crate::api::kms::{Answer, KmsService, Methods};
-use crate::certificates::InForce;
+use crate::certificates::ActiveTls;
 use crate::error::StartError;
-use crate::listener::{API, Listener, Quota, serve};
+use crate::listener::{API_PROFILE, Listener, Quota, serve};
 use crate::node::ApiApp;
 
 /// Connections at once, all from this machine.
@@ -33,16 +33,16 @@ pub async fn echo(
 ) -> Result<(SocketAddr, impl Future<Output = ()> + use<>), StartError> {
     let address = SocketAddr::from(([127, 0, 0, 1], 0));
     let bound = |source| StartError::Bind { address, source };
-    let in_force = InForce::new(material.clone(), material.identity().cluster())?;
+    let active = ActiveTls::new(material.clone(), material.identity().cluster())?;
     let listener = TcpListener::bind(address).await.map_err(bound)?;
     let address = listener.local_addr().map_err(bound)?;
     let router = Routes::new(KmsService(Echo)).into_axum_router();
     let serving = async move {
         // Held here, so that nobody ever says stop.
         let (_go, stop) = watch::channel(false);
-        let (_keep, tls) = watch::channel(Arc::new(in_force));
+        let (_keep, tls) = watch::channel(Arc::new(active));
         let with = Listener {
-            side: API,
+            profile: API_PROFILE,
             quota: Quota { connections: CONNECTIONS_MAX, per_source: CONNECTIONS_MAX },
             tls,
             app: Arc::new(ApiApp { router, node: None }),

@@ -1,7 +1,7 @@
 //! Why a node does not start, or ends.
 
 use crate::config::ConfigError;
-use crate::folder::FolderError;
+use crate::folder::DataDirError;
 
 /// Why a node did not start, or ended.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +56,7 @@ pub enum StartError {
     },
     /// The data folder.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    DataDir(#[from] DataDirError),
     /// The log, the snapshot, the audit segments or the index.
     #[error(transparent)]
     Replica(#[from] conclave_replica::StartError),

@@ -12,20 +12,20 @@ use conclave_replica::{Decided as Proposed, ProposeError};
 use conclave_store::{Revision, TxnBody};
 use tonic::Status;
 
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::meta::{outcome_unknown, unavailable};
 use crate::offload;
 
 /// How long a decision may wait for the quorum. A client tries again elsewhere with the same request id.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(8);
+pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(8);
 /// Decisions taken again because another txn came first. Beyond this, too many others write the same record.
 const ATTEMPTS_MAX: u32 = 64;
 /// Between looks at the clock of a node that has only just started.
-const LOOK_AGAIN: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of a decision.
 #[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
-pub(crate) enum Decided<T> {
+pub(crate) enum NextStep<T> {
     /// The txn to commit, and the value for the caller.
     Commit(TxnBody, T),
     /// A long computation for this principal. Decide again after the computation.
@@ -35,36 +35,36 @@ pub(crate) enum Decided<T> {
 /// A decision that took effect.
 pub(crate) struct Committed<T> {
     pub(crate) revision: Revision,
-    pub(crate) made: T,
+    pub(crate) value: T,
     /// The encrypted answer to an earlier attempt, if that attempt took effect instead.
-    pub(crate) first_answer: Option<Vec<u8>>,
+    pub(crate) first_response: Option<Vec<u8>>,
 }
 
 /// Commits what `decide` makes from the records and the cluster time, a Unix time in milliseconds.
 ///
 /// # Errors
 /// The errors of `decide`. Also if there is no quorum until `deadline`, or other txns keep changing the same records.
-pub(crate) async fn commit<T>(
-    hosted: &Hosted,
+pub(crate) async fn commit_decision<T>(
+    hosted: &HostedDomain,
     deadline: Instant,
-    mut decide: impl FnMut(u64) -> Result<Decided<T>, Status>,
+    mut decide: impl FnMut(u64) -> Result<NextStep<T>, Status>,
 ) -> Result<Committed<T>, Status> {
     for _ in 0..ATTEMPTS_MAX {
-        let (body, made) = match decide(cluster_time(hosted, deadline).await?)? {
-            Decided::Commit(body, made) => (body, made),
-            Decided::Compute(principal, computation) => {
-                offload::computed(&principal, computation).await?;
+        let (body, value) = match decide(wait_for_cluster_time(hosted, deadline).await?)? {
+            NextStep::Commit(body, value) => (body, value),
+            NextStep::Compute(principal, computation) => {
+                offload::compute_in_pool(&principal, computation).await?;
                 continue;
             }
         };
         match hosted.replica.propose(body, deadline).await {
             Ok(Proposed::Committed(revision)) => {
-                return Ok(Committed { revision, made, first_answer: None });
+                return Ok(Committed { revision, value, first_response: None });
             }
             Ok(Proposed::Known { revision, answer }) => {
                 // The answer is encrypted under a domain key that this node may not know yet.
                 wait_applied(hosted, revision.log_index.0, deadline).await?;
-                return Ok(Committed { revision, made, first_answer: Some(answer) });
+                return Ok(Committed { revision, value, first_response: Some(answer) });
             }
             Ok(Proposed::Conflict { log_index, .. }) => {
                 wait_applied(hosted, log_index.0, deadline).await?;
@@ -82,7 +82,7 @@ pub(crate) async fn commit<T>(
 
 /// Waits until this node has applied every change that was acknowledged before the call. An answer without guards needs this
 /// barrier, because a node that is cut off keeps old records.
-pub(crate) async fn read_barrier(hosted: &Hosted, deadline: Instant) -> Result<(), Status> {
+pub(crate) async fn read_barrier(hosted: &HostedDomain, deadline: Instant) -> Result<(), Status> {
     if Bug::StaleRead.is_active() {
         return Ok(());
     }
@@ -94,7 +94,7 @@ pub(crate) async fn read_barrier(hosted: &Hosted, deadline: Instant) -> Result<(
 
 /// Waits until a log entry is applied here.
 pub(crate) async fn wait_applied(
-    hosted: &Hosted,
+    hosted: &HostedDomain,
     index: u64,
     deadline: Instant,
 ) -> Result<(), Status> {
@@ -103,7 +103,7 @@ pub(crate) async fn wait_applied(
 }
 
 /// A node that has only just started does not know the cluster time before it has applied an entry.
-async fn cluster_time(hosted: &Hosted, deadline: Instant) -> Result<u64, Status> {
+async fn wait_for_cluster_time(hosted: &HostedDomain, deadline: Instant) -> Result<u64, Status> {
     loop {
         if let Some(now_ms) = hosted.replica.now_ms() {
             return Ok(now_ms);
@@ -111,6 +111,6 @@ async fn cluster_time(hosted: &Hosted, deadline: Instant) -> Result<u64, Status>
         if Instant::now() >= deadline {
             return Err(unavailable("cluster time is not known: is there a quorum of nodes up?"));
         }
-        tokio::time::sleep(LOOK_AGAIN).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

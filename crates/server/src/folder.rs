@@ -33,7 +33,7 @@ const FILE_LEN_MAX: u64 = STORED_SHARE_LEN_MAX as u64;
 
 /// Why a data folder cannot be used.
 #[derive(Debug, thiserror::Error)]
-pub enum FolderError {
+pub enum DataDirError {
     /// The system returned an error.
     #[error("{path}: {source}")]
     Io {
@@ -78,33 +78,33 @@ pub enum FolderError {
     },
     /// The folder was recovered for another node.
     #[error(
-        "{path} was recovered for node {made_for}, and this one is {name}: start it with that node's configuration, or recover again with this one's"
+        "{path} was recovered for node {owner}, and this one is {name}: start it with that node's configuration, or recover again with this one's"
     )]
-    MadeForOther {
+    OtherNode {
         /// The folder.
         path: PathBuf,
         /// The node that the folder belongs to.
-        made_for: String,
+        owner: String,
         /// The node that was started.
         name: String,
     },
     /// A path outside the data folder cannot be written.
     #[error("{1}; create this folder for the node's user, or set `{0}` in the configuration")]
-    Setting(&'static str, Box<FolderError>),
+    Setting(&'static str, Box<DataDirError>),
 }
 
 /// A locked data folder.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct DataDir {
     path: PathBuf,
     /// The open file holds the lock.
     _lock: File,
 }
 
-impl Folder {
+impl DataDir {
     /// Creates or opens the folder and locks it.
-    pub(crate) fn open(path: &Path) -> Result<Self, FolderError> {
-        make_dir(path)?;
+    pub(crate) fn open(path: &Path) -> Result<Self, DataDirError> {
+        create_private_dir(path)?;
         let lock_path = path.join("lock");
         let lock = OpenOptions::new()
             .create(true)
@@ -115,41 +115,41 @@ impl Folder {
             .open(&lock_path)
             .map_err(io_at(&lock_path))?;
         if rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err() {
-            return Err(FolderError::InUse { path: path.to_owned() });
+            return Err(DataDirError::InUse { path: path.to_owned() });
         }
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
     /// The node's enrolment key, made when the folder is new.
-    pub(crate) fn enrolment(&self) -> Result<HpkePrivateKey, FolderError> {
+    pub(crate) fn load_or_create_enrolment_key(&self) -> Result<HpkePrivateKey, DataDirError> {
         let path = self.path.join("enrolment");
-        if let Some(bytes) = read(&path)? {
+        if let Some(bytes) = read_file(&path)? {
             let bytes = Zeroizing::new(bytes);
-            let mut file = decode::<Enrolment>(&path, &bytes)?;
+            let mut file = decode_file::<Enrolment>(&path, &bytes)?;
             check_format(&path, file.format)?;
             let key = Zeroizing::new(std::mem::take(&mut file.private_key));
             return HpkePrivateKey::from_bytes(&key).map_err(|_| damaged(&path, "not a key"));
         }
         let key = HpkePrivateKey::generate(&mut SystemEntropy);
-        self.put_enrolment(&key)?;
+        self.put_enrolment_key(&key)?;
         Ok(key)
     }
 
     /// Stores the enrolment key of a node that is no member yet.
-    pub(crate) fn put_enrolment(&self, key: &HpkePrivateKey) -> Result<(), FolderError> {
+    pub(crate) fn put_enrolment_key(&self, key: &HpkePrivateKey) -> Result<(), DataDirError> {
         let mut file = Enrolment { format: FORMAT, private_key: key.to_secret().expose().to_vec() };
         let bytes = Zeroizing::new(file.encode_to_vec());
         zeroize::Zeroize::zeroize(&mut file.private_key);
-        write(&self.path.join("enrolment"), &bytes)
+        write_atomically(&self.path.join("enrolment"), &bytes)
     }
 
     /// The domain in this folder, if there is one.
-    pub(crate) fn domain(&self) -> Result<Option<DomainFolder>, FolderError> {
+    pub(crate) fn find_domain(&self) -> Result<Option<DomainDir>, DataDirError> {
         if self.has_unfinished()? {
-            return Err(FolderError::Unfinished { path: self.path.clone() });
+            return Err(DataDirError::Unfinished { path: self.path.clone() });
         }
-        let (found, nameless) = domain_in(&self.path.join("domains"))?;
-        for path in nameless {
+        let (found, without_identity) = scan_domains(&self.path.join("domains"))?;
+        for path in without_identity {
             // A founding or an admission broke off before its first file. The folder is empty.
             fs::remove_dir_all(&path).map_err(io_at(&path))?;
         }
@@ -162,27 +162,27 @@ impl Folder {
         domain_id: [u8; 16],
         raft_id: u64,
         name: &str,
-    ) -> Result<DomainFolder, FolderError> {
+    ) -> Result<DomainDir, DataDirError> {
         let path = self.path.join("domains").join(hex::encode(domain_id));
         // An earlier attempt broke off. Its folder has nothing that counts.
-        while let Some(left) = self.domain()? {
+        while let Some(left) = self.find_domain()? {
             self.remove_domain(&left)?;
         }
-        make_dir(&path)?;
+        create_private_dir(&path)?;
         let identity = NodeIdentity {
             format: FORMAT,
             domain_id: domain_id.to_vec(),
             raft_id,
             name: name.to_owned(),
         };
-        write(&path.join("identity"), &identity.encode_to_vec())?;
+        write_atomically(&path.join("identity"), &identity.encode_to_vec())?;
         sync_dir(&self.path.join("domains"))?;
         sync_dir(&self.path)?;
-        Ok(DomainFolder { path, domain_id, raft_id, recovered: None })
+        Ok(DomainDir { path, domain_id, raft_id, recovered: None })
     }
 
     /// Removes a domain that this node never became a member of.
-    pub(crate) fn remove_domain(&self, domain: &DomainFolder) -> Result<(), FolderError> {
+    pub(crate) fn remove_domain(&self, domain: &DomainDir) -> Result<(), DataDirError> {
         // The identity file goes first. Without this file, the other files have no meaning.
         let identity = domain.path.join("identity");
         fs::remove_file(&identity).map_err(io_at(&identity))?;
@@ -192,38 +192,42 @@ impl Folder {
 }
 
 /// The domain in a data folder, read without any change, and the lock that keeps a node from starting meanwhile.
-pub(crate) fn survey(path: &Path) -> Result<(Option<File>, Option<DomainFolder>), FolderError> {
+pub(crate) fn open_read_only(
+    path: &Path,
+) -> Result<(Option<File>, Option<DomainDir>), DataDirError> {
     let lock_path = path.join("lock");
     let lock = match File::open(&lock_path) {
         Ok(lock) => Some(lock),
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
-        Err(source) => return Err(FolderError::Io { path: lock_path, source }),
+        Err(source) => return Err(DataDirError::Io { path: lock_path, source }),
     };
     let is_free = |lock: &File| {
         rustix::fs::flock(lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_ok()
     };
     if !lock.as_ref().is_none_or(is_free) {
-        return Err(FolderError::InUse { path: path.to_owned() });
+        return Err(DataDirError::InUse { path: path.to_owned() });
     }
-    Ok((lock, domain_in(&path.join("domains"))?.0))
+    Ok((lock, scan_domains(&path.join("domains"))?.0))
 }
 
 /// Finds the domain folder with an identity file. Also returns the folders without one.
-fn domain_in(domains: &Path) -> Result<(Option<DomainFolder>, Vec<PathBuf>), FolderError> {
-    let (mut found, mut nameless) = (None, Vec::new());
+fn scan_domains(domains: &Path) -> Result<(Option<DomainDir>, Vec<PathBuf>), DataDirError> {
+    let (mut found, mut without_identity) = (None, Vec::new());
     let entries = match fs::read_dir(domains) {
         Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok((None, nameless)),
-        Err(source) => return Err(FolderError::Io { path: domains.to_owned(), source }),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok((None, without_identity));
+        }
+        Err(source) => return Err(DataDirError::Io { path: domains.to_owned(), source }),
     };
     refuse_links(domains)?;
     for entry in entries {
         let path = entry.map_err(io_at(domains))?.path();
-        let Some(bytes) = read(&path.join("identity"))? else {
-            nameless.push(path);
+        let Some(bytes) = read_file(&path.join("identity"))? else {
+            without_identity.push(path);
             continue;
         };
-        let identity = decode::<NodeIdentity>(&path, &bytes)?;
+        let identity = decode_file::<NodeIdentity>(&path, &bytes)?;
         check_format(&path, identity.format)?;
         let domain_id = identity
             .domain_id
@@ -233,15 +237,15 @@ fn domain_in(domains: &Path) -> Result<(Option<DomainFolder>, Vec<PathBuf>), Fol
         if found.is_some() {
             return Err(damaged(domains, "two domains in one folder"));
         }
-        let recovered = recovered(&path)?;
-        found = Some(DomainFolder { path, domain_id, raft_id: identity.raft_id, recovered });
+        let recovered = read_recovered(&path)?;
+        found = Some(DomainDir { path, domain_id, raft_id: identity.raft_id, recovered });
     }
-    Ok((found, nameless))
+    Ok((found, without_identity))
 }
 
 /// The folder of one domain.
 #[derive(Clone, Debug)]
-pub(crate) struct DomainFolder {
+pub(crate) struct DomainDir {
     pub(crate) path: PathBuf,
     pub(crate) domain_id: [u8; 16],
     pub(crate) raft_id: u64,
@@ -255,21 +259,21 @@ pub(crate) fn recovery_context(raft_id: u64, recovered: &Recovered) -> Vec<u8> {
     [&raft_id.to_be_bytes()[..], &facts.encode_to_vec()].concat()
 }
 
-fn recovered(domain: &Path) -> Result<Option<Recovered>, FolderError> {
+fn read_recovered(domain: &Path) -> Result<Option<Recovered>, DataDirError> {
     let path = domain.join("recovered");
-    let Some(bytes) = read(&path)? else { return Ok(None) };
-    let recovered = decode::<Recovered>(&path, &bytes)?;
+    let Some(bytes) = read_file(&path)? else { return Ok(None) };
+    let recovered = decode_file::<Recovered>(&path, &bytes)?;
     check_format(&path, recovered.format)?;
     Ok(Some(recovered))
 }
 
-impl DomainFolder {
+impl DomainDir {
     /// Checks that a recovered folder belongs to this node.
-    pub(crate) fn check_made_for(&self, name: &str) -> Result<(), FolderError> {
+    pub(crate) fn check_owner(&self, name: &str) -> Result<(), DataDirError> {
         match &self.recovered {
             Some(recovered) if recovered.node != name => {
-                let (path, made_for) = (self.path.clone(), recovered.node.clone());
-                Err(FolderError::MadeForOther { path, made_for, name: name.to_owned() })
+                let (path, owner) = (self.path.clone(), recovered.node.clone());
+                Err(DataDirError::OtherNode { path, owner, name: name.to_owned() })
             }
             _ => Ok(()),
         }
@@ -281,7 +285,7 @@ impl DomainFolder {
         &self,
         operator: &OperatorKey,
         (epoch, root): (EpochNumber, &Key),
-    ) -> Result<Option<Vec<Key>>, FolderError> {
+    ) -> Result<Option<Vec<Key>>, DataDirError> {
         let mut shares = self.shares()?.into_iter().filter(|(number, _)| *number == epoch.0);
         let stored = shares.next().and_then(|(_, bytes)| StoredShare::parse(&bytes).ok());
         let domain = DomainId(self.domain_id);
@@ -300,19 +304,19 @@ impl DomainFolder {
     }
 
     /// Whether this node has ever had a share, or was recovered.
-    pub(crate) fn was_member(&self) -> Result<bool, FolderError> {
+    pub(crate) fn was_member(&self) -> Result<bool, DataDirError> {
         let shares = self.path.join("shares");
         let has_shares = shares.try_exists().map_err(io_at(&shares))?;
         Ok(self.recovered.is_some() || has_shares)
     }
 
     /// The encrypted shares by share epoch.
-    pub(crate) fn shares(&self) -> Result<Vec<(u64, Vec<u8>)>, FolderError> {
+    pub(crate) fn shares(&self) -> Result<Vec<(u64, Vec<u8>)>, DataDirError> {
         let folder = self.path.join("shares");
         let entries = match fs::read_dir(&folder) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(source) => return Err(FolderError::Io { path: folder, source }),
+            Err(source) => return Err(DataDirError::Io { path: folder, source }),
         };
         let mut shares = Vec::new();
         for entry in entries {
@@ -323,7 +327,7 @@ impl DomainFolder {
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let epoch =
                 name.parse().map_err(|_| damaged(&path, "its name is not a share epoch"))?;
-            if let Some(bytes) = read(&path)? {
+            if let Some(bytes) = read_file(&path)? {
                 shares.push((epoch, bytes));
             }
         }
@@ -332,15 +336,15 @@ impl DomainFolder {
     }
 
     /// Stores an encrypted share durably.
-    pub(crate) fn put_share(&self, epoch: u64, bytes: &[u8]) -> Result<(), FolderError> {
+    pub(crate) fn put_share(&self, epoch: u64, bytes: &[u8]) -> Result<(), DataDirError> {
         let folder = self.path.join("shares");
-        make_dir(&folder)?;
+        create_private_dir(&folder)?;
         sync_dir(&self.path)?;
-        write(&folder.join(epoch.to_string()), bytes)
+        write_atomically(&folder.join(epoch.to_string()), bytes)
     }
 
     /// Deletes the share of `epoch`.
-    pub(crate) fn drop_share(&self, epoch: u64) -> Result<(), FolderError> {
+    pub(crate) fn delete_share(&self, epoch: u64) -> Result<(), DataDirError> {
         let folder = self.path.join("shares");
         let path = folder.join(epoch.to_string());
         match fs::remove_file(&path) {
@@ -356,20 +360,20 @@ pub(crate) fn put_start_code(
     path: &Path,
     name: &str,
     code: Option<&StartCode>,
-) -> Result<(), FolderError> {
+) -> Result<(), DataDirError> {
     let Some(code) = code else { return remove_if_present(path) };
     path.parent()
-        .map_or(Ok(()), make_dir)
-        .and_then(|()| write(path, format!("{name} {code}\n").as_bytes()))
-        .map_err(|error| FolderError::Setting("start_code_file", Box::new(error)))
+        .map_or(Ok(()), create_private_dir)
+        .and_then(|()| write_atomically(path, format!("{name} {code}\n").as_bytes()))
+        .map_err(|error| DataDirError::Setting("start_code_file", Box::new(error)))
 }
 
 /// Creates the node's private folder in `cache_dir`.
-pub(crate) fn make_cache_dir(path: &Path) -> Result<(), FolderError> {
-    make_dir(path).map_err(|error| FolderError::Setting("cache_dir", Box::new(error)))
+pub(crate) fn create_cache_dir(path: &Path) -> Result<(), DataDirError> {
+    create_private_dir(path).map_err(|error| DataDirError::Setting("cache_dir", Box::new(error)))
 }
 
-fn remove_if_present(path: &Path) -> Result<(), FolderError> {
+fn remove_if_present(path: &Path) -> Result<(), DataDirError> {
     match fs::remove_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         removed => removed.map_err(io_at(path)),
@@ -377,7 +381,7 @@ fn remove_if_present(path: &Path) -> Result<(), FolderError> {
 }
 
 /// Refuses links in `path`.
-fn refuse_links(path: &Path) -> Result<(), FolderError> {
+fn refuse_links(path: &Path) -> Result<(), DataDirError> {
     let metadata = path.symlink_metadata().map_err(io_at(path))?;
     if metadata.is_dir() {
         let mut entries = fs::read_dir(path).map_err(io_at(path))?;
@@ -385,27 +389,27 @@ fn refuse_links(path: &Path) -> Result<(), FolderError> {
     }
     match metadata.is_file() && metadata.nlink() == 1 {
         true => Ok(()),
-        false => Err(FolderError::Link { path: path.to_owned() }),
+        false => Err(DataDirError::Link { path: path.to_owned() }),
     }
 }
 
-fn make_dir(path: &Path) -> Result<(), FolderError> {
+fn create_private_dir(path: &Path) -> Result<(), DataDirError> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io_at(path))
 }
 
-fn sync_dir(path: &Path) -> Result<(), FolderError> {
+fn sync_dir(path: &Path) -> Result<(), DataDirError> {
     match File::open(path) {
         Ok(folder) => folder.sync_all().map_err(io_at(path)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        Err(source) => Err(FolderError::Io { path: path.to_owned(), source }),
+        Err(source) => Err(DataDirError::Io { path: path.to_owned(), source }),
     }
 }
 
-fn read(path: &Path) -> Result<Option<Vec<u8>>, FolderError> {
+fn read_file(path: &Path) -> Result<Option<Vec<u8>>, DataDirError> {
     let length = match fs::metadata(path) {
         Ok(metadata) => metadata.len(),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(source) => return Err(FolderError::Io { path: path.to_owned(), source }),
+        Err(source) => return Err(DataDirError::Io { path: path.to_owned(), source }),
     };
     if length > FILE_LEN_MAX {
         return Err(damaged(path, "it is too large"));
@@ -414,26 +418,26 @@ fn read(path: &Path) -> Result<Option<Vec<u8>>, FolderError> {
 }
 
 /// Writes a whole file or nothing: under another name, then synced and renamed.
-fn write(path: &Path, bytes: &[u8]) -> Result<(), FolderError> {
-    let beside = path.with_extension("new");
+fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
+    let temporary = path.with_extension("new");
     // A new file, because whoever wrote to this folder while the node was stopped may have left a link there.
-    remove_if_present(&beside)?;
+    remove_if_present(&temporary)?;
     let mut file = OpenOptions::new()
         .create_new(true)
         .write(true)
         .mode(0o600)
-        .open(&beside)
-        .map_err(io_at(&beside))?;
-    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io_at(&beside))?;
-    fs::rename(&beside, path).map_err(io_at(path))?;
+        .open(&temporary)
+        .map_err(io_at(&temporary))?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(io_at(&temporary))?;
+    fs::rename(&temporary, path).map_err(io_at(path))?;
     sync_dir(path.parent().unwrap_or(Path::new(".")))
 }
 
-fn decode<M: Message + Default>(path: &Path, bytes: &[u8]) -> Result<M, FolderError> {
+fn decode_file<M: Message + Default>(path: &Path, bytes: &[u8]) -> Result<M, DataDirError> {
     M::decode(bytes).map_err(|_| damaged(path, "it does not parse"))
 }
 
-fn check_format(path: &Path, format: u32) -> Result<(), FolderError> {
+fn check_format(path: &Path, format: u32) -> Result<(), DataDirError> {
     if format == FORMAT {
         Ok(())
     } else {
@@ -441,12 +445,12 @@ fn check_format(path: &Path, format: u32) -> Result<(), FolderError> {
     }
 }
 
-fn damaged(path: &Path, reason: &'static str) -> FolderError {
-    FolderError::Damaged { path: path.to_owned(), reason }
+fn damaged(path: &Path, reason: &'static str) -> DataDirError {
+    DataDirError::Damaged { path: path.to_owned(), reason }
 }
 
-fn io_at(path: &Path) -> impl FnOnce(io::Error) -> FolderError + '_ {
-    move |source| FolderError::Io { path: path.to_owned(), source }
+fn io_at(path: &Path) -> impl FnOnce(io::Error) -> DataDirError + '_ {
+    move |source| DataDirError::Io { path: path.to_owned(), source }
 }
 
 #[cfg(test)]
@@ -457,28 +461,28 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_comes_back_as_it_was_left() {
+    fn a_data_directory_survives_a_restart() {
         let dir = tempfile::tempdir().unwrap();
         let public = {
-            let folder = Folder::open(dir.path()).unwrap();
-            assert!(matches!(Folder::open(dir.path()), Err(FolderError::InUse { .. })));
-            assert!(folder.domain().unwrap().is_none());
+            let folder = DataDir::open(dir.path()).unwrap();
+            assert!(matches!(DataDir::open(dir.path()), Err(DataDirError::InUse { .. })));
+            assert!(folder.find_domain().unwrap().is_none());
             let domain = folder.create_domain([7; 16], 3, "n3").unwrap();
             for epoch in 1..=3 {
                 domain.put_share(epoch, b"wrapped").unwrap();
             }
-            domain.drop_share(1).unwrap();
-            domain.drop_share(1).unwrap();
-            *folder.enrolment().unwrap().public().as_bytes()
+            domain.delete_share(1).unwrap();
+            domain.delete_share(1).unwrap();
+            *folder.load_or_create_enrolment_key().unwrap().public().as_bytes()
         };
-        let folder = Folder::open(dir.path()).unwrap();
-        assert_eq!(folder.enrolment().unwrap().public().as_bytes(), &public);
-        let domain = folder.domain().unwrap().unwrap();
+        let folder = DataDir::open(dir.path()).unwrap();
+        assert_eq!(folder.load_or_create_enrolment_key().unwrap().public().as_bytes(), &public);
+        let domain = folder.find_domain().unwrap().unwrap();
         assert_eq!((domain.domain_id, domain.raft_id), ([7; 16], 3));
         let epochs: Vec<u64> = domain.shares().unwrap().iter().map(|(epoch, _)| *epoch).collect();
         assert_eq!(epochs, [2, 3]);
         folder.remove_domain(&domain).unwrap();
-        assert!(folder.domain().unwrap().is_none());
+        assert!(folder.find_domain().unwrap().is_none());
     }
 
     #[test]
@@ -491,7 +495,7 @@ mod tests {
             let disk_keys = vec![RecoveredDiskKey { share_epoch: 1, encrypted: encrypted.clone() }];
             let recovered = Some(Recovered { last_index, disk_keys, ..facts.clone() });
             let folder =
-                DomainFolder { path: PathBuf::new(), domain_id: [7; 16], raft_id: 3, recovered };
+                DomainDir { path: PathBuf::new(), domain_id: [7; 16], raft_id: 3, recovered };
             folder.recovered_disk_key(epoch, &root).is_some()
         };
         assert!(opens_with(7) && !opens_with(8));

@@ -6,7 +6,7 @@ use std::path::Path;
 use conclave_proto::v1::{InitMember, ListAuditRequest};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::folder::Folder;
+use crate::folder::DataDir;
 
 /// A configuration file's text.
 pub fn config(text: &str) -> bool {
@@ -51,14 +51,14 @@ pub fn nodes(nodes: &[InitMember], max: usize) -> bool {
 
 /// What a listing of the audit log asks for.
 pub fn audit_filter(request: &ListAuditRequest) -> bool {
-    crate::api::audit::is_well_formed(request)
+    crate::api::audit::is_valid_audit_filter(request)
 }
 
 /// A node's data folder, as at a start: its enrolment key, its domain and the shares there.
 pub fn folder(path: &Path) -> bool {
-    let Ok(folder) = Folder::open(path) else { return false };
-    let enrolment = folder.enrolment();
-    let shares = folder.domain().and_then(|domain| {
+    let Ok(folder) = DataDir::open(path) else { return false };
+    let enrolment = folder.load_or_create_enrolment_key();
+    let shares = folder.find_domain().and_then(|domain| {
         domain.map(|domain| domain.shares()).transpose().map(Option::unwrap_or_default)
     });
     let parse = |(_, bytes): &(u64, Vec<u8>)| conclave_seal::StoredShare::parse(bytes).is_ok();

@@ -19,82 +19,82 @@ use tonic::Status;
 
 use crate::config::Config;
 use crate::credentials::{Credentials, PeerProof};
-use crate::folder::DomainFolder;
-use crate::resealing::Progress;
-use crate::token::Token;
+use crate::folder::DomainDir;
+use crate::resealing::ReencryptionProgress;
+use crate::token::HsmToken;
 
 /// The records that say who is a member and holds a root key that counts.
-const MEMBERSHIP: [Kind; 3] = [Kind::Members, Kind::Admissions, Kind::ShareEpoch];
+const MEMBERSHIP_RECORDS: [Kind; 3] = [Kind::Members, Kind::Admissions, Kind::ShareEpoch];
 
 /// Audit entries that wait until the node is open. What comes after is in the log of the node only.
-pub(crate) const UNRECORDED_MAX: usize = 1_000;
+pub(crate) const DEFERRED_EVENTS_MAX: usize = 1_000;
 
 /// One domain on this node.
-pub(crate) struct Hosted {
-    pub(crate) folder: DomainFolder,
+pub(crate) struct HostedDomain {
+    pub(crate) dir: DomainDir,
     pub(crate) name: String,
     pub(crate) region: String,
     /// How many keys the domain may have, as far as this node makes them.
     pub(crate) keys_max: u32,
     pub(crate) replica: Replica,
     /// The node's HSM, if it is configured with one.
-    pub(crate) token: Option<Token>,
+    pub(crate) token: Option<HsmToken>,
     pub(crate) cache: Cache,
     /// Wakes the task in `tending.rs`: a share, a root key or a share epoch has changed.
-    pub(crate) news: Arc<Notify>,
+    pub(crate) shares_changed: Arc<Notify>,
     /// How far this node, while it leads, is with sealing records again.
-    pub(crate) resealing: Progress,
-    pub(crate) giver: Giver,
+    pub(crate) reencryption: ReencryptionProgress,
+    pub(crate) releaser: Giver,
     seal: Mutex<NodeSeal>,
     keyring: RwLock<Option<Keyring>>,
     info: RwLock<Option<Arc<DomainInfo>>>,
     /// Why the node is not open, for people.
     detail: Mutex<String>,
     /// One permit for each audit entry that may wait until the node is open.
-    pub(crate) unrecorded: Arc<Semaphore>,
+    pub(crate) deferred_events: Arc<Semaphore>,
     /// Held while the disk gets another key, and while a share is stored together with the key in use.
     pub(crate) changing_disk_key: tokio::sync::Mutex<()>,
     /// A root key has come.
-    pub(crate) rooted: Notify,
+    pub(crate) root_received: Notify,
     opened: watch::Sender<bool>,
     pub(crate) credentials: Arc<Credentials>,
-    barred: Option<String>,
+    unseal_disabled: Option<String>,
     known_id: DomainId,
 }
 
-impl Hosted {
+impl HostedDomain {
     pub(crate) fn new(
-        folder: DomainFolder,
+        dir: DomainDir,
         config: &Config,
         replica: Replica,
         seal: NodeSeal,
-        token: Option<Token>,
+        token: Option<HsmToken>,
         credentials: Arc<Credentials>,
-        barred: Option<String>,
+        unseal_disabled: Option<String>,
     ) -> Self {
-        let (domain, me) = (DomainId(folder.domain_id), RaftId(folder.raft_id));
-        let giver = Giver::new(domain, me, Key::generate(&mut SystemEntropy));
+        let (domain, me) = (DomainId(dir.domain_id), RaftId(dir.raft_id));
+        let releaser = Giver::new(domain, me, Key::generate(&mut SystemEntropy));
         Self {
-            folder,
+            dir,
             name: credentials.name().to_owned(),
             region: config.region.clone(),
             keys_max: config.limits.keys,
             replica,
             token,
             cache: Cache::default(),
-            news: Arc::default(),
-            resealing: Progress::default(),
-            giver,
+            shares_changed: Arc::default(),
+            reencryption: ReencryptionProgress::default(),
+            releaser,
             seal: Mutex::new(seal),
             keyring: RwLock::new(None),
             info: RwLock::new(None),
             detail: Mutex::default(),
-            unrecorded: Arc::new(Semaphore::new(UNRECORDED_MAX)),
+            deferred_events: Arc::new(Semaphore::new(DEFERRED_EVENTS_MAX)),
             changing_disk_key: tokio::sync::Mutex::default(),
-            rooted: Notify::new(),
+            root_received: Notify::new(),
             opened: watch::Sender::new(false),
             credentials,
-            barred,
+            unseal_disabled,
             known_id: config.domain.unwrap_or(domain),
         }
     }
@@ -107,11 +107,11 @@ impl Hosted {
 
     /// What the folder, the records and calls between nodes are bound to. It never changes.
     pub(crate) fn domain_id(&self) -> DomainId {
-        DomainId(self.folder.domain_id)
+        DomainId(self.dir.domain_id)
     }
 
     pub(crate) fn raft_id(&self) -> RaftId {
-        RaftId(self.folder.raft_id)
+        RaftId(self.dir.raft_id)
     }
 
     /// The node's own share and its way to the root key.
@@ -136,13 +136,13 @@ impl Hosted {
 
     /// Why this node must stay sealed whatever it is given, if it must: a self-test failed. Whoever
     /// unwraps a share or takes a key asks first.
-    pub(crate) fn barred(&self) -> Option<&str> {
-        self.barred.as_deref()
+    pub(crate) fn unseal_disabled(&self) -> Option<&str> {
+        self.unseal_disabled.as_deref()
     }
 
     /// Lends the keyring, if the node is open. Nobody can keep the keyring, so sealing wipes all keys.
-    pub(crate) fn with_keyring<T>(&self, use_it: impl FnOnce(Option<&Keyring>) -> T) -> T {
-        use_it(self.keyring.read().unwrap_or_else(PoisonError::into_inner).as_ref())
+    pub(crate) fn with_keyring<T>(&self, work: impl FnOnce(Option<&Keyring>) -> T) -> T {
+        work(self.keyring.read().unwrap_or_else(PoisonError::into_inner).as_ref())
     }
 
     /// Reads the keyring anew if a record that it was read from has changed, and says whether that
@@ -179,7 +179,7 @@ impl Hosted {
             Some(stored) => {
                 Some(stored.disk_keys_by_root(root, self.raft_id()).unwrap_or_default())
             }
-            None => self.folder.recovered_disk_key(epoch, root).map(|key| vec![key]),
+            None => self.dir.recovered_disk_key(epoch, root).map(|key| vec![key]),
         };
         let key = match (self.replica.disk_key(), kept) {
             // A share that came with another root key said who wrote the disk. This share must say the same.
@@ -203,14 +203,17 @@ impl Hosted {
         let mut seal = self.seal();
         if seal.state() == SealState::Open && seal.adopt(epoch, &root) {
             drop(seal);
-            self.hold_root(epoch, root);
+            self.install_root(epoch, root);
         }
     }
 
     /// Takes a root key that the seal knows of: this node can prove to be open, and takes part in Raft.
-    pub(crate) fn hold_root(&self, epoch: EpochNumber, root: Key) {
+    pub(crate) fn install_root(&self, epoch: EpochNumber, root: Key) {
         let seal = self.seal();
-        if seal.state() != SealState::Open || self.barred.is_some() || epoch < seal.since_theft() {
+        if seal.state() != SealState::Open
+            || self.unseal_disabled.is_some()
+            || epoch < seal.since_theft()
+        {
             return;
         }
         if let Err(reason) = self.check_disk(&seal, epoch, &root) {
@@ -239,14 +242,14 @@ impl Hosted {
         }
         self.replica.take_part(true);
         drop(seal);
-        self.rooted.notify_one();
+        self.root_received.notify_one();
     }
 
     /// The keyring that `root` opens. It must have an identity key of the domain, so nobody can plant other records.
     ///
     /// # Errors
     /// If the records do not open with `root`.
-    pub(crate) fn keyring_under(&self, root: &Key) -> Result<Keyring, KeyringError> {
+    pub(crate) fn decrypt_keyring(&self, root: &Key) -> Result<Keyring, KeyringError> {
         let keyring = Keyring::open(root, &self.replica.view())?;
         let proof = keyring.identity_key().sign(&[]);
         let is_of_domain =
@@ -269,9 +272,9 @@ impl Hosted {
             return Ok(None);
         }
         let epochs = self.share_epochs();
-        let counts = |epoch| epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
-        match newer.find(|(epoch, _)| counts(*epoch)) {
-            Some((_, root)) => self.keyring_under(root).map(Some),
+        let is_valid = |epoch| epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
+        match newer.find(|(epoch, _)| is_valid(*epoch)) {
+            Some((_, root)) => self.decrypt_keyring(root).map(Some),
             None => Ok(None),
         }
     }
@@ -282,23 +285,23 @@ impl Hosted {
     }
 
     /// Whether this node is open, now and later.
-    pub(crate) fn opened(&self) -> watch::Receiver<bool> {
+    pub(crate) fn watch_open(&self) -> watch::Receiver<bool> {
         self.opened.subscribe()
     }
 
     /// Waits until this node is open.
-    pub(crate) async fn until_open(&self) {
+    pub(crate) async fn wait_until_open(&self) {
         // The sender lives as long as `self`.
-        let _ = self.opened().wait_for(|is_open| *is_open).await;
+        let _ = self.watch_open().wait_for(|is_open| *is_open).await;
     }
 
     /// Puts the keyring in place: the node is open. Unless it was sealed while it opened.
     pub(crate) fn open(&self, keyring: Keyring) -> bool {
         let seal = self.seal();
-        let still = seal.state() == SealState::Open && self.barred.is_none();
-        if still {
+        let may_open = seal.state() == SealState::Open && self.unseal_disabled.is_none();
+        if may_open {
             let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
-            self.credentials.identify(keyring.identity_key().duplicate());
+            self.credentials.set_identity_key(keyring.identity_key().duplicate());
             // Two root keys may come at once, and the older one last.
             if held.as_ref().is_none_or(|held| held.root_epoch() <= keyring.root_epoch()) {
                 *held = Some(keyring);
@@ -306,10 +309,10 @@ impl Hosted {
             self.opened.send_replace(true);
         }
         drop(seal);
-        if still {
+        if may_open {
             self.set_detail("");
         }
-        still
+        may_open
     }
 
     /// From now on, former members need the newest root key. New members need it too: a removed machine may have had the name.
@@ -317,7 +320,8 @@ impl Hosted {
         let Members { members, former, .. } = self.members().unwrap_or_default();
         let is_new = |member: &Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
         let new = members.into_iter().filter(is_new).map(|member| member.name);
-        let removed = former.into_iter().filter(|name| !self.knows(name)).chain(new);
+        let removed =
+            former.into_iter().filter(|name| !self.is_member_or_admitted(name)).chain(new);
         self.credentials.set_removed(removed.collect(), epochs.newest().number);
     }
 
@@ -326,8 +330,8 @@ impl Hosted {
     pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, seal: &NodeSeal) {
         let (newest, since_theft) = (epochs.newest().number, seal.since_theft());
         let has_share = |epoch| seal.kept_share(epoch).is_some() || seal.kept().is_empty();
-        let counts = |epoch| epoch > newest && has_share(epoch) || epochs.get(epoch).is_some();
-        self.credentials.retain(|epoch| epoch >= since_theft && counts(epoch));
+        let is_valid = |epoch| epoch > newest && has_share(epoch) || epochs.get(epoch).is_some();
+        self.credentials.retain(|epoch| epoch >= since_theft && is_valid(epoch));
     }
 
     /// Wipes the keyring and everything opened with it, and takes no part in Raft any more.
@@ -336,7 +340,7 @@ impl Hosted {
         *self.keyring.write().unwrap_or_else(PoisonError::into_inner) = None;
         self.opened.send_replace(false);
         self.cache.clear();
-        self.credentials.clear();
+        self.credentials.wipe_and_disconnect();
     }
 
     /// Wipes every key and the own share: the node is sealed.
@@ -346,20 +350,20 @@ impl Hosted {
     }
 
     /// As [`Hosted::wipe`], until an operator ends it.
-    pub(crate) fn wipe_by_order(&self) {
+    pub(crate) fn wipe_by_operator(&self) {
         self.seal().seal_by_order();
         self.drop_keyring();
     }
 
     /// A public singleton record as applied here.
-    pub(crate) fn public<M: Message + Default>(&self, kind: Kind) -> Option<M> {
+    pub(crate) fn public_record<M: Message + Default>(&self, kind: Kind) -> Option<M> {
         debug_assert!(kind.is_public());
         let blob = self.replica.view().blob(&RecordId::singleton(kind)).ok()??;
         M::decode(blob.as_ref()).ok()
     }
 
     /// Whether the record is there, readable or not.
-    fn has(&self, kind: Kind) -> bool {
+    fn has_record(&self, kind: Kind) -> bool {
         self.replica.view().digest(&RecordId::singleton(kind)).is_some()
     }
 
@@ -389,7 +393,7 @@ impl Hosted {
 
     /// The members as applied here; none before the domain is founded.
     pub(crate) fn members(&self) -> Option<Members> {
-        self.public(Kind::Members)
+        self.public_record(Kind::Members)
     }
 
     /// Whether this node is a member, as applied here.
@@ -399,13 +403,13 @@ impl Hosted {
     }
 
     /// Whether this node leads a recovered domain and has yet to become its only member.
-    pub(crate) fn awaits_members(&self) -> bool {
-        self.folder.recovered.is_some() && self.members().is_some() && !self.is_member()
+    pub(crate) fn is_recovery_pending(&self) -> bool {
+        self.dir.recovered.is_some() && self.members().is_some() && !self.is_member()
     }
 
     /// Nodes admitted but not yet members.
     pub(crate) fn admissions(&self) -> Admissions {
-        self.public(Kind::Admissions).unwrap_or_default()
+        self.public_record(Kind::Admissions).unwrap_or_default()
     }
 
     /// The domain's name and account, once it is founded.
@@ -413,7 +417,7 @@ impl Hosted {
         if let Some(info) = &*self.info.read().unwrap_or_else(PoisonError::into_inner) {
             return Some(Arc::clone(info));
         }
-        let domain: Domain = self.public(Kind::Domain)?;
+        let domain: Domain = self.public_record(Kind::Domain)?;
         let info = Arc::new(DomainInfo { name: domain.name, account: domain.account });
         *self.info.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&info));
         Some(info)
@@ -425,8 +429,8 @@ impl Hosted {
     }
 
     /// Whether the replica has applied the txn that founds the domain.
-    pub(crate) fn is_founded(&self) -> bool {
-        self.has(Kind::Domain)
+    pub(crate) fn is_initialized(&self) -> bool {
+        self.has_record(Kind::Domain)
     }
 
     pub(crate) fn set_detail(&self, detail: impl Into<String>) {
@@ -434,7 +438,7 @@ impl Hosted {
     }
 
     pub(crate) fn detail(&self) -> String {
-        if let Some(reason) = &self.barred {
+        if let Some(reason) = &self.unseal_disabled {
             return reason.clone();
         }
         self.detail.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -443,8 +447,8 @@ impl Hosted {
     /// Whether a node of that name is a member or admitted, as applied here. Before the first
     /// members are known here every node of the cluster may call: founding needs it, and a learner
     /// hears of the members from the leader.
-    pub(crate) fn knows(&self, name: &str) -> bool {
-        let Some(members) = self.members() else { return !self.has(Kind::Members) };
+    pub(crate) fn is_member_or_admitted(&self, name: &str) -> bool {
+        let Some(members) = self.members() else { return !self.has_record(Kind::Members) };
         members.members.iter().any(|member| member.name == name)
             || self.admissions().admissions.iter().any(|admission| {
                 admission.member.as_ref().is_some_and(|member| member.name == name)
@@ -460,19 +464,19 @@ impl Hosted {
         // Each message of a node comes here, so the records are not read again before they change.
         let records = {
             let view = self.replica.view();
-            MEMBERSHIP.map(|kind| view.digest(&RecordId::singleton(kind)))
+            MEMBERSHIP_RECORDS.map(|kind| view.digest(&RecordId::singleton(kind)))
         };
         let state = (self.credentials.version(), records);
         if proof.is_some_and(|proof| proof.member_in() == Some(state)) {
             return Ok(());
         }
-        if !self.knows(name) {
+        if !self.is_member_or_admitted(name) {
             return Err(Status::permission_denied(format!("{name} is no member of this domain")));
         }
         let epochs = self.share_epochs();
-        let counts = |epoch| epochs.as_ref().is_none_or(|epochs| epochs.get(epoch).is_some());
+        let is_valid = |epoch| epochs.as_ref().is_none_or(|epochs| epochs.get(epoch).is_some());
         match proof {
-            Some(proof) if self.credentials.accepts_under(proof, counts) => {
+            Some(proof) if self.credentials.accepts_in_epochs(proof, is_valid) => {
                 proof.set_member_in(state);
                 Ok(())
             }

@@ -15,18 +15,18 @@ use tonic::{Code, Status};
 use tracing::{info, warn};
 use zeroize::Zeroizing;
 
-use crate::dialer::Wanted;
+use crate::dialer::RequiredProof;
 use crate::error::StartError;
-use crate::listener::told_to;
+use crate::listener::shutdown_requested;
 use crate::node::Node;
 use crate::peer;
 
 /// Between attempts, each at the next member.
-const EVERY: Duration = Duration::from_secs(2);
+const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// After a refusal, because each refusal is an audit entry.
-const AFTER_REFUSAL: Duration = Duration::from_secs(10);
+const RETRY_INTERVAL_AFTER_REFUSAL: Duration = Duration::from_secs(10);
 /// Until the log says that this node is a member.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member may take to add this node: the node first copies all records.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(700);
 
@@ -34,12 +34,12 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(700);
 const MEMORY_FILE_SYSTEMS: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x5049_5045];
 
 /// A join token with the approvals of its operators.
-pub(crate) struct Joining {
+pub(crate) struct JoinTokenFile {
     pub(crate) token: JoinToken,
     approvals: Vec<SignedApproval>,
 }
 
-impl Joining {
+impl JoinTokenFile {
     /// Reads the file of a join token for the node `name`.
     pub(crate) fn read(path: &Path, name: &str) -> Result<Self, StartError> {
         let unusable = |reason: String| StartError::JoinToken { path: path.to_owned(), reason };
@@ -55,7 +55,7 @@ impl Joining {
     /// Asks one member after the other until this node is a member. Then the process gets new start keys, because others may
     /// have the token.
     pub(crate) async fn run(self, node: Weak<Node>, mut stop: watch::Receiver<bool>) {
-        let mut told = String::new();
+        let mut last_error = String::new();
         let mut again = false;
         let mut members = self.token.peers.iter().cycle();
         while let (Some(node), Some(member)) = (node.upgrade(), members.next()) {
@@ -63,35 +63,44 @@ impl Joining {
                 info!("this node is a member; delete the file of its join token");
                 return node.renew_start_keys();
             }
-            let pause = match self.ask(&node, member, again).await {
+            let pause = match self.request_join(&node, member, again).await {
                 // The node learns from its log that it is a member.
-                Ok(()) => LOOK_AGAIN,
+                Ok(()) => POLL_INTERVAL,
                 Err(status) => {
-                    if told != status.message() {
-                        warn!(by = member.name, why = status.message(), "not added yet");
-                        status.message().clone_into(&mut told);
+                    if last_error != status.message() {
+                        warn!(by = member.name, reason = status.message(), "not added yet");
+                        status.message().clone_into(&mut last_error);
                     }
-                    if status.code() == Code::FailedPrecondition { AFTER_REFUSAL } else { EVERY }
+                    if status.code() == Code::FailedPrecondition {
+                        RETRY_INTERVAL_AFTER_REFUSAL
+                    } else {
+                        RETRY_INTERVAL
+                    }
                 }
             };
             again = true;
             drop(node);
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
-                () = told_to(&mut stop) => return,
+                () = shutdown_requested(&mut stop) => return,
             }
         }
     }
 
-    async fn ask(&self, node: &Arc<Node>, member: &JoinPeer, again: bool) -> Result<(), Status> {
-        let wanted = Wanted::Of(node.config.domain.unwrap_or(self.token.domain));
-        let mut client = peer::client_of(node, &member.name, &member.peer, None, wanted)?;
+    async fn request_join(
+        &self,
+        node: &Arc<Node>,
+        member: &JoinPeer,
+        again: bool,
+    ) -> Result<(), Status> {
+        let wanted = RequiredProof::Domain(node.config.domain.unwrap_or(self.token.domain));
+        let mut client = peer::client(node, &member.name, &member.peer, None, wanted)?;
         let request = JoinRequest {
             peer: node.config.peer.advertise.clone(),
             approvals: self.approvals.clone(),
             again,
         };
-        peer::timed(JOIN_TIMEOUT, client.join(request)).await.map(drop)
+        peer::call(JOIN_TIMEOUT, client.join(request)).await.map(drop)
     }
 }
 

@@ -56,11 +56,11 @@ use tracing::{error, info, warn};
 pub use config::{Config, ConfigError, LogFormat};
 pub use echo::echo;
 pub use error::StartError;
-pub use folder::FolderError;
+pub use folder::DataDirError;
 
-use crate::certificates::{Certificates, LoadError};
-use crate::listener::{API, Listener, PEER, Quota};
-use crate::node::{ApiApp, Attachments, Node, PeerApp};
+use crate::certificates::{Certificates, TlsLoadError};
+use crate::listener::{API_PROFILE, Listener, PEER_PROFILE, Quota};
+use crate::node::{ApiApp, Node, NodeHooks, PeerApp};
 
 /// Runs a node until SIGTERM or SIGINT, on a runtime of its own. The first signal drains the node before
 /// the stop, a second signal stops the node at once.
@@ -91,18 +91,18 @@ pub fn run_tested(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartEr
 
 async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     start_logging(&config);
-    memory::protect(config.secret_pages);
+    memory::protect_memory(config.secret_pages);
     let tested = self_test::check(self_tests);
     if let Err(failed) = &tested {
         error!(%failed, "this node stays sealed");
     }
     let certificates = Arc::new(Certificates::load(&config.tls).map_err(|error| match error {
-        LoadError::Material(error) => StartError::Material(error),
-        LoadError::Config(error) => StartError::Tls(error),
+        TlsLoadError::Material(error) => StartError::Material(error),
+        TlsLoadError::Config(error) => StartError::Tls(error),
     })?);
     let advertised = &config.api.advertise;
     let host = advertised.rsplit_once(':').map_or("", |(host, _)| host);
-    if !certificates.in_force().material.is_for_host(host.trim_matches(['[', ']'])) {
+    if !certificates.active().material.is_for_host(host.trim_matches(['[', ']'])) {
         return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
     }
     let api_listener = bind(config.api.listen)?;
@@ -116,39 +116,34 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
 
     let hangup = signal(SignalKind::hangup()).map_err(StartError::Signals)?;
     let quota = Quota {
-        connections: descriptors::connections(config.limits.connections),
+        connections: descriptors::reserve_descriptors(config.limits.connections),
         per_source: config.limits.connections_per_address,
     };
 
-    let attachments = Attachments { peer_router: peer::router, keeper: keeper::start };
+    let hooks =
+        NodeHooks { peer_router: peer::peer_router, start_reconcilers: keeper::start_reconcilers };
     let (stop, stopped) = watch::channel(false);
     let (failed, mut failure) = mpsc::channel(1);
-    let node = Node::start(
-        config,
-        Arc::clone(&certificates),
-        tested,
-        attachments,
-        stopped.clone(),
-        failed,
-    )
-    .await?;
+    let node =
+        Node::start(config, Arc::clone(&certificates), tested, hooks, stopped.clone(), failed)
+            .await?;
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
-    tokio::spawn(Arc::clone(&certificates).keep(hangup));
-    tokio::spawn(throttle::tell(Arc::downgrade(&node), stopped.clone()));
-    tokio::spawn(memory::tell(stopped.clone()));
+    tokio::spawn(Arc::clone(&certificates).run_reloader(hangup));
+    tokio::spawn(throttle::audit_throttling(Arc::downgrade(&node), stopped.clone()));
+    tokio::spawn(memory::warn_of_unlocked_secrets(stopped.clone()));
     if let Some((listener, metrics)) = probe_listener {
         let router = web::probe_router(Arc::clone(&node), metrics);
-        tokio::spawn(probe::serve(listener, router, stopped.clone()));
+        tokio::spawn(probe::serve_probes(listener, router, stopped.clone()));
     }
     let api = Listener {
-        side: API,
+        profile: API_PROFILE,
         quota,
         tls: certificates.watch(),
-        app: Arc::new(ApiApp { router: api::router(&node), node: Some(Arc::clone(&node)) }),
+        app: Arc::new(ApiApp { router: api::api_router(&node), node: Some(Arc::clone(&node)) }),
         counters: Arc::clone(&node.api_counters),
     };
     let peers = Listener {
-        side: PEER,
+        profile: PEER_PROFILE,
         quota,
         tls: certificates.watch(),
         app: Arc::new(PeerApp(Arc::clone(&node))),
@@ -164,29 +159,29 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     info!("stopping");
     if ended.is_ok() {
         tokio::select! {
-            () = drain::before_stop(&node) => {}
+            () = drain::drain_for_shutdown(&node) => {}
             _ = terminate.recv() => info!("told to stop again: stopping at once"),
             _ = interrupt.recv() => info!("told to stop again: stopping at once"),
         }
     }
     stop.send_replace(true);
-    let hsm_let_go = node.shutdown().await;
+    let hsm_stopped = node.shutdown().await;
     let _ = api.await;
     // Other nodes keep their streams to this node open until the streams break, so only answers that are
     // on their way are waited for.
-    let _ = tokio::time::timeout(LAST_ANSWERS, peers).await;
-    if !hsm_let_go {
-        end_at_once();
+    let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, peers).await;
+    if !hsm_stopped {
+        kill_own_process();
     }
     ended
 }
 
 /// How long other nodes may take to read their last answers.
-const LAST_ANSWERS: Duration = Duration::from_millis(100);
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Ends this process without tearing down its libraries. One of them is the HSM's module with a
 /// call under way: it may hold a lock that its own end waits for. Everything of ours is closed.
-fn end_at_once() {
+fn kill_own_process() {
     warn!("the HSM does not answer; ending without it, by SIGKILL");
     let _ = kill_process(getpid(), Signal::KILL);
 }

@@ -35,14 +35,14 @@ use tonic::metadata::MetadataMap;
 use tower::ServiceExt;
 use tracing::{debug, warn};
 
-use crate::certificates::InForce;
+use crate::certificates::ActiveTls;
 use crate::counters::ListenerCounters;
 use crate::credentials::{Credentials, PeerProof};
 use crate::meta::unavailable;
-use gathered::gathered;
+use gathered::coalesce_writes;
 pub(crate) use sources::Quota;
-use sources::{Place, Sources};
-use watched::{Patience, Watched, WatchedAnswer, WatchedStream};
+use sources::{ConnectionPermit, Permits};
+use watched::{DeadlineTracker, Timeouts, TrackedResponse, TrackedStream};
 
 /// A handshake that takes longer is cut.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -61,18 +61,18 @@ const LOCAL_RESETS_MAX: usize = 256;
 /// How long open requests may take to end once the connection or the node is to stop.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// HTTP/2 pings find an end that is gone: asked this often, cut after the same without an answer.
-const PING_EVERY: Duration = Duration::from_secs(10);
+const PING_INTERVAL: Duration = Duration::from_secs(10);
 /// A request of a client that was under way for longer is refused.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 /// Between looks at a connection's deadlines.
-const WATCH_EVERY: Duration = Duration::from_secs(1);
+const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Between looks at whether a connection's certificate is still good; also after each replacement.
-const RECHECK_EVERY: Duration = Duration::from_secs(60);
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The limits of a listener.
 #[derive(Clone, Copy)]
-pub(crate) struct Side {
-    tls: fn(&InForce) -> &Arc<ServerConfig>,
+pub(crate) struct Profile {
+    tls: fn(&ActiveTls) -> &Arc<ServerConfig>,
     /// Requests at once on one HTTP/2 connection.
     streams_max: u32,
     /// What may be in flight to this node before it is read, bytes: a stream's and all streams'.
@@ -82,30 +82,30 @@ pub(crate) struct Side {
     send_buffer: usize,
     /// Connections at once with certificates of one name.
     per_name: usize,
-    patience: Patience,
+    timeouts: Timeouts,
 }
 
 /// For clients: many connections, small messages.
-pub(crate) const API: Side = Side {
-    tls: |in_force| &in_force.api,
+pub(crate) const API_PROFILE: Profile = Profile {
+    tls: |active| &active.api,
     streams_max: 256,
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
     send_buffer: 128 * 1024,
     per_name: usize::MAX,
-    patience: Patience { greeting: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
+    timeouts: Timeouts { preface: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
 };
 
 /// For nodes: few connections, messages of megabytes, requests that are streams.
-pub(crate) const PEER: Side = Side {
-    tls: |in_force| &in_force.peer,
+pub(crate) const PEER_PROFILE: Profile = Profile {
+    tls: |active| &active.peer,
     streams_max: 1_024,
     stream_window: 1024 * 1024,
     connection_window: 4 * 1024 * 1024,
     send_buffer: 1024 * 1024,
     // A thief with the key of one node and many addresses must leave room for the other nodes.
     per_name: 64,
-    patience: Patience { greeting: HEAD_TIMEOUT, body: None, stall: STALL_TIMEOUT },
+    timeouts: Timeouts { preface: HEAD_TIMEOUT, body: None, stall: STALL_TIMEOUT },
 };
 
 /// Who is at the other end, checked by TLS.
@@ -180,16 +180,20 @@ pub(crate) trait App: Send + Sync + 'static {
 
 /// What a listener serves with.
 pub(crate) struct Listener {
-    pub(crate) side: Side,
+    pub(crate) profile: Profile,
     pub(crate) quota: Quota,
-    pub(crate) tls: watch::Receiver<Arc<InForce>>,
+    pub(crate) tls: watch::Receiver<Arc<ActiveTls>>,
     pub(crate) app: Arc<dyn App>,
     pub(crate) counters: Arc<ListenerCounters>,
 }
 
 /// Serves until `stop` becomes true, then lets open requests end.
-pub(crate) async fn serve(listener: TcpListener, with: Listener, mut stop: watch::Receiver<bool>) {
-    let sources = Sources::new(with.quota);
+pub(crate) async fn serve(
+    listener: TcpListener,
+    settings: Listener,
+    mut stop: watch::Receiver<bool>,
+) {
+    let permits = Permits::new(settings.quota);
     // Held by every connection: once all are back, all have ended.
     let (connected, mut all_ended) = tokio::sync::mpsc::channel::<Infallible>(1);
     loop {
@@ -203,26 +207,26 @@ pub(crate) async fn serve(listener: TcpListener, with: Listener, mut stop: watch
                     continue;
                 }
             },
-            () = told_to(&mut stop) => break,
+            () = shutdown_requested(&mut stop) => break,
         };
-        let counters = &with.counters;
+        let counters = &settings.counters;
         counters.accepted.fetch_add(1, Ordering::Relaxed);
-        let Some(place) = sources.admit(remote.ip()) else {
-            counters.turned_away.fetch_add(1, Ordering::Relaxed);
+        let Some(permit) = permits.try_acquire(remote.ip()) else {
+            counters.rejected.fetch_add(1, Ordering::Relaxed);
             debug!(%remote, "turned away: too many connections");
             continue;
         };
-        let accepted = Accepted {
-            side: with.side,
+        let accepted = ConnectionTask {
+            profile: settings.profile,
             remote,
-            tls: with.tls.clone(),
-            app: Arc::clone(&with.app),
+            tls: settings.tls.clone(),
+            app: Arc::clone(&settings.app),
             counters: Arc::clone(counters),
             stop: stop.clone(),
         };
-        let (connected, sources) = (connected.clone(), Arc::clone(&sources));
+        let (connected, permits) = (connected.clone(), Arc::clone(&permits));
         tokio::spawn(async move {
-            accepted.run(stream, place, &sources).await;
+            accepted.run(stream, permit, &permits).await;
             drop(connected);
         });
     }
@@ -231,45 +235,45 @@ pub(crate) async fn serve(listener: TcpListener, with: Listener, mut stop: watch
 }
 
 /// Returns once the node is told to stop. (The channel's own guard must not cross an await.)
-pub(crate) async fn told_to(stop: &mut watch::Receiver<bool>) {
+pub(crate) async fn shutdown_requested(stop: &mut watch::Receiver<bool>) {
     let _ = stop.wait_for(|stop| *stop).await;
 }
 
-struct Accepted {
-    side: Side,
+struct ConnectionTask {
+    profile: Profile,
     remote: SocketAddr,
-    tls: watch::Receiver<Arc<InForce>>,
+    tls: watch::Receiver<Arc<ActiveTls>>,
     app: Arc<dyn App>,
     counters: Arc<ListenerCounters>,
     stop: watch::Receiver<bool>,
 }
 
-impl Accepted {
-    async fn run(mut self, stream: TcpStream, mut place: Place, sources: &Sources) {
-        let Some(stream) = self.shake_hands(stream).await else { return };
-        let Some((chain, identity)) = self.certificate(&stream) else { return };
-        let let_in = place.let_in(identity.name(), self.side.per_name);
-        self.counters.open.store(sources.let_in() as u64, Ordering::Relaxed);
-        if let_in {
+impl ConnectionTask {
+    async fn run(mut self, stream: TcpStream, mut permit: ConnectionPermit, permits: &Permits) {
+        let Some(stream) = self.handshake(stream).await else { return };
+        let Some((chain, identity)) = self.peer_certificate(&stream) else { return };
+        let is_accepted = permit.accept(identity.name(), self.profile.per_name);
+        self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
+        if is_accepted {
             tokio::select! {
-                () = self.serve(stream, chain, identity, &place) => {}
-                () = place.taken() => {
-                    self.counters.turned_away.fetch_add(1, Ordering::Relaxed);
+                () = self.serve(stream, chain, identity, &permit) => {}
+                () = permit.evicted() => {
+                    self.counters.rejected.fetch_add(1, Ordering::Relaxed);
                 }
             }
         } else {
-            self.counters.turned_away.fetch_add(1, Ordering::Relaxed);
+            self.counters.rejected.fetch_add(1, Ordering::Relaxed);
         }
-        drop(place);
-        self.counters.open.store(sources.let_in() as u64, Ordering::Relaxed);
+        drop(permit);
+        self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
     }
 
-    async fn shake_hands(&mut self, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
+    async fn handshake(&mut self, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
         let _ = stream.set_nodelay(true);
-        let config = Arc::clone((self.side.tls)(&self.tls.borrow_and_update()));
-        let shaking = TlsAcceptor::from(config).accept(stream);
+        let config = Arc::clone((self.profile.tls)(&self.tls.borrow_and_update()));
+        let handshaking = TlsAcceptor::from(config).accept(stream);
         let remote = self.remote;
-        match tokio::time::timeout(HANDSHAKE_TIMEOUT, shaking).await {
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshaking).await {
             Ok(Ok(stream)) => return Some(stream),
             Ok(Err(error)) => debug!(%remote, %error, "TLS handshake failed"),
             Err(_) => debug!(%remote, "TLS handshake timed out"),
@@ -278,7 +282,7 @@ impl Accepted {
         None
     }
 
-    fn certificate(
+    fn peer_certificate(
         &self,
         stream: &TlsStream<TcpStream>,
     ) -> Option<(Vec<CertificateDer<'static>>, Arc<Identity>)> {
@@ -299,7 +303,7 @@ impl Accepted {
         mut stream: TlsStream<TcpStream>,
         chain: Vec<CertificateDer<'static>>,
         identity: Arc<Identity>,
-        place: &Place,
+        permit: &ConnectionPermit,
     ) {
         let remote = self.remote;
         let session = stream.get_ref().1;
@@ -316,66 +320,66 @@ impl Accepted {
         }
         let mut stream = tokio_rustls::TlsStream::Server(stream);
         let mut is_proven = false;
-        let (proof, sealed) = match self.app.credentials() {
+        let (proof, revoked) = match self.app.credentials() {
             None => (None, None),
             Some(credentials) => {
-                let exchange = credentials.exchange(&mut stream, identity.name());
+                let exchange = credentials.exchange_proofs(&mut stream, identity.name());
                 let exchanged = tokio::time::timeout(HANDSHAKE_TIMEOUT, exchange).await;
-                let Ok(Ok((proof, sealed))) = exchanged else {
+                let Ok(Ok((proof, revoked))) = exchanged else {
                     debug!(%remote, "a node did not say whether it is open");
                     return;
                 };
                 is_proven = credentials.accepts(&proof);
                 if is_proven {
-                    place.prove();
+                    permit.mark_proven();
                 }
-                (Some(Arc::new(proof)), Some(sealed))
+                (Some(Arc::new(proof)), Some(revoked))
             }
         };
-        let sealed = async {
-            match sealed {
-                Some(sealed) => sealed.await,
+        let revoked = async {
+            match revoked {
+                Some(revoked) => revoked.await,
                 None => std::future::pending().await,
             }
         };
-        tokio::pin!(sealed);
+        tokio::pin!(revoked);
         // A removed node must not keep the places that it had as a member.
         let (app, proven) = (Arc::clone(&self.app), proof.clone().filter(|_| is_proven));
         let is_outdated = || {
             app.credentials().zip(proven.as_ref()).is_some_and(|(keys, proof)| !keys.accepts(proof))
         };
-        let watched = Watched::new(self.side.patience, is_http_2);
-        let (stream, sending) = gathered(WatchedStream::new(stream, &watched));
+        let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
+        let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
         let stream = TokioIo::new(stream);
         let late = Arc::new(Notify::new());
-        let answering = Answering {
-            who: Connection { identity, remote, proof, clock, late: Arc::clone(&late) },
+        let service = ConnectionService {
+            connection: Connection { identity, remote, proof, clock, late: Arc::clone(&late) },
             app: Arc::clone(&self.app),
             counters: Arc::clone(&self.counters),
-            watched: Arc::clone(&watched),
+            tracker: Arc::clone(&tracker),
         };
-        let builder = self.builder(is_http_2);
-        let connection = builder.serve_connection(stream, answering);
+        let builder = self.http_builder(is_http_2);
+        let connection = builder.serve_connection(stream, service);
         tokio::pin!(connection);
 
-        let mut look = tokio::time::interval(WATCH_EVERY);
-        look.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = tokio::time::interval(DEADLINE_CHECK_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut checked = Instant::now();
-        let mut leaving = None::<Instant>;
+        let mut closing_since = None::<Instant>;
         let ended = loop {
             let event = poll_when_woken(async {
                 tokio::select! {
                     biased;
-                    () = &mut sealed => ConnectionEvent::Sealed,
-                    () = told_to(&mut self.stop), if leaving.is_none() => ConnectionEvent::Close,
-                    () = late.notified(), if leaving.is_none() => ConnectionEvent::Close,
-                    _ = look.tick() => ConnectionEvent::Tick,
+                    () = &mut revoked => ConnectionEvent::Revoked,
+                    () = shutdown_requested(&mut self.stop), if closing_since.is_none() => ConnectionEvent::Close,
+                    () = late.notified(), if closing_since.is_none() => ConnectionEvent::Close,
+                    _ = ticks.tick() => ConnectionEvent::Tick,
                 }
             });
             let event = tokio::select! {
                 biased;
                 ended = poll_fn(|cx| match connection.as_mut().poll(cx) {
-                    Poll::Pending => match sending.poll_send(cx) {
+                    Poll::Pending => match flusher.poll_send(cx) {
                         Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
                         _ => Poll::Pending,
                     },
@@ -384,24 +388,24 @@ impl Accepted {
                 event = event => event,
             };
             let must_close = match event {
-                ConnectionEvent::Sealed => return,
+                ConnectionEvent::Revoked => return,
                 ConnectionEvent::Close => true,
                 ConnectionEvent::Tick => {
-                    if let Some(overdue) = watched.overdue() {
-                        self.counters.cut.fetch_add(1, Ordering::Relaxed);
-                        debug!(%remote, ?overdue, "connection cut");
+                    if let Some(timeout) = tracker.find_timeout() {
+                        self.counters.timed_out.fetch_add(1, Ordering::Relaxed);
+                        debug!(%remote, ?timeout, "connection cut");
                         return;
                     }
-                    match leaving {
+                    match closing_since {
                         Some(since) if since.elapsed() > DRAIN_TIMEOUT => return,
                         Some(_) => false,
-                        None => is_outdated() || self.is_to_leave(&chain, &mut checked),
+                        None => is_outdated() || self.is_certificate_outdated(&chain, &mut checked),
                     }
                 }
             };
             if must_close {
                 connection.as_mut().graceful_shutdown();
-                leaving = Some(Instant::now());
+                closing_since = Some(Instant::now());
             }
         };
         if let Err(error) = ended {
@@ -411,37 +415,41 @@ impl Accepted {
 
     /// Whether the certificate that the connection was let in with would not be let in any more: it
     /// has expired, or its authority was replaced.
-    fn is_to_leave(&mut self, chain: &[CertificateDer<'static>], checked: &mut Instant) -> bool {
+    fn is_certificate_outdated(
+        &mut self,
+        chain: &[CertificateDer<'static>],
+        checked: &mut Instant,
+    ) -> bool {
         // A sender that is gone replaces nothing.
         let replaced = self.tls.has_changed().unwrap_or(false);
-        if !replaced && checked.elapsed() < RECHECK_EVERY {
+        if !replaced && checked.elapsed() < CERTIFICATE_CHECK_INTERVAL {
             return false;
         }
         *checked = Instant::now();
-        let in_force = Arc::clone(&self.tls.borrow_and_update());
-        let trusted = in_force.material.check_still_trusted(chain, SystemTime::now());
+        let active = Arc::clone(&self.tls.borrow_and_update());
+        let trusted = active.material.check_still_trusted(chain, SystemTime::now());
         if let Err(error) = &trusted {
-            self.counters.outlived.fetch_add(1, Ordering::Relaxed);
+            self.counters.certificate_expired.fetch_add(1, Ordering::Relaxed);
             debug!(remote = %self.remote, %error, "the certificate is not good any more");
         }
         trusted.is_err()
     }
 
-    fn builder(&self, is_http_2: bool) -> auto::Builder<TokioExecutor> {
+    fn http_builder(&self, is_http_2: bool) -> auto::Builder<TokioExecutor> {
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
             .http2()
             .timer(TokioTimer::new())
-            .max_concurrent_streams(self.side.streams_max)
+            .max_concurrent_streams(self.profile.streams_max)
             .max_header_list_size(HEADERS_MAX)
             .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)
-            .max_send_buf_size(self.side.send_buffer)
+            .max_send_buf_size(self.profile.send_buffer)
             .adaptive_window(false)
-            .initial_connection_window_size(self.side.connection_window)
-            .initial_stream_window_size(self.side.stream_window)
-            .keep_alive_interval(PING_EVERY)
-            .keep_alive_timeout(PING_EVERY);
+            .initial_connection_window_size(self.profile.connection_window)
+            .initial_stream_window_size(self.profile.stream_window)
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_INTERVAL);
         builder
             .http1()
             .timer(TokioTimer::new())
@@ -453,7 +461,7 @@ impl Accepted {
 
 /// The rare events that may end a connection.
 enum ConnectionEvent {
-    Sealed,
+    Revoked,
     Close,
     Tick,
 }
@@ -479,28 +487,28 @@ async fn prove_domain(
 }
 
 /// Answers the requests of one connection.
-struct Answering {
-    who: Connection,
+struct ConnectionService {
+    connection: Connection,
     app: Arc<dyn App>,
     counters: Arc<ListenerCounters>,
-    watched: Arc<Watched>,
+    tracker: Arc<DeadlineTracker>,
 }
 
-impl hyper::service::Service<hyper::Request<Incoming>> for Answering {
-    type Response = hyper::Response<WatchedAnswer>;
+impl hyper::service::Service<hyper::Request<Incoming>> for ConnectionService {
+    type Response = hyper::Response<TrackedResponse>;
     type Error = Infallible;
     type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
 
     fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
         self.counters.requests_read.fetch_add(1, Ordering::Relaxed);
         let (head, body) = request.into_parts();
-        let (body, open) = self.watched.request(body);
+        let (body, open) = self.tracker.track_request(body);
         let mut request = hyper::Request::from_parts(head, Body::new(body));
-        request.extensions_mut().insert(self.who.clone());
+        request.extensions_mut().insert(self.connection.clone());
         let router = self.app.router();
         Box::pin(async move {
-            let answer = router.oneshot(request).await.unwrap_or_else(|e| match e {});
-            Ok(answer.map(|body| open.answer(body)))
+            let response = router.oneshot(request).await.unwrap_or_else(|e| match e {});
+            Ok(response.map(|body| open.track_response(body)))
         })
     }
 }

@@ -6,13 +6,13 @@ use conclave_memory::{Confinement, PageKind, prepare, usage};
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-use crate::listener::told_to;
+use crate::listener::shutdown_requested;
 
 /// Between looks at whether all secrets have found secret pages.
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Protects the memory of the process before the process has a secret. One log line names the protections.
-pub(crate) fn protect(best: PageKind) {
+pub(crate) fn protect_memory(best: PageKind) {
     let process = Confinement::enter();
     let secret_pages = prepare(best);
     info!(%secret_pages, "memory: {process}");
@@ -24,22 +24,22 @@ pub(crate) fn protect(best: PageKind) {
 }
 
 /// Says so when secrets had to go where they are not locked.
-pub(crate) async fn tell(mut stop: watch::Receiver<bool>) {
-    let mut told = 0;
+pub(crate) async fn warn_of_unlocked_secrets(mut stop: watch::Receiver<bool>) {
+    let mut warn_above = 0;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(LOOK_EVERY) => {}
-            () = told_to(&mut stop) => return,
+            () = tokio::time::sleep(CHECK_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
         let usage = usage();
-        if usage.on_heap > told {
+        if usage.on_heap > warn_above {
             warn!(
                 secrets = usage.secrets,
                 unlocked = usage.on_heap,
                 locked_bytes = usage.mapped,
                 "no more memory can be locked for secrets: raise LimitMEMLOCK"
             );
-            told = usage.on_heap.saturating_mul(2);
+            warn_above = usage.on_heap.saturating_mul(2);
         }
     }
 }

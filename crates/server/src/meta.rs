@@ -7,7 +7,7 @@ use conclave_store::Revision;
 use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Status};
 
-use crate::refusals::{named, to_status};
+use crate::refusals::{named_error, to_status};
 
 /// Header: the request id, chosen by the client; a retry keeps it.
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";
@@ -79,17 +79,17 @@ pub(crate) fn put_revision(metadata: &mut MetadataMap, domain: &str, revision: R
 
 /// The request is not well formed: nothing began.
 pub(crate) fn invalid(message: impl Into<String>) -> Status {
-    named(Code::InvalidArgument, "ValidationException", message)
+    named_error(Code::InvalidArgument, "ValidationException", message)
 }
 
 /// The node cannot serve now, and changed nothing. A client may retry at another node.
 pub(crate) fn unavailable(message: impl Into<String>) -> Status {
-    named(Code::Unavailable, "KMSInternalException", message)
+    named_error(Code::Unavailable, "KMSInternalException", message)
 }
 
 /// It may have happened or not: the audit log will tell, by its request id.
 pub(crate) fn outcome_unknown(message: impl std::fmt::Display) -> Status {
-    named(
+    named_error(
         Code::DeadlineExceeded,
         "OutcomeUnknownException",
         format!(
@@ -100,7 +100,7 @@ pub(crate) fn outcome_unknown(message: impl std::fmt::Display) -> Status {
 
 /// It cannot be done in this state.
 pub(crate) fn precondition(message: impl Into<String>) -> Status {
-    named(Code::FailedPrecondition, "KMSInvalidStateException", message)
+    named_error(Code::FailedPrecondition, "KMSInvalidStateException", message)
 }
 
 #[cfg(test)]

@@ -21,17 +21,17 @@ use crate::config::Config;
 use crate::counters::{ListenerCounters, RequestCounters};
 use crate::credentials::Credentials;
 use crate::dialer::Dialer;
-use crate::drain::Admission;
+use crate::drain::RequestGate;
 use crate::error::StartError;
-use crate::folder::{DomainFolder, Folder, FolderError, make_cache_dir, put_start_code};
-use crate::hosted::Hosted;
-use crate::joining::Joining;
+use crate::folder::{DataDir, DataDirError, DomainDir, create_cache_dir, put_start_code};
+use crate::hosted::HostedDomain;
+use crate::joining::JoinTokenFile;
 use crate::listener::App;
 use crate::meta::unavailable;
 use crate::pending::{PendingInit, PendingOperators};
-use crate::status::Gathered;
+use crate::status::StatusCache;
 use crate::throttle::Throttle;
-use crate::token::Token;
+use crate::token::HsmToken;
 
 /// Why an open node cannot commit, for `/readyz`, `status` and refused requests.
 pub(crate) const NO_QUORUM: &str =
@@ -39,11 +39,11 @@ pub(crate) const NO_QUORUM: &str =
 
 /// What a node sets going when it takes up a domain; given by whoever stands above both.
 #[derive(Clone, Copy)]
-pub(crate) struct Attachments {
+pub(crate) struct NodeHooks {
     /// The routes of the peer listener, with and without a domain.
-    pub(crate) peer_router: fn(&Arc<Node>, Option<&Arc<Hosted>>) -> Router,
+    pub(crate) peer_router: fn(&Arc<Node>, Option<&Arc<HostedDomain>>) -> Router,
     /// Starts the loop that keeps a domain.
-    pub(crate) keeper: fn(&Arc<Node>, &Arc<Hosted>, watch::Receiver<bool>),
+    pub(crate) start_reconcilers: fn(&Arc<Node>, &Arc<HostedDomain>, watch::Receiver<bool>),
 }
 
 /// A node and everything its listeners share.
@@ -61,18 +61,18 @@ pub(crate) struct Node {
     pub(crate) peer_counters: Arc<ListenerCounters>,
     pub(crate) request_counters: RequestCounters,
     /// Whether clients are served.
-    pub(crate) admission: Admission,
-    pub(crate) gathered: Gathered,
+    pub(crate) gate: RequestGate,
+    pub(crate) status_cache: StatusCache,
     /// How fast each principal may go on.
     pub(crate) throttle: Throttle,
     /// How often each may be refused an unsealing.
-    pub(crate) unseals: Throttle,
+    pub(crate) unseal_throttle: Throttle,
     /// Shares dealt for a founding that the operators have not yet confirmed.
     pub(crate) pending_init: Mutex<Option<PendingInit>>,
     /// New operator shares that the operators have not yet confirmed.
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
     /// Taking up or giving up a domain, one at a time.
-    pub(crate) entering: tokio::sync::Mutex<()>,
+    pub(crate) domain_lock: tokio::sync::Mutex<()>,
     /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a thief's domain would otherwise
     /// survive into the real domain.
     bound_domain: OnceLock<[u8; 16]>,
@@ -83,14 +83,14 @@ pub(crate) struct Node {
     /// The nodes that are being added with a join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Founding, admission and changes of members, one at a time.
-    pub(crate) changing: tokio::sync::Mutex<()>,
+    pub(crate) admin_lock: tokio::sync::Mutex<()>,
     pub(crate) certificates: Arc<Certificates>,
     /// Why no key may come into this process, if none may.
-    pub(crate) barred: Option<String>,
-    folder: Folder,
-    hosted: RwLock<Option<Arc<Hosted>>>,
+    pub(crate) unseal_disabled: Option<String>,
+    folder: DataDir,
+    hosted: RwLock<Option<Arc<HostedDomain>>>,
     peer_router: RwLock<Router>,
-    attachments: Attachments,
+    hooks: NodeHooks,
     stop: watch::Receiver<bool>,
     failed: mpsc::Sender<String>,
 }
@@ -101,16 +101,16 @@ impl Node {
         mut config: Config,
         certificates: Arc<Certificates>,
         tested: Result<(), SelfTestFailed>,
-        attachments: Attachments,
+        hooks: NodeHooks,
         stop: watch::Receiver<bool>,
         failed: mpsc::Sender<String>,
     ) -> Result<Arc<Self>, StartError> {
-        let identity = certificates.in_force().material.identity().clone();
+        let identity = certificates.active().material.identity().clone();
         let name = identity.name().to_owned();
         let cluster = identity.cluster().clone();
-        let folder = Folder::open(&config.data_dir)?;
-        make_cache_dir(&config.cache_dir.join(&name))?;
-        let mut domain = folder.domain()?;
+        let folder = DataDir::open(&config.data_dir)?;
+        create_cache_dir(&config.cache_dir.join(&name))?;
+        let mut domain = folder.find_domain()?;
         if let Some(begun) = &domain
             && !begun.was_member()?
         {
@@ -121,16 +121,16 @@ impl Node {
         }
         // Others may have the token of a node that was a member, and could answer for its start code.
         let token = config.join_token.as_deref().filter(|_| domain.is_none());
-        let joining = token.map(|path| Joining::read(path, &name)).transpose()?;
+        let joining = token.map(|path| JoinTokenFile::read(path, &name)).transpose()?;
         let (enrolment, start_keys) = match &joining {
-            Some(Joining { token, .. }) => {
+            Some(JoinTokenFile { token, .. }) => {
                 config.domain.get_or_insert(token.domain);
                 let (enrolment, start_keys) = token.keys();
-                folder.put_enrolment(&enrolment)?;
+                folder.put_enrolment_key(&enrolment)?;
                 (enrolment, start_keys)
             }
             None => {
-                let enrolment = folder.enrolment()?;
+                let enrolment = folder.load_or_create_enrolment_key()?;
                 let start_keys = StartKeys::generate(&enrolment.public(), &mut SystemEntropy);
                 (enrolment, start_keys)
             }
@@ -153,32 +153,32 @@ impl Node {
             api_counters: Arc::default(),
             peer_counters: Arc::default(),
             request_counters: RequestCounters::default(),
-            admission: Admission::default(),
+            gate: RequestGate::default(),
             throttle: Throttle::new(limits.requests_per_second, limits.burst),
-            unseals: Throttle::for_unsealing(),
+            unseal_throttle: Throttle::for_unsealing(),
             pending_init: Mutex::default(),
             pending_operators: Mutex::default(),
-            gathered: Gathered::default(),
-            entering: tokio::sync::Mutex::default(),
+            status_cache: StatusCache::default(),
+            domain_lock: tokio::sync::Mutex::default(),
             bound_domain: OnceLock::new(),
             last_raft_id: AtomicU64::new(0),
             last_admitted_epoch: AtomicU64::new(0),
             joining: Mutex::default(),
-            changing: tokio::sync::Mutex::default(),
+            admin_lock: tokio::sync::Mutex::default(),
             certificates,
-            barred: tested.err().map(|failed| failed.to_string()),
+            unseal_disabled: tested.err().map(|failed| failed.to_string()),
             folder,
             hosted: RwLock::new(None),
             peer_router: RwLock::new(Router::new()),
-            attachments,
+            hooks,
             stop,
             failed,
         });
-        node.show_start_code()?;
+        node.write_start_code()?;
         node.set_peer_router(None);
         if let Some(domain) = domain {
             node.bind_to(domain.domain_id)?;
-            node.host(domain).await?;
+            node.host_domain(domain).await?;
         }
         if let Some(joining) = joining {
             tokio::spawn(joining.run(Arc::downgrade(&node), node.stop.clone()));
@@ -187,12 +187,12 @@ impl Node {
     }
 
     /// The domain this node hosts, if any.
-    pub(crate) fn hosted(&self) -> Option<Arc<Hosted>> {
+    pub(crate) fn hosted(&self) -> Option<Arc<HostedDomain>> {
         self.hosted.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The domain this node hosts, or a status that says what to do.
-    pub(crate) fn require_hosted(&self) -> Result<Arc<Hosted>, Status> {
+    pub(crate) fn require_hosted(&self) -> Result<Arc<HostedDomain>, Status> {
         self.hosted().ok_or_else(|| {
             unavailable(
                 "this node belongs to no domain yet: found one with `conclave operator init`, or admit the node with `conclave node add`",
@@ -202,7 +202,7 @@ impl Node {
 
     /// The hosted domain, for a request that must be committed. A node without a quorum refuses at once, so that the client
     /// tries another node. A sealed node gives its own reason later.
-    pub(crate) fn require_quorum(&self) -> Result<Arc<Hosted>, Status> {
+    pub(crate) fn require_quorum(&self) -> Result<Arc<HostedDomain>, Status> {
         let hosted = self.require_hosted()?;
         if !hosted.replica.has_quorum() && hosted.is_open() {
             self.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
@@ -213,14 +213,14 @@ impl Node {
 
     /// Makes the folder of a domain this node was founded into or admitted to, and starts it. The caller must have proved to
     /// belong to the domain in the configuration.
-    pub(crate) async fn enter(
+    pub(crate) async fn enter_domain(
         self: &Arc<Self>,
         domain_id: [u8; 16],
         raft_id: u64,
-    ) -> Result<Arc<Hosted>, StartError> {
+    ) -> Result<Arc<HostedDomain>, StartError> {
         self.bind_to(domain_id)?;
         let folder = self.folder.create_domain(domain_id, raft_id, &self.name)?;
-        self.host(folder).await
+        self.host_domain(folder).await
     }
 
     /// Fails if this process has had another domain.
@@ -232,26 +232,29 @@ impl Node {
     }
 
     /// Stops and removes a domain that this node never became a member of.
-    pub(crate) async fn leave_unfounded(self: &Arc<Self>) -> Result<(), StartError> {
+    pub(crate) async fn abandon_domain(self: &Arc<Self>) -> Result<(), StartError> {
         let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
         self.set_peer_router(None);
         if let Some(hosted) = hosted {
-            warn!(domain = %hex::encode(hosted.folder.domain_id), "giving up an unfinished admission");
+            warn!(domain = %hex::encode(hosted.dir.domain_id), "giving up an unfinished admission");
             // The seal comes first, so that a late share does not bring the root key back. The connections stay, because one
             // of them brought the call that leads here.
             hosted.seal().seal_by_order();
-            self.credentials.forget();
+            self.credentials.wipe_keys();
             hosted.replica.shutdown().await;
             if let Some(token) = &hosted.token {
                 token.stop().await;
             }
-            self.folder.remove_domain(&hosted.folder)?;
+            self.folder.remove_domain(&hosted.dir)?;
         }
         Ok(())
     }
 
-    async fn host(self: &Arc<Self>, folder: DomainFolder) -> Result<Arc<Hosted>, StartError> {
-        folder.check_made_for(&self.name)?;
+    async fn host_domain(
+        self: &Arc<Self>,
+        folder: DomainDir,
+    ) -> Result<Arc<HostedDomain>, StartError> {
+        folder.check_owner(&self.name)?;
         self.last_raft_id.fetch_max(folder.raft_id, Ordering::Relaxed);
         let raft = self.config.raft;
         let mut config = ReplicaConfig::new(
@@ -294,25 +297,25 @@ impl Node {
         info!(%domain, %raft_id, "hosting a domain, sealed");
         let token = self.config.seal.pkcs11.clone();
         let token =
-            token.map(|settings| Token::start(settings, domain, raft_id, self.name.clone()));
-        let hosted = Arc::new(Hosted::new(
+            token.map(|settings| HsmToken::start(settings, domain, raft_id, self.name.clone()));
+        let hosted = Arc::new(HostedDomain::new(
             folder,
             &self.config,
             replica,
             seal,
             token,
             Arc::clone(&self.credentials),
-            self.barred.clone(),
+            self.unseal_disabled.clone(),
         ));
         *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
         self.set_peer_router(Some(&hosted));
         tokio::spawn(watch_replica(Arc::downgrade(self), Arc::clone(&hosted)));
-        (self.attachments.keeper)(self, &hosted, self.stop.clone());
+        (self.hooks.start_reconcilers)(self, &hosted, self.stop.clone());
         Ok(hosted)
     }
 
-    fn set_peer_router(self: &Arc<Self>, hosted: Option<&Arc<Hosted>>) {
-        let router = (self.attachments.peer_router)(self, hosted);
+    fn set_peer_router(self: &Arc<Self>, hosted: Option<&Arc<HostedDomain>>) {
+        let router = (self.hooks.peer_router)(self, hosted);
         *self.peer_router.write().unwrap_or_else(PoisonError::into_inner) = router;
     }
 
@@ -327,12 +330,12 @@ impl Node {
     }
 
     /// Why this node cannot serve clients, if it cannot.
-    pub(crate) fn not_ready(&self) -> Option<String> {
+    pub(crate) fn not_ready_reason(&self) -> Option<String> {
         let Some(hosted) = self.hosted() else {
             return Some("not a member of any domain".to_owned());
         };
-        if let Some(why) = self.admission.refuses() {
-            return Some(why.to_owned());
+        if let Some(reason) = self.gate.closed_reason() {
+            return Some(reason.to_owned());
         }
         if !hosted.is_open() {
             return Some(format!("{}: {}", hosted.state().as_str(), hosted.detail()));
@@ -352,7 +355,7 @@ impl Node {
         self.start_keys.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn show_start_code(&self) -> Result<(), FolderError> {
+    fn write_start_code(&self) -> Result<(), DataDirError> {
         let file = &self.config.start_code_file;
         let start_keys = self.start_keys();
         if start_keys.is_of_token {
@@ -367,7 +370,7 @@ impl Node {
     }
 
     /// This node as the records have it.
-    pub(crate) fn member(&self, raft_id: u64) -> Member {
+    pub(crate) fn member_record(&self, raft_id: u64) -> Member {
         Member {
             raft_id,
             name: self.name.clone(),
@@ -382,19 +385,19 @@ impl Node {
 
     /// Wipes all keys of this node, until an operator ends it. Operator shares that somebody recorded on their way to this
     /// process are worth nothing afterwards.
-    pub(crate) fn seal_by_order(&self, hosted: &Hosted) {
+    pub(crate) fn wipe_by_operator(&self, hosted: &HostedDomain) {
         // First, so that a recovery that is under way sees the order. The disk comes last, because a write may hang.
         self.replace_start_keys();
-        hosted.wipe_by_order();
+        hosted.wipe_by_operator();
         *self.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
         *self.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        self.show_new_start_code();
+        self.write_new_start_code();
     }
 
     /// What was encrypted to this process before is worth nothing afterwards.
     pub(crate) fn renew_start_keys(&self) {
         self.replace_start_keys();
-        self.show_new_start_code();
+        self.write_new_start_code();
     }
 
     fn replace_start_keys(&self) {
@@ -402,8 +405,8 @@ impl Node {
         *self.start_keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
     }
 
-    fn show_new_start_code(&self) {
-        if let Err(error) = self.show_start_code() {
+    fn write_new_start_code(&self) {
+        if let Err(error) = self.write_start_code() {
             warn!(%error, "the file with the start code has an old code; restart this node");
         }
     }
@@ -412,22 +415,22 @@ impl Node {
     /// under way any more.
     pub(crate) async fn shutdown(&self) -> bool {
         let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
-        let mut hsm_let_go = true;
+        let mut hsm_stopped = true;
         if let Some(hosted) = hosted {
             hosted.wipe();
             hosted.replica.shutdown().await;
             if let Some(token) = &hosted.token {
-                hsm_let_go = token.stop().await;
+                hsm_stopped = token.stop().await;
             }
         }
         info!(requests = self.api_counters.requests_read.load(Ordering::Relaxed), "stopped");
-        hsm_let_go
+        hsm_stopped
     }
 }
 
 /// A replica that stopped by itself, as on a disk that failed, ends the process: what went wrong
 /// must not be served over.
-async fn watch_replica(node: Weak<Node>, hosted: Arc<Hosted>) {
+async fn watch_replica(node: Weak<Node>, hosted: Arc<HostedDomain>) {
     let reason = hosted.replica.stopped().await;
     let Some(node) = node.upgrade() else { return };
     let is_current = node.hosted().is_some_and(|current| Arc::ptr_eq(&current, &hosted));

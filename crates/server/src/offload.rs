@@ -16,12 +16,12 @@ use tracing::warn;
 use crate::meta::unavailable;
 
 /// One principal may use a quarter of the queue.
-const PART_OF_ONE: usize = 4;
+const PRINCIPAL_SHARE_DIVISOR: usize = 4;
 
 /// One kind of such work.
-struct Lane {
+struct ComputePool {
     /// What is done at once.
-    places: Semaphore,
+    permits: Semaphore,
     /// That and what waits for it, by principal.
     queue: Mutex<BTreeMap<String, usize>>,
     queue_max: usize,
@@ -32,29 +32,33 @@ struct Lane {
 
 /// Each may take seconds. A second at once would only take the processor from those who use keys. Not the
 /// lowest priority: where the processors are busy that would be a hundredth of one, and no key in time.
-static MAKING: LazyLock<Lane> = LazyLock::new(|| Lane::new("key-maker", 1, 64, 10));
+static KEY_GENERATION: LazyLock<ComputePool> =
+    LazyLock::new(|| ComputePool::new("key-maker", 1, 64, 10));
 /// Milliseconds, so as many as there are processors. At everyone's priority: below it, on a busy machine,
 /// they trickle into the log one by one, and what each costs the quorum alone slows all others too.
-static COMPUTING: LazyLock<Lane> = LazyLock::new(|| {
+static KEY_USE: LazyLock<ComputePool> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
-    Lane::new("key-user", processors, 1024, 0)
+    ComputePool::new("key-user", processors, 1024, 0)
 });
 
 /// The request, with what takes long to make already made.
-pub(crate) async fn prepared(principal: &str, request: Request) -> Result<Request, Status> {
+pub(crate) async fn prepare_in_pool(principal: &str, request: Request) -> Result<Request, Status> {
     let prepare = move || {
         request.prepare(&mut SystemEntropy);
         request
     };
-    MAKING.run(principal, prepare).await
+    KEY_GENERATION.run(principal, prepare).await
 }
 
 /// What a decision waits for.
-pub(crate) async fn computed(principal: &str, computation: Computation) -> Result<(), Status> {
-    COMPUTING.run(principal, move || computation.run()).await
+pub(crate) async fn compute_in_pool(
+    principal: &str,
+    computation: Computation,
+) -> Result<(), Status> {
+    KEY_USE.run(principal, move || computation.run()).await
 }
 
-impl Lane {
+impl ComputePool {
     /// `nice` is the priority of its threads: 0 is everyone's, 19 the lowest.
     fn new(name: &'static str, at_once: usize, waiting: usize, nice: i32) -> Self {
         let lower = move || {
@@ -70,7 +74,7 @@ impl Lane {
             .build();
         let threads = threads.inspect_err(|error| warn!(%error, "no threads for {name}")).ok();
         Self {
-            places: Semaphore::new(at_once),
+            permits: Semaphore::new(at_once),
             queue: Mutex::default(),
             queue_max: at_once + waiting,
             threads,
@@ -83,11 +87,11 @@ impl Lane {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Status> {
         let closed = |_| unavailable("this node is stopping; retry on another");
-        let queued = self.enter(principal)?;
-        let place = self.places.acquire().await.map_err(closed)?;
+        let queued = self.enqueue(principal)?;
+        let permit = self.permits.acquire().await.map_err(closed)?;
         let work = move || {
             // Held until the work has ended, whether somebody still waits for it or not.
-            let _held = (queued, place);
+            let _held = (queued, permit);
             work()
         };
         let threads =
@@ -97,23 +101,23 @@ impl Lane {
     }
 
     /// A place in the queue. No principal gets all places.
-    fn enter(&'static self, principal: &str) -> Result<Queued, Status> {
+    fn enqueue(&'static self, principal: &str) -> Result<QueueSlot, Status> {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         let own = queue.get(principal).copied().unwrap_or_default();
         if queue.values().sum::<usize>() >= self.queue_max
-            || own >= self.queue_max.div_ceil(PART_OF_ONE)
+            || own >= self.queue_max.div_ceil(PRINCIPAL_SHARE_DIVISOR)
         {
             return Err(unavailable("too much is waiting to be computed at this node; retry"));
         }
         queue.insert(principal.to_owned(), own + 1);
-        Ok(Queued(self, principal.to_owned()))
+        Ok(QueueSlot(self, principal.to_owned()))
     }
 }
 
 /// One computation of a principal that waits or is done.
-struct Queued(&'static Lane, String);
+struct QueueSlot(&'static ComputePool, String);
 
-impl Drop for Queued {
+impl Drop for QueueSlot {
     fn drop(&mut self) {
         let mut queue = self.0.queue.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(own) = queue.get_mut(&self.1) {

@@ -6,18 +6,18 @@ use conclave_crypto::HpkePublicKey;
 use conclave_seal::Founding;
 use conclave_seal::dealing::NewOperators;
 
-use crate::ceremony::theft::Stolen;
+use crate::ceremony::theft::StolenNode;
 
 /// Everything dealt, nothing committed. In memory only.
 pub(crate) struct PendingInit {
     pub(crate) init_id: [u8; 16],
     pub(crate) prepared: Instant,
-    pub(crate) founders: Vec<Founder>,
+    pub(crate) initial_members: Vec<InitialMember>,
     pub(crate) founding: Founding,
     pub(crate) creator: String,
 }
 
-pub(crate) struct Founder {
+pub(crate) struct InitialMember {
     pub(crate) name: String,
     pub(crate) peer: String,
     pub(crate) raft_id: u64,
@@ -31,6 +31,6 @@ pub(crate) struct PendingOperators {
     pub(crate) prepared: Instant,
     pub(crate) operators: NewOperators,
     /// The stolen node to remove with the same commit.
-    pub(crate) stolen: Option<Stolen>,
+    pub(crate) stolen: Option<StolenNode>,
     pub(crate) creator: String,
 }

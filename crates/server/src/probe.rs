@@ -19,7 +19,7 @@ use tokio::sync::{Semaphore, watch};
 use tower::ServiceExt;
 use tracing::{debug, warn};
 
-use crate::listener::told_to;
+use crate::listener::shutdown_requested;
 
 /// Connections at once; more are closed.
 const CONNECTIONS_MAX: usize = 64;
@@ -30,7 +30,11 @@ const HEAD_BYTES_MAX: usize = 8 * 1024;
 const HEADERS_MAX: usize = 32;
 
 /// Serves until `stop` becomes true.
-pub(crate) async fn serve(listener: TcpListener, app: Router, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn serve_probes(
+    listener: TcpListener,
+    app: Router,
+    mut stop: watch::Receiver<bool>,
+) {
     let slots = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let stream = tokio::select! {
@@ -42,13 +46,14 @@ pub(crate) async fn serve(listener: TcpListener, app: Router, mut stop: watch::R
                     continue;
                 }
             },
-            () = told_to(&mut stop) => return,
+            () = shutdown_requested(&mut stop) => return,
         };
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { continue };
         let app = app.clone();
         tokio::spawn(async move {
-            let answered = tokio::time::timeout(CONNECTION_TIMEOUT, answer(stream, app)).await;
-            if let Ok(Err(error)) = answered {
+            let served =
+                tokio::time::timeout(CONNECTION_TIMEOUT, serve_connection(stream, app)).await;
+            if let Ok(Err(error)) = served {
                 debug!(%error, "probe ended");
             }
             drop(slot);
@@ -56,12 +61,12 @@ pub(crate) async fn serve(listener: TcpListener, app: Router, mut stop: watch::R
     }
 }
 
-async fn answer(stream: TcpStream, app: Router) -> Result<(), hyper::Error> {
+async fn serve_connection(stream: TcpStream, app: Router) -> Result<(), hyper::Error> {
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let app = app.clone();
         async move {
-            let answer = app.oneshot(request.map(Body::new)).await;
-            Ok::<_, Infallible>(answer.unwrap_or_else(|e| match e {}))
+            let response = app.oneshot(request.map(Body::new)).await;
+            Ok::<_, Infallible>(response.unwrap_or_else(|e| match e {}))
         }
     });
     http1::Builder::new()

@@ -16,8 +16,8 @@ use tonic::{Code, Status};
 use tracing::error;
 
 use crate::counters::RequestCounters;
-use crate::executor::{self, Committed, Decided, TIMEOUT, read_barrier};
-use crate::hosted::Hosted;
+use crate::executor::{self, COMMIT_TIMEOUT, Committed, NextStep, read_barrier};
+use crate::hosted::HostedDomain;
 use crate::listener::Connection;
 use crate::meta::{CallMeta, outcome_unknown, put_revision, unavailable};
 use crate::refusals::to_status;
@@ -26,12 +26,12 @@ use crate::refusals::to_status;
 const REFRESHES_MAX: u32 = 8;
 
 /// An operation that was committed together with its audit entry.
-pub(crate) struct Performed {
+pub(crate) struct CommittedRequest {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) revision: Revision,
 }
 
-impl Performed {
+impl CommittedRequest {
     /// The response with its revision, or the refusal with its revision.
     pub(crate) fn into_response(self, domain: &str) -> Result<(Response, Revision), Status> {
         match self.reply {
@@ -46,45 +46,45 @@ impl Performed {
 }
 
 /// Who calls, as decisions and audit entries name it.
-pub(crate) fn caller(who: &Connection, meta: &CallMeta) -> Caller {
+pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
     Caller {
-        principal: who.identity.name().to_owned(),
-        certificate_serial: who.identity.serial().to_owned(),
-        source_address: who.remote.to_string(),
+        principal: connection.identity.name().to_owned(),
+        certificate_serial: connection.identity.serial().to_owned(),
+        source_address: connection.remote.to_string(),
         request_id: meta.request_id.clone(),
         retry_of: meta.retry_of(),
     }
 }
 
 /// Commits a request together with its audit entry.
-pub(crate) async fn perform(
-    hosted: &Hosted,
+pub(crate) async fn commit_request(
+    hosted: &HostedDomain,
     counters: &RequestCounters,
     caller: &Caller,
     age: Duration,
     request: &Request,
-) -> Result<Performed, Status> {
-    let performed = perform_until(hosted, counters, caller, age, request).await;
+) -> Result<CommittedRequest, Status> {
+    let committed_request = decide_and_commit(hosted, counters, caller, age, request).await;
     let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
-    match &performed {
-        Ok(Performed { reply: Ok(_), .. }) => count(&counters.committed),
-        Ok(Performed { reply: Err(_), .. }) => count(&counters.refused),
+    match &committed_request {
+        Ok(CommittedRequest { reply: Ok(_), .. }) => count(&counters.committed),
+        Ok(CommittedRequest { reply: Err(_), .. }) => count(&counters.refused),
         Err(_) => count(&counters.unavailable),
     };
-    if performed.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded) {
+    if committed_request.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded) {
         count(&counters.outcome_unknown);
     }
-    performed
+    committed_request
 }
 
-async fn perform_until(
-    hosted: &Hosted,
+async fn decide_and_commit(
+    hosted: &HostedDomain,
     counters: &RequestCounters,
     caller: &Caller,
     age: Duration,
     request: &Request,
-) -> Result<Performed, Status> {
-    let deadline = Instant::now() + TIMEOUT;
+) -> Result<CommittedRequest, Status> {
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
     let standing = hosted.replica.standing();
     // A sealed node says so itself, below.
     if !matches!(standing, Standing::Proven | Standing::Silent) {
@@ -97,70 +97,70 @@ async fn perform_until(
         return Err(unavailable("cluster time is not known yet; retry"));
     }
     let mut proposed = 0_u64;
-    let committed = executor::commit(hosted, deadline, |now_ms| {
-        Ok(match plan(hosted, caller, age, request, now_ms)? {
+    let committed = executor::commit_decision(hosted, deadline, |now_ms| {
+        Ok(match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(Plan { body, reply }) => {
                 proposed += 1;
-                Decided::Commit(body, reply)
+                NextStep::Commit(body, reply)
             }
             Decision::Compute(computation) => {
-                Decided::Compute(caller.principal.clone(), computation)
+                NextStep::Compute(caller.principal.clone(), computation)
             }
         })
     })
     .await;
     counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
-    let Committed { revision, made, first_answer } = committed?;
-    let reply = match first_answer {
-        Some(answer) => first_reply(hosted, caller, request, &answer)?,
-        None => made,
+    let Committed { revision, value, first_response } = committed?;
+    let reply = match first_response {
+        Some(encrypted) => replay_first_response(hosted, caller, request, &encrypted)?,
+        None => value,
     };
-    Ok(Performed { reply, revision })
+    Ok(CommittedRequest { reply, revision })
 }
 
 /// Whether the request would be done, by what is applied here. Nothing is committed.
-pub(crate) fn authorized_here(
-    hosted: &Hosted,
+pub(crate) fn would_succeed(
+    hosted: &HostedDomain,
     caller: &Caller,
     request: &Request,
 ) -> Result<bool, Status> {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let decided = plan(hosted, caller, Duration::ZERO, request, now_ms)?;
+    let decided = decide_request(hosted, caller, Duration::ZERO, request, now_ms)?;
     Ok(matches!(decided, Decision::Plan(Plan { reply: Ok(_), .. })))
 }
 
 /// Whether the caller may ask for this at all, by what is applied here.
-pub(crate) fn may_ask_here(hosted: &Hosted, caller: &Caller, request: &Request) -> bool {
+pub(crate) fn is_authorized(hosted: &HostedDomain, caller: &Caller, request: &Request) -> bool {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let asked = with_ctx(hosted, caller, now_ms, |_, ctx| may_ask(ctx, request));
-    matches!(asked, Some(Ok(true)))
+    let authorized = with_context(hosted, caller, now_ms, |_, ctx| may_ask(ctx, request));
+    matches!(authorized, Some(Ok(true)))
 }
 
 /// What is to happen by a record of what is due, by what is applied here.
-pub(crate) fn due_here(
-    hosted: &Hosted,
+pub(crate) fn scheduled_request(
+    hosted: &HostedDomain,
     caller: &Caller,
     due: RecordId,
     passed_ms: u64,
 ) -> Result<Option<Request>, Status> {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let found = with_ctx(hosted, caller, now_ms, |_, ctx| Request::due(ctx, due, passed_ms));
-    found.transpose().map(Option::flatten).map_err(internal)
+    let found = with_context(hosted, caller, now_ms, |_, ctx| Request::due(ctx, due, passed_ms));
+    found.transpose().map(Option::flatten).map_err(decision_failed)
 }
 
 /// Decides from one consistent reading. No lock outlives this.
-fn plan(
-    hosted: &Hosted,
+fn decide_request(
+    hosted: &HostedDomain,
     caller: &Caller,
     age: Duration,
     request: &Request,
     now_ms: u64,
 ) -> Result<Decision, Status> {
-    with_ctx(hosted, caller, now_ms, |view, ctx| {
+    with_context(hosted, caller, now_ms, |view, ctx| {
         if request.is_mutation() && !age.is_zero() && may_have_forgotten(view, now_ms, age) {
             return Err(outcome_unknown("this retry is older than what the cluster remembers"));
         }
-        decide(ctx, request).map_err(internal)
+        decide(ctx, request).map_err(decision_failed)
     })
     .unwrap_or_else(|| {
         Err(unavailable(
@@ -173,18 +173,18 @@ fn plan(
 /// that reading; `None` if the node is not open. The keeper would refresh the keyring soon; whoever
 /// needs it sooner does it. If it cannot be read anew, it still opens what it did, and what it seals
 /// conflicts.
-fn with_ctx<T>(
-    hosted: &Hosted,
+fn with_context<T>(
+    hosted: &HostedDomain,
     caller: &Caller,
     now_ms: u64,
     mut work: impl FnMut(&AppliedView<'_>, &mut Ctx<'_>) -> T,
 ) -> Option<T> {
     let info = hosted.info()?;
-    let mut lend = |keyring: Option<&Keyring>, must_be_fresh: bool| {
-        let Some(keyring) = keyring else { return Lent::NotOpen };
+    let mut run = |keyring: Option<&Keyring>, must_be_fresh: bool| {
+        let Some(keyring) = keyring else { return KeyringAccess::NotOpen };
         let view = hosted.replica.view();
         if must_be_fresh && !keyring.knows_domain_keys_of(&view) {
-            return Lent::Stale;
+            return KeyringAccess::Stale;
         }
         let mut ctx = Ctx {
             view: &view,
@@ -198,23 +198,23 @@ fn with_ctx<T>(
             keys_max: hosted.keys_max,
             caller,
         };
-        Lent::Done(work(&view, &mut ctx))
+        KeyringAccess::Done(work(&view, &mut ctx))
     };
     for _ in 0..REFRESHES_MAX {
-        match hosted.with_keyring(|keyring| lend(keyring, true)) {
-            Lent::Done(done) => return Some(done),
-            Lent::NotOpen => return None,
-            Lent::Stale if matches!(hosted.refresh_keyring(), Ok(true)) => {}
-            Lent::Stale => break,
+        match hosted.with_keyring(|keyring| run(keyring, true)) {
+            KeyringAccess::Done(done) => return Some(done),
+            KeyringAccess::NotOpen => return None,
+            KeyringAccess::Stale if matches!(hosted.refresh_keyring(), Ok(true)) => {}
+            KeyringAccess::Stale => break,
         }
     }
-    match hosted.with_keyring(|keyring| lend(keyring, false)) {
-        Lent::Done(done) => Some(done),
-        Lent::NotOpen | Lent::Stale => None,
+    match hosted.with_keyring(|keyring| run(keyring, false)) {
+        KeyringAccess::Done(done) => Some(done),
+        KeyringAccess::NotOpen | KeyringAccess::Stale => None,
     }
 }
 
-enum Lent<T> {
+enum KeyringAccess<T> {
     Done(T),
     NotOpen,
     Stale,
@@ -226,26 +226,26 @@ fn may_have_forgotten(view: &AppliedView<'_>, now_ms: u64, age: Duration) -> boo
     view.state().token_horizon_ms().is_some_and(|horizon| horizon >= began)
 }
 
-fn first_reply(
-    hosted: &Hosted,
+fn replay_first_response(
+    hosted: &HostedDomain,
     caller: &Caller,
     request: &Request,
-    answer: &[u8],
+    encrypted: &[u8],
 ) -> Result<Result<Response, Refusal>, Status> {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let replayed = |_: &AppliedView<'_>, ctx: &mut Ctx<'_>| match replay(ctx, request, answer) {
+    let replayed = |_: &AppliedView<'_>, ctx: &mut Ctx<'_>| match replay(ctx, request, encrypted) {
         Err(DecideError::Answer(AnswerError::UnknownEpoch { .. })) => Err(outcome_unknown(
             "it was done before, but the domain key that its answer was kept under is retired",
         )),
-        replayed => replayed.map_err(internal),
+        replayed => replayed.map_err(decision_failed),
     };
-    with_ctx(hosted, caller, now_ms, replayed).unwrap_or_else(|| {
+    with_context(hosted, caller, now_ms, replayed).unwrap_or_else(|| {
         Err(outcome_unknown("it was done before, but this node was sealed meanwhile"))
     })
 }
 
 /// A decision failed for a reason that is ours: it goes to the log, not to the caller.
-fn internal(error: impl std::fmt::Display) -> Status {
+fn decision_failed(error: impl std::fmt::Display) -> Status {
     error!(%error, "a decision failed");
     unavailable("internal error; the node's log has the reason")
 }

@@ -14,35 +14,39 @@ use tokio::sync::watch;
 use tonic::Status;
 use tracing::{debug, info, warn};
 
-use crate::hosted::Hosted;
-use crate::listener::told_to;
+use crate::hosted::HostedDomain;
+use crate::listener::shutdown_requested;
 use crate::node::Node;
 use crate::requests;
 
 /// Between looks; dates are days away when they are set.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Starts the loop; it ends with the node, with the domain, or when told to stop.
-pub(crate) fn start(node: &Arc<Node>, hosted: &Arc<Hosted>, stop: watch::Receiver<bool>) {
+pub(crate) fn start_scheduler(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    stop: watch::Receiver<bool>,
+) {
     tokio::spawn(run(Arc::downgrade(node), Arc::downgrade(hosted), stop));
 }
 
-async fn run(node: Weak<Node>, hosted: Weak<Hosted>, mut stop: watch::Receiver<bool>) {
+async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(EVERY) => {}
-            () = told_to(&mut stop) => return,
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
         let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
         tokio::select! {
-            () = all_that_is_due(&node, &hosted) => {}
-            () = told_to(&mut stop) => return,
+            () = run_due_actions(&node, &hosted) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
     }
 }
 
 /// Handles one key after the other, until no key is due or this node is not an open leader any more.
-async fn all_that_is_due(node: &Node, hosted: &Hosted) {
+async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
     let mut after = None;
     while hosted.is_open()
         && let Some(passed_ms) = hosted.replica.passed_ms()
@@ -50,7 +54,7 @@ async fn all_that_is_due(node: &Node, hosted: &Hosted) {
     {
         // What does not work now is left for the next look, and nothing behind it waits for it.
         after = Some(due);
-        match fall_due(node, hosted, due, passed_ms).await {
+        match run_action(node, hosted, due, passed_ms).await {
             Ok(Some(action)) => info!(action, "done, since it was due"),
             Ok(None) => debug!(%due, "others were first"),
             Err(status) => {
@@ -60,23 +64,24 @@ async fn all_that_is_due(node: &Node, hosted: &Hosted) {
     }
 }
 
-fn first_due(hosted: &Hosted, after: Option<RecordId>, passed_ms: u64) -> Option<RecordId> {
+fn first_due(hosted: &HostedDomain, after: Option<RecordId>, passed_ms: u64) -> Option<RecordId> {
     let first = hosted.replica.view().list(Kind::Due, after.as_ref(), 1).into_iter().next()?;
     first.due_at().filter(|at| at.0 <= passed_ms).map(|_| first)
 }
 
 /// The name of what was done, if it was.
-async fn fall_due(
+async fn run_action(
     node: &Node,
-    hosted: &Hosted,
+    hosted: &HostedDomain,
     due: RecordId,
     passed_ms: u64,
 ) -> Result<Option<&'static str>, Status> {
     let caller = Caller::node(&hosted.name);
-    let Some(request) = requests::due_here(hosted, &caller, due, passed_ms)? else {
+    let Some(request) = requests::scheduled_request(hosted, &caller, due, passed_ms)? else {
         return Ok(None);
     };
     let counters = &node.request_counters;
-    let done = requests::perform(hosted, counters, &caller, Duration::ZERO, &request).await?;
+    let done =
+        requests::commit_request(hosted, counters, &caller, Duration::ZERO, &request).await?;
     Ok(done.reply.is_ok().then(|| request.action().name()))
 }

@@ -14,19 +14,19 @@ use conclave_store::Kind;
 use futures::future::join_all;
 use tokio::sync::Mutex;
 
-use crate::ceremony::recovering::ALONE;
-use crate::dialer::Wanted;
-use crate::hosted::Hosted;
+use crate::ceremony::recovering::RECOVERY_PENDING;
+use crate::dialer::RequiredProof;
+use crate::hosted::HostedDomain;
 use crate::node::{NO_QUORUM, Node};
 use crate::peer;
-use crate::token::Token;
+use crate::token::HsmToken;
 
 /// The answer of this node to another node.
-pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
+pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
     let replica = hosted.replica.status();
     let has_quorum = hosted.replica.has_quorum();
     let checkpoint = hosted.replica.checkpoints().pop();
-    let in_force = node.certificates.in_force();
+    let active = node.certificates.active();
     let state = hosted.state();
     let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     let detail = match hosted.detail() {
@@ -43,8 +43,10 @@ pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
         audit_head: replica.audit_head.to_vec(),
         leader: replica.leader.filter(|_| has_quorum).unwrap_or_default(),
         has_quorum,
-        checkpoint_index: checkpoint.map_or(0, |note| note.index.0),
-        state_digest: checkpoint.map(|note| note.state_digest.to_vec()).unwrap_or_default(),
+        checkpoint_index: checkpoint.map_or(0, |checkpoint| checkpoint.index.0),
+        state_digest: checkpoint
+            .map(|checkpoint| checkpoint.state_digest.to_vec())
+            .unwrap_or_default(),
         term: replica.term,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         detail: match &replica.standing {
@@ -54,7 +56,9 @@ pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
             Standing::Proven if replica.log_room == Room::Short => {
                 "its disk is almost full: make room now".to_owned()
             }
-            Standing::Silent | Standing::Proven if hosted.awaits_members() => ALONE.to_owned(),
+            Standing::Silent | Standing::Proven if hosted.is_recovery_pending() => {
+                RECOVERY_PENDING.to_owned()
+            }
             Standing::Proven if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
             Standing::Proven if hosted.is_open() => String::new(),
             Standing::Silent | Standing::Proven => detail,
@@ -63,36 +67,36 @@ pub(crate) fn of_this_node(node: &Node, hosted: &Hosted) -> NodeStatusResponse {
         },
         unseal_progress: hosted.seal().operator_shares_held().into(),
         feature_level: conclave_store::FEATURE_LEVEL,
-        drained: node.admission.refuses().is_some(),
-        certificate_not_after: in_force.material.not_after(),
-        authority_not_after: in_force.material.authority_not_after(),
-        token: hosted.token.as_ref().map(Token::status).unwrap_or_default(),
-        records_to_reseal: domain_keys.and_then(|keys| hosted.resealing.left(keys.current)),
+        drained: node.gate.closed_reason().is_some(),
+        certificate_not_after: active.material.not_after(),
+        authority_not_after: active.material.authority_not_after(),
+        token: hosted.token.as_ref().map(HsmToken::status).unwrap_or_default(),
+        records_to_reseal: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
     }
 }
 
 /// The last answer about all members, and when this node began to ask them.
-pub(crate) type Gathered = Mutex<Option<(Instant, StatusResponse)>>;
+pub(crate) type StatusCache = Mutex<Option<(Instant, StatusResponse)>>;
 
 /// The whole answer: public values only, so a sealed node gives it too. Each question to another node costs a TLS handshake,
 /// so callers that wait at the same time get the same answer.
-pub(crate) async fn gather(node: &Arc<Node>, local_only: bool) -> StatusResponse {
+pub(crate) async fn cluster_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     if local_only {
-        return ask_all(node, true).await;
+        return collect_status(node, true).await;
     }
     let called = Instant::now();
-    let mut last = node.gathered.lock().await;
-    if let Some((_, answer)) = last.as_ref().filter(|(began, _)| *began >= called) {
-        return answer.clone();
+    let mut last = node.status_cache.lock().await;
+    if let Some((_, report)) = last.as_ref().filter(|(began, _)| *began >= called) {
+        return report.clone();
     }
     let began = Instant::now();
-    let answer = ask_all(node, false).await;
-    *last = Some((began, answer.clone()));
-    answer
+    let report = collect_status(node, false).await;
+    *last = Some((began, report.clone()));
+    report
 }
 
-async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
+async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let mut response = StatusResponse {
         cluster: node.cluster.to_string(),
         answered_by: node.name.clone(),
@@ -109,8 +113,8 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             zone: node.config.zone.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             detail: "belongs to no domain yet".to_owned(),
-            certificate_not_after: node.certificates.in_force().material.not_after(),
-            authority_not_after: node.certificates.in_force().material.authority_not_after(),
+            certificate_not_after: node.certificates.active().material.not_after(),
+            authority_not_after: node.certificates.active().material.authority_not_after(),
             ..NodeStatus::default()
         });
         return response;
@@ -118,7 +122,7 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     let own_id = hosted.raft_id().0;
     response.domain = hosted.domain_name();
     response.domain_id = hosted.domain_id().0.to_vec();
-    response.initialized = hosted.is_founded();
+    response.initialized = hosted.is_initialized();
     response.feature_level = conclave_store::FEATURE_LEVEL;
     let members = hosted.members().unwrap_or_default().members;
     if let Some(epochs) = hosted.share_epochs() {
@@ -127,7 +131,7 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         if let Some(pending) = epochs.pending {
             response.pending_epoch = pending.number.0;
             response.pending_threshold = pending.threshold.into();
-            response.pending_missing = names(&members, pending.missing());
+            response.pending_missing = member_names(&members, pending.missing());
         }
     }
     if let Some(operator) = hosted.operator_key() {
@@ -143,7 +147,7 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         response.records_to_reseal = older.is_empty().then_some(0);
         response.older_domain_keys = older;
     }
-    if let Some(keys) = hosted.public::<PublicKeys>(Kind::PublicKeys) {
+    if let Some(keys) = hosted.public_record::<PublicKeys>(Kind::PublicKeys) {
         response.audit_verifier_key = keys.audit_verifier;
     }
 
@@ -152,9 +156,9 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         members.into_iter().map(|member| (member, "voter")).collect();
     known.extend(admitted.map(|member| (member, "admitted")));
     if !known.iter().any(|(member, _)| member.name == node.name) {
-        known.push((node.member(own_id), "learner"));
+        known.push((node.member_record(own_id), "learner"));
     }
-    if hosted.awaits_members() {
+    if hosted.is_recovery_pending() {
         // The members on record are those of the group that was lost.
         known.retain(|(member, _)| member.name == node.name);
         for (member, role) in &mut known {
@@ -162,75 +166,75 @@ async fn ask_all(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         }
     }
     known.retain(|(member, _)| !local_only || member.name == node.name);
-    let asking = known.into_iter().map(|(member, role)| {
+    let calls = known.into_iter().map(|(member, role)| {
         let hosted = &hosted;
         async move {
-            let answer = match member.name == node.name {
+            let report = match member.name == node.name {
                 true => None,
-                false => ask(node, hosted, &member).await.map(|(answer, _)| answer),
+                false => fetch_member_status(node, hosted, &member).await.map(|(report, _)| report),
             };
-            (member, role, answer)
+            (member, role, report)
         }
     });
-    let mut asked = join_all(asking).await;
+    let mut reports = join_all(calls).await;
     // The own status comes last, because this node may have lost its quorum while it waited for the others.
-    if let Some((.., own)) = asked.iter_mut().find(|(member, ..)| member.name == node.name) {
-        *own = Some(of_this_node(node, &hosted));
+    if let Some((.., own)) = reports.iter_mut().find(|(member, ..)| member.name == node.name) {
+        *own = Some(local_status(node, &hosted));
     }
-    let told = asked.iter().filter_map(|(_, _, answer)| answer.as_ref());
-    let told = told.filter(|answer| answer.leader != 0).max_by_key(|answer| answer.term);
-    let leader = told.map(|answer| answer.leader);
-    for (member, role, answer) in asked {
+    let received = reports.iter().filter_map(|(_, _, report)| report.as_ref());
+    let received = received.filter(|report| report.leader != 0).max_by_key(|report| report.term);
+    let leader = received.map(|report| report.leader);
+    for (member, role, report) in reports {
         if leader == Some(member.raft_id) {
             response.leader = member.name.clone();
-            let left = answer.as_ref().and_then(|answer| answer.records_to_reseal);
+            let left = report.as_ref().and_then(|report| report.records_to_reseal);
             response.records_to_reseal = response.records_to_reseal.or(left);
-            response.spare_voters = answer.as_ref().and_then(|answer| answer.spare_voters);
+            response.spare_voters = report.as_ref().and_then(|report| report.spare_voters);
         }
-        response.nodes.push(node_status(member, role, answer));
+        response.nodes.push(node_status(member, role, report));
     }
     response
 }
 
 /// The names of members by their Raft ids.
-pub(crate) fn names(members: &[Member], ids: impl Iterator<Item = RaftId>) -> Vec<String> {
+pub(crate) fn member_names(members: &[Member], ids: impl Iterator<Item = RaftId>) -> Vec<String> {
     let name = |id: RaftId| members.iter().find(|member| member.raft_id == id.0);
     ids.filter_map(name).map(|member| member.name.clone()).collect()
 }
 
 /// What a member says about itself, and whether it proved to be open on the connection of the answer.
-pub(crate) async fn ask(
+pub(crate) async fn fetch_member_status(
     node: &Arc<Node>,
-    hosted: &Hosted,
+    hosted: &HostedDomain,
     member: &Member,
 ) -> Option<(NodeStatusResponse, bool)> {
     let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
-    let ask = async |wanted| {
-        let mut client = peer::client_of(node, &member.name, &member.peer, to, wanted).ok()?;
-        let asked = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
-        peer::timed(peer::STATUS_TIMEOUT, asked).await.ok()
+    let fetch = async |required| {
+        let mut client = peer::client(node, &member.name, &member.peer, to, required).ok()?;
+        let reports = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
+        peer::call(peer::STATUS_TIMEOUT, reports).await.ok()
     };
-    let (proven, any) = tokio::join!(ask(Wanted::Open), ask(Wanted::Any));
-    if let Some(answer) = proven {
-        return Some((answer, true));
+    let (proven, any) = tokio::join!(fetch(RequiredProof::Open), fetch(RequiredProof::None));
+    if let Some(report) = proven {
+        return Some((report, true));
     }
-    let mut answer = any?;
+    let mut report = any?;
     // A sealed node cannot judge a proof, and has none to show.
     if hosted.is_open() {
         // Operators compare the audit heads after a theft.
-        (answer.audit_size, answer.audit_head) = (0, Vec::new());
-        (answer.checkpoint_index, answer.state_digest) = (0, Vec::new());
-        (answer.leader, answer.has_quorum, answer.spare_voters) = (0, false, None);
-        if answer.state == "open" {
-            answer.state = "unproven".to_owned();
-            answer.detail = "says that it is open, without proof".to_owned();
+        (report.audit_size, report.audit_head) = (0, Vec::new());
+        (report.checkpoint_index, report.state_digest) = (0, Vec::new());
+        (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
+        if report.state == "open" {
+            report.state = "unproven".to_owned();
+            report.detail = "says that it is open, without proof".to_owned();
         }
     }
-    Some((answer, false))
+    Some((report, false))
 }
 
-fn node_status(member: Member, role: &str, answer: Option<NodeStatusResponse>) -> NodeStatus {
-    let answer = answer.unwrap_or_else(|| NodeStatusResponse {
+fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -> NodeStatus {
+    let report = report.unwrap_or_else(|| NodeStatusResponse {
         state: "unreachable".to_owned(),
         detail: "does not answer".to_owned(),
         raft_id: member.raft_id,
@@ -238,27 +242,27 @@ fn node_status(member: Member, role: &str, answer: Option<NodeStatusResponse>) -
     });
     NodeStatus {
         id: member.name,
-        raft_id: answer.raft_id,
-        state: answer.state,
-        seal: answer.seal,
-        applied_index: answer.applied_index,
-        audit_size: answer.audit_size,
-        audit_head: hex::encode(answer.audit_head),
+        raft_id: report.raft_id,
+        state: report.state,
+        seal: report.seal,
+        applied_index: report.applied_index,
+        audit_size: report.audit_size,
+        audit_head: hex::encode(report.audit_head),
         api: member.api,
         peer: member.peer,
         region: member.region,
         zone: member.zone,
         role: role.to_owned(),
-        version: answer.version,
-        detail: answer.detail,
-        unseal_progress: answer.unseal_progress,
-        term: answer.term,
-        drained: answer.drained,
-        certificate_not_after: answer.certificate_not_after,
-        authority_not_after: answer.authority_not_after,
-        token: answer.token,
-        has_quorum: answer.has_quorum,
-        checkpoint_index: answer.checkpoint_index,
-        state_digest: hex::encode(answer.state_digest),
+        version: report.version,
+        detail: report.detail,
+        unseal_progress: report.unseal_progress,
+        term: report.term,
+        drained: report.drained,
+        certificate_not_after: report.certificate_not_after,
+        authority_not_after: report.authority_not_after,
+        token: report.token,
+        has_quorum: report.has_quorum,
+        checkpoint_index: report.checkpoint_index,
+        state_digest: hex::encode(report.state_digest),
     }
 }

@@ -15,14 +15,14 @@ use conclave_store::{GuardDigest, Kind, RecordId, Revision, TxnBody, Write};
 use tonic::Status;
 use tracing::warn;
 
-use crate::executor::{self, Decided, TIMEOUT};
-use crate::hosted::{Hosted, UNRECORDED_MAX};
+use crate::executor::{self, COMMIT_TIMEOUT, NextStep};
+use crate::hosted::{DEFERRED_EVENTS_MAX, HostedDomain};
 use crate::meta::unavailable;
 
 /// Before an entry that was not taken is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 /// How long a caller waits for an entry that may also follow later.
-const SOON: Duration = Duration::from_secs(1);
+const DEFER_AFTER: Duration = Duration::from_secs(1);
 
 /// The guards of a txn, by record.
 pub(crate) type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
@@ -50,14 +50,18 @@ impl SystemEvent {
     ///
     /// # Errors
     /// If this node is sealed.
-    pub(crate) fn seal(&self, hosted: &Hosted, now_ms: u64) -> Result<SealedEntry, Status> {
+    pub(crate) fn encrypt(
+        &self,
+        hosted: &HostedDomain,
+        now_ms: u64,
+    ) -> Result<SealedEntry, Status> {
         hosted.with_keyring(|keyring| match keyring {
-            Some(keyring) => Ok(self.seal_with(keyring, hosted, now_ms)),
+            Some(keyring) => Ok(self.encrypt_with(keyring, hosted, now_ms)),
             None => Err(unavailable("this node is sealed")),
         })
     }
 
-    fn seal_with(&self, keyring: &Keyring, hosted: &Hosted, now_ms: u64) -> SealedEntry {
+    fn encrypt_with(&self, keyring: &Keyring, hosted: &HostedDomain, now_ms: u64) -> SealedEntry {
         let entry = self.entry(&hosted.name, &hosted.region, now_ms);
         keyring.seal_entry(&entry, &mut SystemEntropy)
     }
@@ -88,18 +92,18 @@ impl SystemEvent {
 ///
 /// `guards` is asked anew after a conflict, and may refuse. If sealed records are written, they must
 /// have the domain keys among them, as the keyring that sealed knew them.
-pub(crate) async fn commit(
-    hosted: &Hosted,
+pub(crate) async fn commit_event(
+    hosted: &HostedDomain,
     event: &SystemEvent,
     writes: &[Write],
     guards: impl FnMut() -> Result<Guards, Status>,
 ) -> Result<Revision, Status> {
-    commit_sealed(hosted, |now_ms| event.seal(hosted, now_ms), writes, guards).await
+    commit_entry(hosted, |now_ms| event.encrypt(hosted, now_ms), writes, guards).await
 }
 
-async fn commit_sealed(
-    hosted: &Hosted,
-    seal: impl Fn(u64) -> Result<SealedEntry, Status>,
+async fn commit_entry(
+    hosted: &HostedDomain,
+    encrypt: impl Fn(u64) -> Result<SealedEntry, Status>,
     writes: &[Write],
     mut guards: impl FnMut() -> Result<Guards, Status>,
 ) -> Result<Revision, Status> {
@@ -110,52 +114,58 @@ async fn commit_sealed(
                 || writes.iter().all(|it| it.record.kind().is_public() || it.blob().is_none()),
             "a stale keyring's records could come back under a retired domain key"
         );
-        let body = TxnBody::new(now_ms, seal(now_ms)?);
-        Ok(Decided::Commit(TxnBody { guards, writes: writes.to_vec(), ..body }, ()))
+        let body = TxnBody::new(now_ms, encrypt(now_ms)?);
+        Ok(NextStep::Commit(TxnBody { guards, writes: writes.to_vec(), ..body }, ()))
     };
-    Ok(executor::commit(hosted, Instant::now() + TIMEOUT, txn).await?.revision)
+    Ok(executor::commit_decision(hosted, Instant::now() + COMMIT_TIMEOUT, txn).await?.revision)
 }
 
 /// Commits writes that were worked out from records as these guards have them. If one of those has
 /// changed nothing is committed, and the caller works it out anew or leaves it to whoever was first.
-pub(crate) async fn commit_once(
-    hosted: &Hosted,
+pub(crate) async fn commit_event_once(
+    hosted: &HostedDomain,
     event: &SystemEvent,
     writes: &[Write],
     guards: Guards,
 ) -> Result<Revision, Status> {
     let mut guards = Some(guards);
     let once = || guards.take().ok_or_else(|| unavailable("a record changed in between; retry"));
-    commit(hosted, event, writes, once).await
+    commit_event(hosted, event, writes, once).await
 }
 
 /// Commits an entry that rests on nothing.
-pub(crate) async fn record(hosted: &Hosted, event: &SystemEvent) -> Result<Revision, Status> {
-    commit(hosted, event, &[], || Ok(BTreeMap::new())).await
+pub(crate) async fn record_event(
+    hosted: &HostedDomain,
+    event: &SystemEvent,
+) -> Result<Revision, Status> {
+    commit_event(hosted, event, &[], || Ok(BTreeMap::new())).await
 }
 
 /// Commits an entry of a node that is about to open, encrypted with its new keyring.
-pub(crate) async fn record_with(
-    hosted: &Hosted,
+pub(crate) async fn record_event_with(
+    hosted: &HostedDomain,
     keyring: &Keyring,
     event: &SystemEvent,
 ) -> Result<Revision, Status> {
-    let seal = |now_ms| Ok(event.seal_with(keyring, hosted, now_ms));
-    commit_sealed(hosted, seal, &[], || Ok(BTreeMap::new())).await
+    let encrypt = |now_ms| Ok(event.encrypt_with(keyring, hosted, now_ms));
+    commit_entry(hosted, encrypt, &[], || Ok(BTreeMap::new())).await
 }
 
 /// Commits an entry of something that needs no quorum, such as an unsealing: at once if a majority takes the entry soon,
 /// else as soon as this node is open and a majority does.
-pub(crate) async fn record_or_later(hosted: &Arc<Hosted>, mut event: SystemEvent) {
+pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event: SystemEvent) {
     if hosted.is_open()
-        && matches!(tokio::time::timeout(SOON, record(hosted, &event)).await, Ok(Ok(_)))
+        && matches!(
+            tokio::time::timeout(DEFER_AFTER, record_event(hosted, &event)).await,
+            Ok(Ok(_))
+        )
     {
         return;
     }
     // Whoever may call can be refused often. That must not keep out what succeeded.
-    let has_room =
-        event.refused.is_empty() || hosted.unrecorded.available_permits() > UNRECORDED_MAX / 2;
-    let permit = Arc::clone(&hosted.unrecorded).try_acquire_owned();
+    let has_room = event.refused.is_empty()
+        || hosted.deferred_events.available_permits() > DEFERRED_EVENTS_MAX / 2;
+    let permit = Arc::clone(&hosted.deferred_events).try_acquire_owned();
     let Some(permit) = permit.ok().filter(|_| has_room) else {
         let SystemEvent { action, refused, caller, .. } = &event;
         let certificate_serial = caller.as_ref().map(|caller| &caller.certificate_serial);
@@ -168,11 +178,11 @@ pub(crate) async fn record_or_later(hosted: &Arc<Hosted>, mut event: SystemEvent
     event.parameters.push(("happenedMs", hosted.replica.own_clock_ms().to_string()));
     let hosted = Arc::downgrade(hosted);
     tokio::spawn(async move {
-        while let Some(mut opened) = hosted.upgrade().map(|hosted| hosted.opened()) {
+        while let Some(mut opened) = hosted.upgrade().map(|hosted| hosted.watch_open()) {
             // Without the domain in hand: the node may give it up.
             let _ = opened.wait_for(|is_open| *is_open).await;
             let Some(hosted) = hosted.upgrade() else { break };
-            if record(&hosted, &event).await.is_ok() {
+            if record_event(&hosted, &event).await.is_ok() {
                 break;
             }
             drop(hosted);

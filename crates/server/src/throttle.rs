@@ -16,16 +16,16 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Request, Status};
 use tracing::warn;
 
-use crate::listener::{Connection, told_to};
+use crate::listener::{Connection, shutdown_requested};
 use crate::node::Node;
-use crate::refusals::named;
-use crate::system_events::{SystemEvent, record};
+use crate::refusals::named_error;
+use crate::system_events::{SystemEvent, record_event};
 
 /// Principals whose rate is known at once; all beyond share one bucket. A bucket that is full again
 /// and has nothing to tell gives way.
 const PRINCIPALS_MAX: usize = 4_096;
 /// Between summaries in the audit log.
-pub(crate) const SUMMARY_EVERY: Duration = Duration::from_secs(60);
+pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 /// Attempts to unseal that may be refused at once, and a second after that: each is an audit entry.
 const UNSEALS_BURST: u32 = 60;
 const UNSEALS_PER_SECOND: u32 = 1;
@@ -37,7 +37,7 @@ const OTHERS: &str = "(others)";
 /// The buckets of a node.
 pub(crate) struct Throttle {
     /// What one request takes of a bucket.
-    each: Duration,
+    per_request: Duration,
     /// What a full bucket holds.
     burst: Duration,
     buckets: Mutex<Buckets>,
@@ -54,13 +54,13 @@ struct Bucket {
     /// When the bucket is full again. None or a past time: now.
     full_at: Option<Instant>,
     /// Turned away and not in the audit log yet.
-    untold: u64,
+    unaudited: u64,
 }
 
 impl Throttle {
     pub(crate) fn new(per_second: u32, burst: u32) -> Self {
-        let each = Duration::from_secs(1) / per_second.max(1);
-        Self { each, burst: each * burst.max(1), buckets: Mutex::default() }
+        let per_request = Duration::from_secs(1) / per_second.max(1);
+        Self { per_request, burst: per_request * burst.max(1), buckets: Mutex::default() }
     }
 
     /// For attempts to unseal.
@@ -74,11 +74,11 @@ impl Throttle {
     /// How long until there is one again.
     pub(crate) fn take(&self, principal: &str, now: Instant) -> Result<(), Duration> {
         let mut buckets = self.buckets();
-        let bucket = buckets.of(principal, now);
-        let full_at = bucket.full_at.filter(|at| *at > now).unwrap_or(now) + self.each;
+        let bucket = buckets.get_or_insert(principal, now);
+        let full_at = bucket.full_at.filter(|at| *at > now).unwrap_or(now) + self.per_request;
         let filling = full_at.duration_since(now);
         if filling > self.burst {
-            bucket.untold += 1;
+            bucket.unaudited += 1;
             return Err(filling - self.burst);
         }
         bucket.full_at = Some(full_at);
@@ -88,26 +88,27 @@ impl Throttle {
     /// Returns one request to the bucket, because it succeeded.
     pub(crate) fn put_back(&self, principal: &str, now: Instant) {
         let mut buckets = self.buckets();
-        let bucket = buckets.of(principal, now);
-        bucket.full_at = bucket.full_at.and_then(|at| at.checked_sub(self.each));
+        let bucket = buckets.get_or_insert(principal, now);
+        bucket.full_at = bucket.full_at.and_then(|at| at.checked_sub(self.per_request));
     }
 
     /// Whom the audit log does not know to have been turned away yet, and how often.
-    fn untold(&self) -> Vec<(String, u64)> {
+    fn unaudited(&self) -> Vec<(String, u64)> {
         let buckets = self.buckets();
-        let others = (OTHERS.to_owned(), buckets.others.untold);
-        let each = buckets.by_principal.iter().map(|(name, bucket)| (name.clone(), bucket.untold));
-        each.chain([others]).filter(|(_, untold)| *untold > 0).collect()
+        let others = (OTHERS.to_owned(), buckets.others.unaudited);
+        let counts =
+            buckets.by_principal.iter().map(|(name, bucket)| (name.clone(), bucket.unaudited));
+        counts.chain([others]).filter(|(_, unaudited)| *unaudited > 0).collect()
     }
 
     /// The audit log knows of that many now.
-    fn told(&self, principal: &str, count: u64) {
+    fn mark_audited(&self, principal: &str, count: u64) {
         let mut buckets = self.buckets();
         let bucket = match buckets.by_principal.get_mut(principal) {
             Some(bucket) => bucket,
             None => &mut buckets.others,
         };
-        bucket.untold = bucket.untold.saturating_sub(count);
+        bucket.unaudited = bucket.unaudited.saturating_sub(count);
     }
 
     fn buckets(&self) -> MutexGuard<'_, Buckets> {
@@ -116,11 +117,11 @@ impl Throttle {
 }
 
 impl Buckets {
-    fn of(&mut self, principal: &str, now: Instant) -> &mut Bucket {
+    fn get_or_insert(&mut self, principal: &str, now: Instant) -> &mut Bucket {
         if !self.by_principal.contains_key(principal) {
             if self.by_principal.len() >= PRINCIPALS_MAX {
                 self.by_principal
-                    .retain(|_, bucket| bucket.untold > 0 || bucket.full_at > Some(now));
+                    .retain(|_, bucket| bucket.unaudited > 0 || bucket.full_at > Some(now));
             }
             if self.by_principal.len() >= PRINCIPALS_MAX {
                 return &mut self.others;
@@ -132,28 +133,28 @@ impl Buckets {
 
 /// What stands before every service of the api listener: a client's request passes if its
 /// principal is within its rate.
-pub(crate) fn gate(
+pub(crate) fn client_interceptor(
     node: &Arc<Node>,
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static + use<> {
     let node = Arc::downgrade(node);
     move |request| {
         let Some(node) = node.upgrade() else { return Ok(request) };
-        let who = Connection::of(&request)?;
+        let connection = Connection::of(&request)?;
         // Nodes are no principals: all they may call here is status.
-        if who.identity.kind() == Kind::Client {
-            who.check_delay(request.metadata())?;
-            limit(&node, &node.throttle, who.identity.name())?;
+        if connection.identity.kind() == Kind::Client {
+            connection.check_delay(request.metadata())?;
+            check_rate(&node, &node.throttle, connection.identity.name())?;
         }
         Ok(request)
     }
 }
 
 /// Refuses what is over the principal's rate, and counts it.
-pub(crate) fn limit(node: &Node, throttle: &Throttle, principal: &str) -> Result<(), Status> {
+pub(crate) fn check_rate(node: &Node, throttle: &Throttle, principal: &str) -> Result<(), Status> {
     let Err(wait) = throttle.take(principal, Instant::now()) else { return Ok(()) };
     node.request_counters.throttled.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
-    let mut status = named(
+    let mut status = named_error(
         Code::ResourceExhausted,
         "ThrottlingException",
         format!(
@@ -166,33 +167,39 @@ pub(crate) fn limit(node: &Node, throttle: &Throttle, principal: &str) -> Result
 
 /// Tells the audit log once a minute whom this node turned away, until told to stop. What the
 /// quorum does not take is told a minute later, with what came since.
-pub(crate) async fn tell(node: Weak<Node>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn audit_throttling(node: Weak<Node>, mut stop: watch::Receiver<bool>) {
     loop {
         tokio::select! {
-            () = tokio::time::sleep(SUMMARY_EVERY) => {}
-            () = told_to(&mut stop) => return,
+            () = tokio::time::sleep(SUMMARY_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
         let Some(node) = node.upgrade() else { return };
-        for (throttle, of) in [(&node.throttle, "requests"), (&node.unseals, "Unseal")] {
-            for (principal, count) in throttle.untold() {
-                tell_one(&node, throttle, of, principal, count).await;
+        for (throttle, limit) in [(&node.throttle, "requests"), (&node.unseal_throttle, "Unseal")] {
+            for (principal, count) in throttle.unaudited() {
+                audit_principal(&node, throttle, limit, principal, count).await;
             }
         }
     }
 }
 
-async fn tell_one(node: &Node, throttle: &Throttle, of: &str, principal: String, count: u64) {
+async fn audit_principal(
+    node: &Node,
+    throttle: &Throttle,
+    limit: &str,
+    principal: String,
+    count: u64,
+) {
     // Without a domain there is no audit log. The counts stay.
-    let Some(hosted) = node.hosted().filter(|hosted| hosted.is_founded()) else { return };
-    let happened = SystemEvent {
+    let Some(hosted) = node.hosted().filter(|hosted| hosted.is_initialized()) else { return };
+    let event = SystemEvent {
         caller: Some(Caller { principal: principal.clone(), ..Caller::node(&hosted.name) }),
         action: "Throttle",
         resources: vec![hosted.name.clone()],
-        parameters: vec![("count", count.to_string()), ("of", of.to_owned())],
+        parameters: vec![("count", count.to_string()), ("of", limit.to_owned())],
         refused: format!("ThrottlingException: {count} turned away since the last such entry"),
     };
-    match record(&hosted, &happened).await {
-        Ok(_) => throttle.told(&principal, count),
+    match record_event(&hosted, &event).await {
+        Ok(_) => throttle.mark_audited(&principal, count),
         Err(status) => warn!(count, reason = status.message(), "throttling is not audited yet"),
     }
 }
@@ -219,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn principals_are_bounded_and_counts_are_told_once() {
+    fn principals_are_bounded_and_counts_are_audited_once() {
         let throttle = Throttle::new(1, 1);
         let now = Instant::now();
         for number in 0..PRINCIPALS_MAX {
@@ -228,11 +235,11 @@ mod tests {
         assert!(throttle.take("late", now).is_ok(), "the shared bucket's one");
         assert!(throttle.take("later", now).is_err());
         assert!(throttle.take("7", now).is_err());
-        let mut untold = throttle.untold();
-        untold.sort();
-        assert_eq!(untold, [(OTHERS.to_owned(), 1), ("7".to_owned(), 1)]);
-        untold.iter().for_each(|(principal, count)| throttle.told(principal, *count));
-        assert!(throttle.untold().is_empty());
+        let mut unaudited = throttle.unaudited();
+        unaudited.sort();
+        assert_eq!(unaudited, [(OTHERS.to_owned(), 1), ("7".to_owned(), 1)]);
+        unaudited.iter().for_each(|(principal, count)| throttle.mark_audited(principal, *count));
+        assert!(throttle.unaudited().is_empty());
 
         let later = now + Duration::from_secs(2);
         assert!(throttle.take("late", later).is_ok());

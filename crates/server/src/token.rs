@@ -8,7 +8,7 @@ use conclave_hsm::{Hsm, HsmError, KeyLabel, Settings};
 use conclave_seal::{DomainId, EpochNumber, RaftId, WrappedShare};
 
 /// The token of one node in one domain.
-pub(crate) struct Token {
+pub(crate) struct HsmToken {
     hsm: Hsm,
     domain: DomainId,
     raft_id: RaftId,
@@ -16,7 +16,7 @@ pub(crate) struct Token {
     name: String,
 }
 
-impl Token {
+impl HsmToken {
     /// Starts connecting, in the background.
     pub(crate) fn start(
         settings: Settings,
@@ -46,7 +46,7 @@ impl Token {
     }
 
     /// Destroys the keys of the epochs that `is_gone`; how many there were.
-    pub(crate) async fn tidy(
+    pub(crate) async fn destroy_keys(
         &self,
         is_gone: impl Fn(EpochNumber) -> bool,
     ) -> Result<usize, HsmError> {

@@ -20,10 +20,10 @@ use prometheus_client::registry::{Registry, Unit};
 
 use crate::certificates::Certificates;
 use crate::counters::ListenerCounters;
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::node::Node;
 
-pub(crate) fn router(node: Arc<Node>) -> Router {
+pub(crate) fn monitoring_router(node: Arc<Node>) -> Router {
     Router::new()
         .route("/healthz", get(healthy))
         .route("/readyz", get(ready))
@@ -36,8 +36,8 @@ pub(crate) fn probe_router(node: Arc<Node>, with_metrics: bool) -> Router {
     let router = Router::new()
         .route("/healthz", get(healthy))
         .route("/health", get(healthy))
-        .route("/readyz", get(bare_ready))
-        .route("/ready", get(bare_ready));
+        .route("/readyz", get(ready_without_reason))
+        .route("/ready", get(ready_without_reason));
     let router = if with_metrics { router.route("/metrics", get(metrics)) } else { router };
     router.with_state(node)
 }
@@ -47,15 +47,15 @@ async fn healthy() -> &'static str {
 }
 
 /// Why a node is not ready names other nodes and operators' progress: not for anyone.
-async fn bare_ready(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
-    match node.not_ready() {
+async fn ready_without_reason(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
+    match node.not_ready_reason() {
         None => (StatusCode::OK, "ready\n"),
         Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
     }
 }
 
 async fn ready(State(node): State<Arc<Node>>) -> (StatusCode, String) {
-    match node.not_ready() {
+    match node.not_ready_reason() {
         None => (StatusCode::OK, "ready\n".to_owned()),
         Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
     }
@@ -63,7 +63,7 @@ async fn ready(State(node): State<Arc<Node>>) -> (StatusCode, String) {
 
 async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse {
     let mut text = String::new();
-    match encode(&mut text, &registry(&node)) {
+    match encode(&mut text, &collect_metrics(&node)) {
         Ok(()) => (
             StatusCode::OK,
             [(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")],
@@ -78,10 +78,10 @@ async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse {
 }
 
 /// Read at each scrape, so that nothing has to be kept up to date in between.
-fn registry(node: &Node) -> Registry {
+fn collect_metrics(node: &Node) -> Registry {
     let mut registry = Registry::with_prefix("conclave");
-    listener(&mut registry, "api", &node.api_counters);
-    listener(&mut registry, "peer", &node.peer_counters);
+    register_listener(&mut registry, "api", &node.api_counters);
+    register_listener(&mut registry, "peer", &node.peer_counters);
     let requests = &node.request_counters;
     for (name, help, value) in [
         ("operations_committed", "Operations whose audit entry was committed", &requests.committed),
@@ -105,11 +105,15 @@ fn registry(node: &Node) -> Registry {
     ] {
         counter(&mut registry, name, help, value.load(Ordering::Relaxed));
     }
-    certificates(&mut registry, &node.certificates);
-    memory(&mut registry);
+    register_certificates(&mut registry, &node.certificates);
+    register_memory(&mut registry);
     let has_quorum = node.hosted().is_some_and(|hosted| hosted.replica.has_quorum());
     for (name, help, value) in [
-        ("ready", "1 if this node serves clients, as /readyz says", node.not_ready().is_none()),
+        (
+            "ready",
+            "1 if this node serves clients, as /readyz says",
+            node.not_ready_reason().is_none(),
+        ),
         ("quorum", "1 if this node reaches a leader with a majority of the voters", has_quorum),
     ] {
         gauge(&mut registry, name, help, value.into(), Unit::Other("bool".to_owned()));
@@ -119,7 +123,7 @@ fn registry(node: &Node) -> Registry {
             counter(&mut registry, &format!("replica_{name}"), "Counted by the replica", value);
         }
         let status = hosted.replica.status();
-        let whole = Unit::Other("entries".to_owned());
+        let entries = Unit::Other("entries".to_owned());
         if let Some(spare) = status.spare_voters {
             let unit = Unit::Other("voters".to_owned());
             gauge(
@@ -143,21 +147,21 @@ fn registry(node: &Node) -> Registry {
             "raft_applied",
             "Last applied log entry",
             number(status.applied_index),
-            whole.clone(),
+            entries.clone(),
         );
         gauge(
             &mut registry,
             "raft_last",
             "Last log entry",
             number(status.last_log_index.unwrap_or_default()),
-            whole.clone(),
+            entries.clone(),
         );
         gauge(
             &mut registry,
             "audit_size",
             "Entries in the audit log",
             number(status.audit_size),
-            whole,
+            entries,
         );
         let flag = Unit::Other("bool".to_owned());
         gauge(
@@ -174,20 +178,20 @@ fn registry(node: &Node) -> Registry {
             i64::from(has_quorum && status.leader == Some(status.raft_id)),
             flag,
         );
-        domain_keys(&mut registry, &hosted);
+        register_domain_keys(&mut registry, &hosted);
     }
     registry
 }
 
 /// Of the leader alone how many records are left: it counts them.
-fn domain_keys(registry: &mut Registry, hosted: &Hosted) {
+fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     let Some(epochs) = epochs else { return };
     let keys = Unit::Other("keys".to_owned());
     let older = i64::try_from(epochs.older.len()).unwrap_or(i64::MAX);
     gauge(registry, "domain_key", "The domain key in use", epochs.current.into(), keys.clone());
     gauge(registry, "domain_keys_older", "Older domain keys that are not retired", older, keys);
-    if let Some(left) = hosted.resealing.left(epochs.current) {
+    if let Some(left) = hosted.reencryption.left(epochs.current) {
         let left = i64::try_from(left).unwrap_or(i64::MAX);
         let (help, unit) = ("Records under older domain keys", Unit::Other("records".to_owned()));
         gauge(registry, "records_to_reseal", help, left, unit);
@@ -195,7 +199,7 @@ fn domain_keys(registry: &mut Registry, hosted: &Hosted) {
 }
 
 /// Secrets on the heap are those that no more memory could be locked for.
-fn memory(registry: &mut Registry) {
+fn register_memory(registry: &mut Registry) {
     let usage = conclave_memory::usage();
     for (name, help, value, unit) in [
         ("secret_memory", "Memory locked for secrets", usage.mapped, "bytes"),
@@ -207,9 +211,9 @@ fn memory(registry: &mut Registry) {
     }
 }
 
-fn certificates(registry: &mut Registry, certificates: &Certificates) {
-    let in_force = certificates.in_force();
-    let material = &in_force.material;
+fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
+    let active = certificates.active();
+    let material = &active.material;
     for (name, help, value) in [
         ("certificate_expiry", "When this node's certificate ends", material.not_after()),
         (
@@ -227,29 +231,29 @@ fn certificates(registry: &mut Registry, certificates: &Certificates) {
         i64::try_from(material.authorities()).unwrap_or(i64::MAX),
         Unit::Other("certificates".to_owned()),
     );
-    let (taken, refused) = (certificates.replaced(), certificates.refused());
-    counter(registry, "tls_files_replaced", "TLS files taken while running", taken);
+    let (replaced, refused) = (certificates.replaced(), certificates.refused());
+    counter(registry, "tls_files_replaced", "TLS files taken while running", replaced);
     counter(registry, "tls_files_refused", "TLS files refused while running", refused);
 }
 
-fn listener(registry: &mut Registry, name: &str, counters: &ListenerCounters) {
-    for (what, help, value) in [
+fn register_listener(registry: &mut Registry, name: &str, counters: &ListenerCounters) {
+    for (metric, help, value) in [
         ("connections_accepted", "Connections accepted", &counters.accepted),
+        ("connections_turned_away", "Connections closed at once, over a quota", &counters.rejected),
         (
-            "connections_turned_away",
-            "Connections closed at once, over a quota",
-            &counters.turned_away,
+            "connections_cut",
+            "Connections closed because they made this end wait",
+            &counters.timed_out,
         ),
-        ("connections_cut", "Connections closed because they made this end wait", &counters.cut),
         (
             "connections_outlived",
             "Connections closed because their certificate is not good any more",
-            &counters.outlived,
+            &counters.certificate_expired,
         ),
         ("handshake_failures", "TLS handshakes that failed", &counters.handshake_failures),
         ("requests_read", "Requests read", &counters.requests_read),
     ] {
-        counter(registry, &format!("{name}_{what}"), help, value.load(Ordering::Relaxed));
+        counter(registry, &format!("{name}_{metric}"), help, value.load(Ordering::Relaxed));
     }
     let open = i64::try_from(counters.open.load(Ordering::Relaxed)).unwrap_or(i64::MAX);
     let unit = Unit::Other("connections".to_owned());

@@ -22,39 +22,39 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::listener::Connection;
 use crate::meta::{CallMeta, invalid, put_revision, unavailable};
 use crate::node::Node;
-use crate::requests::{caller, perform};
+use crate::requests::{caller_of, commit_request};
 
 /// Steps read from disk at a time.
-const PAGE: u64 = 256;
+const PAGE_ENTRIES: u64 = 256;
 /// Answers that wait for a slow reader.
-const WAITING_MAX: usize = 256;
+const BUFFERED_RESPONSES_MAX: usize = 256;
 
 /// Answers the `Audit` service.
 pub(crate) struct AuditApi(pub(crate) Arc<Node>);
 
-type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl AuditApi {
     /// Authorises and audits a reading; what it may show is what was committed up to now.
-    async fn admit<T>(
+    async fn authorize_read<T>(
         &self,
         request: &Request<T>,
         export: bool,
         parameters: Vec<(String, String)>,
-    ) -> Result<(Arc<Hosted>, conclave_store::Revision), Status> {
+    ) -> Result<(Arc<HostedDomain>, conclave_store::Revision), Status> {
         let meta = CallMeta::parse(request.metadata())?;
-        let who = Connection::of_client(request)?;
+        let connection = Connection::of_client(request)?;
         let hosted = self.0.require_quorum()?;
-        let _inside = self.0.admission.enter()?;
+        let _request_guard = self.0.gate.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });
-        let caller = caller(&who, &meta);
-        let performed =
-            perform(&hosted, &self.0.request_counters, &caller, meta.age, &reading).await?;
-        let (_, revision) = performed.into_response(&hosted.domain_name())?;
+        let caller = caller_of(&connection, &meta);
+        let committed_request =
+            commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading).await?;
+        let (_, revision) = committed_request.into_response(&hosted.domain_name())?;
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(8);
         hosted
             .replica
@@ -67,19 +67,19 @@ impl AuditApi {
 
 #[tonic::async_trait]
 impl Audit for AuditApi {
-    type ListStream = Answers<ListAuditResponse>;
-    type ExportStream = Answers<ExportAuditResponse>;
+    type ListStream = ResponseStream<ListAuditResponse>;
+    type ExportStream = ResponseStream<ExportAuditResponse>;
 
     async fn list(
         &self,
         request: Request<ListAuditRequest>,
     ) -> Result<Response<Self::ListStream>, Status> {
         let filter = Filter::parse(request.get_ref())?;
-        let (hosted, revision) = self.admit(&request, false, filter.parameters()).await?;
+        let (hosted, revision) = self.authorize_read(&request, false, filter.parameters()).await?;
         let domain = hosted.domain_name();
-        let (send, receive) = mpsc::channel(WAITING_MAX);
+        let (send, receive) = mpsc::channel(BUFFERED_RESPONSES_MAX);
         tokio::spawn(async move {
-            if let Err(status) = list(&hosted, &filter, &send).await {
+            if let Err(status) = stream_list(&hosted, &filter, &send).await {
                 let _ = send.send(Err(status)).await;
             }
         });
@@ -95,7 +95,7 @@ impl Audit for AuditApi {
     ) -> Result<Response<Self::ExportStream>, Status> {
         let first = request.get_ref().first;
         let parameters = vec![("first".to_owned(), first.to_string())];
-        let (hosted, revision) = self.admit(&request, true, parameters).await?;
+        let (hosted, revision) = self.authorize_read(&request, true, parameters).await?;
         let domain = hosted.domain_name();
         let (head, time_ms) = {
             let view = hosted.replica.view();
@@ -108,9 +108,11 @@ impl Audit for AuditApi {
             )));
         }
         let cluster = self.0.cluster.to_string();
-        let (send, receive) = mpsc::channel(WAITING_MAX);
+        let (send, receive) = mpsc::channel(BUFFERED_RESPONSES_MAX);
         tokio::spawn(async move {
-            if let Err(status) = export(&hosted, &cluster, first, &head, time_ms, &send).await {
+            if let Err(status) =
+                stream_export(&hosted, &cluster, first, &head, time_ms, &send).await
+            {
                 let _ = send.send(Err(status)).await;
             }
         });
@@ -127,9 +129,9 @@ impl Audit for AuditApi {
         let hosted = self.0.require_hosted()?;
         let request = request.get_ref();
         let head = hosted.replica.view().state().head().clone();
-        let keys: PublicKeys = hosted.public(Kind::PublicKeys).unwrap_or_default();
+        let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
         let (size, hash) = if request.at_size && request.size < head.size {
-            (request.size, hash_at(&hosted, request.size).await?)
+            (request.size, audit_hash_at(&hosted, request.size).await?)
         } else if request.at_size && request.size > head.size {
             return Err(unavailable(format!("the log has {} entries here so far", head.size)));
         } else {
@@ -145,31 +147,38 @@ impl Audit for AuditApi {
 }
 
 /// Every caller may read old hashes, and each reading takes up to a whole file of the audit log in memory.
-static READING: Semaphore = Semaphore::const_new(2);
+static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 
 /// The chain's hash after `size` steps.
-pub(crate) async fn hash_at(hosted: &Arc<Hosted>, size: u64) -> Result<Vec<u8>, Status> {
+pub(crate) async fn audit_hash_at(
+    hosted: &Arc<HostedDomain>,
+    size: u64,
+) -> Result<Vec<u8>, Status> {
     if size == 0 {
         return Ok(Head::genesis(&hosted.domain_id().0).hash.to_vec());
     }
-    let steps = read(hosted, size - 1, size).await?;
-    steps
+    let entries = read_chain_entries(hosted, size - 1, size).await?;
+    entries
         .into_iter()
         .next()
-        .map(|step| step.hash)
+        .map(|chain_entry| chain_entry.hash)
         .ok_or_else(|| unavailable("that entry is not here"))
 }
 
 /// Reads steps off the disk, beside the async threads.
-async fn read(hosted: &Arc<Hosted>, first: u64, end: u64) -> Result<Vec<Step>, Status> {
+async fn read_chain_entries(
+    hosted: &Arc<HostedDomain>,
+    first: u64,
+    end: u64,
+) -> Result<Vec<Step>, Status> {
     let hosted = Arc::clone(hosted);
-    let one = READING.acquire().await;
-    let steps = move || {
+    let permit = READ_PERMITS.acquire().await;
+    let entries = move || {
         // Held until the reading has ended, whether the caller still waits for it or not.
-        let _held = one;
+        let _held = permit;
         hosted.replica.steps(first, end)
     };
-    tokio::task::spawn_blocking(steps)
+    tokio::task::spawn_blocking(entries)
         .await
         .map_err(|_| unavailable("reading the audit log ended unexpectedly"))?
         .map_err(|error| {
@@ -181,29 +190,29 @@ async fn read(hosted: &Arc<Hosted>, first: u64, end: u64) -> Result<Vec<Step>, S
         })
 }
 
-async fn export(
-    hosted: &Arc<Hosted>,
+async fn stream_export(
+    hosted: &Arc<HostedDomain>,
     cluster: &str,
     first: u64,
     head: &Head,
     time_ms: u64,
     send: &mpsc::Sender<Result<ExportAuditResponse, Status>>,
 ) -> Result<(), Status> {
-    let keys: PublicKeys = hosted.public(Kind::PublicKeys).unwrap_or_default();
+    let keys: PublicKeys = hosted.public_record(Kind::PublicKeys).unwrap_or_default();
     let origin = Origin::new(cluster, &hosted.domain_name()).map_err(internal)?;
     let header = ExportHeader {
         origin: origin.as_str().to_owned(),
         domain_id: hosted.domain_id().0.to_vec(),
         audit_verifier_key: keys.audit_verifier,
     };
-    if !give(send, Item::Header(header)).await {
+    if !send_item(send, Item::Header(header)).await {
         return Ok(());
     }
     let mut next = first;
     while next < head.size {
-        let end = head.size.min(next + PAGE);
-        for step in read(hosted, next, end).await? {
-            if !give(send, Item::Step(opened(hosted, &step)?)).await {
+        let end = head.size.min(next + PAGE_ENTRIES);
+        for chain_entry in read_chain_entries(hosted, next, end).await? {
+            if !send_item(send, Item::Step(export_entry(hosted, &chain_entry)?)).await {
                 return Ok(());
             }
         }
@@ -213,45 +222,46 @@ async fn export(
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
         Ok::<_, Status>(Checkpoint::of(origin, head, time_ms).sign(&keyring.audit_signing_key()))
     })?;
-    give(send, Item::Checkpoint(note)).await;
+    send_item(send, Item::Checkpoint(note)).await;
     Ok(())
 }
 
 /// False: the reader has gone.
-async fn give(send: &mpsc::Sender<Result<ExportAuditResponse, Status>>, item: Item) -> bool {
+async fn send_item(send: &mpsc::Sender<Result<ExportAuditResponse, Status>>, item: Item) -> bool {
     send.send(Ok(ExportAuditResponse { item: Some(item) })).await.is_ok()
 }
 
-fn opened(hosted: &Hosted, step: &Step) -> Result<ExportedStep, Status> {
-    let sealed = step.entry.as_ref().ok_or_else(|| internal("a step without an entry"))?;
-    let opening = open(hosted, sealed)?;
+fn export_entry(hosted: &HostedDomain, chain_entry: &Step) -> Result<ExportedStep, Status> {
+    let encrypted =
+        chain_entry.entry.as_ref().ok_or_else(|| internal("a step without an entry"))?;
+    let decrypted = decrypt_entry(hosted, encrypted)?;
     Ok(ExportedStep {
-        index: step.index,
-        time_ms: step.time_ms,
-        writer: step.writer,
-        sequence: step.sequence,
-        log_index: step.log_index,
-        position: step.position,
-        key: sealed.key,
-        salt: opening.salt.to_vec(),
-        entry: conclave_audit::encode_entry(&opening.entry),
-        sealed_sha256: conclave_crypto::sha256(&[&sealed.sealed]).to_vec(),
-        hash: step.hash.clone(),
+        index: chain_entry.index,
+        time_ms: chain_entry.time_ms,
+        writer: chain_entry.writer,
+        sequence: chain_entry.sequence,
+        log_index: chain_entry.log_index,
+        position: chain_entry.position,
+        key: encrypted.key,
+        salt: decrypted.salt.to_vec(),
+        entry: conclave_audit::encode_entry(&decrypted.entry),
+        sealed_sha256: conclave_crypto::sha256(&[&encrypted.sealed]).to_vec(),
+        hash: chain_entry.hash.clone(),
     })
 }
 
-fn open(
-    hosted: &Hosted,
-    sealed: &conclave_proto::audit::SealedEntry,
+fn decrypt_entry(
+    hosted: &HostedDomain,
+    encrypted: &conclave_proto::audit::SealedEntry,
 ) -> Result<conclave_seal::keyring::OpenedEntry, Status> {
     hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        keyring.open_entry(sealed).map_err(internal)
+        keyring.open_entry(encrypted).map_err(internal)
     })
 }
 
-async fn list(
-    hosted: &Arc<Hosted>,
+async fn stream_list(
+    hosted: &Arc<HostedDomain>,
     filter: &Filter,
     send: &mpsc::Sender<Result<ListAuditResponse, Status>>,
 ) -> Result<(), Status> {
@@ -260,28 +270,29 @@ async fn list(
     let (mut low, mut high) = (filter.first.min(size), size);
     while low < high && left > 0 && !send.is_closed() {
         let (from, to) = if filter.newest_first {
-            (low.max(high.saturating_sub(PAGE)), high)
+            (low.max(high.saturating_sub(PAGE_ENTRIES)), high)
         } else {
-            (low, high.min(low + PAGE))
+            (low, high.min(low + PAGE_ENTRIES))
         };
-        let mut steps = read(hosted, from, to).await?;
+        let mut entries = read_chain_entries(hosted, from, to).await?;
         if filter.newest_first {
-            steps.reverse();
+            entries.reverse();
             high = from;
         } else {
             low = to;
         }
-        for step in steps {
-            let sealed = step.entry.as_ref().ok_or_else(|| internal("a step without an entry"))?;
-            let entry = open(hosted, sealed)?.entry;
-            if !filter.matches(step.time_ms, &entry) {
+        for chain_entry in entries {
+            let encrypted =
+                chain_entry.entry.as_ref().ok_or_else(|| internal("a step without an entry"))?;
+            let entry = decrypt_entry(hosted, encrypted)?.entry;
+            if !filter.matches(chain_entry.time_ms, &entry) {
                 continue;
             }
             let found = ListAuditResponse {
-                index: step.index,
-                time_ms: step.time_ms,
-                log_index: step.log_index,
-                position: step.position,
+                index: chain_entry.index,
+                time_ms: chain_entry.time_ms,
+                log_index: chain_entry.log_index,
+                position: chain_entry.position,
                 entry: Some(entry),
             };
             if send.send(Ok(found)).await.is_err() {
@@ -365,7 +376,7 @@ impl Filter {
 }
 
 /// Whether a listing can be made.
-pub(crate) fn is_well_formed(request: &ListAuditRequest) -> bool {
+pub(crate) fn is_valid_audit_filter(request: &ListAuditRequest) -> bool {
     Filter::parse(request).is_ok()
 }
 

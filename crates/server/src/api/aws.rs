@@ -24,7 +24,7 @@ use crate::api::{REQUEST_BYTES_MAX, kms};
 use crate::listener::Connection;
 use crate::meta::{ATTEMPT_AGE_MAX, CallMeta, REVISION, invalid, revision_text};
 use crate::node::Node;
-use crate::refusals::{ERROR, named, to_status};
+use crate::refusals::{ERROR_NAME, named_error, to_status};
 use crate::throttle;
 
 const TARGET: &str = "x-amz-target";
@@ -38,20 +38,22 @@ const UNREAD_BYTES_MAX: usize = 1 << 20;
 /// `attempt=2; max=3`
 const ATTEMPT: &str = "amz-sdk-request";
 
-pub(crate) fn router(node: Arc<Node>) -> Router {
-    Router::new().route("/", post(answer)).with_state(node)
+pub(crate) fn aws_router(node: Arc<Node>) -> Router {
+    Router::new().route("/", post(handle_request)).with_state(node)
 }
 
-async fn answer(State(node): State<Arc<Node>>, request: HttpRequest) -> HttpResponse {
+async fn handle_request(State(node): State<Arc<Node>>, request: HttpRequest) -> HttpResponse {
     let (head, body) = request.into_parts();
     let request_id = request_id(&head.headers);
-    let who = head.extensions.get::<Connection>().cloned();
-    let answered = match who {
+    let connection = head.extensions.get::<Connection>().cloned();
+    let result = match connection {
         None => Err(Status::unauthenticated("no certificate")),
-        Some(who) => operation(&node, who, &head.headers, &request_id, body).await,
+        Some(connection) => {
+            execute_operation(&node, connection, &head.headers, &request_id, body).await
+        }
     };
-    let (status, revision, body) = match answered {
-        Ok(Answered { revision, body }) => (StatusCode::OK, revision, body),
+    let (status, revision, body) = match result {
+        Ok(JsonResponse { revision, body }) => (StatusCode::OK, revision, body),
         Err(status) => (http_status(&status), revision_of(&status), error_body(&status)),
     };
     let mut response = (status, body).into_response();
@@ -66,7 +68,7 @@ async fn answer(State(node): State<Arc<Node>>, request: HttpRequest) -> HttpResp
     response
 }
 
-struct Answered {
+struct JsonResponse {
     revision: Option<HeaderValue>,
     body: Vec<u8>,
 }
@@ -80,7 +82,7 @@ fn request_id(headers: &HeaderMap) -> String {
 
 /// How old the first attempt may be: the SDKs only count them, so it is taken to be as old as it
 /// can be.
-fn age(headers: &HeaderMap) -> Duration {
+fn attempt_age(headers: &HeaderMap) -> Duration {
     let sent = headers.get(ATTEMPT).and_then(|attempt| attempt.to_str().ok()).unwrap_or_default();
     let number = sent.split(';').find_map(|part| part.trim().strip_prefix("attempt="));
     match number.and_then(|number| number.parse::<u32>().ok()) {
@@ -96,21 +98,21 @@ fn region(headers: &HeaderMap) -> Option<&str> {
     credential.split('/').nth(2)
 }
 
-async fn operation(
+async fn execute_operation(
     node: &Node,
-    who: Connection,
+    connection: Connection,
     headers: &HeaderMap,
     request_id: &str,
     body: Body,
-) -> Result<Answered, Status> {
+) -> Result<JsonResponse, Status> {
     let target = headers.get(TARGET).and_then(|target| target.to_str().ok()).unwrap_or_default();
     let name = target.strip_prefix(SERVICE).unwrap_or_default();
-    let client = who.require_client()?;
-    throttle::limit(node, &node.throttle, client.identity.name())?;
+    let client = connection.require_client()?;
+    throttle::check_rate(node, &node.throttle, client.identity.name())?;
     if let Some(region) = region(headers) {
         let domain = node.require_hosted()?.domain_name();
         if region != domain {
-            return Err(named(
+            return Err(named_error(
                 Code::Unauthenticated,
                 "InvalidSignatureException",
                 format!(
@@ -121,25 +123,25 @@ async fn operation(
         }
     }
     let too_large = || {
-        named(
+        named_error(
             Code::InvalidArgument,
             "RequestEntityTooLargeException",
             format!("a request has at most {REQUEST_BYTES_MAX} bytes"),
         )
     };
-    let body = whole(body).await.ok_or_else(too_large)?;
-    let Codec { read, write } = codec(name)?;
+    let body = read_body(body).await.ok_or_else(too_large)?;
+    let Codec { read, encode_json: write } = codec(name)?;
     let request = read(&body)?;
     let request_id = RequestId::parse(request_id).map_err(|refusal| to_status(&refusal))?;
-    let meta = CallMeta { request_id, age: age(headers) };
-    let executed = kms::execute(node, &client, &meta, request).await?;
+    let meta = CallMeta { request_id, age: attempt_age(headers) };
+    let executed = kms::execute_request(node, &client, &meta, request).await?;
     let revision = HeaderValue::try_from(revision_text(&executed.domain, executed.revision));
-    Ok(Answered { revision: revision.ok(), body: write(executed.response)? })
+    Ok(JsonResponse { revision: revision.ok(), body: write(executed.response)? })
 }
 
 /// The body, if it is not too large. One that is a little too large is read to its end all the same: a
 /// connection that is closed over unread bytes can take the answer with it.
-async fn whole(mut body: Body) -> Option<Vec<u8>> {
+async fn read_body(mut body: Body) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut seen = 0;
     while let Some(frame) = body.frame().await {
@@ -158,7 +160,7 @@ async fn whole(mut body: Body) -> Option<Vec<u8>> {
 /// How the messages of one operation are read and written.
 struct Codec {
     read: fn(&[u8]) -> Result<Request, Status>,
-    write: fn(Response) -> Result<Vec<u8>, Status>,
+    encode_json: fn(Response) -> Result<Vec<u8>, Status>,
 }
 
 macro_rules! codecs {
@@ -167,17 +169,17 @@ macro_rules! codecs {
             match operation {
                 "Encrypt" => Ok(Codec {
                     read: |body| {
-                        let request = parse::<v1::EncryptRequest>(body)?;
-                        has_plaintext(&request)?;
+                        let request = parse_json::<v1::EncryptRequest>(body)?;
+                        require_plaintext(&request)?;
                         kms::from_message(request)
                     },
-                    write: write::<v1::EncryptResponse>,
+                    encode_json: encode_json::<v1::EncryptResponse>,
                 }),
                 $(stringify!($name) => Ok(Codec {
-                    read: |body| kms::from_message(parse::<v1::$request>(body)?),
-                    write: write::<v1::$response>,
+                    read: |body| kms::from_message(parse_json::<v1::$request>(body)?),
+                    encode_json: encode_json::<v1::$response>,
                 }),)*
-                _ => Err(named(
+                _ => Err(named_error(
                     Code::InvalidArgument,
                     "UnknownOperationException",
                     "X-Amz-Target names no operation that is offered here",
@@ -188,13 +190,13 @@ macro_rules! codecs {
 }
 conclave_proto::aws_operations!(codecs but Encrypt);
 
-fn parse<Q: DeserializeOwned>(body: &[u8]) -> Result<Q, Status> {
+fn parse_json<Q: DeserializeOwned>(body: &[u8]) -> Result<Q, Status> {
     let mut json = serde_json::Deserializer::from_slice(body);
     let read = Q::deserialize(conclave_proto::json::Object(&mut json))
         .and_then(|message| json.end().map(|()| message));
     // The error names the place and not the text, which may be a secret.
     read.map_err(|error| {
-        named(
+        named_error(
             Code::InvalidArgument,
             "SerializationException",
             format!("not the operation's JSON, in line {} at {}", error.line(), error.column()),
@@ -202,13 +204,13 @@ fn parse<Q: DeserializeOwned>(body: &[u8]) -> Result<Q, Status> {
     })
 }
 
-fn write<R: TryFrom<Response> + Serialize>(response: Response) -> Result<Vec<u8>, Status> {
+fn encode_json<R: TryFrom<Response> + Serialize>(response: Response) -> Result<Vec<u8>, Status> {
     serde_json::to_vec(&kms::into_message::<R>(response)?)
         .map_err(|_| Status::internal("the response cannot be written as JSON"))
 }
 
 /// Refuses a JSON request without a plaintext. Over gRPC, an empty plaintext is valid.
-fn has_plaintext(request: &v1::EncryptRequest) -> Result<(), Status> {
+fn require_plaintext(request: &v1::EncryptRequest) -> Result<(), Status> {
     if !request.plaintext.is_empty() {
         return Ok(());
     }
@@ -238,7 +240,7 @@ fn error_body(status: &Status) -> Vec<u8> {
         __type: &'a str,
         message: &'a str,
     }
-    let named = status.metadata().get(ERROR).and_then(|name| name.to_str().ok());
+    let named = status.metadata().get(ERROR_NAME).and_then(|name| name.to_str().ok());
     let name = named.unwrap_or(match status.code() {
         Code::PermissionDenied => "AccessDeniedException",
         Code::Unauthenticated => "UnrecognizedClientException",

@@ -21,8 +21,8 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
-use crate::api::kms::{execute, from_message, into_message};
-use crate::ceremony::dealing::Order;
+use crate::api::kms::{execute_request, from_message, into_message};
+use crate::ceremony::dealing::AdminProcedure;
 use crate::ceremony::{draining, founding, members, operators, removal, rooting, unsealing};
 use crate::listener::Connection;
 use crate::meta::{CallMeta, invalid, precondition, put_revision};
@@ -43,9 +43,9 @@ impl ClusterApi {
 }
 
 /// Who calls: a client. A node's certificate is good for looking, not for ceremonies.
-fn client<T>(request: &Request<T>) -> Result<Caller, Status> {
+fn client_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let meta = CallMeta::of_any_age(request.metadata())?;
-    Ok(requests::caller(&Connection::of_client(request)?, &meta))
+    Ok(requests::caller_of(&Connection::of_client(request)?, &meta))
 }
 
 #[tonic::async_trait]
@@ -54,7 +54,7 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<PrepareInitRequest>,
     ) -> Result<Response<PrepareInitResponse>, Status> {
-        let (caller, node) = (client(&request)?, &self.0);
+        let (caller, node) = (client_caller(&request)?, &self.0);
         let (plan, reply_key) = self.decrypt(Method::PrepareInit, &request.get_ref().encrypted)?;
         let plan = InitPlan::decode(plan.expose())
             .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
@@ -64,7 +64,7 @@ impl Cluster for ClusterApi {
                 plan.principal, caller.principal
             )));
         }
-        let shares = founding::prepare(node, &caller, &plan).await?;
+        let shares = founding::prepare_init(node, &caller, &plan).await?;
         let shares = Zeroizing::new(shares.encode_to_vec());
         let encrypted = reply_key.encrypt(&shares, &mut SystemEntropy);
         Ok(Response::new(PrepareInitResponse { encrypted }))
@@ -74,11 +74,11 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<CommitInitRequest>,
     ) -> Result<Response<CommitInitResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
         let init_id = request.into_inner().init_id;
-        let committed = async move { founding::commit(&node, &caller, &init_id).await };
-        let (audit_verifier_key, revision) = to_the_end(committed).await?;
+        let committed = async move { founding::commit_init(&node, &caller, &init_id).await };
+        let (audit_verifier_key, revision) = run_to_completion(committed).await?;
         let mut response = Response::new(CommitInitResponse { audit_verifier_key, principal });
         let domain = self.0.require_hosted()?.domain_name();
         put_revision(response.metadata_mut(), &domain, revision);
@@ -89,7 +89,7 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<GetStartKeysRequest>,
     ) -> Result<Response<GetStartKeysResponse>, Status> {
-        client(&request)?;
+        client_caller(&request)?;
         let start_keys = self.0.start_keys();
         if start_keys.is_of_token {
             return Err(precondition(
@@ -107,19 +107,19 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<UnsealRequest>,
     ) -> Result<Response<UnsealResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let hosted = self.0.require_hosted()?;
-        throttle::limit(&self.0, &self.0.unseals, &caller.principal)?;
+        throttle::check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
         let encrypted =
-            unsealing::unseal(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
-        self.0.unseals.put_back(&caller.principal, Instant::now());
+            unsealing::unseal_node(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
+        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
         Ok(Response::new(UnsealResponse { encrypted }))
     }
 
     async fn seal(&self, request: Request<SealRequest>) -> Result<Response<SealResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let hosted = self.0.require_hosted()?;
-        unsealing::seal(&self.0, &hosted, &caller).await?;
+        unsealing::seal_node(&self.0, &hosted, &caller).await?;
         Ok(Response::new(SealResponse {}))
     }
 
@@ -127,23 +127,23 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<StatusRequest>,
     ) -> Result<Response<StatusResponse>, Status> {
-        Ok(Response::new(status::gather(&self.0, request.get_ref().local_only).await))
+        Ok(Response::new(status::cluster_status(&self.0, request.get_ref().local_only).await))
     }
 
     async fn add_nodes(
         &self,
         request: Request<AddNodesRequest>,
     ) -> Result<Response<AddNodesResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _inside = node.admission.enter()?;
+        let _request_guard = node.gate.enter()?;
         let request = request.into_inner();
         let added = async move {
-            let order = Order::by(&node, &hosted, &caller, AdminAction::AddNodes);
-            members::add(&order, &request).await
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes);
+            members::add_nodes(&procedure, &request).await
         };
-        to_the_end(added).await?;
-        let nodes = status::gather(&self.0, false).await.nodes;
+        run_to_completion(added).await?;
+        let nodes = status::cluster_status(&self.0, false).await.nodes;
         Ok(Response::new(AddNodesResponse { nodes }))
     }
 
@@ -151,12 +151,12 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RemoveNodeRequest>,
     ) -> Result<Response<RemoveNodeResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _inside = node.admission.enter()?;
+        let _request_guard = node.gate.enter()?;
         let name = request.into_inner().name;
-        let removed = async move { removal::remove(&node, &hosted, &caller, &name).await };
-        to_the_end(removed).await?;
+        let removed = async move { removal::remove_node(&node, &hosted, &caller, &name).await };
+        run_to_completion(removed).await?;
         Ok(Response::new(RemoveNodeResponse {}))
     }
 
@@ -164,27 +164,27 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RotateRootRequest>,
     ) -> Result<Response<RotateRootResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _inside = node.admission.enter()?;
-        let rotated = async move { rooting::rotate(&node, &hosted, &caller).await };
-        to_the_end(rotated).await.map(Response::new)
+        let _request_guard = node.gate.enter()?;
+        let rotated = async move { rooting::rotate_root(&node, &hosted, &caller).await };
+        run_to_completion(rotated).await.map(Response::new)
     }
 
     async fn prepare_operator_shares(
         &self,
         request: Request<PrepareOperatorSharesRequest>,
     ) -> Result<Response<PrepareOperatorSharesResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let hosted = self.0.require_hosted()?;
-        let _inside = self.0.admission.enter()?;
-        throttle::limit(&self.0, &self.0.unseals, &caller.principal)?;
+        let _request_guard = self.0.gate.enter()?;
+        throttle::check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
         let (plan, reply_key) =
             self.decrypt(Method::PrepareOperatorShares, &request.get_ref().encrypted)?;
         let plan = OperatorSharesPlan::decode(plan.expose())
             .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
-        let prepared = operators::prepare(&self.0, &hosted, &caller, &plan).await?;
-        self.0.unseals.put_back(&caller.principal, Instant::now());
+        let prepared = operators::prepare_operator_shares(&self.0, &hosted, &caller, &plan).await?;
+        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
         let prepared = Zeroizing::new(prepared.encode_to_vec());
         let encrypted = reply_key.encrypt(&prepared, &mut SystemEntropy);
         Ok(Response::new(PrepareOperatorSharesResponse { encrypted }))
@@ -194,13 +194,15 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<CommitOperatorSharesRequest>,
     ) -> Result<Response<CommitOperatorSharesResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
-        let _inside = node.admission.enter()?;
+        let _request_guard = node.gate.enter()?;
         let (id, reply_key) =
             self.decrypt(Method::CommitOperatorShares, &request.get_ref().encrypted)?;
-        let dealt = async move { operators::commit(&node, &hosted, &caller, id.expose()).await };
-        let dealt = to_the_end(dealt).await?.encode_to_vec();
+        let dealt = async move {
+            operators::commit_operator_shares(&node, &hosted, &caller, id.expose()).await
+        };
+        let dealt = run_to_completion(dealt).await?.encode_to_vec();
         let encrypted = reply_key.encrypt(&dealt, &mut SystemEntropy);
         Ok(Response::new(CommitOperatorSharesResponse { encrypted }))
     }
@@ -209,12 +211,13 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RecoverRequest>,
     ) -> Result<Response<RecoverResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let hosted = self.0.require_hosted()?;
-        throttle::limit(&self.0, &self.0.unseals, &caller.principal)?;
+        throttle::check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
         let encrypted =
-            operators::recover(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
-        self.0.unseals.put_back(&caller.principal, Instant::now());
+            operators::recover_with_shares(&self.0, &hosted, &caller, &request.get_ref().encrypted)
+                .await?;
+        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
         Ok(Response::new(RecoverResponse { encrypted }))
     }
 
@@ -222,11 +225,11 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<ExcludeNodeRequest>,
     ) -> Result<Response<ExcludeNodeResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
-        let _inside = node.admission.enter()?;
+        let _request_guard = node.gate.enter()?;
         let name = request.into_inner().name;
-        rooting::exclude(&node, &hosted, &caller, &name).await?;
+        rooting::exclude_node(&node, &hosted, &caller, &name).await?;
         Ok(Response::new(ExcludeNodeResponse {}))
     }
 
@@ -234,13 +237,14 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<DrainNodeRequest>,
     ) -> Result<Response<DrainNodeResponse>, Status> {
-        let caller = client(&request)?;
+        let caller = client_caller(&request)?;
         // No request to be let in: a drained node takes the order to serve again.
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let DrainNodeRequest { name, drained } = request.into_inner();
-        let done = async move { draining::order(&node, &hosted, &caller, &name, drained).await };
-        to_the_end(done).await?;
-        let spare_voters = status::gather(&self.0, false).await.spare_voters;
+        let done =
+            async move { draining::set_drained(&node, &hosted, &caller, &name, drained).await };
+        run_to_completion(done).await?;
+        let spare_voters = status::cluster_status(&self.0, false).await.spare_voters;
         Ok(Response::new(DrainNodeResponse { spare_voters }))
     }
 
@@ -249,9 +253,9 @@ impl Cluster for ClusterApi {
         request: Request<RotateDomainKeyRequest>,
     ) -> Result<Response<RotateDomainKeyResponse>, Status> {
         let meta = CallMeta::parse(request.metadata())?;
-        let who = Connection::of_client(&request)?;
+        let connection = Connection::of_client(&request)?;
         let request = from_message(request.into_inner())?;
-        let executed = execute(&self.0, &who, &meta, request).await?;
+        let executed = execute_request(&self.0, &connection, &meta, request).await?;
         let mut response = Response::new(into_message(executed.response)?);
         put_revision(response.metadata_mut(), &executed.domain, executed.revision);
         Ok(response)
@@ -259,7 +263,7 @@ impl Cluster for ClusterApi {
 }
 
 /// What a ceremony comes to. It goes on if the caller hangs up: half of one helps nobody.
-async fn to_the_end<T: Send + 'static>(
+async fn run_to_completion<T: Send + 'static>(
     ceremony: impl Future<Output = Result<T, Status>> + Send + 'static,
 ) -> Result<T, Status> {
     tokio::spawn(ceremony).await.unwrap_or_else(|_| {

@@ -25,7 +25,7 @@ use crate::meta::{CallMeta, outcome_unknown, put_revision};
 use crate::node::Node;
 use crate::offload;
 use crate::refusals::to_status;
-use crate::requests::{caller, may_ask_here, perform};
+use crate::requests::{caller_of, commit_request, is_authorized};
 
 /// What stands before the name of a method.
 const PATH_PREFIX: &str = "/conclave.v1.Kms/";
@@ -77,9 +77,9 @@ impl Methods for KmsApi {
         async move {
             let Codec { decode, encode } = codec?;
             let meta = CallMeta::parse(request.metadata())?;
-            let who = Connection::of_client(&request)?;
+            let connection = Connection::of_client(&request)?;
             let request = decode(request.into_inner())?;
-            let executed = execute(&node, &who, &meta, request).await?;
+            let executed = execute_request(&node, &connection, &meta, request).await?;
             let mut response = tonic::Response::new(encode(executed.response)?);
             put_revision(response.metadata_mut(), &executed.domain, executed.revision);
             Ok(response)
@@ -99,8 +99,8 @@ macro_rules! codecs {
         fn codec(method: &str) -> Result<Codec, Status> {
             match method {
                 $(stringify!($name) => Ok(Codec {
-                    decode: decode::<v1::$request>,
-                    encode: encode::<v1::$response>,
+                    decode: decode_protobuf::<v1::$request>,
+                    encode: encode_protobuf::<v1::$response>,
                 }),)*
                 _ => Err(Status::unimplemented("the service conclave.v1.Kms has no such method")),
             }
@@ -109,7 +109,7 @@ macro_rules! codecs {
 }
 conclave_proto::operations!(codecs);
 
-fn decode<Q>(message: Bytes) -> Result<Request, Status>
+fn decode_protobuf<Q>(message: Bytes) -> Result<Request, Status>
 where
     Q: Message + Default,
     Request: TryFrom<Q, Error = Refusal>,
@@ -118,7 +118,7 @@ where
     from_message(message)
 }
 
-fn encode<R>(response: Response) -> Result<Bytes, Status>
+fn encode_protobuf<R>(response: Response) -> Result<Bytes, Status>
 where
     R: Message + TryFrom<Response>,
 {
@@ -139,38 +139,38 @@ pub(crate) fn into_message<R: TryFrom<Response>>(response: Response) -> Result<R
 }
 
 /// The response to a request, with the revision at which the operation took effect.
-pub(crate) struct Executed {
+pub(crate) struct ExecutedRequest {
     pub(crate) response: Response,
     pub(crate) domain: String,
     pub(crate) revision: Revision,
 }
 
 /// Executes a request of a client.
-pub(crate) async fn execute(
+pub(crate) async fn execute_request(
     node: &Node,
-    who: &Connection,
+    connection: &Connection,
     meta: &CallMeta,
     request: Request,
-) -> Result<Executed, Status> {
+) -> Result<ExecutedRequest, Status> {
     let hosted = node.require_quorum()?;
-    let _inside = node.admission.enter()?;
-    let caller = caller(who, meta);
+    let _request_guard = node.gate.enter()?;
+    let caller = caller_of(connection, meta);
     // Only a caller who may have a key pair gets one generated.
-    let request = if request.is_slow() && may_ask_here(&hosted, &caller, &request) {
-        offload::prepared(&caller.principal, request).await?
+    let request = if request.is_slow() && is_authorized(&hosted, &caller, &request) {
+        offload::prepare_in_pool(&caller.principal, request).await?
     } else {
         request
     };
     let counters = &node.request_counters;
-    let performed = tokio::select! {
+    let committed_request = tokio::select! {
         biased;
-        performed = perform(&hosted, counters, &caller, meta.age, &request) => performed?,
+        committed_request = commit_request(&hosted, counters, &caller, meta.age, &request) => committed_request?,
         () = hosted.replica.quorum_lost(), if hosted.is_open() => {
             counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
             return Err(outcome_unknown("this node lost its quorum during the request"));
         }
     };
     let domain = hosted.domain_name();
-    let (response, revision) = performed.into_response(&domain)?;
-    Ok(Executed { response, domain, revision })
+    let (response, revision) = committed_request.into_response(&domain)?;
+    Ok(ExecutedRequest { response, domain, revision })
 }

@@ -24,26 +24,26 @@ use crate::{throttle, web};
 pub(crate) const REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Between looks at whether the node serves.
-const HEALTH_EVERY: Duration = Duration::from_millis(200);
+const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// gRPC health: the whole ("") serves while the process answers, `conclave.v1.Kms` while it is open
 /// and has a quorum, as `/readyz` says.
 async fn report_health(node: Weak<Node>, reporter: HealthReporter) {
     while let Some(node) = node.upgrade() {
-        match node.not_ready() {
+        match node.not_ready_reason() {
             None => reporter.set_serving::<KmsService<KmsApi>>().await,
             Some(_) => reporter.set_not_serving::<KmsService<KmsApi>>().await,
         }
         drop(node);
-        tokio::time::sleep(HEALTH_EVERY).await;
+        tokio::time::sleep(HEALTH_INTERVAL).await;
     }
 }
 
 /// The routes of the api listener.
-pub(crate) fn router(node: &Arc<Node>) -> Router {
+pub(crate) fn api_router(node: &Arc<Node>) -> Router {
     let (reporter, health) = tonic_health::server::health_reporter();
     tokio::spawn(report_health(Arc::downgrade(node), reporter));
-    let gate = InterceptorLayer::new(throttle::gate(node));
+    let gate = InterceptorLayer::new(throttle::client_interceptor(node));
     let kms = KmsService(KmsApi(Arc::clone(node)));
     let cluster = ClusterServer::new(cluster::ClusterApi(Arc::clone(node)));
     let audit = AuditServer::new(audit::AuditApi(Arc::clone(node)));
@@ -52,6 +52,6 @@ pub(crate) fn router(node: &Arc<Node>) -> Router {
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(health)
         .into_axum_router()
-        .merge(aws::router(Arc::clone(node)))
-        .merge(web::router(Arc::clone(node)))
+        .merge(aws::aws_router(Arc::clone(node)))
+        .merge(web::monitoring_router(Arc::clone(node)))
 }

@@ -30,15 +30,15 @@ use tokio::sync::MutexGuard;
 use tonic::Status;
 use tracing::{info, warn};
 
-use crate::ceremony::effects::carry_out_or_refuse;
-use crate::ceremony::theft::Theft;
-use crate::dialer::Wanted;
+use crate::ceremony::effects::apply_effects_for_request;
+use crate::ceremony::theft::TheftDealing;
+use crate::dialer::RequiredProof;
 use crate::executor::{self, read_barrier};
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::meta::{invalid, precondition, unavailable};
 use crate::node::Node;
 use crate::peer;
-use crate::requests::{authorized_here, perform};
+use crate::requests::{commit_request, would_succeed};
 use crate::system_events::{Guards, SystemEvent};
 
 /// How long one step may take.
@@ -51,9 +51,9 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 const DEALINGS_MAX: u32 = 3;
 
 /// An order of an operator, with the steps that carry it out.
-pub(crate) struct Order<'a> {
+pub(crate) struct AdminProcedure<'a> {
     pub(crate) node: &'a Arc<Node>,
-    pub(crate) hosted: &'a Arc<Hosted>,
+    pub(crate) hosted: &'a Arc<HostedDomain>,
     pub(crate) caller: &'a Caller,
     pub(crate) action: AdminAction,
     /// k operators signed it, so the caller needs no role.
@@ -61,11 +61,11 @@ pub(crate) struct Order<'a> {
 }
 
 /// The members that get shares of a new root key, and the changes that are committed with the dealing.
-pub(crate) struct Change {
+pub(crate) struct DealingChange {
     /// The members that get shares.
     pub(crate) members: Members,
     /// Digest of the members record that this change rests on. The change conflicts if the record changes.
-    pub(crate) members_read: Option<GuardDigest>,
+    pub(crate) members_guard: Option<GuardDigest>,
     /// Whether the voters change too.
     pub(crate) changes_voters: bool,
     /// Whether a new domain key must follow. A removed node or the process of an abandoned admission knows the present key.
@@ -78,15 +78,15 @@ pub(crate) struct Change {
     pub(crate) operators: Option<NewOperators>,
     /// After a theft, only known processes get a share, and members without an acknowledgement get none later. They must be
     /// replaced.
-    pub(crate) theft: Option<Theft>,
+    pub(crate) theft: Option<TheftDealing>,
 }
 
-impl Change {
+impl DealingChange {
     /// A dealing to the present members.
-    pub(crate) fn deal_to(members: Members, members_read: Option<GuardDigest>) -> Self {
+    pub(crate) fn deal_to(members: Members, members_guard: Option<GuardDigest>) -> Self {
         Self {
             members,
-            members_read,
+            members_guard,
             changes_voters: false,
             keeps_threshold: false,
             owes_rotation: false,
@@ -97,11 +97,11 @@ impl Change {
     }
 }
 
-impl<'a> Order<'a> {
+impl<'a> AdminProcedure<'a> {
     /// The order of a caller whose role must allow it.
-    pub(crate) fn by(
+    pub(crate) fn new(
         node: &'a Arc<Node>,
-        hosted: &'a Arc<Hosted>,
+        hosted: &'a Arc<HostedDomain>,
         caller: &'a Caller,
         action: AdminAction,
     ) -> Self {
@@ -111,15 +111,15 @@ impl<'a> Order<'a> {
     /// Commits one step: authorised as the operator's, audited, with its writes.
     ///
     /// # Errors
-    /// [`NotDone::Overtaken`] if a guard does not hold any more. An audit entry says so.
-    pub(crate) async fn record(
+    /// [`StepError::Overtaken`] if a guard does not hold any more. An audit entry says so.
+    pub(crate) async fn commit_step(
         &self,
         guards: Guards,
         writes: Vec<Write>,
         parameters: &[(&'static str, String)],
         resources: &[&str],
-    ) -> Result<Revision, NotDone> {
-        self.perform(&self.request(self.step(guards, writes, parameters, resources))).await
+    ) -> Result<Revision, StepError> {
+        self.commit(&self.request(self.step(guards, writes, parameters, resources))).await
     }
 
     fn step(
@@ -148,14 +148,14 @@ impl<'a> Order<'a> {
         }
     }
 
-    async fn perform(&self, request: &Request) -> Result<Revision, NotDone> {
+    async fn commit(&self, request: &Request) -> Result<Revision, StepError> {
         let counters = &self.node.request_counters;
-        let performed =
-            perform(self.hosted, counters, self.caller, Duration::ZERO, request).await?;
-        if matches!(performed.reply, Err(Refusal::Overtaken)) {
-            return Err(NotDone::Overtaken);
+        let committed_request =
+            commit_request(self.hosted, counters, self.caller, Duration::ZERO, request).await?;
+        if matches!(committed_request.reply, Err(Refusal::Overtaken)) {
+            return Err(StepError::Conflict);
         }
-        let (_, revision) = performed.into_response(&self.hosted.domain_name())?;
+        let (_, revision) = committed_request.into_response(&self.hosted.domain_name())?;
         Ok(revision)
     }
 
@@ -164,29 +164,29 @@ impl<'a> Order<'a> {
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<u64, Status> {
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
         let request = if self.is_approved { Request::approved(step) } else { Request::once(step) };
-        Ok(self.perform(&request).await?.log_index.0)
+        Ok(self.commit(&request).await?.log_index.0)
     }
 
     /// Waits until no other change of the members or of the root key is under way, and the records here are up to date. A
     /// caller without the right to such a change does not wait.
-    pub(crate) async fn alone(&self) -> Result<MutexGuard<'_, ()>, Status> {
+    pub(crate) async fn lock_and_refresh(&self) -> Result<MutexGuard<'_, ()>, Status> {
         self.authorize().await?;
-        let alone = self.node.changing.lock().await;
+        let lock = self.node.admin_lock.lock().await;
         self.refresh().await?;
-        Ok(alone)
+        Ok(lock)
     }
 
     /// Brings the records here up to date, and checks the caller's role against these records.
     pub(crate) async fn refresh(&self) -> Result<(), Status> {
-        read_barrier(self.hosted, Instant::now() + executor::TIMEOUT).await?;
+        read_barrier(self.hosted, Instant::now() + executor::COMMIT_TIMEOUT).await?;
         self.authorize().await
     }
 
     /// Checks the caller's role against the records here. Only a denial is audited.
     async fn authorize(&self) -> Result<(), Status> {
         let request = self.request(self.step(Guards::new(), Vec::new(), &[], &[]));
-        if !authorized_here(self.hosted, self.caller, &request)? {
-            self.perform(&request).await?;
+        if !would_succeed(self.hosted, self.caller, &request)? {
+            self.commit(&request).await?;
         }
         Ok(())
     }
@@ -195,7 +195,7 @@ impl<'a> Order<'a> {
     ///
     /// # Errors
     /// If fewer than k operators approved.
-    pub(crate) fn approved_by(
+    pub(crate) fn check_approvals(
         &self,
         action: &Action,
         approvals: &[SignedApproval],
@@ -204,7 +204,7 @@ impl<'a> Order<'a> {
         if approvals.len() > APPROVALS_MAX {
             return Err(invalid(format!("at most {APPROVALS_MAX} approvals in one request")));
         }
-        let record = ground(self.hosted)?.0.operator;
+        let record = dealing_inputs(self.hosted)?.0.operator;
         // Not the time of the cluster, which a stolen member may have moved ahead.
         let now_ms = self.hosted.replica.own_clock_ms();
         let since_ms = since_ms.max(self.members()?.theft_ms);
@@ -220,8 +220,8 @@ impl<'a> Order<'a> {
     }
 
     /// The members, and the guard for this version of the record.
-    pub(crate) fn members_as_read(&self) -> Result<(Members, Option<GuardDigest>), Status> {
-        let (blob, guard) = read(&self.hosted.replica.view(), Kind::Members)?;
+    pub(crate) fn members_with_guard(&self) -> Result<(Members, Option<GuardDigest>), Status> {
+        let (blob, guard) = read_with_guard(&self.hosted.replica.view(), Kind::Members)?;
         let members = Members::decode(blob.as_ref())
             .map_err(|_| unavailable("the members record cannot be read here"))?;
         Ok((members, guard))
@@ -229,13 +229,15 @@ impl<'a> Order<'a> {
 
     /// Deals a new root key, sends all members their shares, and commits the change. If another change of the same records
     /// came first, the dealing begins anew. If the members changed, the order ends with an error.
-    pub(crate) async fn deal(&self, change: Change) -> Result<EpochNumber, Status> {
-        let mut begun = 1;
+    pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, Status> {
+        let mut attempt = 1;
         loop {
             match self.deal_once(&change).await {
-                Err(NotDone::Overtaken) if begun < DEALINGS_MAX && self.is_of_these(&change) => {
-                    info!(begun, "what this dealing rests on has changed: it begins anew");
-                    begun += 1;
+                Err(StepError::Conflict)
+                    if attempt < DEALINGS_MAX && self.has_same_members(&change) =>
+                {
+                    info!(attempt, "what this dealing rests on has changed: it begins anew");
+                    attempt += 1;
                     // The keeper would do this soon. If this fails, the next dealing gives the reason.
                     let _ = self.hosted.refresh_keyring();
                 }
@@ -245,24 +247,24 @@ impl<'a> Order<'a> {
     }
 
     /// Whether the members are the same as when the change was prepared.
-    fn is_of_these(&self, change: &Change) -> bool {
+    fn has_same_members(&self, change: &DealingChange) -> bool {
         let members = RecordId::singleton(Kind::Members);
-        self.hosted.replica.view().guard(&members) == change.members_read
+        self.hosted.replica.view().guard(&members) == change.members_guard
     }
 
-    async fn deal_once(&self, change: &Change) -> Result<EpochNumber, NotDone> {
+    async fn deal_once(&self, change: &DealingChange) -> Result<EpochNumber, StepError> {
         let (hosted, theft) = (self.hosted, change.theft.as_ref());
         let names: Vec<&str> =
             change.members.members.iter().map(|member| member.name.as_str()).collect();
-        let (mut ground, mut guards) = ground(hosted)?;
-        ground.epochs.owes_rotation |= change.owes_rotation;
-        guards.insert(RecordId::singleton(Kind::Members), change.members_read);
-        let (number, reserved) = self.reserve(&ground, &guards, &names).await?;
+        let (mut inputs, mut guards) = dealing_inputs(hosted)?;
+        inputs.epochs.owes_rotation |= change.owes_rotation;
+        guards.insert(RecordId::singleton(Kind::Members), change.members_guard);
+        let (number, reserved) = self.reserve_epoch(&inputs, &guards, &names).await?;
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);
         // The root key of an abandoned dealing must not prove that a recipient is open.
         if let Some(dealings) = hosted.dealings() {
             let effects = hosted.seal().drop_given_up(&dealings);
-            carry_out_or_refuse(hosted, effects)?;
+            apply_effects_for_request(hosted, effects)?;
         }
 
         let mut recipients =
@@ -273,16 +275,16 @@ impl<'a> Order<'a> {
         }
         if theft.is_some() {
             // Who still has a share under the operator key before this one stores a new share now, or never.
-            ground.operator.previous = None;
+            inputs.operator.previous = None;
         }
         let operators = theft.map(|theft| &theft.operators).or(change.operators.as_ref());
         let threshold_min =
-            if change.keeps_threshold { ground.epochs.newest().threshold } else { 1 };
+            if change.keeps_threshold { inputs.epochs.newest().threshold } else { 1 };
         let dealt = hosted.with_keyring(|keyring| {
             let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
             dealing::plan_with_threshold(
                 keyring,
-                &ground,
+                &inputs,
                 number,
                 &recipients,
                 threshold_min,
@@ -291,11 +293,11 @@ impl<'a> Order<'a> {
             )
             .map_err(|error| match error {
                 // The domain keys have changed, or the keyring is out of date.
-                PlanError::DomainKeys => NotDone::Overtaken,
+                PlanError::DomainKeys => StepError::Conflict,
                 error => precondition(error.to_string()).into(),
             })
         })?;
-        let acknowledged = self.deliver(&dealt, change).await?;
+        let acknowledged = self.deliver_shares(&dealt, change).await?;
         let writes = dealt
             .writes(&acknowledged, theft.is_some())
             .map_err(|error| unavailable(error.to_string()))?;
@@ -309,42 +311,43 @@ impl<'a> Order<'a> {
         let index = if change.changes_voters {
             self.change_voters(change, writes, &guards, parameters, &names).await?
         } else {
-            self.record(guards, writes, &parameters, &names).await?.log_index.0
+            self.commit_step(guards, writes, &parameters, &names).await?.log_index.0
         };
         info!(epoch = %number, members = ?names, missing, "a new root key was dealt");
-        self.adopt(&dealt, index).await;
+        self.adopt_root(&dealt, index).await;
         Ok(number)
     }
 
-    async fn reserve(
+    async fn reserve_epoch(
         &self,
-        ground: &Ground,
+        inputs: &Ground,
         guards: &Guards,
         names: &[&str],
-    ) -> Result<(EpochNumber, Option<GuardDigest>), NotDone> {
-        let (counter, counted) = read(&self.hosted.replica.view(), Kind::ShareCounter)?;
-        let (number, reserve) = dealing::reserve(&counter, &ground.epochs)
+    ) -> Result<(EpochNumber, Option<GuardDigest>), StepError> {
+        let (counter, counter_guard) =
+            read_with_guard(&self.hosted.replica.view(), Kind::ShareCounter)?;
+        let (number, reserve) = dealing::reserve(&counter, &inputs.epochs)
             .map_err(|error| unavailable(error.to_string()))?;
         let mut guards = guards.clone();
-        guards.insert(RecordId::singleton(Kind::ShareCounter), counted);
+        guards.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
         let parameters = [("step", "deal".to_owned()), ("epoch", number.to_string())];
-        let revision = self.record(guards, vec![reserve], &parameters, names).await?;
+        let revision = self.commit_step(guards, vec![reserve], &parameters, names).await?;
         // Once a later dealing has begun, this one must not be committed: nodes keep the root key of the last one only.
         let replica = &self.hosted.replica;
         let applied = replica.wait_applied(revision.log_index.0, Instant::now() + STEP_TIMEOUT);
         applied.await.map_err(|error| unavailable(error.to_string()))?;
-        let (counter, reserved) = read(&replica.view(), Kind::ShareCounter)?;
+        let (counter, reserved) = read_with_guard(&replica.view(), Kind::ShareCounter)?;
         match ShareCounter::decode(counter.as_ref()) {
             Ok(counter) if counter.last_dealt == number.0 => Ok((number, reserved)),
-            _ => Err(NotDone::Overtaken),
+            _ => Err(StepError::Conflict),
         }
     }
 
     /// Sends all members their shares. Returns the members that have stored theirs, with their kinds of seal.
-    async fn deliver(
+    async fn deliver_shares(
         &self,
         dealt: &Dealing,
-        change: &Change,
+        change: &DealingChange,
     ) -> Result<BTreeMap<RaftId, SealKind>, Status> {
         let plan = dealt.plan();
         let sent = dealt.deliveries.iter().map(async |delivery| {
@@ -358,11 +361,11 @@ impl<'a> Order<'a> {
                     member.name
                 )));
             }
-            let mut client = self.client(member, Wanted::Open)?;
+            let mut client = self.client(member, RequiredProof::Open)?;
             let stored = client.store_share(delivery.to_request(&plan));
-            let stored = peer::timed(STORE_TIMEOUT, stored).await.map_err(|status| {
-                let (name, why) = (&member.name, status.message());
-                unavailable(format!("{name} did not store its share: {why}"))
+            let stored = peer::call(STORE_TIMEOUT, stored).await.map_err(|status| {
+                let (name, reason) = (&member.name, status.message());
+                unavailable(format!("{name} did not store its share: {reason}"))
             })?;
             let (domain, dealing) = (self.hosted.domain_id(), &plan.dealing);
             let has_stored =
@@ -378,7 +381,7 @@ impl<'a> Order<'a> {
                     acknowledged.insert(delivery.to, seal);
                 }
                 Err(status) if change.must_store.contains(&delivery.to) => return Err(status),
-                Err(status) => warn!(why = status.message(), "a share was not stored yet"),
+                Err(status) => warn!(reason = status.message(), "a share was not stored yet"),
             }
         }
         Ok(acknowledged)
@@ -386,29 +389,29 @@ impl<'a> Order<'a> {
 
     async fn change_voters(
         &self,
-        change: &Change,
+        change: &DealingChange,
         mut writes: Vec<Write>,
         guards: &Guards,
         parameters: Vec<(&'static str, String)>,
         names: &[&str],
-    ) -> Result<u64, NotDone> {
+    ) -> Result<u64, StepError> {
         let hosted = self.hosted;
         let now_ms = hosted
             .replica
             .now_ms()
             .ok_or_else(|| unavailable("cluster time is not known yet; retry"))?;
         let resources = names.iter().map(|&name| name.to_owned()).collect();
-        let happened =
+        let event =
             SystemEvent { parameters, ..SystemEvent::by(self.caller, "ChangeMembers", resources) };
         let mut guards = guards.clone();
-        let (mut admissions, admissions_read) = {
+        let (mut admissions, admissions_guard) = {
             let view = hosted.replica.view();
             let id = RecordId::singleton(Kind::Admissions);
             let blob = view.blob(&id).ok().flatten().unwrap_or_default();
             let admissions = Admissions::decode(blob.as_ref());
             (admissions.map_err(|_| unavailable("the admissions cannot be read"))?, view.guard(&id))
         };
-        guards.insert(RecordId::singleton(Kind::Admissions), admissions_read);
+        guards.insert(RecordId::singleton(Kind::Admissions), admissions_guard);
         admissions.admissions.retain(|admission| {
             admission.member.as_ref().is_some_and(|member| !names.contains(&member.name.as_str()))
         });
@@ -416,19 +419,19 @@ impl<'a> Order<'a> {
         members.members.sort_by_key(|member| member.raft_id);
         writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
         writes.push(Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec()));
-        let entry = happened.seal(hosted, now_ms)?;
+        let entry = event.encrypt(hosted, now_ms)?;
         let record = member_change(&writes, entry).map_err(|error| invalid(error.to_string()))?;
         let voters: Vec<u64> = members.members.iter().map(|member| member.raft_id).collect();
         let deadline = Instant::now() + STEP_TIMEOUT;
         let changed = hosted.replica.change_members(&voters, record, &guards, deadline).await;
         changed.map_err(|error| match error {
-            MembersError::Overtaken => NotDone::Overtaken,
+            MembersError::Overtaken => StepError::Conflict,
             error => unavailable(format!("the members did not change: {error}")).into(),
         })
     }
 
     /// This node made the root key, so it opens the new share epoch without the shares of others.
-    pub(crate) async fn adopt(&self, dealt: &Dealing, index: u64) {
+    pub(crate) async fn adopt_root(&self, dealt: &Dealing, index: u64) {
         let hosted = self.hosted;
         let deadline = Instant::now() + STEP_TIMEOUT;
         if hosted.replica.wait_applied(index, deadline).await.is_err() {
@@ -448,31 +451,35 @@ impl<'a> Order<'a> {
         }
     }
 
-    pub(super) fn client(&self, member: &Member, wanted: Wanted) -> Result<peer::Client, Status> {
+    pub(super) fn client(
+        &self,
+        member: &Member,
+        wanted: RequiredProof,
+    ) -> Result<peer::Client, Status> {
         let to = Some((self.hosted.domain_id(), RaftId(member.raft_id)));
-        peer::client_of(self.node, &member.name, &member.peer, to, wanted)
+        peer::client(self.node, &member.name, &member.peer, to, wanted)
     }
 }
 
 /// Why a step failed.
-pub(crate) enum NotDone {
+pub(crate) enum StepError {
     /// Another change of the same records came first. Nothing was written, and the order must begin anew.
-    Overtaken,
+    Conflict,
     /// The error for the caller.
-    Told(Status),
+    Failed(Status),
 }
 
-impl From<Status> for NotDone {
+impl From<Status> for StepError {
     fn from(status: Status) -> Self {
-        Self::Told(status)
+        Self::Failed(status)
     }
 }
 
-impl From<NotDone> for Status {
-    fn from(not_done: NotDone) -> Self {
-        match not_done {
-            NotDone::Overtaken => unavailable("what this rests on has just changed; retry"),
-            NotDone::Told(status) => status,
+impl From<StepError> for Status {
+    fn from(error: StepError) -> Self {
+        match error {
+            StepError::Conflict => unavailable("what this rests on has just changed; retry"),
+            StepError::Failed(status) => status,
         }
     }
 }
@@ -480,8 +487,8 @@ impl From<NotDone> for Status {
 /// The records that a dealing rests on, and guards on exactly this reading of them. New root keys are encrypted to the
 /// operator key, so this node's share must confirm the record. If it does not, a member that was stolen has changed the
 /// record, and the next dealing brings the real one back.
-pub(crate) fn ground(hosted: &Hosted) -> Result<(Ground, Guards), Status> {
-    read_ground(hosted, |epochs, record| {
+pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), Status> {
+    read_inputs(hosted, |epochs, record| {
         let (seal, newest) = (hosted.seal(), epochs.newest().number);
         let signed = seal.signed_operator(newest).ok_or_else(|| {
             unavailable(
@@ -502,35 +509,37 @@ pub(crate) fn ground(hosted: &Hosted) -> Result<(Ground, Guards), Status> {
 }
 
 /// The same for a node without a share, which believes the record.
-pub(crate) fn unconfirmed_ground(hosted: &Hosted) -> Result<(Ground, Guards), Status> {
-    read_ground(hosted, |_, record| record.map_err(|error| unavailable(error.to_string())))
+pub(crate) fn unconfirmed_dealing_inputs(
+    hosted: &HostedDomain,
+) -> Result<(Ground, Guards), Status> {
+    read_inputs(hosted, |_, record| record.map_err(|error| unavailable(error.to_string())))
 }
 
 /// The records, with the operator key that `confirm` makes of its record.
-fn read_ground(
-    hosted: &Hosted,
+fn read_inputs(
+    hosted: &HostedDomain,
     confirm: impl FnOnce(
         &ShareEpochs,
         Result<OperatorKeyRecord, OperatorKeyRecordError>,
     ) -> Result<OperatorKeyRecord, Status>,
 ) -> Result<(Ground, Guards), Status> {
     let view = hosted.replica.view();
-    let (epochs, epochs_read) = read(&view, Kind::ShareEpoch)?;
-    let (keys, keys_read) = read(&view, Kind::DomainKeys)?;
-    let (operator, operator_read) = read(&view, Kind::OperatorKey)?;
+    let (epochs, epochs_guard) = read_with_guard(&view, Kind::ShareEpoch)?;
+    let (keys, keys_guard) = read_with_guard(&view, Kind::DomainKeys)?;
+    let (operator, operator_guard) = read_with_guard(&view, Kind::OperatorKey)?;
     // `confirm` locks the seal, and others read the records while they hold the seal.
     drop(view);
     let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
     let domain_keys = DomainKeys::decode(keys.as_ref())
         .map_err(|_| unavailable("the domain keys cannot be read here"))?;
     let operator = confirm(&epochs, OperatorKeyRecord::parse(&operator))?;
-    let ground = Ground { epochs, domain_keys, operator };
+    let inputs = Ground { epochs, domain_keys, operator };
     let guards = Ground::RECORDS.into_iter().map(RecordId::singleton);
-    Ok((ground, guards.zip([epochs_read, keys_read, operator_read]).collect()))
+    Ok((inputs, guards.zip([epochs_guard, keys_guard, operator_guard]).collect()))
 }
 
 /// A public record and its guard, from one reading.
-pub(crate) fn read(
+pub(crate) fn read_with_guard(
     view: &impl View,
     kind: Kind,
 ) -> Result<(Arc<[u8]>, Option<GuardDigest>), Status> {

@@ -6,30 +6,33 @@ use conclave_seal::Effect;
 use tonic::Status;
 use tracing::error;
 
-use crate::folder::FolderError;
-use crate::hosted::Hosted;
+use crate::folder::DataDirError;
+use crate::hosted::HostedDomain;
 use crate::meta::unavailable;
 
 /// Carries out effects in order. Files are durable when this returns.
 ///
 /// # Errors
 /// If the disk refused: nothing may be acknowledged then.
-pub(crate) fn carry_out(hosted: &Arc<Hosted>, effects: Vec<Effect>) -> Result<(), FolderError> {
+pub(crate) fn apply_effects(
+    hosted: &Arc<HostedDomain>,
+    effects: Vec<Effect>,
+) -> Result<(), DataDirError> {
     for effect in effects {
         match effect {
-            Effect::PersistShare { epoch, bytes } => hosted.folder.put_share(epoch.0, &bytes)?,
+            Effect::PersistShare { epoch, bytes } => hosted.dir.put_share(epoch.0, &bytes)?,
             Effect::DeleteShare { epoch } => {
                 // The root key of an older dealing stays until this node has the next one.
                 if hosted.share_epochs().is_some_and(|epochs| epoch > epochs.newest().number) {
                     hosted.credentials.remove(epoch);
                 }
-                hosted.folder.drop_share(epoch.0)?;
+                hosted.dir.delete_share(epoch.0)?;
             }
             Effect::DropKeyring => hosted.drop_keyring(),
             Effect::Opened { epoch, root } => {
                 // The caller may hold the seal.
                 let hosted = Arc::clone(hosted);
-                tokio::spawn(async move { hosted.hold_root(epoch, root) });
+                tokio::spawn(async move { hosted.install_root(epoch, root) });
             }
         }
     }
@@ -37,11 +40,11 @@ pub(crate) fn carry_out(hosted: &Arc<Hosted>, effects: Vec<Effect>) -> Result<()
 }
 
 /// As [`carry_out`], for a caller that answers a call.
-pub(crate) fn carry_out_or_refuse(
-    hosted: &Arc<Hosted>,
+pub(crate) fn apply_effects_for_request(
+    hosted: &Arc<HostedDomain>,
     effects: Vec<Effect>,
 ) -> Result<(), Status> {
-    carry_out(hosted, effects).map_err(|error| {
+    apply_effects(hosted, effects).map_err(|error| {
         error!(%error, "a share cannot be kept");
         unavailable("this node's disk refused; its log has the reason")
     })

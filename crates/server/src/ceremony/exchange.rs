@@ -19,12 +19,12 @@ use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
 
-use crate::ceremony::effects::carry_out;
-use crate::hosted::Hosted;
+use crate::ceremony::effects::apply_effects;
+use crate::hosted::HostedDomain;
 use crate::meta::{precondition, unavailable};
 use crate::node::Node;
 use crate::peer;
-use crate::system_events::{SystemEvent, record_or_later};
+use crate::system_events::{SystemEvent, record_or_defer_event};
 use crate::throttle;
 
 /// How long one member may take to release its share.
@@ -34,12 +34,12 @@ const NEXT_HOLDER_AFTER: Duration = Duration::from_millis(250);
 
 /// Asks the other holders of each dealing whose root key is wanted, once. What comes back goes to the
 /// state machine, which opens the node when it has enough.
-pub(crate) async fn ask_all(node: &Arc<Node>, hosted: &Arc<Hosted>) {
+pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
     // Raft's configuration is on the disk before the records that it belongs to are applied.
     let nodes = hosted.replica.status().nodes;
     // A single node needs nobody else's.
-    let again = hosted.seal().reopen();
-    if let Err(error) = carry_out(hosted, again) {
+    let effects = hosted.seal().reopen();
+    if let Err(error) = apply_effects(hosted, effects) {
         tracing::error!(%error, "the disk refused");
     }
     let wanted: Vec<ShareEpoch> = hosted.seal().wanted().into_iter().cloned().collect();
@@ -47,20 +47,20 @@ pub(crate) async fn ask_all(node: &Arc<Node>, hosted: &Arc<Hosted>) {
     for epoch in wanted {
         let others = epoch.holders.iter().filter(|holder| holder.raft_id != hosted.raft_id());
         let mut others = others.filter_map(|it| Some((it.raft_id, nodes.get(&it.raft_id.0)?)));
-        let (epoch, mut asked) = (&epoch, FuturesUnordered::new());
+        let (epoch, mut pending) = (&epoch, FuturesUnordered::new());
         while hosted.seal().wanted().iter().any(|wanted| wanted.number == epoch.number) {
-            if let Some((giver, PeerNode { name, peer })) = others.next() {
-                asked.push(async move {
-                    (giver, name, ask_one(node, hosted, epoch, giver, name, peer).await)
+            if let Some((releaser, PeerNode { name, peer })) = others.next() {
+                pending.push(async move {
+                    (releaser, name, request_share(node, hosted, epoch, releaser, name, peer).await)
                 });
             }
-            let Ok(answer) = timeout(NEXT_HOLDER_AFTER, asked.next()).await else { continue };
-            let Some((giver, name, share)) = answer else { break };
+            let Ok(response) = timeout(NEXT_HOLDER_AFTER, pending.next()).await else { continue };
+            let Some((releaser, name, share)) = response else { break };
             let effects =
-                share.map(|share| hosted.seal().share_received(giver, epoch.number, share));
+                share.map(|share| hosted.seal().share_received(releaser, epoch.number, share));
             match effects {
                 Ok(Ok(effects)) => {
-                    if let Err(error) = carry_out(hosted, effects) {
+                    if let Err(error) = apply_effects(hosted, effects) {
                         tracing::error!(%error, "the disk refused");
                     }
                 }
@@ -82,19 +82,19 @@ pub(crate) async fn ask_all(node: &Arc<Node>, hosted: &Arc<Hosted>) {
     }
 }
 
-async fn ask_one(
+async fn request_share(
     node: &Arc<Node>,
-    hosted: &Arc<Hosted>,
+    hosted: &Arc<HostedDomain>,
     epoch: &ShareEpoch,
-    giver: RaftId,
+    releaser: RaftId,
     name: &str,
     addr: &str,
 ) -> Result<Share, Status> {
-    let mut client = peer::client(node, name, addr, Some((hosted.domain_id(), giver)))?;
-    let asker = hosted.raft_id();
-    let challenge = peer::timed(
+    let mut client = peer::unproven_client(node, name, addr, Some((hosted.domain_id(), releaser)))?;
+    let requester = hosted.raft_id();
+    let challenge = peer::call(
         RELEASE_TIMEOUT,
-        client.share_challenge(ShareChallengeRequest { asker: asker.0 }),
+        client.share_challenge(ShareChallengeRequest { asker: requester.0 }),
     )
     .await?;
     let nonce = challenge
@@ -102,50 +102,50 @@ async fn ask_one(
         .as_slice()
         .try_into()
         .map_err(|_| unavailable("the challenge is malformed"))?;
-    let parties = Parties { asker, giver };
-    let (asked, request) = {
+    let parties = Parties { asker: requester, giver: releaser };
+    let (pending, request) = {
         let seal = hosted.seal();
         let own = seal
             .own_share(epoch.number)
             .ok_or_else(|| unavailable("this node is sealed again, or the share epoch changed"))?;
         ask(own, hosted.domain_id(), epoch.number, parties, nonce, &mut SystemEntropy)
     };
-    let answer = peer::timed(RELEASE_TIMEOUT, client.release_share(request)).await?;
-    asked.receive(&answer, epoch).map_err(|reason| unavailable(reason.to_string()))
+    let response = peer::call(RELEASE_TIMEOUT, client.release_share(request)).await?;
+    pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
 }
 
 /// A member asks for a nonce.
-pub(crate) fn challenge(
-    hosted: &Hosted,
+pub(crate) fn issue_challenge(
+    hosted: &HostedDomain,
     caller: &str,
     request: &ShareChallengeRequest,
 ) -> Result<ShareChallengeResponse, Status> {
-    let asker = RaftId(request.asker);
-    check_name(hosted, caller, asker)?;
+    let requester = RaftId(request.asker);
+    check_name(hosted, caller, requester)?;
     let seal = hosted.seal();
     if seal.state() == SealState::Sealed {
         return Err(unavailable("this node is sealed itself"));
     }
     let now_ms = hosted.replica.own_clock_ms();
     let nonce = hosted
-        .giver
-        .challenge(asker, &seal, now_ms)
+        .releaser
+        .challenge(requester, &seal, now_ms)
         .map_err(|refusal| precondition(refusal.to_string()))?;
     Ok(ShareChallengeResponse { nonce: nonce.to_vec() })
 }
 
 /// Gives this node's share to a member that has proved to have its own share.
-pub(crate) async fn release(
+pub(crate) async fn release_own_share(
     node: &Arc<Node>,
-    hosted: &Arc<Hosted>,
+    hosted: &Arc<HostedDomain>,
     caller: &str,
     request: &ReleaseShareRequest,
 ) -> Result<ReleaseShareResponse, Status> {
-    let asker = RaftId(request.asker);
-    check_name(hosted, caller, asker)?;
+    let requester = RaftId(request.asker);
+    check_name(hosted, caller, requester)?;
     let released = {
         let seal = hosted.seal();
-        let release = hosted.giver.check(request, &seal, hosted.replica.own_clock_ms());
+        let release = hosted.releaser.check(request, &seal, hosted.replica.own_clock_ms());
         release.and_then(|release| {
             let own = seal.own_share(release.epoch()).ok_or(Refusal::OwnShare)?;
             release.answer(own, &mut SystemEntropy)
@@ -154,24 +154,24 @@ pub(crate) async fn release(
     if released.is_err() {
         // Every refusal is an audit entry, so nobody gets them without end. A good request has no limit: a thief with the
         // TLS key of a node could use the limit up, and the node could not open.
-        throttle::limit(node, &node.unseals, &format!("node/{caller}"))?;
+        throttle::check_rate(node, &node.unseal_throttle, &format!("node/{caller}"))?;
     }
-    let happened = SystemEvent {
+    let event = SystemEvent {
         action: "ReleaseShare",
         resources: vec![hosted.name.clone(), caller.to_owned()],
-        parameters: vec![("epoch", request.epoch.to_string()), ("asker", asker.to_string())],
+        parameters: vec![("epoch", request.epoch.to_string()), ("asker", requester.to_string())],
         refused: released.as_ref().err().map(ToString::to_string).unwrap_or_default(),
         ..SystemEvent::default()
     };
-    record_or_later(hosted, happened).await;
+    record_or_defer_event(hosted, event).await;
     released.map_err(|refusal| Status::permission_denied(refusal.to_string()))
 }
 
 /// The certificate must name the member that asks, if that member is known here.
-fn check_name(hosted: &Hosted, caller: &str, asker: RaftId) -> Result<(), Status> {
+fn check_name(hosted: &HostedDomain, caller: &str, requester: RaftId) -> Result<(), Status> {
     let members = hosted.members().unwrap_or_default().members;
-    if members.iter().all(|member| member.raft_id != asker.0 || member.name == caller) {
+    if members.iter().all(|member| member.raft_id != requester.0 || member.name == caller) {
         return Ok(());
     }
-    Err(Status::permission_denied(format!("{caller} is not the member with Raft id {asker}")))
+    Err(Status::permission_denied(format!("{caller} is not the member with Raft id {requester}")))
 }

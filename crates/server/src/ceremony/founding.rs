@@ -29,60 +29,60 @@ use tonic::{Code, Status};
 use tracing::{info, warn};
 
 use crate::config::is_host_port;
-use crate::dialer::Wanted;
-use crate::executor::{self, Committed, Decided};
+use crate::dialer::RequiredProof;
+use crate::executor::{self, Committed, NextStep};
 use crate::meta::{invalid, outcome_unknown, precondition, unavailable};
 use crate::node::Node;
 use crate::peer;
-use crate::pending::{Founder, PendingInit};
+use crate::pending::{InitialMember, PendingInit};
 use crate::system_events::SystemEvent;
 
 /// Founders at most; more nodes can be added later.
-const FOUNDERS_MAX: usize = 9;
+const INITIAL_MEMBERS_MAX: usize = 9;
 /// A prepared founding is forgotten after this long.
-const PREPARED_FOR: Duration = Duration::from_secs(600);
+const PREPARED_LIFETIME: Duration = Duration::from_secs(600);
 /// How long the founders may take to answer, elect a leader and commit.
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+const INIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Deals in memory and gives the operators their shares.
-pub(crate) async fn prepare(
+pub(crate) async fn prepare_init(
     node: &Arc<Node>,
     caller: &Caller,
     request: &InitPlan,
 ) -> Result<InitShares, Status> {
-    let _changing = node.changing.lock().await;
-    check_not_founded(node)?;
-    if let Some(reason) = &node.barred {
+    let _admin_lock = node.admin_lock.lock().await;
+    check_not_initialized(node)?;
+    if let Some(reason) = &node.unseal_disabled {
         return Err(precondition(reason.as_str()));
     }
     let split = OperatorSplit::new(request.threshold, request.shares)
         .map_err(|error| invalid(error.to_string()))?;
     let named = check_members(node, &request.members)?;
 
-    let mut founders = Vec::new();
+    let mut initial_members = Vec::new();
     let mut members = Vec::new();
     let mut unfinished = Vec::new();
     for (raft_id, member) in (1..).zip(named) {
-        let hello = greet(node, member).await?;
-        if hello.says.founded {
+        let verified = verify_node(node, member).await?;
+        if verified.description.founded {
             return Err(precondition(format!(
                 "{} belongs to a domain already; founding works once, on empty nodes",
                 member.name
             )));
         }
-        if !hello.says.domain_id.is_empty() {
+        if !verified.description.domain_id.is_empty() {
             unfinished.push(member.name.as_str());
         }
-        founders.push(Founder {
+        initial_members.push(InitialMember {
             name: member.name.clone(),
             peer: member.peer.clone(),
             raft_id,
             start_code: member.start_code.clone(),
-            start_key: hello.start_key,
+            start_key: verified.start_key,
         });
-        let seal = SealKind::parse(&hello.says.seal)
+        let seal = SealKind::parse(&verified.description.seal)
             .ok_or_else(|| precondition(format!("{} has an unknown seal", member.name)))?;
-        members.push((member_record(&member.peer, raft_id, hello.says), seal));
+        members.push((member_record(&member.peer, raft_id, verified.description), seal));
     }
     if !unfinished.is_empty() {
         return Err(precondition(format!(
@@ -113,7 +113,7 @@ pub(crate) async fn prepare(
     let pending = PendingInit {
         init_id,
         prepared: Instant::now(),
-        founders,
+        initial_members,
         founding,
         creator: caller.principal.clone(),
     };
@@ -121,7 +121,7 @@ pub(crate) async fn prepare(
     // What was dealt must not stay in memory if nobody commits it.
     let node = Arc::downgrade(node);
     tokio::spawn(async move {
-        tokio::time::sleep(PREPARED_FOR).await;
+        tokio::time::sleep(PREPARED_LIFETIME).await;
         if let Some(node) = node.upgrade() {
             let mut pending = lock_pending(&node);
             pending.take_if(|pending| pending.init_id == init_id);
@@ -131,16 +131,16 @@ pub(crate) async fn prepare(
 }
 
 /// Forms the group, delivers the shares and commits the domain's first txn.
-pub(crate) async fn commit(
+pub(crate) async fn commit_init(
     node: &Arc<Node>,
     caller: &Caller,
     init_id: &[u8],
 ) -> Result<(String, Revision), Status> {
-    let _changing = node.changing.lock().await;
-    check_not_founded(node)?;
+    let _admin_lock = node.admin_lock.lock().await;
+    check_not_initialized(node)?;
     let pending = lock_pending(node).take_if(|pending| {
         pending.init_id == init_id
-            && pending.prepared.elapsed() < PREPARED_FOR
+            && pending.prepared.elapsed() < PREPARED_LIFETIME
             && pending.creator == caller.principal
     });
     let Some(pending) = pending else {
@@ -150,10 +150,10 @@ pub(crate) async fn commit(
     };
     let keyring = &pending.founding.keyring;
     let domain_id = keyring.domain();
-    for founder in &pending.founders {
-        let mut client = peer::client(node, &founder.name, &founder.peer, None)?;
-        let (root, to) = ((keyring.root_epoch(), keyring.root()), RaftId(founder.raft_id));
-        let process = (&founder.start_key, &founder.start_code[..]);
+    for member in &pending.initial_members {
+        let mut client = peer::unproven_client(node, &member.name, &member.peer, None)?;
+        let (root, to) = ((keyring.root_epoch(), keyring.root()), RaftId(member.raft_id));
+        let process = (&member.start_key, &member.start_code[..]);
         let root_key = encrypt_root_key(
             root,
             (domain_id, to, Way::Founding),
@@ -164,16 +164,16 @@ pub(crate) async fn commit(
         let request = FoundRequest {
             root_key: root_key.map_err(|error| unavailable(error.to_string()))?,
             domain_id: domain_id.0.to_vec(),
-            raft_id: founder.raft_id,
+            raft_id: member.raft_id,
         };
-        peer::timed(COMMIT_TIMEOUT, client.found(request))
+        peer::call(INIT_TIMEOUT, client.found(request))
             .await
-            .map_err(|status| at(founder, &status))?;
+            .map_err(|status| member_failed(member, &status))?;
     }
     // Not the node's own root keys: a thief of the start code may have given this empty node a root key.
     let dialer = node.dialer.with_root(keyring.root_epoch(), keyring.root().duplicate());
-    for founder in &pending.founders {
-        let raft_id = RaftId(founder.raft_id);
+    for member in &pending.initial_members {
+        let raft_id = RaftId(member.raft_id);
         let delivery = pending
             .founding
             .deliveries
@@ -184,15 +184,15 @@ pub(crate) async fn commit(
         // Only the process with the start code has the root key by now.
         let target = Some((domain_id, raft_id));
         let mut client =
-            peer::client_through(&dialer, &founder.name, &founder.peer, target, Wanted::Open)?;
-        peer::timed(COMMIT_TIMEOUT, client.store_share(request))
+            peer::client_through(&dialer, &member.name, &member.peer, target, RequiredProof::Open)?;
+        peer::call(INIT_TIMEOUT, client.store_share(request))
             .await
-            .map_err(|status| at(founder, &status))?;
+            .map_err(|status| member_failed(member, &status))?;
     }
 
     let hosted = node.require_hosted()?;
     let nodes: BTreeMap<u64, PeerNode> = pending
-        .founders
+        .initial_members
         .iter()
         .map(|f| (f.raft_id, PeerNode { name: f.name.clone(), peer: f.peer.clone() }))
         .collect();
@@ -202,19 +202,20 @@ pub(crate) async fn commit(
         .await
         .map_err(|error| unavailable(format!("the group cannot be formed: {error}")))?;
 
-    let founders = pending.founders.iter().map(|founder| founder.name.clone()).collect();
-    let happened = SystemEvent::by(caller, "Init", founders);
+    let initial_members =
+        pending.initial_members.iter().map(|member| member.name.clone()).collect();
+    let event = SystemEvent::by(caller, "Init", initial_members);
     let mut records = Some((pending.founding.guards(), pending.founding.writes.clone()));
     let txn = |now_ms| {
         let first = || precondition("another founding came first");
         let (guards, writes) = records.take().ok_or_else(first)?;
-        let entry = happened.entry(&node.name, &node.config.region, now_ms);
+        let entry = event.entry(&node.name, &node.config.region, now_ms);
         let body = TxnBody::new(now_ms, keyring.seal_entry(&entry, &mut SystemEntropy));
-        Ok(Decided::Commit(TxnBody { guards, writes, ..body }, ()))
+        Ok(NextStep::Commit(TxnBody { guards, writes, ..body }, ()))
     };
-    match executor::commit(&hosted, Instant::now() + COMMIT_TIMEOUT, txn).await {
+    match executor::commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {
         Ok(Committed { revision, .. }) => {
-            info!(domain = %domain_id, founders = pending.founders.len(), "domain founded");
+            info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain founded");
             Ok((pending.founding.verifier_key.clone(), revision))
         }
         Err(status) if status.code() == Code::FailedPrecondition => Err(status),
@@ -229,26 +230,29 @@ pub(crate) async fn commit(
 }
 
 /// What a node says about itself, and the start key of its process.
-pub(crate) struct Greeted {
-    pub(crate) says: NodeDescription,
+pub(crate) struct VerifiedNode {
+    pub(crate) description: NodeDescription,
     pub(crate) start_key: HpkePublicKey,
 }
 
 /// What a node says about itself before it belongs to a domain. The start code proves that the keys in the
 /// answer belong to the process that a person has looked at.
-pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted, Status> {
+pub(crate) async fn verify_node(
+    node: &Arc<Node>,
+    new: &InitMember,
+) -> Result<VerifiedNode, Status> {
     let InitMember { name, peer: addr, start_code } = new;
     let expected: StartCode = start_code.parse().map_err(|error| {
         let error: StartCodeError = error;
         invalid(format!("{name}: {error}"))
     })?;
-    let mut client = peer::client(node, name, addr, None)?;
-    let hello = call_unproven(new, client.hello(HelloRequest {})).await?;
-    let keys = [&hello.start_key, &hello.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
+    let mut client = peer::unproven_client(node, name, addr, None)?;
+    let info = call_unproven(new, client.hello(HelloRequest {})).await?;
+    let keys = [&info.start_key, &info.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
     let [Ok(start_key), Ok(enrolment_key)] = keys else {
         return Err(precondition(format!("{name} at {addr} answers without proper keys")));
     };
-    if !expected.is_of((&start_key, &enrolment_key), &hello.encrypted_salt) {
+    if !expected.is_of((&start_key, &enrolment_key), &info.encrypted_salt) {
         return Err(precondition(format!(
             "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in /run/conclave/start-code or the configured start_code_file. If it is the same, another machine answers in place of {name}"
         )));
@@ -259,19 +263,22 @@ pub(crate) async fn greet(node: &Arc<Node>, new: &InitMember) -> Result<Greeted,
         encrypt_request(Method::Describe, &[], &start_key, &mut SystemEntropy).map_err(refused)?;
     let described = client.describe(DescribeRequest { encrypted });
     let described = call_unproven(new, described).await?;
-    let says = reply_key.decrypt(&described.encrypted).map_err(refused)?;
-    let says = NodeDescription::decode(says.expose())
+    let description = reply_key.decrypt(&described.encrypted).map_err(refused)?;
+    let description = NodeDescription::decode(description.expose())
         .map_err(|error| precondition(format!("{name} cannot be understood: {error}")))?;
-    if says.enrolment_key != hello.enrolment_key {
+    if description.enrolment_key != info.enrolment_key {
         return Err(precondition(format!("another machine answers in place of {name}")));
     }
-    if says.name != *name || says.cluster != node.cluster.as_ref() {
-        return Err(precondition(format!("{addr} is {} of cluster {}", says.name, says.cluster)));
+    if description.name != *name || description.cluster != node.cluster.as_ref() {
+        return Err(precondition(format!(
+            "{addr} is {} of cluster {}",
+            description.name, description.cluster
+        )));
     }
-    if says.feature_level < conclave_store::FEATURE_LEVEL {
+    if description.feature_level < conclave_store::FEATURE_LEVEL {
         return Err(precondition(format!("{name} runs an older version; upgrade it first")));
     }
-    Ok(Greeted { says, start_key })
+    Ok(VerifiedNode { description, start_key })
 }
 
 /// Calls an unproven machine, and drops the machine's error text. Operators would take the text for a member's advice.
@@ -284,20 +291,20 @@ async fn call_unproven<T>(
         Some(_) => status,
         None => unavailable(format!("refused with {:?}", status.code())),
     });
-    let answer = peer::timed(Duration::from_secs(5), call).await;
+    let answer = peer::call(Duration::from_secs(5), call).await;
     answer.map_err(|it| unavailable(format!("{name} at {peer} does not answer: {}", it.message())))
 }
 
 /// The public record of a member, from what it said of itself.
-pub(crate) fn member_record(peer: &str, raft_id: u64, says: NodeDescription) -> Member {
+pub(crate) fn member_record(peer: &str, raft_id: u64, description: NodeDescription) -> Member {
     Member {
         raft_id,
-        name: says.name,
+        name: description.name,
         peer: peer.to_owned(),
-        api: says.api,
-        region: says.region,
-        zone: says.zone,
-        enrolment_key: says.enrolment_key,
+        api: description.api,
+        region: description.region,
+        zone: description.zone,
+        enrolment_key: description.enrolment_key,
         ..Member::default()
     }
 }
@@ -320,7 +327,7 @@ pub(crate) fn check_nodes(nodes: &[InitMember], max: usize) -> Result<(), Status
 }
 
 fn check_members<'a>(node: &Node, members: &'a [InitMember]) -> Result<&'a [InitMember], Status> {
-    check_nodes(members, FOUNDERS_MAX)?;
+    check_nodes(members, INITIAL_MEMBERS_MAX)?;
     if !members.iter().any(|member| member.name == node.name) {
         return Err(invalid(format!(
             "this node, {}, must be among the members: call one of them",
@@ -330,8 +337,8 @@ fn check_members<'a>(node: &Node, members: &'a [InitMember]) -> Result<&'a [Init
     Ok(members)
 }
 
-fn check_not_founded(node: &Node) -> Result<(), Status> {
-    if node.hosted().is_some_and(|hosted| hosted.is_founded()) {
+fn check_not_initialized(node: &Node) -> Result<(), Status> {
+    if node.hosted().is_some_and(|hosted| hosted.is_initialized()) {
         return Err(precondition(
             "this node belongs to a domain already; founding works once, on empty nodes",
         ));
@@ -339,8 +346,8 @@ fn check_not_founded(node: &Node) -> Result<(), Status> {
     Ok(())
 }
 
-fn at(founder: &Founder, status: &Status) -> Status {
-    unavailable(format!("{} at {}: {}", founder.name, founder.peer, status.message()))
+fn member_failed(member: &InitialMember, status: &Status) -> Status {
+    unavailable(format!("{} at {}: {}", member.name, member.peer, status.message()))
 }
 
 fn wall_clock_ms() -> u64 {

@@ -24,15 +24,15 @@ use prost::Message;
 use tonic::{Code, Status};
 use tracing::info;
 
-use crate::ceremony::dealing::{Change, Order, STEP_TIMEOUT, ground};
-use crate::ceremony::founding::{Greeted, check_nodes, greet, member_record};
-use crate::dialer::Wanted;
+use crate::ceremony::dealing::{AdminProcedure, DealingChange, STEP_TIMEOUT, dealing_inputs};
+use crate::ceremony::founding::{VerifiedNode, check_nodes, member_record, verify_node};
+use crate::dialer::RequiredProof;
 use crate::executor::wait_applied;
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::meta::{precondition, unavailable};
 use crate::node::Node;
 use crate::peer;
-use crate::system_events::{Guards, SystemEvent, record_or_later};
+use crate::system_events::{Guards, SystemEvent, record_or_defer_event};
 use crate::throttle;
 
 /// The most nodes that one change adds.
@@ -41,7 +41,7 @@ const ADDED_MAX: usize = 8;
 /// its limit of 64 KiB.
 const FORMER_MAX: usize = 256;
 /// For so long, a command that replaces a node may be retried.
-const RETRIED_MS: u64 = 15 * 60 * 1_000;
+const RETRY_WINDOW_MS: u64 = 15 * 60 * 1_000;
 /// How long a learner may take to copy the records and the audit log.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 /// The status of a removed node.
@@ -54,91 +54,94 @@ pub(crate) const LEFT_BEHIND: &str = "operators let another node go on with the 
 pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave node replace` brings it back with an empty data folder";
 
 /// Admits nodes, waits until they have caught up, and makes them voters in one change.
-pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<(), Status> {
-    let Order { node, hosted, caller, .. } = *order;
-    let AddNodesRequest { nodes: wanted, approvals, replace } = request;
-    check_nodes(wanted, ADDED_MAX)?;
-    let _changing = order.alone().await?;
+pub(crate) async fn add_nodes(
+    procedure: &AdminProcedure<'_>,
+    request: &AddNodesRequest,
+) -> Result<(), Status> {
+    let AdminProcedure { node, hosted, caller, .. } = *procedure;
+    let AddNodesRequest { nodes: new_nodes, approvals, replace } = request;
+    check_nodes(new_nodes, ADDED_MAX)?;
+    let _admin_lock = procedure.lock_and_refresh().await?;
     // An audit entry is written before any node is called. A node with a join token retries under new request ids.
-    let names: Vec<&str> = wanted.iter().map(|new| new.name.as_str()).collect();
-    if !order.is_approved || caller.retry_of.is_none() {
-        order.begin(&names).await?;
+    let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
+    if !procedure.is_approved || caller.retry_of.is_none() {
+        procedure.begin(&names).await?;
     }
-    let current = order.members()?;
+    let current = procedure.members()?;
     let is_member =
         |new: &InitMember| current.members.iter().any(|m| m.name == new.name && m.peer == new.peer);
-    if caller.retry_of.is_some() && !replace && wanted.iter().all(is_member) {
+    if caller.retry_of.is_some() && !replace && new_nodes.iter().all(is_member) {
         return Ok(());
     }
-    let identity = ground(hosted)?.0.operator.identity;
-    let (mut hellos, mut approved_by) = (Vec::new(), Vec::new());
-    for new in wanted {
+    let identity = dealing_inputs(hosted)?.0.operator.identity;
+    let (mut verified_nodes, mut approved_by) = (Vec::new(), Vec::new());
+    for new in new_nodes {
         let former = current.members.iter().find(|member| member.name == new.name);
         if former.is_some() && !replace {
             return Err(precondition(format!("{} is a member already", new.name)));
         }
-        match order.approved_by(&add_node(new), approvals, 0) {
+        match procedure.check_approvals(&add_node_action(new), approvals, 0) {
             Ok(operators) => approved_by.push(operators),
-            Err(status) => return Err(refused(hosted, caller, &new.name, status).await),
+            Err(status) => return Err(audit_refusal(hosted, caller, &new.name, status).await),
         }
-        let greeted = greet(node, new).await?;
-        let hello = &greeted.says;
+        let verified = verify_node(node, new).await?;
+        let description = &verified.description;
         match former {
             Some(member)
-                if member.raft_id == hello.raft_id
-                    && member.enrolment_key == hello.enrolment_key
+                if member.raft_id == description.raft_id
+                    && member.enrolment_key == description.enrolment_key
                     && caller.retry_of.is_some()
-                    && member.added_ms + RETRIED_MS > hosted.replica.own_clock_ms() =>
+                    && member.added_ms + RETRY_WINDOW_MS > hosted.replica.own_clock_ms() =>
             {
                 return Ok(()); // The first attempt replaced the node.
             }
-            Some(_) if !hello.domain_id.is_empty() => {
+            Some(_) if !description.domain_id.is_empty() => {
                 return Err(precondition(format!(
                     "{} still has its disk; if it shall be replaced, stop it and empty its data folder first",
                     new.name
                 )));
             }
-            Some(member) if order.is_approved && order.is_open(member).await => {
-                let told =
+            Some(member) if procedure.is_approved && procedure.is_open(member).await => {
+                let message =
                     format!("{} is open, and a join token replaces only a lost member", new.name);
-                return Err(refused(hosted, caller, &new.name, precondition(told)).await);
+                return Err(audit_refusal(hosted, caller, &new.name, precondition(message)).await);
             }
             _ => {}
         }
-        if let Err(status) = order.check_unused(new, &greeted, approvals) {
-            return Err(refused(hosted, caller, &new.name, status).await);
+        if let Err(status) = procedure.check_approvals_unused(new, &verified, approvals) {
+            return Err(audit_refusal(hosted, caller, &new.name, status).await);
         }
-        if !hello.domain_id.is_empty() && hello.domain_id != hosted.domain_id().0 {
+        if !description.domain_id.is_empty() && description.domain_id != hosted.domain_id().0 {
             return Err(precondition(format!(
                 "{} belongs to another domain; stop it, empty its data folder, and add it again",
                 new.name
             )));
         }
-        hellos.push(greeted);
+        verified_nodes.push(verified);
     }
     // The new machines have answered and are approved. Only now are the lost members removed.
-    for new in wanted {
+    for new in new_nodes {
         if current.members.iter().any(|member| member.name == new.name) {
-            order.take_out(&new.name, None).await?;
+            procedure.remove_member(&new.name, None).await?;
         }
     }
     let mut joiners = Vec::new();
-    for ((new, greeted), approved_by) in wanted.iter().zip(hellos).zip(approved_by) {
+    for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {
         // Again, with guards: a second process may be using the same approvals at another member.
-        let guards = order.check_unused(new, &greeted, approvals)?;
-        let hello = greeted.says.clone();
+        let guards = procedure.check_approvals_unused(new, &verified, approvals)?;
+        let description = verified.description.clone();
         // Not the start key: the start key of a node with a join token comes from the token, which somebody may find later.
-        let admission_key = HpkePublicKey::from_bytes(&hello.admission_key)
+        let admission_key = HpkePublicKey::from_bytes(&description.admission_key)
             .map_err(|_| precondition(format!("{} has no key for the root key", new.name)))?;
-        let raft_id = match order.admitted_before(new, &hello) {
+        let raft_id = match procedure.find_earlier_admission(new, &description) {
             Some(raft_id) => {
                 let parameters = [("step", "resume".to_owned())];
-                order.record(guards, Vec::new(), &parameters, &[&new.name]).await?;
+                procedure.commit_step(guards, Vec::new(), &parameters, &[&new.name]).await?;
                 raft_id
             }
-            None => order.admit(new, greeted, guards, approved_by).await?.log_index.0,
+            None => procedure.admit(new, verified, guards, approved_by).await?.log_index.0,
         };
-        let mut client = peer::client(node, &new.name, &new.peer, None)?;
+        let mut client = peer::unproven_client(node, &new.name, &new.peer, None)?;
         let domain_id = hosted.domain_id().0.to_vec();
         let root_key = hosted.with_keyring(|keyring| {
             let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
@@ -155,22 +158,22 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
                 .map_err(|error| unavailable(error.to_string()))
         })?;
         let request = AdmitRequest { domain_id, raft_id, root_key };
-        peer::timed(STEP_TIMEOUT, client.admit(request)).await.map_err(|status| {
-            let told = format!(
+        peer::call(STEP_TIMEOUT, client.admit(request)).await.map_err(|status| {
+            let message = format!(
                 "{} does not let itself be admitted, and may have the root key now; the unverified reason: {}",
                 new.name,
                 status.message()
             );
             // A refusal by the node itself is final. After a broken connection, a retry may help.
             if status.code() == Code::FailedPrecondition {
-                precondition(told)
+                precondition(message)
             } else {
-                unavailable(told)
+                unavailable(message)
             }
         })?;
         info!(name = new.name, raft_id, "admitted");
         let added_ms = hosted.replica.own_clock_ms();
-        joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, hello) });
+        joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, description) });
     }
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let catch_up = async |joiner: &Member| {
@@ -182,7 +185,7 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
         Ok::<_, Status>(())
     };
     try_join_all(joiners.iter().map(catch_up)).await?;
-    let (mut next, read) = order.members_as_read()?;
+    let (mut next, members_guard) = procedure.members_with_guard()?;
     let is_member = |new: &Member| next.members.iter().any(|it| it.raft_id == new.raft_id);
     if joiners.iter().all(is_member) {
         return Ok(()); // Another attempt of this command, at another node, was faster.
@@ -190,82 +193,89 @@ pub(crate) async fn add(order: &Order<'_>, request: &AddNodesRequest) -> Result<
     next.former.retain(|name| !joiners.iter().any(|joiner| joiner.name == *name));
     let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();
     next.members.extend(joiners);
-    order.deal(Order::members_change(next, read, must_store)).await.map(drop)
+    procedure.deal(AdminProcedure::members_change(next, members_guard, must_store)).await.map(drop)
 }
 
 /// Adds the node `name`, which asks for this with a join token. k operators approved its start code in advance, so nobody
 /// else has to.
-pub(crate) async fn join(
+pub(crate) async fn add_node_with_token(
     node: &Arc<Node>,
-    hosted: &Arc<Hosted>,
+    hosted: &Arc<HostedDomain>,
     name: &str,
     request: JoinRequest,
 ) -> Result<(), Status> {
     let JoinRequest { peer, approvals, again } = request;
     let mut caller = Caller::node(name);
     caller.retry_of = again.then(|| caller.request_id.clone());
-    let order = Order::by(node, hosted, &caller, AdminAction::AddNodes);
+    let procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
     let start_code = start_code_of(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };
-    if let Err(status) = order.approved_by(&add_node(&new), &approvals, 0) {
+    if let Err(status) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
         // Only here: a thief of the TLS key must not keep out the node that has the approvals.
-        throttle::limit(node, &node.unseals, &format!("node/{name}"))?;
-        let status = refused(hosted, &caller, name, status).await;
+        throttle::check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
+        let status = audit_refusal(hosted, &caller, name, status).await;
         return Err(Status::permission_denied(status.message()));
     }
     // Whoever adds a node holds up all other changes of the members, so the new node must answer first. And a thief with
     // approvals and a TLS key takes one place in the queue.
-    let _only = Only::one(&node.joining, name)
+    let _join_guard = JoinGuard::try_acquire(&node.joining, name)
         .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
-    greet(node, &new).await?;
+    verify_node(node, &new).await?;
     let request = AddNodesRequest { nodes: vec![new], approvals, replace: true };
-    add(&Order { is_approved: true, ..order }, &request).await
+    add_nodes(&AdminProcedure { is_approved: true, ..procedure }, &request).await
 }
 
 /// Writes an audit entry about approvals that do not count. Returns the reason.
-async fn refused(hosted: &Arc<Hosted>, caller: &Caller, name: &str, reason: Status) -> Status {
-    let happened = SystemEvent::by(caller, "AddNodes", vec![name.to_owned()]);
+async fn audit_refusal(
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    name: &str,
+    reason: Status,
+) -> Status {
+    let event = SystemEvent::by(caller, "AddNodes", vec![name.to_owned()]);
     let refused = reason.message().to_owned();
-    record_or_later(hosted, SystemEvent { refused, ..happened }).await;
+    record_or_defer_event(hosted, SystemEvent { refused, ..event }).await;
     reason
 }
 
 /// A lock for a name. One process at a time may add this node.
-struct Only<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
+struct JoinGuard<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
 
-impl<'a> Only<'a> {
-    fn one(names: &'a Mutex<BTreeSet<String>>, name: &'a str) -> Option<Self> {
+impl<'a> JoinGuard<'a> {
+    fn try_acquire(names: &'a Mutex<BTreeSet<String>>, name: &'a str) -> Option<Self> {
         let is_new = names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
         // A guard that is dropped releases the name, so no guard is made for a refusal.
         is_new.then(|| Self(names, name))
     }
 }
 
-impl Drop for Only<'_> {
+impl Drop for JoinGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(self.1);
     }
 }
 
 /// The action that operators approve for a new node.
-fn add_node(new: &InitMember) -> Action {
+fn add_node_action(new: &InitMember) -> Action {
     let InitMember { name, start_code, .. } = new.clone();
     Action::AddNode(AddNode { name, start_code })
 }
 
 /// A join token is good for one membership. The enrolment key derives from it.
-fn check_token(
+fn check_join_token(
     members: &Members,
     new: &InitMember,
-    hello: &NodeDescription,
+    description: &NodeDescription,
     by_token: bool,
 ) -> Result<(), Status> {
     // The Raft id in the answer proves nothing: a thief with the token may claim to be the member.
-    let has_key = |member: &Member| member.enrolment_key == hello.enrolment_key;
-    if members.former_keys.contains(&hello.enrolment_key) || members.members.iter().any(has_key) {
+    let has_key = |member: &Member| member.enrolment_key == description.enrolment_key;
+    if members.former_keys.contains(&description.enrolment_key)
+        || members.members.iter().any(has_key)
+    {
         return Err(used_before(&new.name));
     }
-    if by_token && hello.peer != new.peer {
+    if by_token && description.peer != new.peer {
         return Err(precondition(format!("{} does not have the address {}", new.name, new.peer)));
     }
     Ok(())
@@ -285,7 +295,7 @@ fn last_added_ms(members: &Members, name: &str) -> u64 {
 }
 
 /// Keeps the name, the enrolment key and the date of a removed member.
-pub(crate) fn remember(members: &mut Members, leaving: Member) {
+pub(crate) fn add_former_member(members: &mut Members, leaving: Member) {
     let (added_ms, name) =
         (last_added_ms(members, &leaving.name).max(leaving.added_ms), leaving.name);
     members.former_members.retain(|former| former.name != name);
@@ -299,38 +309,38 @@ fn push_former<T>(list: &mut Vec<T>, item: T) {
     list.drain(..list.len().saturating_sub(FORMER_MAX));
 }
 
-impl Order<'_> {
+impl AdminProcedure<'_> {
     /// Whether `member` answers and proves to be open.
     async fn is_open(&self, member: &Member) -> bool {
-        let Ok(mut client) = self.client(member, Wanted::Open) else { return false };
-        peer::timed(peer::STATUS_TIMEOUT, client.hello(HelloRequest {})).await.is_ok()
+        let Ok(mut client) = self.client(member, RequiredProof::Open) else { return false };
+        peer::call(peer::STATUS_TIMEOUT, client.hello(HelloRequest {})).await.is_ok()
     }
 
     /// Checks that no other process got the root key with these approvals, or with newer approvals for the same name.
     /// Returns guards for the records that show this.
-    fn check_unused(
+    fn check_approvals_unused(
         &self,
         new: &InitMember,
-        greeted: &Greeted,
+        verified: &VerifiedNode,
         approvals: &[SignedApproval],
     ) -> Result<Guards, Status> {
         let ids = [Kind::Members, Kind::Admissions].map(RecordId::singleton);
         let guards = ids.map(|id| (id, self.hosted.replica.view().guard(&id)));
         let members = self.members()?;
-        check_token(&members, new, &greeted.says, self.is_approved)?;
+        check_join_token(&members, new, &verified.description, self.is_approved)?;
         let mut since_ms = last_added_ms(&members, &new.name);
         for admission in self.hosted.admissions().admissions {
             let Some(member) = admission.member.filter(|it| it.name == new.name) else { continue };
-            if admission.start_key != greeted.start_key.as_bytes() {
+            if admission.start_key != verified.start_key.as_bytes() {
                 since_ms = since_ms.max(member.added_ms);
-            } else if admission.admission_key != greeted.says.admission_key {
+            } else if admission.admission_key != verified.description.admission_key {
                 return Err(precondition(format!(
                     "another process has used this join token of {0}: if {0} restarted, make a new token; if not, run `conclave node remove --compromised {0}`",
                     new.name
                 )));
             }
         }
-        self.approved_by(&add_node(new), approvals, since_ms)?;
+        self.check_approvals(&add_node_action(new), approvals, since_ms)?;
         Ok(guards.into())
     }
 
@@ -338,13 +348,14 @@ impl Order<'_> {
     async fn admit(
         &self,
         new: &InitMember,
-        Greeted { says, start_key }: Greeted,
+        VerifiedNode { description, start_key }: VerifiedNode,
         guards: Guards,
         approved_by: String,
     ) -> Result<Revision, Status> {
-        let (held_raft_id, admission_key) = (says.raft_id, says.admission_key.clone());
+        let (held_raft_id, admission_key) =
+            (description.raft_id, description.admission_key.clone());
         let added_ms = self.hosted.replica.own_clock_ms();
-        let member = Member { added_ms, ..member_record(&new.peer, 0, says) };
+        let member = Member { added_ms, ..member_record(&new.peer, 0, description) };
         let mut admissions: Admissions = self.hosted.admissions();
         let is_displaced =
             |it: &mut Admission| it.member.as_ref().is_none_or(|it| it.name == new.name);
@@ -374,7 +385,7 @@ impl Order<'_> {
             ("enrolmentKey", fingerprint),
             ("approvedBy", approved_by),
         ];
-        let revision = self.record(guards, writes, &parameters, &[&name]).await?;
+        let revision = self.commit_step(guards, writes, &parameters, &[&name]).await?;
         // The next admission reads these records.
         wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await?;
         Ok(revision)
@@ -382,7 +393,11 @@ impl Order<'_> {
 
     /// The Raft id of an earlier admission of this node that broke off. The node continues as the same learner. Raft ids
     /// grow, so an id above the one that the node had before its admission belongs to this admission.
-    fn admitted_before(&self, new: &InitMember, hello: &NodeDescription) -> Option<u64> {
+    fn find_earlier_admission(
+        &self,
+        new: &InitMember,
+        description: &NodeDescription,
+    ) -> Option<u64> {
         let admissions = self.hosted.admissions().admissions;
         let applied = self.hosted.replica.view().applied().0;
         let is_this = |admission: &Admission| {
@@ -390,25 +405,25 @@ impl Order<'_> {
             admission.member.as_ref().is_some_and(|member| {
                 member.name == new.name
                     && member.peer == new.peer
-                    && member.enrolment_key == hello.enrolment_key
-                    && hello.raft_id > held
-                    && hello.raft_id <= applied
+                    && member.enrolment_key == description.enrolment_key
+                    && description.raft_id > held
+                    && description.raft_id <= applied
             })
         };
-        admissions.iter().any(is_this).then_some(hello.raft_id)
+        admissions.iter().any(is_this).then_some(description.raft_id)
     }
 
     /// A change of members. A majority of the next ones must store a share, so they must be open.
     pub(super) fn members_change(
         next: Members,
-        read: Option<GuardDigest>,
+        members_guard: Option<GuardDigest>,
         must_store: Vec<RaftId>,
-    ) -> Change {
-        Change {
+    ) -> DealingChange {
+        DealingChange {
             changes_voters: true,
             owes_rotation: true,
             must_store,
-            ..Change::deal_to(next, read)
+            ..DealingChange::deal_to(next, members_guard)
         }
     }
 }
@@ -428,20 +443,20 @@ mod tests {
         };
         let members = Members { members: vec![member(4)], ..Default::default() };
         let mut removed = Members::default();
-        remember(&mut removed, member(4));
+        add_former_member(&mut removed, member(4));
         let new = InitMember { peer: "n4:7401".to_owned(), ..Default::default() };
-        let says = |key: u8, raft_id: u64| NodeDescription {
+        let description = |key: u8, raft_id: u64| NodeDescription {
             raft_id,
             peer: new.peer.clone(),
             enrolment_key: vec![key],
             ..Default::default()
         };
         for raft_id in [0, 9] {
-            assert!(check_token(&members, &new, &says(4, raft_id), true).is_err());
-            assert!(check_token(&removed, &new, &says(4, raft_id), true).is_err());
-            assert!(check_token(&members, &new, &says(5, raft_id), true).is_ok());
+            assert!(check_join_token(&members, &new, &description(4, raft_id), true).is_err());
+            assert!(check_join_token(&removed, &new, &description(4, raft_id), true).is_err());
+            assert!(check_join_token(&members, &new, &description(5, raft_id), true).is_ok());
         }
-        let elsewhere = NodeDescription { peer: "thief:7401".to_owned(), ..says(5, 0) };
-        assert!(check_token(&members, &new, &elsewhere, true).is_err());
+        let elsewhere = NodeDescription { peer: "thief:7401".to_owned(), ..description(5, 0) };
+        assert!(check_join_token(&members, &new, &elsewhere, true).is_err());
     }
 }

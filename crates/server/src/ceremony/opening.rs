@@ -9,36 +9,36 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tracing::{error, info};
 
-use crate::hosted::Hosted;
-use crate::listener::told_to;
-use crate::system_events::{SystemEvent, record_with};
+use crate::hosted::HostedDomain;
+use crate::listener::shutdown_requested;
+use crate::system_events::{SystemEvent, record_event_with};
 
 /// Between looks at the records while a root key waits for them.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Opens the node whenever a root key has come, and goes on with each newer root key.
-pub(crate) async fn run(hosted: Weak<Hosted>, mut stop: watch::Receiver<bool>) {
+pub(crate) async fn run_opener(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
     let mut failed = String::new();
     loop {
         let Some(hosted) = hosted.upgrade() else { return };
         tokio::select! {
-            () = hosted.rooted.notified() => {}
-            () = tokio::time::sleep(LOOK_EVERY) => {}
-            () = told_to(&mut stop) => return,
+            () = hosted.root_received.notified() => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
-        let why = match open(&hosted).await {
+        let reason = match try_open(&hosted).await {
             Ok(()) => String::new(),
-            Err(why) => why,
+            Err(reason) => reason,
         };
-        if why != failed && !why.is_empty() {
-            error!(why, "this node does not open with its root key");
-            hosted.set_detail(why.clone());
+        if reason != failed && !reason.is_empty() {
+            error!(reason, "this node does not open with its root key");
+            hosted.set_detail(reason.clone());
         }
-        failed = why;
+        failed = reason;
     }
 }
 
-async fn open(hosted: &Arc<Hosted>) -> Result<(), String> {
+async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
     let Some(keyring) = hosted.next_keyring().map_err(|error| error.to_string())? else {
         return Ok(());
     };
@@ -48,13 +48,13 @@ async fn open(hosted: &Arc<Hosted>) -> Result<(), String> {
         info!(%epoch, "goes on with the root key of a later share epoch");
         return Ok(());
     }
-    let happened = SystemEvent {
+    let event = SystemEvent {
         action: "Open",
         resources: vec![hosted.name.clone()],
         parameters: vec![("epoch", epoch.to_string())],
         ..SystemEvent::default()
     };
-    record_with(hosted, &keyring, &happened)
+    record_event_with(hosted, &keyring, &event)
         .await
         .map_err(|status| format!("cannot audit its opening: {}", status.message()))?;
     if hosted.open(keyring) {

@@ -7,51 +7,51 @@ use conclave_proto::v1::RotateRootResponse;
 use conclave_seal::{RaftId, dealing};
 use tonic::Status;
 
-use crate::ceremony::dealing::{Change, Order, ground};
-use crate::hosted::Hosted;
+use crate::ceremony::dealing::{AdminProcedure, DealingChange, dealing_inputs};
+use crate::hosted::HostedDomain;
 use crate::meta::precondition;
 use crate::node::Node;
-use crate::status::names;
+use crate::status::member_names;
 
 /// Deals a new root key to the members there are.
-pub(crate) async fn rotate(
+pub(crate) async fn rotate_root(
     node: &Arc<Node>,
-    hosted: &Arc<Hosted>,
+    hosted: &Arc<HostedDomain>,
     caller: &Caller,
 ) -> Result<RotateRootResponse, Status> {
-    let order = Order::by(node, hosted, caller, AdminAction::RotateRoot);
-    let _changing = order.alone().await?;
-    order.begin(&[]).await?;
-    let (members, members_read) = order.members_as_read()?;
-    let epoch = order.deal(Change::deal_to(members, members_read)).await?;
-    Ok(RotateRootResponse { share_epoch: epoch.0, missing: missing(hosted) })
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    procedure.begin(&[]).await?;
+    let (members, members_guard) = procedure.members_with_guard()?;
+    let epoch = procedure.deal(DealingChange::deal_to(members, members_guard)).await?;
+    Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
 }
 
 /// The members whom a pending dealing waits for.
-pub(crate) fn missing(hosted: &Hosted) -> Vec<String> {
+pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
     let members = hosted.members().unwrap_or_default().members;
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
-    pending.map(|pending| names(&members, pending.missing())).unwrap_or_default()
+    pending.map(|pending| member_names(&members, pending.missing())).unwrap_or_default()
 }
 
 /// Leaves a member out of the pending dealing. It stays a member and votes, without a share.
-pub(crate) async fn exclude(
+pub(crate) async fn exclude_node(
     node: &Arc<Node>,
-    hosted: &Arc<Hosted>,
+    hosted: &Arc<HostedDomain>,
     caller: &Caller,
     name: &str,
 ) -> Result<(), Status> {
-    let order = Order::by(node, hosted, caller, AdminAction::ExcludeNode);
-    let _changing = order.alone().await?;
-    let members = order.members()?.members;
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::ExcludeNode);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let members = procedure.members()?.members;
     let member = members.iter().find(|member| member.name == name);
     let member = member
         .ok_or_else(|| precondition(format!("{name} is not a member; see `conclave node list`")))?;
-    let (ground, guards) = ground(hosted)?;
-    let write = dealing::excluded(&ground.epochs, RaftId(member.raft_id))
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    let write = dealing::excluded(&inputs.epochs, RaftId(member.raft_id))
         .map_err(|error| precondition(error.to_string()))?;
-    let epoch = [("epoch", ground.epochs.newest().number.to_string())];
-    order.record(guards, vec![write], &epoch, &[name]).await?;
-    hosted.news.notify_one();
+    let epoch = [("epoch", inputs.epochs.newest().number.to_string())];
+    procedure.commit_step(guards, vec![write], &epoch, &[name]).await?;
+    hosted.shares_changed.notify_one();
     Ok(())
 }

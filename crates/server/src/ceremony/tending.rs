@@ -13,110 +13,126 @@ use tokio::sync::watch;
 use tonic::Status;
 use tracing::{debug, info, warn};
 
-use crate::ceremony::dealing::ground;
-use crate::ceremony::exchange::ask_all;
+use crate::ceremony::dealing::dealing_inputs;
+use crate::ceremony::exchange::request_shares;
 use crate::ceremony::storing;
-use crate::dialer::Wanted;
-use crate::hosted::Hosted;
-use crate::listener::told_to;
+use crate::dialer::RequiredProof;
+use crate::hosted::HostedDomain;
+use crate::listener::shutdown_requested;
 use crate::node::Node;
 use crate::peer;
-use crate::system_events::{SystemEvent, commit_once};
+use crate::system_events::{SystemEvent, commit_event_once};
 
 /// The pause between two rounds.
-const EVERY: Duration = Duration::from_millis(500);
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// How many rounds pass between two attempts to send missing shares.
-const DELIVER_EVERY: u32 = 4;
+const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Starts the rounds. They end when the node stops or gives up the domain.
 ///
 /// The HSM has a loop of its own, so a slow HSM delays no other member.
-pub(crate) fn start(node: &Arc<Node>, hosted: &Arc<Hosted>, stop: watch::Receiver<bool>) {
-    tokio::spawn(tend_shares(Arc::downgrade(node), Arc::downgrade(hosted), stop.clone()));
-    tokio::spawn(tend_token(Arc::downgrade(node), Arc::downgrade(hosted), stop));
+pub(crate) fn start_share_reconcilers(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    stop: watch::Receiver<bool>,
+) {
+    tokio::spawn(reconcile_shares(Arc::downgrade(node), Arc::downgrade(hosted), stop.clone()));
+    tokio::spawn(reconcile_hsm(Arc::downgrade(node), Arc::downgrade(hosted), stop));
 }
 
-async fn tend_shares(node: Weak<Node>, hosted: Weak<Hosted>, mut stop: watch::Receiver<bool>) {
+async fn reconcile_shares(
+    node: Weak<Node>,
+    hosted: Weak<HostedDomain>,
+    mut stop: watch::Receiver<bool>,
+) {
     let mut round = 0_u32;
     loop {
-        let Some(news) = hosted.upgrade().map(|hosted| Arc::clone(&hosted.news)) else { return };
+        let Some(shares_changed) =
+            hosted.upgrade().map(|hosted| Arc::clone(&hosted.shares_changed))
+        else {
+            return;
+        };
         tokio::select! {
-            () = news.notified() => {}
-            () = tokio::time::sleep(EVERY) => {}
-            () = told_to(&mut stop) => return,
+            () = shares_changed.notified() => {}
+            () = tokio::time::sleep(ROUND_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
         let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
         if !hosted.seal().wanted().is_empty() {
-            ask_all(&node, &hosted).await;
+            request_shares(&node, &hosted).await;
         }
         if !hosted.is_open() {
             continue;
         }
         if let Err(status) = storing::change_disk_key(&hosted).await {
-            warn!(why = status.message(), "the disk does not get its new key yet");
+            warn!(reason = status.message(), "the disk does not get its new key yet");
         }
         let done = async {
-            acknowledge(&hosted).await?;
-            if round.is_multiple_of(DELIVER_EVERY) {
+            acknowledge_share(&hosted).await?;
+            if round.is_multiple_of(ROUNDS_PER_DELIVERY) {
                 deliver_missing(&node, &hosted).await?;
             }
-            complete(&hosted).await
+            complete_dealing(&hosted).await
         };
         if let Err(status) = done.await {
-            debug!(why = status.message(), "another node was first, or nobody leads");
+            debug!(reason = status.message(), "another node was first, or nobody leads");
         }
         round = round.wrapping_add(1);
     }
 }
 
 /// Decrypts this node's share, encrypts the share again under the configured seal, and destroys older keys in the HSM.
-async fn tend_token(node: Weak<Node>, hosted: Weak<Hosted>, mut stop: watch::Receiver<bool>) {
-    let mut tidied = None;
+async fn reconcile_hsm(
+    node: Weak<Node>,
+    hosted: Weak<HostedDomain>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut cleaned_up = None;
     loop {
         tokio::select! {
-            () = tokio::time::sleep(EVERY) => {}
-            () = told_to(&mut stop) => return,
+            () = tokio::time::sleep(ROUND_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
         }
         let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
-        storing::unwrap(&hosted).await;
-        storing::rewrap(&node, &hosted).await;
+        storing::unwrap_own_share(&hosted).await;
+        storing::rewrap_own_share(&node, &hosted).await;
         let kept = hosted.seal().kept();
         let kept = (kept, hosted.seal().newest_epoch());
-        if tidied.as_ref() != Some(&kept) && storing::tidy(&hosted).await {
-            tidied = Some(kept);
+        if cleaned_up.as_ref() != Some(&kept) && storing::destroy_unused_hsm_keys(&hosted).await {
+            cleaned_up = Some(kept);
         }
     }
 }
 
 /// Commits an acknowledgement that this node has stored its share, with the kind of seal, unless the records have it.
-async fn acknowledge(hosted: &Arc<Hosted>) -> Result<(), Status> {
-    let (ground, guards) = ground(hosted)?;
-    for number in ground.epochs.each().map(|epoch| epoch.number) {
+async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), Status> {
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    for number in inputs.epochs.each().map(|epoch| epoch.number) {
         let Some(kind) = hosted.seal().sealed_with(number) else { continue };
         let me = hosted.raft_id();
-        let Some(write) = dealing::acknowledged(&ground.epochs, number, me, kind) else { continue };
-        let happened = SystemEvent {
+        let Some(write) = dealing::acknowledged(&inputs.epochs, number, me, kind) else { continue };
+        let event = SystemEvent {
             action: "AcknowledgeShare",
             resources: vec![hosted.name.clone()],
             parameters: vec![("epoch", number.to_string()), ("seal", kind.as_str().to_owned())],
             ..SystemEvent::default()
         };
-        return commit_once(hosted, &happened, &[write], guards).await.map(drop);
+        return commit_event_once(hosted, &event, &[write], guards).await.map(drop);
     }
     Ok(())
 }
 
 /// Sends the shares of the pending dealing to all members that have not acknowledged them.
-async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<Hosted>) -> Result<(), Status> {
+async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result<(), Status> {
     let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
         return Ok(());
     };
     if hosted.seal().kept_share(pending.number).is_some_and(|stored| stored.after_theft) {
         return Ok(());
     }
-    let (Ground { operator, .. }, _) = ground(hosted)?;
+    let (Ground { operator, .. }, _) = dealing_inputs(hosted)?;
     let plan = hosted.with_keyring(|keyring| keyring?.plan(pending, operator));
     let Some(plan) = plan else { return Ok(()) };
     let pending = &plan.dealing;
@@ -126,15 +142,15 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<Hosted>) -> Result<(), S
     let sent = waiting.map(async |member| {
         let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
         let (name, addr) = (&member.name, &member.peer);
-        let mut client = peer::client_of(node, name, addr, to, Wanted::Open).ok()?;
+        let mut client = peer::client(node, name, addr, to, RequiredProof::Open).ok()?;
         let recipient = recipients(std::slice::from_ref(member)).ok()?.pop()?;
         let delivery = hosted
             .with_keyring(|keyring| keyring?.deliver(&plan, &recipient, &mut SystemEntropy))?;
         let stored = client.store_share(delivery.to_request(&plan));
-        match peer::timed(STORE_TIMEOUT, stored).await {
+        match peer::call(STORE_TIMEOUT, stored).await {
             Ok(_) => info!(name = member.name, epoch = %pending.number, "has its share now"),
             Err(status) => {
-                debug!(name = member.name, why = status.message(), "does not take its share");
+                debug!(name = member.name, reason = status.message(), "does not take its share");
             }
         }
         Some(())
@@ -144,22 +160,22 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<Hosted>) -> Result<(), S
 }
 
 /// Completes the pending dealing if all members have acknowledged it.
-async fn complete(hosted: &Arc<Hosted>) -> Result<(), Status> {
+async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), Status> {
     let is_due = |epoch: &ShareEpoch| epoch.missing().next().is_none();
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
     if !pending.as_ref().is_some_and(is_due) {
         return Ok(());
     }
-    let (ground, guards) = ground(hosted)?;
-    let number = ground.epochs.newest().number;
-    let Some(writes) = dealing::completed(ground) else { return Ok(()) };
-    let happened = SystemEvent {
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    let number = inputs.epochs.newest().number;
+    let Some(writes) = dealing::completed(inputs) else { return Ok(()) };
+    let event = SystemEvent {
         action: "CompleteShareEpoch",
         resources: vec![hosted.name.clone()],
         parameters: vec![("epoch", number.to_string())],
         ..SystemEvent::default()
     };
-    commit_once(hosted, &happened, &writes, guards).await?;
+    commit_event_once(hosted, &event, &writes, guards).await?;
     info!(epoch = %number, "the pending dealing is complete: older shares and root keys go");
     Ok(())
 }

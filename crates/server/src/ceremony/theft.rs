@@ -21,38 +21,41 @@ use prost::Message;
 use tonic::{Code, Status};
 use uuid::Uuid;
 
-use crate::api::audit::hash_at;
-use crate::ceremony::dealing::{Order, STEP_TIMEOUT};
-use crate::ceremony::founding::{Greeted, greet};
+use crate::api::audit::audit_hash_at;
+use crate::ceremony::dealing::{AdminProcedure, STEP_TIMEOUT};
+use crate::ceremony::founding::{VerifiedNode, verify_node};
 use crate::meta::{precondition, unavailable};
 use crate::resealing;
 use crate::status;
 
 /// The pause between two questions to the members.
-const ASK_EVERY: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The processes that get shares of the new root key, by the Raft ids of their nodes.
-pub(crate) type StartKeys = BTreeMap<RaftId, HpkePublicKey>;
+pub(crate) type StartKeysByMember = BTreeMap<RaftId, HpkePublicKey>;
 
 /// A node to remove, and the processes that get new shares.
-pub(crate) struct Stolen {
+pub(crate) struct StolenNode {
     name: String,
-    start_keys: StartKeys,
+    start_keys: StartKeysByMember,
 }
 
 /// The additional parts of a dealing after a theft.
-pub(crate) struct Theft {
-    pub(crate) start_keys: StartKeys,
+pub(crate) struct TheftDealing {
+    pub(crate) start_keys: StartKeysByMember,
     pub(crate) operators: NewOperators,
 }
 
-impl Order<'_> {
+impl AdminProcedure<'_> {
     /// Compares the start codes of the open members with their processes.
     ///
     /// # Errors
     /// If the code of an open member is not given, or another process answers in place of a member.
-    pub(crate) async fn check_stolen(&self, stolen: &CompromisedNode) -> Result<Stolen, Status> {
-        let Order { node, hosted, .. } = *self;
+    pub(crate) async fn prepare_stolen_removal(
+        &self,
+        stolen: &CompromisedNode,
+    ) -> Result<StolenNode, Status> {
+        let AdminProcedure { node, hosted, .. } = *self;
         let CompromisedNode { name, start_codes } = stolen;
         if *name == node.name {
             // The thief may read the memory of this node, and so the new root key.
@@ -63,13 +66,15 @@ impl Order<'_> {
         let mut members = self.members()?.members;
         members.retain(|member| member.name != *name);
         // A member with a known start code gets a share, also over a slow connection.
-        let asked = members.iter().map(async |member| {
+        let calls = members.iter().map(async |member| {
             let is_expected = member.name == node.name || start_codes.contains_key(&member.name);
             let is_open = is_expected
-                || status::ask(node, hosted, member).await.is_some_and(|(_, is_proven)| is_proven);
+                || status::fetch_member_status(node, hosted, member)
+                    .await
+                    .is_some_and(|(_, is_proven)| is_proven);
             is_open.then_some(member)
         });
-        let open: Vec<&Member> = join_all(asked).await.into_iter().flatten().collect();
+        let open: Vec<&Member> = join_all(calls).await.into_iter().flatten().collect();
         let mut start_keys = BTreeMap::new();
         for member in open {
             let (name, peer) = (member.name.clone(), member.peer.clone());
@@ -78,13 +83,15 @@ impl Order<'_> {
                     "the start code of {name} is not known, and without it {name} would get no share; read it on that machine, in /run/conclave/start-code or the configured start_code_file, and give --start-code {name}=CODE"
                 ))
             })?;
-            let greeted = greet(node, &InitMember { name, peer, start_code }).await;
-            let Greeted { says, start_key, .. } = match greeted {
+            let verified = verify_node(node, &InitMember { name, peer, start_code }).await;
+            let VerifiedNode { description, start_key, .. } = match verified {
                 // The node is down. An operator must replace the node later.
                 Err(status) if status.code() == Code::Unavailable => continue,
-                greeted => greeted?,
+                verified => verified?,
             };
-            if (says.raft_id, &says.enrolment_key) != (member.raft_id, &member.enrolment_key) {
+            if (description.raft_id, &description.enrolment_key)
+                != (member.raft_id, &member.enrolment_key)
+            {
                 return Err(precondition(format!(
                     "the records name another machine as {}: a stolen node has changed them. Recover the domain from a copy of the time before",
                     member.name
@@ -92,40 +99,44 @@ impl Order<'_> {
             }
             start_keys.insert(RaftId(member.raft_id), start_key);
         }
-        Ok(Stolen { name: name.clone(), start_keys })
+        Ok(StolenNode { name: name.clone(), start_keys })
     }
 
     /// Removes the stolen node, and waits until the stolen keys open no new records.
-    pub(crate) async fn end_theft(
+    pub(crate) async fn remove_stolen_node(
         &self,
-        stolen: Stolen,
+        stolen: StolenNode,
         operators: NewOperators,
     ) -> Result<DealtOperatorShares, Status> {
-        let Stolen { name, start_keys } = stolen;
+        let StolenNode { name, start_keys } = stolen;
         let hosted = self.hosted;
         // The stolen node may have an unused join token, or may have changed the date in the record.
-        let (mut members, members_read) = self.members_as_read()?;
+        let (mut members, members_guard) = self.members_with_guard()?;
         members.theft_ms = hosted.replica.own_clock_ms();
         let id = RecordId::singleton(Kind::Members);
         let (guards, writes) =
-            (BTreeMap::from([(id, members_read)]), vec![Write::put(id, members.encode_to_vec())]);
+            (BTreeMap::from([(id, members_guard)]), vec![Write::put(id, members.encode_to_vec())]);
         let parameters = [("step", "begin".to_owned()), ("compromised", true.to_string())];
-        let begun = self.record(guards, writes, &parameters, &[&name]).await?.log_index.0;
+        let begun = self.commit_step(guards, writes, &parameters, &[&name]).await?.log_index.0;
         let applied = hosted.replica.wait_applied(begun, Instant::now() + STEP_TIMEOUT).await;
         applied.map_err(|error| unavailable(error.to_string()))?;
 
-        let epoch = self.take_out(&name, Some(Theft { start_keys, operators })).await?;
-        if hosted.knows(&name) || !self.is_as_dealt(epoch) {
+        let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
+        if hosted.is_member_or_admitted(&name) || !self.records_match_dealing(epoch) {
             return Err(unavailable(
                 "this node has not applied the removal, or somebody changed the records meanwhile; run the command again",
             ));
         }
         // The thief can read every record under the present domain key, also from later copies of disks.
         let deadline = Instant::now() + STEP_TIMEOUT;
-        let known = resealing::domain_key(hosted);
-        resealing::until_rotated(hosted, |hosted| resealing::domain_key(hosted) == known, deadline)
-            .await?;
-        let missing = self.until_proven(deadline).await?;
+        let known = resealing::current_domain_key(hosted);
+        resealing::rotate_domain_key_while(
+            hosted,
+            |hosted| resealing::current_domain_key(hosted) == known,
+            deadline,
+        )
+        .await?;
+        let missing = self.wait_for_proofs(deadline).await?;
         let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
         let known_keys = keys.iter().map(|key| Uuid::from_bytes(*key.id()).to_string()).collect();
         Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys })
@@ -133,7 +144,7 @@ impl Order<'_> {
 
     /// Whether the records contain the dealing of this node and no other dealing. The thief may have led the domain during the
     /// commit, and may have written other records.
-    fn is_as_dealt(&self, epoch: EpochNumber) -> bool {
+    fn records_match_dealing(&self, epoch: EpochNumber) -> bool {
         let hosted = self.hosted;
         let (Some(dealings), Some(operators)) = (hosted.dealings(), hosted.operator_key()) else {
             return false;
@@ -150,21 +161,23 @@ impl Order<'_> {
 
     /// Waits until a majority has proved to hold the new root key, and all members that answer have the audit history of this
     /// node. Returns the silent members. The thief may lead these members.
-    async fn until_proven(&self, deadline: Instant) -> Result<Vec<String>, Status> {
-        let Order { node, hosted, .. } = *self;
+    async fn wait_for_proofs(&self, deadline: Instant) -> Result<Vec<String>, Status> {
+        let AdminProcedure { node, hosted, .. } = *self;
         let rotated_at = hosted.replica.view().state().head().size;
         loop {
             let members = hosted.members().unwrap_or_default().members;
             let others = members.iter().filter(|member| member.name != node.name);
-            let asked = others.map(async |member| {
-                let Some((answer, true)) = status::ask(node, hosted, member).await else {
+            let calls = others.map(async |member| {
+                let Some((report, true)) = status::fetch_member_status(node, hosted, member).await
+                else {
                     return Some((member.name.clone(), false));
                 };
-                let is_behind = answer.audit_size < rotated_at
-                    || hash_at(hosted, answer.audit_size).await.ok() != Some(answer.audit_head);
+                let is_behind = report.audit_size < rotated_at
+                    || audit_hash_at(hosted, report.audit_size).await.ok()
+                        != Some(report.audit_head);
                 is_behind.then(|| (member.name.clone(), true))
             });
-            let missing: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+            let missing: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
             let is_majority = missing.len() * 2 < members.len();
             let is_any_behind = missing.iter().any(|(_, is_behind)| *is_behind);
             let missing: Vec<String> = missing.into_iter().map(|(name, _)| name).collect();
@@ -177,7 +190,7 @@ impl Order<'_> {
                     missing.join(", ")
                 )));
             }
-            tokio::time::sleep(ASK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

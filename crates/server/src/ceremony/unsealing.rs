@@ -13,18 +13,18 @@ use prost::Message;
 use tonic::{Code, Status};
 use tracing::{info, warn};
 
-use crate::ceremony::effects::carry_out_or_refuse;
-use crate::hosted::Hosted;
+use crate::ceremony::effects::apply_effects_for_request;
+use crate::hosted::HostedDomain;
 use crate::meta::precondition;
 use crate::node::Node;
-use crate::refusals::named;
+use crate::refusals::named_error;
 use crate::requests;
-use crate::system_events::{SystemEvent, record_or_later};
+use crate::system_events::{SystemEvent, record_or_defer_event};
 
 /// The operator shares of one request. Wiped on drop.
-pub(crate) struct GivenShares(Secret);
+pub(crate) struct SubmittedShares(Secret);
 
-impl GivenShares {
+impl SubmittedShares {
     /// Decrypts a request with the start key.
     ///
     /// # Errors
@@ -35,7 +35,7 @@ impl GivenShares {
         encrypted: &[u8],
     ) -> Result<(Self, ReplyKey), Status> {
         let (text, reply_key) = decrypt_request(method, encrypted, &node.start_keys().key)
-            .map_err(|_| refusal(UnsealError::NotEncryptedToThisNode))?;
+            .map_err(|_| share_refused(UnsealError::NotEncryptedToThisNode))?;
         let shares = Self(text);
         if shares.iter().count() > usize::from(OPERATOR_SHARES_MAX) {
             return Err(precondition("at most 16 operator shares in one call"));
@@ -50,28 +50,28 @@ impl GivenShares {
 }
 
 /// The answer to a refused operator share.
-pub(crate) fn refusal(reason: impl Into<UnsealError>) -> Status {
+pub(crate) fn share_refused(reason: impl Into<UnsealError>) -> Status {
     match reason.into() {
         reason @ (UnsealError::NotCaughtUp | UnsealError::NoShare) => {
             precondition(reason.to_string())
         }
-        reason => named(Code::InvalidArgument, "ValidationException", reason.to_string()),
+        reason => named_error(Code::InvalidArgument, "ValidationException", reason.to_string()),
     }
 }
 
 /// Takes operator shares, which stay in memory for ten minutes. The shares are the authority. Returns the encrypted answer.
-pub(crate) async fn unseal(
+pub(crate) async fn unseal_node(
     node: &Node,
-    hosted: &Arc<Hosted>,
+    hosted: &Arc<HostedDomain>,
     caller: &Caller,
     encrypted: &[u8],
 ) -> Result<Vec<u8>, Status> {
-    if let Some(reason) = hosted.barred() {
+    if let Some(reason) = hosted.unseal_disabled() {
         return Err(precondition(reason));
     }
     let before = hosted.state();
     let entered = enter_shares(node, hosted, encrypted);
-    hosted.news.notify_one();
+    hosted.shares_changed.notify_one();
     let state = hosted.state();
     if entered.is_err() || state != before {
         let refused = entered.as_ref().err().map(|status| status.message().to_owned());
@@ -79,34 +79,38 @@ pub(crate) async fn unseal(
             None => info!(state = state.as_str(), "operator shares entered"),
             Some(reason) => warn!(reason, "operator shares refused"),
         }
-        let happened = SystemEvent {
+        let event = SystemEvent {
             parameters: vec![("state", state.as_str().to_owned())],
             refused: refused.unwrap_or_default(),
             ..SystemEvent::by(caller, "Unseal", vec![hosted.name.clone()])
         };
-        record_or_later(hosted, happened).await;
+        record_or_defer_event(hosted, event).await;
     }
     let seal = hosted.seal();
-    let answer = UnsealProgress {
+    let response = UnsealProgress {
         state: state.as_str().to_owned(),
         progress: seal.operator_shares_held().into(),
         threshold: seal.operator_record().map_or(0, |it| it.split.threshold()).into(),
     };
-    Ok(entered?.encrypt(&answer.encode_to_vec(), &mut SystemEntropy))
+    Ok(entered?.encrypt(&response.encode_to_vec(), &mut SystemEntropy))
 }
 
-fn enter_shares(node: &Node, hosted: &Arc<Hosted>, encrypted: &[u8]) -> Result<ReplyKey, Status> {
+fn enter_shares(
+    node: &Node,
+    hosted: &Arc<HostedDomain>,
+    encrypted: &[u8],
+) -> Result<ReplyKey, Status> {
     let start_keys = node.start_keys();
-    let (shares, reply_key) = GivenShares::decrypt(node, Method::Unseal, encrypted)?;
+    let (shares, reply_key) = SubmittedShares::decrypt(node, Method::Unseal, encrypted)?;
     for share in shares.iter() {
         let now_ms = hosted.replica.own_clock_ms();
         let mut seal = hosted.seal();
         if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
             return Err(precondition("an operator has sealed this node meanwhile"));
         }
-        let effects = seal.operator_share(share, now_ms).map_err(refusal)?;
+        let effects = seal.operator_share(share, now_ms).map_err(share_refused)?;
         drop(seal);
-        carry_out_or_refuse(hosted, effects)?;
+        apply_effects_for_request(hosted, effects)?;
     }
     Ok(reply_key)
 }
@@ -114,7 +118,11 @@ fn enter_shares(node: &Node, hosted: &Arc<Hosted>, encrypted: &[u8]) -> Result<R
 /// Wipes every key of this node. The applied records of this node decide who may seal the node. A sealed node writes
 /// nothing into the domain, so the audit entry comes first; without a quorum, the entry follows when the node is open
 /// again.
-pub(crate) async fn seal(node: &Node, hosted: &Arc<Hosted>, caller: &Caller) -> Result<(), Status> {
+pub(crate) async fn seal_node(
+    node: &Node,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+) -> Result<(), Status> {
     match hosted.state() {
         SealState::Sealed if hosted.seal().to_unwrap().is_some() => {
             return Err(precondition(
@@ -137,15 +145,16 @@ pub(crate) async fn seal(node: &Node, hosted: &Arc<Hosted>, caller: &Caller) -> 
         guards: std::collections::BTreeMap::new(),
         writes: Vec::new(),
     });
-    if !requests::authorized_here(hosted, caller, &request)? {
+    if !requests::would_succeed(hosted, caller, &request)? {
         // A denial is audited like every operation. The roles may change before the audit entry is committed.
         let age = std::time::Duration::ZERO;
-        let performed =
-            requests::perform(hosted, &node.request_counters, caller, age, &request).await?;
-        performed.into_response(&hosted.domain_name())?;
+        let committed_request =
+            requests::commit_request(hosted, &node.request_counters, caller, age, &request).await?;
+        committed_request.into_response(&hosted.domain_name())?;
     }
-    record_or_later(hosted, SystemEvent::by(caller, "SealNode", vec![hosted.name.clone()])).await;
-    node.seal_by_order(hosted);
+    record_or_defer_event(hosted, SystemEvent::by(caller, "SealNode", vec![hosted.name.clone()]))
+        .await;
+    node.wipe_by_operator(hosted);
     // The audit entry names the caller. The node's log has more readers, so the log names only the certificate.
     warn!(certificate_serial = caller.certificate_serial, "sealed by order: all keys wiped");
     Ok(())

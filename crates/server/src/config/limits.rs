@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{ConfigError, ranged};
+use super::{ConfigError, check_range};
 
 /// `[limits]` as it is written.
 #[derive(Debug, Deserialize, Default)]
@@ -33,18 +33,23 @@ pub struct Limits {
 
 impl Limits {
     pub(super) fn check(raw: &RawLimits) -> Result<Self, ConfigError> {
-        let connections = ranged("limits.connections", raw.connections, 4_096, 16, 65_536)?;
-        let per_address = ranged(
+        let connections = check_range("limits.connections", raw.connections, 4_096, 16, 65_536)?;
+        let per_address = check_range(
             "limits.connections_per_address",
             raw.connections_per_address,
             1_024.min(connections),
             4,
             65_536,
         )?;
-        let per_second =
-            ranged("limits.requests_per_second", raw.requests_per_second, 50_000, 1, 1_000_000)?;
-        let burst = ranged("limits.burst", raw.burst, per_second.max(100), 1, 1_000_000)?;
-        let keys = ranged("limits.keys", raw.keys, 1_000_000, 1, 10_000_000)?;
+        let per_second = check_range(
+            "limits.requests_per_second",
+            raw.requests_per_second,
+            50_000,
+            1,
+            1_000_000,
+        )?;
+        let burst = check_range("limits.burst", raw.burst, per_second.max(100), 1, 1_000_000)?;
+        let keys = check_range("limits.keys", raw.keys, 1_000_000, 1, 10_000_000)?;
         if per_address > connections {
             return Err(ConfigError::Value {
                 key: "limits.connections_per_address",

@@ -61,12 +61,12 @@ pub struct Seal {
 }
 
 impl Seal {
-    pub(super) fn check(raw: RawSeal, folder: &Path) -> Result<Self, ConfigError> {
+    pub(super) fn check(raw: RawSeal, base_dir: &Path) -> Result<Self, ConfigError> {
         let kind = match raw.r#type {
             None | Some(RawKind::Operator) => SealKind::Operator,
             Some(RawKind::Pkcs11) => SealKind::Pkcs11,
         };
-        let pkcs11 = raw.pkcs11.map(|raw| settings(raw, folder)).transpose()?;
+        let pkcs11 = raw.pkcs11.map(|raw| check_pkcs11(raw, base_dir)).transpose()?;
         if kind == SealKind::Pkcs11 && pkcs11.is_none() {
             return Err(ConfigError::Value {
                 key: "seal.type",
@@ -78,7 +78,7 @@ impl Seal {
     }
 }
 
-fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
+fn check_pkcs11(raw: RawPkcs11, base_dir: &Path) -> Result<Settings, ConfigError> {
     if !raw.module.is_absolute() {
         // The loader would look for a relative one in places of its own.
         return Err(ConfigError::Value {
@@ -87,9 +87,15 @@ fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
             expected: "takes the absolute path of the vendor's PKCS#11 library, such as /usr/lib/softhsm/libsofthsm2.so",
         });
     }
-    let label = raw.token_label.map(|text| name("seal.pkcs11.token_label", text)).transpose()?;
-    let serial = raw.token_serial.map(|text| name("seal.pkcs11.token_serial", text)).transpose()?;
-    let token = one_of(
+    let label = raw
+        .token_label
+        .map(|text| check_token_name("seal.pkcs11.token_label", text))
+        .transpose()?;
+    let serial = raw
+        .token_serial
+        .map(|text| check_token_name("seal.pkcs11.token_serial", text))
+        .transpose()?;
+    let token = exactly_one(
         "seal.pkcs11",
         "needs exactly one of token_label, token_serial and slot",
         [
@@ -98,13 +104,13 @@ fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
             raw.slot.map(TokenSelector::Slot),
         ],
     )?;
-    let env = raw.pin_env.map(variable).transpose()?;
-    let credential = raw.pin_credential.map(credential).transpose()?;
-    let pin = one_of(
+    let env = raw.pin_env.map(check_variable_name).transpose()?;
+    let credential = raw.pin_credential.map(check_credential_name).transpose()?;
+    let pin = exactly_one(
         "seal.pkcs11",
         "needs exactly one of pin_file, pin_env and pin_credential",
         [
-            raw.pin_file.map(|path| PinSource::File(folder.join(path))),
+            raw.pin_file.map(|path| PinSource::File(base_dir.join(path))),
             env.map(PinSource::Env),
             credential.map(PinSource::Credential),
         ],
@@ -117,7 +123,7 @@ fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
 }
 
 /// The one that is there.
-fn one_of<T>(
+fn exactly_one<T>(
     key: &'static str,
     expected: &'static str,
     choices: [Option<T>; 3],
@@ -132,7 +138,7 @@ fn one_of<T>(
     }
 }
 
-fn name(key: &'static str, text: String) -> Result<String, ConfigError> {
+fn check_token_name(key: &'static str, text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len()) && !text.chars().any(char::is_control);
     // Tokens pad both with blanks, so blanks at the end mean nothing.
     if fits && text.trim_end() == text {
@@ -142,7 +148,7 @@ fn name(key: &'static str, text: String) -> Result<String, ConfigError> {
     Err(ConfigError::Value { key, value: text, expected })
 }
 
-fn variable(text: String) -> Result<String, ConfigError> {
+fn check_variable_name(text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if fits {
@@ -156,7 +162,7 @@ fn variable(text: String) -> Result<String, ConfigError> {
     })
 }
 
-fn credential(text: String) -> Result<String, ConfigError> {
+fn check_credential_name(text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
         && !text.starts_with('.');
@@ -215,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_hold_is_refused_with_the_key_named() {
+    fn an_invalid_value_is_refused_with_its_key() {
         for (from, to, names) in [
             ("/usr/lib/softhsm/", "", "seal.pkcs11.module"),
             ("token_label = \"n1\"", "", "token_label, token_serial and slot"),

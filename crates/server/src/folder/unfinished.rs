@@ -8,32 +8,32 @@ use std::path::{Path, PathBuf};
 use conclave_proto::seal::{NodeIdentity, Recovered};
 use prost::Message;
 
-use super::{FORMAT, Folder, FolderError, io_at, make_dir, sync_dir, write};
+use super::{DataDir, DataDirError, FORMAT, create_private_dir, io_at, sync_dir, write_atomically};
 
 const UNFINISHED: &str = "recovering";
 const DOMAINS: &str = "domains";
 /// What a folder may hold that is otherwise empty.
 const LOCK: &str = "lock";
 /// What a file system's own top folder holds.
-const LOST: &str = "lost+found";
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// A folder that is being made.
 #[derive(Debug)]
-pub(crate) struct Unfinished<'a> {
-    folder: &'a Folder,
+pub(crate) struct UnfinishedRecovery<'a> {
+    folder: &'a DataDir,
     domain_id: [u8; 16],
     path: PathBuf,
 }
 
-impl Folder {
+impl DataDir {
     /// Whether the making of a domain's folder was begun here and not finished.
-    pub(super) fn has_unfinished(&self) -> Result<bool, FolderError> {
+    pub(super) fn has_unfinished(&self) -> Result<bool, DataDirError> {
         let domains = self.path.join(UNFINISHED).join(DOMAINS);
         domains.try_exists().map_err(io_at(&domains))
     }
 
     /// Removes what an earlier attempt left.
-    pub(crate) fn clear_unfinished(&self) -> Result<(), FolderError> {
+    pub(crate) fn clear_unfinished(&self) -> Result<(), DataDirError> {
         let path = self.path.join(UNFINISHED);
         match fs::remove_dir_all(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
@@ -42,10 +42,10 @@ impl Folder {
     }
 
     /// Whether nothing is in it.
-    pub(crate) fn is_empty(&self) -> Result<bool, FolderError> {
+    pub(crate) fn is_empty(&self) -> Result<bool, DataDirError> {
         for entry in fs::read_dir(&self.path).map_err(io_at(&self.path))? {
             let name = entry.map_err(io_at(&self.path))?.file_name();
-            if name != LOCK && name != LOST {
+            if name != LOCK && name != LOST_AND_FOUND {
                 return Ok(false);
             }
         }
@@ -56,29 +56,29 @@ impl Folder {
     pub(crate) fn begin_unfinished(
         &self,
         domain_id: [u8; 16],
-    ) -> Result<Unfinished<'_>, FolderError> {
+    ) -> Result<UnfinishedRecovery<'_>, DataDirError> {
         let path = self.path.join(UNFINISHED).join(DOMAINS).join(hex::encode(domain_id));
-        make_dir(&path)?;
-        Ok(Unfinished { folder: self, domain_id, path })
+        create_private_dir(&path)?;
+        Ok(UnfinishedRecovery { folder: self, domain_id, path })
     }
 }
 
-impl Unfinished<'_> {
+impl UnfinishedRecovery<'_> {
     /// Where to make it.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
     /// Names it and makes it count.
-    pub(crate) fn finish(self, raft_id: u64, recovered: &Recovered) -> Result<(), FolderError> {
-        write(&self.path.join("recovered"), &recovered.encode_to_vec())?;
+    pub(crate) fn finish(self, raft_id: u64, recovered: &Recovered) -> Result<(), DataDirError> {
+        write_atomically(&self.path.join("recovered"), &recovered.encode_to_vec())?;
         let identity = NodeIdentity {
             format: FORMAT,
             domain_id: self.domain_id.to_vec(),
             raft_id,
             name: recovered.node.clone(),
         };
-        write(&self.path.join("identity"), &identity.encode_to_vec())?;
+        write_atomically(&self.path.join("identity"), &identity.encode_to_vec())?;
         let top = self.folder.path.join(UNFINISHED);
         let (from, to) = (top.join(DOMAINS), self.folder.path.join(DOMAINS));
         sync_dir(&from)?;

@@ -12,24 +12,24 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// What gathers at most, bytes: the largest TLS record.
-const GATHERED_MAX: usize = 16 * 1024;
+const BUFFER_BYTES_MAX: usize = 16 * 1024;
 /// What a connection with nothing to send may hold on to, bytes.
-const KEPT_MAX: usize = 4 * 1024;
+const IDLE_CAPACITY_MAX: usize = 4 * 1024;
 
 /// Splits a stream into two handles: one for the HTTP library, one that sends what the library has written.
-pub(super) fn gathered<S>(stream: S) -> (Gathered<S>, Sending<S>) {
-    let shared = Arc::new(Mutex::new(Shared { stream, waiting: Vec::new(), sent: 0 }));
-    (Gathered(Arc::clone(&shared)), Sending(shared))
+pub(super) fn coalesce_writes<S>(stream: S) -> (WriteCoalescer<S>, Flusher<S>) {
+    let shared = Arc::new(Mutex::new(Shared { stream, buffer: Vec::new(), sent: 0 }));
+    (WriteCoalescer(Arc::clone(&shared)), Flusher(shared))
 }
 
-pub(super) struct Gathered<S>(Arc<Mutex<Shared<S>>>);
+pub(super) struct WriteCoalescer<S>(Arc<Mutex<Shared<S>>>);
 
-pub(super) struct Sending<S>(Arc<Mutex<Shared<S>>>);
+pub(super) struct Flusher<S>(Arc<Mutex<Shared<S>>>);
 
 /// Only the connection's own task locks this.
 struct Shared<S> {
     stream: S,
-    waiting: Vec<u8>,
+    buffer: Vec<u8>,
     /// How much of `waiting` the stream has taken.
     sent: usize,
 }
@@ -45,27 +45,27 @@ impl<S: AsyncWrite + Unpin> Shared<S> {
         parts: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let bytes = parts.iter().map(|part| part.len()).sum::<usize>();
-        if self.waiting.len() + bytes > GATHERED_MAX {
+        if self.buffer.len() + bytes > BUFFER_BYTES_MAX {
             ready!(self.poll_drain(cx))?;
         }
-        if bytes > GATHERED_MAX {
+        if bytes > BUFFER_BYTES_MAX {
             return Pin::new(&mut self.stream).poll_write_vectored(cx, parts);
         }
-        parts.iter().for_each(|part| self.waiting.extend_from_slice(part));
+        parts.iter().for_each(|part| self.buffer.extend_from_slice(part));
         Poll::Ready(Ok(bytes))
     }
 
     fn poll_drain(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        while self.sent < self.waiting.len() {
-            let rest = &self.waiting[self.sent..];
+        while self.sent < self.buffer.len() {
+            let rest = &self.buffer[self.sent..];
             match ready!(Pin::new(&mut self.stream).poll_write(cx, rest))? {
                 0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
                 sent => self.sent += sent,
             }
         }
         self.sent = 0;
-        self.waiting.clear();
-        self.waiting.shrink_to(KEPT_MAX);
+        self.buffer.clear();
+        self.buffer.shrink_to(IDLE_CAPACITY_MAX);
         Poll::Ready(Ok(()))
     }
 
@@ -75,14 +75,14 @@ impl<S: AsyncWrite + Unpin> Shared<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> Sending<S> {
+impl<S: AsyncWrite + Unpin> Flusher<S> {
     /// Sends what has gathered.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         lock(&self.0).poll_flush(cx)
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Gathered<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WriteCoalescer<S> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -92,7 +92,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Gathered<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Gathered<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WriteCoalescer<S> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -140,42 +140,42 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_flushed_goes_out_when_it_is_sent_and_in_one_piece() {
+    async fn flushed_writes_wait_for_the_flusher_and_leave_in_one_piece() {
         let (stream, mut other) = duplex(1024);
-        let (mut gathered, sending) = gathered(stream);
+        let (mut writer, flusher) = coalesce_writes(stream);
         for part in ["head, ", "body, ", "trailers"] {
-            gathered.write_all(part.as_bytes()).await.unwrap();
-            gathered.flush().await.unwrap();
+            writer.write_all(part.as_bytes()).await.unwrap();
+            writer.flush().await.unwrap();
         }
         assert!(other.read_u8().now_or_never().is_none());
-        poll_fn(|cx| sending.poll_send(cx)).await.unwrap();
+        poll_fn(|cx| flusher.poll_send(cx)).await.unwrap();
         let mut piece = [0; 1024];
         let read = other.read(&mut piece).await.unwrap();
         assert_eq!(&piece[..read], b"head, body, trailers");
     }
 
     #[tokio::test]
-    async fn no_more_gathers_than_may_and_the_order_stays() {
-        let (stream, mut other) = duplex(4 * GATHERED_MAX);
-        let (mut gathered, sending) = gathered(stream);
-        gathered.write_all(&[1; 10]).await.unwrap();
-        gathered.write_all(&[2; GATHERED_MAX]).await.unwrap();
+    async fn the_buffer_is_bounded_and_keeps_the_order() {
+        let (stream, mut other) = duplex(4 * BUFFER_BYTES_MAX);
+        let (mut writer, flusher) = coalesce_writes(stream);
+        writer.write_all(&[1; 10]).await.unwrap();
+        writer.write_all(&[2; BUFFER_BYTES_MAX]).await.unwrap();
         assert_eq!(read(&mut other, 10).await, [1; 10]);
         assert!(other.read_u8().now_or_never().is_none());
-        gathered.write_all(&[3; 2 * GATHERED_MAX]).await.unwrap();
-        assert_eq!(read(&mut other, GATHERED_MAX).await, [2; GATHERED_MAX]);
-        assert_eq!(read(&mut other, 2 * GATHERED_MAX).await, [3; 2 * GATHERED_MAX]);
-        poll_fn(|cx| sending.poll_send(cx)).await.unwrap();
-        assert!(lock(&sending.0).waiting.capacity() <= KEPT_MAX);
+        writer.write_all(&[3; 2 * BUFFER_BYTES_MAX]).await.unwrap();
+        assert_eq!(read(&mut other, BUFFER_BYTES_MAX).await, [2; BUFFER_BYTES_MAX]);
+        assert_eq!(read(&mut other, 2 * BUFFER_BYTES_MAX).await, [3; 2 * BUFFER_BYTES_MAX]);
+        poll_fn(|cx| flusher.poll_send(cx)).await.unwrap();
+        assert!(lock(&flusher.0).buffer.capacity() <= IDLE_CAPACITY_MAX);
     }
 
     #[tokio::test]
     async fn a_slow_reader_is_waited_for_and_a_shutdown_sends_the_rest() {
         let (stream, mut other) = duplex(8);
-        let (mut gathered, sending) = gathered(stream);
-        gathered.write_all(b"twice eight bytes").await.unwrap();
-        assert!(poll_fn(|cx| sending.poll_send(cx)).now_or_never().is_none());
-        let (shut, text) = tokio::join!(gathered.shutdown(), read(&mut other, 17));
+        let (mut writer, flusher) = coalesce_writes(stream);
+        writer.write_all(b"twice eight bytes").await.unwrap();
+        assert!(poll_fn(|cx| flusher.poll_send(cx)).now_or_never().is_none());
+        let (shut, text) = tokio::join!(writer.shutdown(), read(&mut other, 17));
         shut.unwrap();
         assert_eq!(text, b"twice eight bytes");
         assert_eq!(other.read(&mut [0]).await.unwrap(), 0);

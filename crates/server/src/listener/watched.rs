@@ -21,13 +21,13 @@ use slab::Slab;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The HTTP/2 preface and the head of the SETTINGS frame that follows it (RFC 9113 section 3.4).
-const GREETING_BYTES: u64 = 24 + 9;
+const PREFACE_BYTES: u64 = 24 + 9;
 
 /// How long the other end may take for what.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Patience {
+pub(crate) struct Timeouts {
     /// To greet, once the handshake is over.
-    pub(crate) greeting: Duration,
+    pub(crate) preface: Duration,
     /// To send the whole body of a request; none where requests are streams.
     pub(crate) body: Option<Duration>,
     /// To take the next part of an answer, and to read what was written to its socket.
@@ -35,11 +35,11 @@ pub(crate) struct Patience {
 }
 
 /// The open waits of one connection.
-pub(crate) struct Watched {
+pub(crate) struct DeadlineTracker {
     began: Instant,
-    patience: Patience,
-    greeting: Deadline,
-    greeted: AtomicU64,
+    timeouts: Timeouts,
+    preface: Deadline,
+    preface_bytes_read: AtomicU64,
     writing: Deadline,
     requests: Mutex<Slab<Arc<Deadline>>>,
 }
@@ -50,55 +50,62 @@ struct Deadline(AtomicU64);
 
 /// Why a connection is cut.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Overdue {
-    Greeting,
+pub(crate) enum TimeoutKind {
+    Preface,
     Reading,
     Request,
 }
 
-impl Watched {
-    pub(crate) fn new(patience: Patience, is_http_2: bool) -> Arc<Self> {
-        let watched = Self {
+impl DeadlineTracker {
+    pub(crate) fn new(timeouts: Timeouts, is_http_2: bool) -> Arc<Self> {
+        let tracker = Self {
             began: Instant::now(),
-            patience,
-            greeting: Deadline::default(),
-            greeted: AtomicU64::new(0),
+            timeouts,
+            preface: Deadline::default(),
+            preface_bytes_read: AtomicU64::new(0),
             writing: Deadline::default(),
             requests: Mutex::default(),
         };
         // HTTP/1 has a time limit for heads, the first as any other.
         if is_http_2 {
-            watched.set(&watched.greeting, patience.greeting);
+            tracker.set(&tracker.preface, timeouts.preface);
         }
-        Arc::new(watched)
+        Arc::new(tracker)
     }
 
     /// What the other end should have done by now and has not.
-    pub(crate) fn overdue(&self) -> Option<Overdue> {
+    pub(crate) fn find_timeout(&self) -> Option<TimeoutKind> {
         let now = self.now_ms();
-        if self.greeting.has_passed(now) {
-            return Some(Overdue::Greeting);
+        if self.preface.has_passed(now) {
+            return Some(TimeoutKind::Preface);
         }
         if self.writing.has_passed(now) {
-            return Some(Overdue::Reading);
+            return Some(TimeoutKind::Reading);
         }
         let late = self.requests().iter().any(|(_, request)| request.has_passed(now));
-        late.then_some(Overdue::Request)
+        late.then_some(TimeoutKind::Request)
     }
 
     /// A request's head has arrived.
-    pub(crate) fn request(self: &Arc<Self>, body: Incoming) -> (WatchedRequest, Open) {
+    pub(crate) fn track_request(
+        self: &Arc<Self>,
+        body: Incoming,
+    ) -> (TrackedRequest, InFlightRequest) {
         let deadline = Arc::new(Deadline::default());
         let key = self.requests().insert(Arc::clone(&deadline));
-        let is_answered = AtomicBool::new(false);
-        let open =
-            Open(Arc::new(OpenInner { watched: Arc::clone(self), deadline, is_answered, key }));
-        if let Some(limit) = self.patience.body
+        let has_response = AtomicBool::new(false);
+        let in_flight = InFlightRequest(Arc::new(InFlightState {
+            tracker: Arc::clone(self),
+            deadline,
+            has_response,
+            key,
+        }));
+        if let Some(limit) = self.timeouts.body
             && !body.is_end_stream()
         {
-            self.set(&open.0.deadline, limit);
+            self.set(&in_flight.0.deadline, limit);
         }
-        (WatchedRequest { inner: body, open: open.clone() }, open)
+        (TrackedRequest { inner: body, in_flight: in_flight.clone() }, in_flight)
     }
 
     fn requests(&self) -> MutexGuard<'_, Slab<Arc<Deadline>>> {
@@ -132,46 +139,46 @@ impl Deadline {
 
 /// A request that is being read, worked on or answered; forgotten when its last part is dropped.
 #[derive(Clone)]
-pub(crate) struct Open(Arc<OpenInner>);
+pub(crate) struct InFlightRequest(Arc<InFlightState>);
 
-struct OpenInner {
-    watched: Arc<Watched>,
+struct InFlightState {
+    tracker: Arc<DeadlineTracker>,
     deadline: Arc<Deadline>,
-    is_answered: AtomicBool,
+    has_response: AtomicBool,
     key: usize,
 }
 
-impl Open {
+impl InFlightRequest {
     /// The answer is on its way.
-    pub(crate) fn answer(self, body: Body) -> WatchedAnswer {
-        self.0.is_answered.store(true, Ordering::Relaxed);
-        self.0.watched.set(&self.0.deadline, self.0.watched.patience.stall);
-        WatchedAnswer { inner: body, open: self }
+    pub(crate) fn track_response(self, body: Body) -> TrackedResponse {
+        self.0.has_response.store(true, Ordering::Relaxed);
+        self.0.tracker.set(&self.0.deadline, self.0.tracker.timeouts.stall);
+        TrackedResponse { inner: body, in_flight: self }
     }
 }
 
-impl Drop for OpenInner {
+impl Drop for InFlightState {
     fn drop(&mut self) {
-        self.watched.requests().try_remove(self.key);
+        self.tracker.requests().try_remove(self.key);
     }
 }
 
 /// The body of a request. Its deadline ends with the last byte, or when the handler stops reading.
-pub(crate) struct WatchedRequest {
+pub(crate) struct TrackedRequest {
     inner: Incoming,
-    open: Open,
+    in_flight: InFlightRequest,
 }
 
-impl WatchedRequest {
-    fn done(&self) {
+impl TrackedRequest {
+    fn clear_deadline(&self) {
         // An answer that is under way has a deadline of its own.
-        if !self.open.0.is_answered.load(Ordering::Relaxed) {
-            self.open.0.deadline.clear();
+        if !self.in_flight.0.has_response.load(Ordering::Relaxed) {
+            self.in_flight.0.deadline.clear();
         }
     }
 }
 
-impl HttpBody for WatchedRequest {
+impl HttpBody for TrackedRequest {
     type Data = Bytes;
     type Error = hyper::Error;
 
@@ -181,7 +188,7 @@ impl HttpBody for WatchedRequest {
     ) -> Poll<Option<Result<Frame<Bytes>, hyper::Error>>> {
         let frame = ready!(Pin::new(&mut self.inner).poll_frame(cx));
         if !matches!(frame, Some(Ok(_))) || self.inner.is_end_stream() {
-            self.done();
+            self.clear_deadline();
         }
         Poll::Ready(frame)
     }
@@ -195,20 +202,20 @@ impl HttpBody for WatchedRequest {
     }
 }
 
-impl Drop for WatchedRequest {
+impl Drop for TrackedRequest {
     fn drop(&mut self) {
-        self.done();
+        self.clear_deadline();
     }
 }
 
 /// An answer's body. The HTTP library asks for the next part once it has room for it, so it is the other
 /// end's turn from a part given until the next is asked for, and ours while none is there.
-pub(crate) struct WatchedAnswer {
+pub(crate) struct TrackedResponse {
     inner: Body,
-    open: Open,
+    in_flight: InFlightRequest,
 }
 
-impl HttpBody for WatchedAnswer {
+impl HttpBody for TrackedResponse {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -217,12 +224,12 @@ impl HttpBody for WatchedAnswer {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let polled = Pin::new(&mut self.inner).poll_frame(cx);
-        let open = &self.open.0;
+        let in_flight = &self.in_flight.0;
         match &polled {
             Poll::Ready(Some(Ok(_))) => {
-                open.watched.set(&open.deadline, open.watched.patience.stall)
+                in_flight.tracker.set(&in_flight.deadline, in_flight.tracker.timeouts.stall)
             }
-            Poll::Ready(_) | Poll::Pending => open.deadline.clear(),
+            Poll::Ready(_) | Poll::Pending => in_flight.deadline.clear(),
         }
         polled
     }
@@ -237,23 +244,23 @@ impl HttpBody for WatchedAnswer {
 }
 
 /// The connection's bytes, after TLS.
-pub(crate) struct WatchedStream<S> {
+pub(crate) struct TrackedStream<S> {
     inner: S,
-    watched: Arc<Watched>,
+    tracker: Arc<DeadlineTracker>,
 }
 
-impl<S> WatchedStream<S> {
-    pub(crate) fn new(inner: S, watched: &Arc<Watched>) -> Self {
-        Self { inner, watched: Arc::clone(watched) }
+impl<S> TrackedStream<S> {
+    pub(crate) fn new(inner: S, tracker: &Arc<DeadlineTracker>) -> Self {
+        Self { inner, tracker: Arc::clone(tracker) }
     }
 
     /// Notes whether a write waits for the peer.
-    fn wrote<T>(&self, polled: Poll<T>) -> Poll<T> {
-        let writing = &self.watched.writing;
+    fn track_write<T>(&self, polled: Poll<T>) -> Poll<T> {
+        let writing = &self.tracker.writing;
         match &polled {
             Poll::Ready(_) => writing.clear(),
             Poll::Pending if !writing.is_set() => {
-                self.watched.set(writing, self.watched.patience.stall);
+                self.tracker.set(writing, self.tracker.timeouts.stall);
             }
             Poll::Pending => {}
         }
@@ -261,7 +268,7 @@ impl<S> WatchedStream<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for TrackedStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -269,34 +276,36 @@ impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
     ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         let polled = Pin::new(&mut self.inner).poll_read(cx, buffer);
-        if self.watched.greeting.is_set() {
+        if self.tracker.preface.is_set() {
             let read = (buffer.filled().len() - before) as u64;
-            if self.watched.greeted.fetch_add(read, Ordering::Relaxed) + read >= GREETING_BYTES {
-                self.watched.greeting.clear();
+            if self.tracker.preface_bytes_read.fetch_add(read, Ordering::Relaxed) + read
+                >= PREFACE_BYTES
+            {
+                self.tracker.preface.clear();
             }
         }
         polled
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for TrackedStream<S> {
     fn poll_write(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
         bytes: &[u8],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write(cx, bytes);
-        self.wrote(polled)
+        self.track_write(polled)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.inner).poll_flush(cx);
-        self.wrote(polled)
+        self.track_write(polled)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let polled = Pin::new(&mut self.inner).poll_shutdown(cx);
-        self.wrote(polled)
+        self.track_write(polled)
     }
 
     fn poll_write_vectored(
@@ -305,7 +314,7 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
         parts: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write_vectored(cx, parts);
-        self.wrote(polled)
+        self.track_write(polled)
     }
 
     fn is_write_vectored(&self) -> bool {

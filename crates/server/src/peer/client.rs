@@ -12,7 +12,7 @@ use tonic::service::interceptor::InterceptedService;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-use crate::dialer::{Dialer, Wanted};
+use crate::dialer::{Dialer, RequiredProof};
 use crate::meta::unavailable;
 use crate::node::Node;
 
@@ -37,24 +37,24 @@ impl Interceptor for Target {
 
 /// A client of another node's `Members` service. `target`: the domain and the Raft id it is meant
 /// for; none before it has any.
+pub(crate) fn unproven_client(
+    node: &Arc<Node>,
+    name: &str,
+    addr: &str,
+    target: Option<(DomainId, RaftId)>,
+) -> Result<Client, Status> {
+    client(node, name, addr, target, RequiredProof::None)
+}
+
+/// Like [`client`], and `required` says whether the node must prove to be open.
 pub(crate) fn client(
     node: &Arc<Node>,
     name: &str,
     addr: &str,
     target: Option<(DomainId, RaftId)>,
+    required: RequiredProof,
 ) -> Result<Client, Status> {
-    client_of(node, name, addr, target, Wanted::Any)
-}
-
-/// Like [`client`], and `wanted` says whether the node must prove to be open.
-pub(crate) fn client_of(
-    node: &Arc<Node>,
-    name: &str,
-    addr: &str,
-    target: Option<(DomainId, RaftId)>,
-    wanted: Wanted,
-) -> Result<Client, Status> {
-    client_through(&node.dialer, name, addr, target, wanted)
+    client_through(&node.dialer, name, addr, target, required)
 }
 
 /// Like [`client_of`], with the credentials of `dialer`.
@@ -63,10 +63,10 @@ pub(crate) fn client_through(
     name: &str,
     addr: &str,
     target: Option<(DomainId, RaftId)>,
-    wanted: Wanted,
+    required: RequiredProof,
 ) -> Result<Client, Status> {
     let channel = dialer
-        .channel(name, addr, wanted)
+        .channel(name, addr, required)
         .map_err(|error| unavailable(format!("{name} at {addr} cannot be dialled: {error}")))?;
     let addressed = match target {
         Some((domain, raft_id)) => {
@@ -78,7 +78,7 @@ pub(crate) fn client_through(
 }
 
 /// A call that is given up after `limit`.
-pub(crate) async fn timed<T>(
+pub(crate) async fn call<T>(
     limit: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, Status> {

@@ -21,10 +21,10 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use crate::ceremony::draining;
-use crate::ceremony::members::join;
+use crate::ceremony::members::add_node_with_token;
 use crate::ceremony::{exchange, storing};
 use crate::error::StartError;
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::listener::Connection;
 use crate::meta::{invalid, precondition, unavailable};
 use crate::node::Node;
@@ -44,10 +44,10 @@ impl MembersApi {
 
     /// The domain the call is about, once it is sure that it is meant for this node and comes from
     /// one that may call. Gives the caller's name too.
-    fn meant_for_me<T>(
+    fn check_target_and_caller<T>(
         &self,
         request: &Request<T>,
-    ) -> Result<(Arc<Node>, Arc<Hosted>, String), Status> {
+    ) -> Result<(Arc<Node>, Arc<HostedDomain>, String), Status> {
         let node = self.node()?;
         let hosted = node.require_hosted()?;
         Identity::new(node.cluster.as_ref(), hosted.domain_id().0)
@@ -56,7 +56,7 @@ impl MembersApi {
         request.extensions().get::<PeerCaller>().map_or(Ok(()), PeerCaller::check)?;
         let caller = Connection::of(request)?.identity.name().to_owned();
         // A node that was away may not know the newest members.
-        if hosted.has_removed(&caller) && !hosted.knows(&caller) {
+        if hosted.has_removed(&caller) && !hosted.is_member_or_admitted(&caller) {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
         }
         Ok((node, hosted, caller))
@@ -100,7 +100,7 @@ impl Members for MembersApi {
             enrolment_key: node.enrolment.public().as_bytes().to_vec(),
             domain_id: hosted.as_ref().map(|h| h.domain_id().0.to_vec()).unwrap_or_default(),
             raft_id: hosted.as_ref().map(|h| h.raft_id().0).unwrap_or_default(),
-            founded: hosted.is_some_and(|h| h.is_founded()),
+            founded: hosted.is_some_and(|h| h.is_initialized()),
             feature_level: conclave_store::FEATURE_LEVEL,
             seal: node.seal_kind().as_str().to_owned(),
             admission_key: node.admission_key.public().as_bytes().to_vec(),
@@ -116,7 +116,9 @@ impl Members for MembersApi {
         let node = self.node()?;
         let request = request.into_inner();
         // It goes on if the caller hangs up: a folder half made is nothing.
-        finished(tokio::spawn(async move { found(&node, &request).await }).await)?;
+        task_result(
+            tokio::spawn(async move { enter_as_initial_member(&node, &request).await }).await,
+        )?;
         Ok(Response::new(FoundResponse {}))
     }
 
@@ -127,7 +129,9 @@ impl Members for MembersApi {
         let node = self.node()?;
         let caller = Connection::of(&request)?.identity.name().to_owned();
         let request = request.into_inner();
-        finished(tokio::spawn(async move { admit(&node, &caller, &request).await }).await)?;
+        task_result(
+            tokio::spawn(async move { enter_as_learner(&node, &caller, &request).await }).await,
+        )?;
         Ok(Response::new(AdmitResponse {}))
     }
 
@@ -135,8 +139,8 @@ impl Members for MembersApi {
         let (node, caller) = (self.node()?, Connection::of(&request)?.identity.name().to_owned());
         let hosted = node.require_hosted()?;
         let request = request.into_inner();
-        let joined = async move { join(&node, &hosted, &caller, request).await };
-        finished(tokio::spawn(joined).await)?;
+        let joined = async move { add_node_with_token(&node, &hosted, &caller, request).await };
+        task_result(tokio::spawn(joined).await)?;
         Ok(Response::new(JoinResponse {}))
     }
 
@@ -144,7 +148,7 @@ impl Members for MembersApi {
         &self,
         request: Request<StoreShareRequest>,
     ) -> Result<Response<StoreShareResponse>, Status> {
-        let (node, hosted, _) = self.meant_for_me(&request)?;
+        let (node, hosted, _) = self.check_target_and_caller(&request)?;
         let start_keys = node.start_keys();
         let open = |own_key| {
             open_request(request.get_ref(), own_key, hosted.domain_id(), hosted.raft_id())
@@ -161,14 +165,19 @@ impl Members for MembersApi {
                 "an open node of this domain must sign a dealing",
             ));
         }
-        let (who, domain) = (Connection::of(&request)?, hosted.clone());
-        let dealer =
-            move || domain.check_member(who.identity.name(), who.proof.as_ref().map(AsRef::as_ref));
+        let (connection, domain) = (Connection::of(&request)?, hosted.clone());
+        let dealer = move || {
+            domain.check_member(
+                connection.identity.name(),
+                connection.proof.as_ref().map(AsRef::as_ref),
+            )
+        };
         // On its own, so that it ends even if the caller does not wait for it: a slow HSM wraps for
         // half a minute. The node then says by itself that it has its share.
         let here = Arc::clone(&hosted);
-        let store =
-            async move { storing::store(&node, &hosted, share, plan, after_theft, &dealer).await };
+        let store = async move {
+            storing::store_own_share(&node, &hosted, share, plan, after_theft, &dealer).await
+        };
         let stored = tokio::spawn(store);
         let seal = stored.await.map_err(|_| unavailable("the node is stopping"))??;
         let signature = here
@@ -183,23 +192,25 @@ impl Members for MembersApi {
         &self,
         request: Request<ShareChallengeRequest>,
     ) -> Result<Response<ShareChallengeResponse>, Status> {
-        let (_, hosted, caller) = self.meant_for_me(&request)?;
-        exchange::challenge(&hosted, &caller, request.get_ref()).map(Response::new)
+        let (_, hosted, caller) = self.check_target_and_caller(&request)?;
+        exchange::issue_challenge(&hosted, &caller, request.get_ref()).map(Response::new)
     }
 
     async fn release_share(
         &self,
         request: Request<ReleaseShareRequest>,
     ) -> Result<Response<ReleaseShareResponse>, Status> {
-        let (node, hosted, caller) = self.meant_for_me(&request)?;
-        exchange::release(&node, &hosted, &caller, request.get_ref()).await.map(Response::new)
+        let (node, hosted, caller) = self.check_target_and_caller(&request)?;
+        exchange::release_own_share(&node, &hosted, &caller, request.get_ref())
+            .await
+            .map(Response::new)
     }
 
     async fn node_status(
         &self,
         request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
-        let (node, hosted, caller) = self.meant_for_me(&request)?;
+        let (node, hosted, caller) = self.check_target_and_caller(&request)?;
         let asker = request.get_ref().asker;
         let mut members = hosted.members().unwrap_or_default().members.into_iter();
         if members.any(|member| member.name == caller && member.raft_id > asker) {
@@ -207,14 +218,14 @@ impl Members for MembersApi {
                 "another machine took the place of {caller}"
             )));
         }
-        Ok(Response::new(status::of_this_node(&node, &hosted)))
+        Ok(Response::new(status::local_status(&node, &hosted)))
     }
 
     async fn hand_over(
         &self,
         request: Request<HandOverRequest>,
     ) -> Result<Response<HandOverResponse>, Status> {
-        let (_, hosted, _) = self.meant_for_me(&request)?;
+        let (_, hosted, _) = self.check_target_and_caller(&request)?;
         hosted
             .replica
             .transfer_leader(request.get_ref().to)
@@ -227,25 +238,26 @@ impl Members for MembersApi {
         &self,
         request: Request<DrainRequest>,
     ) -> Result<Response<DrainResponse>, Status> {
-        let (node, hosted, _) = self.meant_for_me(&request)?;
-        draining::carry_out(&node, &hosted, request.into_inner()).await?;
+        let (node, hosted, _) = self.check_target_and_caller(&request)?;
+        draining::apply_drain_request(&node, &hosted, request.into_inner()).await?;
         Ok(Response::new(DrainResponse {}))
     }
 }
 
 /// This node becomes a founder, open from the start.
-async fn found(node: &Arc<Node>, request: &FoundRequest) -> Result<(), Status> {
-    let _entering = node.entering.lock().await;
-    let domain_id = domain_id(&request.domain_id)?;
-    let root = root_key(node, &request.root_key, domain_id, request.raft_id, Way::Founding)?;
+async fn enter_as_initial_member(node: &Arc<Node>, request: &FoundRequest) -> Result<(), Status> {
+    let _domain_lock = node.domain_lock.lock().await;
+    let domain_id = parse_domain_id(&request.domain_id)?;
+    let root =
+        receive_root_key(node, &request.root_key, domain_id, request.raft_id, Way::Founding)?;
     if let Some(hosted) = node.hosted() {
         let same = hosted.domain_id().0 == domain_id && hosted.raft_id().0 == request.raft_id;
-        if same && !hosted.is_founded() && open_with(&hosted, &root) {
+        if same && !hosted.is_initialized() && open_with(&hosted, &root) {
             return Ok(());
         }
         return Err(precondition("this node belongs to another domain"));
     }
-    let hosted = node.enter(domain_id, request.raft_id).await.map_err(start_failed)?;
+    let hosted = node.enter_domain(domain_id, request.raft_id).await.map_err(start_failed)?;
     match open_with(&hosted, &root) {
         true => Ok(()),
         false => Err(unavailable("this node does not open with this root key")),
@@ -254,14 +266,14 @@ async fn found(node: &Arc<Node>, request: &FoundRequest) -> Result<(), Status> {
 
 /// The root key that the caller sends to this process. Only a caller who knows the start code and has the identity
 /// key of the domain can send one.
-fn root_key(
+fn receive_root_key(
     node: &Node,
     signed: &[u8],
     domain_id: [u8; 16],
     raft_id: u64,
     way: Way,
 ) -> Result<(EpochNumber, Key), Status> {
-    if let Some(reason) = &node.barred {
+    if let Some(reason) = &node.unseal_disabled {
         return Err(precondition(reason.as_str()));
     }
     let place = (DomainId(domain_id), RaftId(raft_id), way);
@@ -285,22 +297,27 @@ fn root_key(
 }
 
 /// Opens this node. False: its disk has something that the node cannot check, because the node has no share yet.
-fn open_with(hosted: &Hosted, (epoch, root): &(EpochNumber, Key)) -> bool {
+fn open_with(hosted: &HostedDomain, (epoch, root): &(EpochNumber, Key)) -> bool {
     if !hosted.seal().adopt(*epoch, root) {
         return true;
     }
     let is_checked = !hosted.has_foreign_disk(*epoch);
     if is_checked {
-        hosted.hold_root(*epoch, root.duplicate());
+        hosted.install_root(*epoch, root.duplicate());
     }
     is_checked
 }
 
 /// This node becomes a learner, open from the start.
-async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result<(), Status> {
-    let _entering = node.entering.lock().await;
-    let domain_id = domain_id(&request.domain_id)?;
-    let root = root_key(node, &request.root_key, domain_id, request.raft_id, Way::Admission)?;
+async fn enter_as_learner(
+    node: &Arc<Node>,
+    caller: &str,
+    request: &AdmitRequest,
+) -> Result<(), Status> {
+    let _domain_lock = node.domain_lock.lock().await;
+    let domain_id = parse_domain_id(&request.domain_id)?;
+    let root =
+        receive_root_key(node, &request.root_key, domain_id, request.raft_id, Way::Admission)?;
     node.bind_to(domain_id).map_err(|error| precondition(error.to_string()))?;
     let is_resumed = node.hosted().is_some_and(|hosted| hosted.raft_id().0 == request.raft_id);
     let has_old_id = !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed);
@@ -311,7 +328,7 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
         ));
     }
     if let Some(hosted) = node.hosted() {
-        if !hosted.knows(caller) {
+        if !hosted.is_member_or_admitted(caller) {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
         }
         // An admission that broke off before this node became a member gives way to a new one, and
@@ -326,7 +343,7 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
             if node.credentials.roots().holds(root.0, &root.1) {
                 return Ok(());
             }
-            node.credentials.forget();
+            node.credentials.wipe_keys();
             if open_with(&hosted, &root) && hosted.holds_root() {
                 return Ok(());
             }
@@ -339,22 +356,22 @@ async fn admit(node: &Arc<Node>, caller: &str, request: &AdmitRequest) -> Result
             ));
         }
         drop(hosted);
-        node.leave_unfounded().await.map_err(start_failed)?;
+        node.abandon_domain().await.map_err(start_failed)?;
         if is_resumed {
             // The others remember how far the disk had come under this Raft id.
             return Err(unavailable("this node begins anew: add it again"));
         }
     }
-    let hosted = node.enter(domain_id, request.raft_id).await.map_err(start_failed)?;
+    let hosted = node.enter_domain(domain_id, request.raft_id).await.map_err(start_failed)?;
     open_with(&hosted, &root);
     Ok(())
 }
 
-fn finished<T>(result: Result<Result<T, Status>, tokio::task::JoinError>) -> Result<T, Status> {
+fn task_result<T>(result: Result<Result<T, Status>, tokio::task::JoinError>) -> Result<T, Status> {
     result.unwrap_or_else(|_| Err(Status::internal("it ended unexpectedly; see the node's log")))
 }
 
-fn domain_id(bytes: &[u8]) -> Result<[u8; 16], Status> {
+fn parse_domain_id(bytes: &[u8]) -> Result<[u8; 16], Status> {
     bytes.try_into().map_err(|_| invalid("a domain id has 16 bytes"))
 }
 

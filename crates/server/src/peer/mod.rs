@@ -8,5 +8,5 @@ mod client;
 mod members;
 mod router;
 
-pub(crate) use client::{Client, STATUS_TIMEOUT, client, client_of, client_through, timed};
-pub(crate) use router::router;
+pub(crate) use client::{Client, STATUS_TIMEOUT, call, client, client_through, unproven_client};
+pub(crate) use router::peer_router;

@@ -14,7 +14,7 @@ use tonic::Status;
 use tonic::service::Routes;
 
 use crate::credentials::Credentials;
-use crate::hosted::Hosted;
+use crate::hosted::HostedDomain;
 use crate::listener::Connection;
 use crate::node::Node;
 use crate::peer::members::MembersApi;
@@ -40,7 +40,7 @@ const FOR_MEMBERS: [&str; 4] = [
 ];
 
 /// The routes of the peer listener. The service of the replica is there once the node has a domain.
-pub(crate) fn router(node: &Arc<Node>, hosted: Option<&Arc<Hosted>>) -> Router {
+pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) -> Router {
     let mut routes = Routes::new(MembersServer::new(MembersApi::new(node)));
     if let Some(hosted) = hosted {
         routes = routes.add_service(hosted.replica.services());
@@ -61,23 +61,23 @@ pub(crate) fn router(node: &Arc<Node>, hosted: Option<&Arc<Hosted>>) -> Router {
 fn check_proof(
     request: &mut HttpRequest,
     credentials: &Arc<Credentials>,
-    hosted: Option<&Weak<Hosted>>,
+    hosted: Option<&Weak<HostedDomain>>,
 ) -> Result<(), Status> {
     let path = request.uri().path();
     if WITHOUT_PROOF.contains(&path) {
         return Ok(());
     }
     let needs_membership = FOR_MEMBERS.contains(&path);
-    let who = request.extensions().get::<Connection>().cloned();
-    let who = who.ok_or_else(|| Status::unauthenticated("no node certificate"))?;
-    let name = who.identity.name().to_owned();
+    let connection = request.extensions().get::<Connection>().cloned();
+    let connection = connection.ok_or_else(|| Status::unauthenticated("no node certificate"))?;
+    let name = connection.identity.name().to_owned();
     let (credentials, hosted) = (Arc::clone(credentials), hosted.cloned().unwrap_or_default());
     let check = move |as_member: bool| {
-        let proof = who.proof.as_ref();
+        let proof = connection.proof.as_ref();
         if as_member {
             let hosted = hosted.upgrade();
             let hosted = hosted.ok_or_else(|| Status::permission_denied("no domain is here"))?;
-            return hosted.check_member(who.identity.name(), proof.map(AsRef::as_ref));
+            return hosted.check_member(connection.identity.name(), proof.map(AsRef::as_ref));
         }
         match proof {
             Some(proof) if credentials.accepts(proof) => Ok(()),

@@ -13,13 +13,13 @@ use conclave_seal::stored::encrypt_disk_keys;
 use conclave_seal::{DomainId, EpochNumber, OperatorKey};
 use zeroize::Zeroizing;
 
-use super::{Found, From, RecoverError, Statement, operator_record};
+use super::{From, LockedSource, RecoverError, Statement, operator_record};
 use crate::config::Config;
-use crate::folder::{FORMAT, Folder, recovery_context};
+use crate::folder::{DataDir, FORMAT, recovery_context};
 
 /// A data folder that was made.
 #[derive(Clone, Debug)]
-pub struct Made {
+pub struct RecoveredDataDir {
     /// The node for this folder, as its certificate names it.
     pub node: String,
     /// The folder.
@@ -28,68 +28,68 @@ pub struct Made {
     pub raft_id: u64,
 }
 
-/// Makes the data folder of the node that `config` is the configuration of, from what `stated` says. With k operator
+/// Makes the data folder of the node that `config` is the configuration of, from what `summary` says. With k operator
 /// shares, nobody can have the operators trust a disk that somebody else wrote, neither the source nor the new folder.
 ///
 /// # Errors
 /// [`RecoverError`]; then nothing was made, and it can be begun again.
 pub async fn begin(
     from: &From,
-    stated: &Statement,
+    summary: &Statement,
     config: &Path,
     operator_shares: &[Zeroizing<String>],
-) -> Result<Made, RecoverError> {
+) -> Result<RecoveredDataDir, RecoverError> {
     let config = Config::load(config)?;
     let now = SystemTime::now();
     let material = TlsMaterial::load(&config.tls, &[Kind::Node], now)?;
     let name = material.identity().name().to_owned();
     let cluster = material.identity().cluster().to_string();
-    if !conclave_audit::Origin::new(&cluster, &stated.domain)
-        .is_ok_and(|origin| origin.as_str() == stated.origin)
+    if !conclave_audit::Origin::new(&cluster, &summary.domain)
+        .is_ok_and(|origin| origin.as_str() == summary.origin)
     {
-        return Err(RecoverError::OtherCluster { origin: stated.origin.clone(), cluster });
+        return Err(RecoverError::OtherCluster { origin: summary.origin.clone(), cluster });
     }
-    let found = Found::open(from)?;
-    let folder = Folder::open(&config.data_dir)?;
+    let locked = LockedSource::open(from)?;
+    let folder = DataDir::open(&config.data_dir)?;
     folder.clear_unfinished()?;
     if !folder.is_empty()? {
         return Err(RecoverError::NotEmpty(config.data_dir));
     }
-    let holding = recovery::read(&found.source).await?;
-    if found.state(&holding)? != *stated {
+    let contents = recovery::read(&locked.source).await?;
+    if locked.summarize(&contents)? != *summary {
         return Err(recovery::RecoveryError::Changed.into());
     }
-    let domain = DomainId(holding.domain_id);
-    let (operator, mut roots) = roots(&holding, operator_shares)?;
-    if let Some(source) = &found.folder {
+    let domain = DomainId(contents.domain_id);
+    let (operator, mut roots) = decrypt_roots(&contents, operator_shares)?;
+    if let Some(source) = &locked.folder {
         // Everybody can encrypt a root key to the operators. A share shows which root keys are the domain's.
         let disk_keys =
             roots.iter().map(|(epoch, root)| source.disk_keys(&operator, (*epoch, root)));
         let disk_keys = disk_keys.collect::<Result<Vec<Option<Vec<Key>>>, _>>()?;
-        if !disk_keys.iter().flatten().any(|keys| holding.is_under(keys)) {
+        if !disk_keys.iter().flatten().any(|keys| contents.is_under(keys)) {
             return Err(RecoverError::Changed);
         }
-        let mut is_true = disk_keys.iter().map(Option::is_some);
-        roots.retain(|_| is_true.next() == Some(true));
+        let mut is_genuine = disk_keys.iter().map(Option::is_some);
+        roots.retain(|_| is_genuine.next() == Some(true));
     }
-    let unfinished = folder.begin_unfinished(holding.domain_id)?;
+    let unfinished = folder.begin_unfinished(contents.domain_id)?;
     let disk_key = Key::generate(&mut SystemEntropy);
     let node = PeerNode { name: name.clone(), peer: config.peer.advertise.clone() };
     let raft_id =
-        recovery::rebuild(&found.source, &holding, unfinished.path(), node, disk_key.duplicate())
+        recovery::rebuild(&locked.source, &contents, unfinished.path(), node, disk_key.duplicate())
             .await?;
     let made_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let mut recovered = Recovered {
         format: FORMAT,
         node: name.clone(),
         made_ms: u64::try_from(made_ms).unwrap_or(u64::MAX),
-        source_raft_id: stated.raft_id,
-        last_index: stated.last_index,
-        last_term: stated.last_term,
-        committed_index: stated.committed_index,
-        time_ms: stated.time_ms,
-        audit_size: stated.audit_size,
-        audit_head: stated.audit_head.to_vec(),
+        source_raft_id: summary.raft_id,
+        last_index: summary.last_index,
+        last_term: summary.last_term,
+        committed_index: summary.committed_index,
+        time_ms: summary.time_ms,
+        audit_size: summary.audit_size,
+        audit_head: summary.audit_head.to_vec(),
         disk_keys: Vec::new(),
     };
     let context = recovery_context(raft_id, &recovered);
@@ -99,15 +99,15 @@ pub async fn begin(
         recovered.disk_keys.push(RecoveredDiskKey { share_epoch: epoch.0, encrypted });
     }
     unfinished.finish(raft_id, &recovered)?;
-    Ok(Made { node: name, data_dir: config.data_dir, raft_id })
+    Ok(RecoveredDataDir { node: name, data_dir: config.data_dir, raft_id })
 }
 
 /// The operators' key, and the root keys that the operators have a right to.
-fn roots(
-    holding: &Holding,
+fn decrypt_roots(
+    contents: &Holding,
     shares: &[Zeroizing<String>],
 ) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
-    let (domain, record) = (DomainId(holding.domain_id), operator_record(holding)?);
+    let (domain, record) = (DomainId(contents.domain_id), operator_record(contents)?);
     let mut pool = OperatorSharePool::default();
     for share in shares {
         if let Progress::Complete(operator) = pool.add(share, domain, &record, 0)? {

@@ -19,10 +19,10 @@ use conclave_store::{Kind, RecordId};
 use prost::Message;
 
 use crate::config::ConfigError;
-use crate::folder::{DomainFolder, FolderError, survey};
+use crate::folder::{DataDirError, DomainDir, open_read_only};
 
 pub use conclave_replica::recovery::RecoveryError;
-pub use make::{Made, begin};
+pub use make::{RecoveredDataDir, begin};
 
 /// Where to recover from.
 #[derive(Clone, Debug)]
@@ -89,7 +89,7 @@ impl Statement {
 pub enum RecoverError {
     /// The source's or the new folder.
     #[error(transparent)]
-    Folder(#[from] FolderError),
+    DataDir(#[from] DataDirError),
     /// What the source holds.
     #[error(transparent)]
     Source(#[from] RecoveryError),
@@ -106,7 +106,7 @@ pub enum RecoverError {
     #[error(
         "the domain was never founded on this disk, or had not reached it: it lacks {0}; recover from another disk"
     )]
-    NotFounded(&'static str),
+    NotInitialized(&'static str),
     /// The new node is of another cluster than the domain's audit log.
     #[error(
         "the domain's audit log is of {origin}, and the new node's certificate is of cluster {cluster}: use one of the same cluster's"
@@ -149,25 +149,25 @@ pub enum RecoverError {
 /// # Errors
 /// [`RecoverError`].
 pub async fn inspect(from: &From) -> Result<Statement, RecoverError> {
-    let found = Found::open(from)?;
-    let holding = recovery::read(&found.source).await?;
-    found.state(&holding)
+    let locked = LockedSource::open(from)?;
+    let contents = recovery::read(&locked.source).await?;
+    locked.summarize(&contents)
 }
 
 /// A locked source folder. No other process uses it until this is dropped.
-struct Found {
+struct LockedSource {
     source: Source,
     raft_id: u64,
     /// None: a snapshot file alone.
-    folder: Option<DomainFolder>,
+    folder: Option<DomainDir>,
     _lock: Option<File>,
 }
 
-impl Found {
+impl LockedSource {
     fn open(from: &From) -> Result<Self, RecoverError> {
         match from {
             From::DataDir(path) => {
-                let (lock, domain) = survey(path)?;
+                let (lock, domain) = open_read_only(path)?;
                 let domain = domain.ok_or_else(|| RecoverError::NoDomain(path.clone()))?;
                 let (domain_id, raft_id) = (domain.domain_id, domain.raft_id);
                 let source = Source::Disk { dir: domain.path.clone(), domain_id, raft_id };
@@ -180,33 +180,33 @@ impl Found {
         }
     }
 
-    fn state(&self, holding: &Holding) -> Result<Statement, RecoverError> {
-        let record = |kind, what| public(holding, kind, what);
-        let unread = RecoverError::NotFounded;
+    fn summarize(&self, contents: &Holding) -> Result<Statement, RecoverError> {
+        let record = |kind, label| public_record(contents, kind, label);
+        let unreadable = RecoverError::NotInitialized;
         let domain = Domain::decode(record(Kind::Domain, "the domain record")?)
-            .map_err(|_| unread("a readable domain record"))?;
+            .map_err(|_| unreadable("a readable domain record"))?;
         let members = Members::decode(record(Kind::Members, "the members")?)
-            .map_err(|_| unread("readable members"))?;
+            .map_err(|_| unreadable("readable members"))?;
         let epochs = ShareEpochs::parse(record(Kind::ShareEpoch, "the share epochs")?)
-            .map_err(|_| unread("readable share epochs"))?;
-        let operator = operator_record(holding)?;
+            .map_err(|_| unreadable("readable share epochs"))?;
+        let operator = operator_record(contents)?;
         let keys = PublicKeys::decode(record(Kind::PublicKeys, "the audit key")?)
-            .map_err(|_| unread("a readable audit key"))?;
+            .map_err(|_| unreadable("a readable audit key"))?;
         let key: VerifierKey =
-            keys.audit_verifier.parse().map_err(|_| unread("a readable audit key"))?;
+            keys.audit_verifier.parse().map_err(|_| unreadable("a readable audit key"))?;
         Ok(Statement {
             origin: key.name().to_owned(),
-            domain_id: holding.domain_id,
+            domain_id: contents.domain_id,
             domain: domain.name,
             raft_id: self.raft_id,
-            snapshot_index: holding.snapshot_index,
-            last_index: holding.last.index,
-            last_term: holding.last.leader_id.term,
-            committed_index: holding.committed_index,
-            time_ms: holding.time_ms,
-            audit_size: holding.audit_size,
-            audit_head: holding.audit_head,
-            records: holding.records,
+            snapshot_index: contents.snapshot_index,
+            last_index: contents.last.index,
+            last_term: contents.last.leader_id.term,
+            committed_index: contents.committed_index,
+            time_ms: contents.time_ms,
+            audit_size: contents.audit_size,
+            audit_head: contents.audit_head,
+            records: contents.records,
             members: members.members.into_iter().map(|member| member.name).collect(),
             share_epoch: epochs.newest().number.0,
             operator_generation: operator.generation.0,
@@ -216,19 +216,19 @@ impl Found {
     }
 }
 
-fn public<'a>(
-    holding: &'a Holding,
+fn public_record<'a>(
+    contents: &'a Holding,
     kind: Kind,
-    what: &'static str,
+    label: &'static str,
 ) -> Result<&'a [u8], RecoverError> {
-    let blob = holding.public.get(&RecordId::singleton(kind));
-    blob.map(AsRef::as_ref).ok_or(RecoverError::NotFounded(what))
+    let blob = contents.public.get(&RecordId::singleton(kind));
+    blob.map(AsRef::as_ref).ok_or(RecoverError::NotInitialized(label))
 }
 
-fn operator_record(holding: &Holding) -> Result<OperatorKeyRecord, RecoverError> {
-    let record = public(holding, Kind::OperatorKey, "the operator key")?;
+fn operator_record(contents: &Holding) -> Result<OperatorKeyRecord, RecoverError> {
+    let record = public_record(contents, Kind::OperatorKey, "the operator key")?;
     OperatorKeyRecord::parse(record)
-        .map_err(|_| RecoverError::NotFounded("a readable operator key"))
+        .map_err(|_| RecoverError::NotInitialized("a readable operator key"))
 }
 
 /// The audit history beside a snapshot, where a node keeps it.
