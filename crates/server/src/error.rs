@@ -1,93 +1,103 @@
-//! Why a node does not start, or ends.
+//! The error type of requests and procedures. `rpc` maps the error to a gRPC status or an AWS error
+//! response.
 
-use crate::config::ConfigError;
-use crate::folder::DataDirError;
+use conclave_kms::{GrpcCode, Refusal};
+use conclave_store::Revision;
 
-/// Why a node did not start, or ended.
+/// The class of an error, which tells a client whether and where to retry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ErrorKind {
+    InvalidArgument,
+    NotFound,
+    AlreadyExists,
+    Unauthenticated,
+    PermissionDenied,
+    ResourceExhausted,
+    FailedPrecondition,
+    /// The request had no effect, and may succeed later or at another node.
+    Unavailable,
+    /// The request may have taken effect. A retry must keep the request id.
+    OutcomeUnknown,
+    Internal,
+}
+
+/// A failed request, independent of the API.
 #[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// A process hosts one domain in its life.
-    #[error(
-        "this process has already entered a domain; restart the node, and read its new start code"
-    )]
-    SecondDomain,
-    /// The configuration.
-    #[error(transparent)]
-    Config(#[from] ConfigError),
-    /// The certificate, key or authority.
-    #[error(transparent)]
-    Material(#[from] conclave_pki::MaterialError),
-    /// They do not make a TLS configuration.
-    #[error(transparent)]
-    Tls(#[from] conclave_pki::ConfigError),
-    /// Clients would dial an address that the certificate is not for.
-    #[error(
-        "api.advertise is {advertised}, and the node's certificate is not for that host: issue the certificate with --host, or correct api.advertise"
-    )]
-    AdvertisedHost {
-        /// As configured.
-        advertised: String,
-    },
-    /// Somebody wrote a share file, or changed it.
-    #[error(
-        "no node of this domain has made the file shares/{epoch}: somebody changed the disk of this node. Empty the data folder, and use `conclave node replace`"
-    )]
-    ForeignShare {
-        /// The share epoch.
-        epoch: u64,
-    },
-    /// The data folder, or the call that makes this node a member, is of another domain than the configuration.
-    #[error(
-        "this is domain {found}, and the configuration has domain = \"{expected}\": use the data folder of that domain, or correct the line. If this node was away during `conclave operator deal`, set the domain id from before until the node has its new share"
-    )]
-    OtherDomain {
-        /// The domain that the node was to host.
-        found: conclave_pki::domain::DomainId,
-        /// The domain in the configuration.
-        expected: conclave_pki::domain::DomainId,
-    },
-    /// The file that `join_token` names.
-    #[error("join_token {}: {reason}", path.display())]
-    JoinToken {
-        /// The file.
-        path: std::path::PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// The data folder.
-    #[error(transparent)]
-    DataDir(#[from] DataDirError),
-    /// The log, the snapshot, the audit segments or the index.
-    #[error(transparent)]
-    Replica(#[from] conclave_replica::StartError),
-    /// A wrapped share.
-    #[error("a wrapped share in the data folder is damaged: {0}")]
-    Share(#[from] conclave_seal::stored::StoredShareError),
-    /// A port.
-    #[error("cannot listen on {address}: {source}")]
-    Bind {
-        /// Which one.
-        address: std::net::SocketAddr,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// The system refused the worker threads.
-    #[error(
-        "cannot start {threads} worker threads: {source}; set worker_threads lower or raise the limit on threads"
-    )]
-    Threads {
-        /// How many.
-        threads: usize,
-        /// What the system said.
-        source: std::io::Error,
-    },
-    /// The replica stopped by itself.
-    #[error("the replica stopped: {reason}")]
-    Stopped {
-        /// What it said.
-        reason: String,
-    },
-    /// The system refused signals.
-    #[error("cannot wait for signals: {0}")]
-    Signals(#[source] std::io::Error),
+#[error("{message}")]
+pub(crate) struct RequestError {
+    pub(crate) kind: ErrorKind,
+    /// The name of the exception in AWS KMS, if the error has a specific name.
+    pub(crate) name: Option<&'static str>,
+    pub(crate) message: String,
+    /// The position of the audit entry of a refusal, in the form of [`revision_text`].
+    pub(crate) revision: Option<String>,
+    /// The time until a throttled request may succeed.
+    pub(crate) retry_after_ms: Option<u64>,
+}
+
+impl RequestError {
+    pub(crate) fn new(kind: ErrorKind, message: impl Into<String>) -> Self {
+        Self { kind, name: None, message: message.into(), revision: None, retry_after_ms: None }
+    }
+
+    /// An error with the name of an AWS KMS exception.
+    pub(crate) fn named(kind: ErrorKind, name: &'static str, message: impl Into<String>) -> Self {
+        Self { name: Some(name), ..Self::new(kind, message) }
+    }
+}
+
+impl From<Refusal> for RequestError {
+    fn from(refusal: Refusal) -> Self {
+        let kind = match refusal.grpc_code() {
+            GrpcCode::InvalidArgument => ErrorKind::InvalidArgument,
+            GrpcCode::NotFound => ErrorKind::NotFound,
+            GrpcCode::AlreadyExists => ErrorKind::AlreadyExists,
+            GrpcCode::PermissionDenied => ErrorKind::PermissionDenied,
+            GrpcCode::ResourceExhausted => ErrorKind::ResourceExhausted,
+            GrpcCode::FailedPrecondition => ErrorKind::FailedPrecondition,
+            GrpcCode::Internal => ErrorKind::Internal,
+        };
+        Self::named(kind, refusal.name(), refusal.to_string())
+    }
+}
+
+/// The request is not well formed: nothing began.
+pub(crate) fn invalid(message: impl Into<String>) -> RequestError {
+    RequestError::named(ErrorKind::InvalidArgument, "ValidationException", message)
+}
+
+/// The node cannot serve now, and changed nothing. A client may retry at another node.
+pub(crate) fn unavailable(message: impl Into<String>) -> RequestError {
+    RequestError::named(ErrorKind::Unavailable, "KMSInternalException", message)
+}
+
+/// It may have happened or not: the audit log will tell, by its request id.
+pub(crate) fn outcome_unknown(message: impl std::fmt::Display) -> RequestError {
+    RequestError::named(
+        ErrorKind::OutcomeUnknown,
+        "OutcomeUnknownException",
+        format!(
+            "outcome unknown: {message}; retry with the same request id, or look for it in the audit log"
+        ),
+    )
+}
+
+/// It cannot be done in this state.
+pub(crate) fn precondition(message: impl Into<String>) -> RequestError {
+    RequestError::named(ErrorKind::FailedPrecondition, "KMSInvalidStateException", message)
+}
+
+/// The caller's certificate or proof does not allow the call.
+pub(crate) fn permission_denied(message: impl Into<String>) -> RequestError {
+    RequestError::new(ErrorKind::PermissionDenied, message)
+}
+
+/// An error without a remedy for the caller, such as a bug.
+pub(crate) fn internal(message: impl Into<String>) -> RequestError {
+    RequestError::new(ErrorKind::Internal, message)
+}
+
+/// `<domain>:<log index>:<position>`.
+pub(crate) fn revision_text(domain: &str, revision: Revision) -> String {
+    format!("{domain}:{}:{}", revision.log_index, revision.position)
 }

@@ -6,12 +6,17 @@ use std::path::Path;
 use conclave_proto::v1::{InitMember, ListAuditRequest};
 use tonic::metadata::{MetadataMap, MetadataValue};
 
-use crate::folder::DataDir;
+use crate::config::{Config, is_host_port};
+use crate::data_dir::DataDir;
+use crate::execute::request::CallMeta;
+use crate::membership::verify::check_nodes;
+use crate::rpc::audit::is_valid_audit_filter;
+use crate::rpc::metadata::{ATTEMPT_AGE_MS, REQUEST_ID};
 
 /// A configuration file's text.
 pub fn config(text: &str) -> bool {
     let path = Path::new("/conclave.toml");
-    match crate::config::Config::parse(text, path, Path::new("/")) {
+    match Config::parse(text, path, Path::new("/")) {
         Ok(config) => {
             assert!(host_port(&config.api.advertise) && host_port(&config.peer.advertise));
             true
@@ -25,20 +30,18 @@ pub fn config(text: &str) -> bool {
 
 /// An address as members give it.
 pub fn host_port(text: &str) -> bool {
-    crate::config::is_host_port(text)
+    is_host_port(text)
 }
 
 /// The headers that each call may carry.
 pub fn call_headers(request_id: &[u8], age_ms: &[u8]) -> bool {
     let mut headers = MetadataMap::new();
-    for (name, value) in
-        [(crate::meta::REQUEST_ID, request_id), (crate::meta::ATTEMPT_AGE_MS, age_ms)]
-    {
+    for (name, value) in [(REQUEST_ID, request_id), (ATTEMPT_AGE_MS, age_ms)] {
         if let Ok(value) = MetadataValue::try_from(value) {
             headers.insert(name, value);
         }
     }
-    crate::meta::CallMeta::parse(&headers).is_ok_and(|meta| {
+    CallMeta::parse(&headers).is_ok_and(|meta| {
         assert!(meta.request_id.as_str().len() <= 128);
         true
     })
@@ -46,12 +49,12 @@ pub fn call_headers(request_id: &[u8], age_ms: &[u8]) -> bool {
 
 /// The nodes that a founding or an admission names.
 pub fn nodes(nodes: &[InitMember], max: usize) -> bool {
-    crate::ceremony::founding::check_nodes(nodes, max).is_ok()
+    check_nodes(nodes, max).is_ok()
 }
 
 /// What a listing of the audit log asks for.
 pub fn audit_filter(request: &ListAuditRequest) -> bool {
-    crate::api::audit::is_valid_audit_filter(request)
+    is_valid_audit_filter(request)
 }
 
 /// A node's data folder, as at a start: its enrolment key, its domain and the shares there.

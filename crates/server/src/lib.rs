@@ -1,44 +1,41 @@
-//! The node: listeners, identity, codecs, ceremonies. A thin shell around the pure crates.
+//! A Conclave node: the I/O shell around the pure crates `kms`, `seal` and `store`.
 //!
-//! Read [`requests`] and [`executor`] for the way of a request, [`hosted`] for what a node holds, [`ceremony`]
-//! for founding, unsealing, sharing and changing members, [`keeper`] for what a node does unasked.
+//! To follow a request such as Encrypt, read `rpc/kms.rs`, `execute/request.rs` and
+//! `execute/commit.rs`.
+//!
+//! Each module imports only modules further down in this table:
+//!
+//! | module | job |
+//! |---|---|
+//! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
+//! | `reconcile` | background loops |
+//! | `membership` | init, adding and removing nodes, replacing operator shares |
+//! | `admin` | audited procedures, dealing root keys, draining |
+//! | `unseal` | from the stored share to an open node |
+//! | `execute`, `status` | committing requests and system events; the cluster status |
+//! | `node` | the state of the process |
+//! | `hosted` | the state of the domain: replica, seal and keyring |
+//! | [`recovery`] | offline recovery from a single disk |
+//! | `peer`, `data_dir`, `config`, `memory`, `error` | the foundations |
 
-mod api;
-mod ceremony;
-mod certificates;
+mod admin;
 mod config;
-mod counters;
-mod credentials;
-mod descriptors;
-mod dialer;
-mod drain;
-mod echo;
+mod data_dir;
 mod error;
-mod executor;
-mod folder;
+mod execute;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosted;
-mod joining;
-mod keeper;
-mod listener;
+mod membership;
 mod memory;
-mod meta;
+mod monitoring;
 mod node;
-mod offload;
 mod peer;
-mod pending;
-mod probe;
+mod reconcile;
 pub mod recovery;
-mod refusals;
-mod requests;
-mod resealing;
-mod scheduler;
+mod rpc;
 mod status;
-mod system_events;
-mod throttle;
-mod token;
-mod web;
+mod unseal;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -46,21 +43,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
+use conclave_transport::{
+    API_PROFILE, Certificates, Listener, PEER_PROFILE, Quota, TlsLoadError, reserve_descriptors,
+};
 use rustix::process::{Signal, getpid, kill_process};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
-pub use config::{Config, ConfigError, LogFormat};
-pub use echo::echo;
-pub use error::StartError;
-pub use folder::DataDirError;
+use crate::admin::drain::drain_for_shutdown;
+use crate::membership::join::start_joining;
+use crate::memory::{protect_memory, warn_of_unlocked_secrets};
+use crate::monitoring::probe::serve_probes;
+use crate::monitoring::routes::probe_router;
+use crate::node::{Node, NodeHooks};
+use crate::reconcile::start_reconcilers;
+use crate::reconcile::throttle_audit::audit_throttling;
+use crate::rpc::api_listener::ApiApp;
+use crate::rpc::peer_listener::{PeerApp, peer_router};
 
-use crate::certificates::{Certificates, TlsLoadError};
-use crate::listener::{API_PROFILE, Listener, PEER_PROFILE, Quota};
-use crate::node::{ApiApp, Node, NodeHooks, PeerApp};
+pub use config::{Config, ConfigError, LogFormat};
+pub use data_dir::error::DataDirError;
+pub use node::start_error::StartError;
 
 /// Runs a node until SIGTERM or SIGINT, on a runtime of its own. The first signal drains the node before
 /// the stop, a second signal stops the node at once.
@@ -91,7 +97,7 @@ pub fn run_tested(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartEr
 
 async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     start_logging(&config);
-    memory::protect_memory(config.secret_pages);
+    protect_memory(config.secret_pages);
     let tested = self_test::check(self_tests);
     if let Err(failed) = &tested {
         error!(%failed, "this node stays sealed");
@@ -116,12 +122,11 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
 
     let hangup = signal(SignalKind::hangup()).map_err(StartError::Signals)?;
     let quota = Quota {
-        connections: descriptors::reserve_descriptors(config.limits.connections),
+        connections: reserve_descriptors(config.limits.connections),
         per_source: config.limits.connections_per_address,
     };
 
-    let hooks =
-        NodeHooks { peer_router: peer::peer_router, start_reconcilers: keeper::start_reconcilers };
+    let hooks = NodeHooks { peer_router, start_reconcilers, start_joining };
     let (stop, stopped) = watch::channel(false);
     let (failed, mut failure) = mpsc::channel(1);
     let node =
@@ -129,17 +134,17 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
             .await?;
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
     tokio::spawn(Arc::clone(&certificates).run_reloader(hangup));
-    tokio::spawn(throttle::audit_throttling(Arc::downgrade(&node), stopped.clone()));
-    tokio::spawn(memory::warn_of_unlocked_secrets(stopped.clone()));
+    tokio::spawn(audit_throttling(Arc::downgrade(&node), stopped.clone()));
+    tokio::spawn(warn_of_unlocked_secrets(stopped.clone()));
     if let Some((listener, metrics)) = probe_listener {
-        let router = web::probe_router(Arc::clone(&node), metrics);
-        tokio::spawn(probe::serve_probes(listener, router, stopped.clone()));
+        let router = probe_router(Arc::clone(&node), metrics);
+        tokio::spawn(serve_probes(listener, router, stopped.clone()));
     }
     let api = Listener {
         profile: API_PROFILE,
         quota,
         tls: certificates.watch(),
-        app: Arc::new(ApiApp { router: api::api_router(&node), node: Some(Arc::clone(&node)) }),
+        app: Arc::new(ApiApp::new(&node)),
         counters: Arc::clone(&node.api_counters),
     };
     let peers = Listener {
@@ -149,8 +154,8 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
         app: Arc::new(PeerApp(Arc::clone(&node))),
         counters: Arc::clone(&node.peer_counters),
     };
-    let api = tokio::spawn(listener::serve(api_listener, api, stopped.clone()));
-    let peers = tokio::spawn(listener::serve(peer_listener, peers, stopped));
+    let api = tokio::spawn(conclave_transport::serve(api_listener, api, stopped.clone()));
+    let peers = tokio::spawn(conclave_transport::serve(peer_listener, peers, stopped));
     let ended = tokio::select! {
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
@@ -159,7 +164,7 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     info!("stopping");
     if ended.is_ok() {
         tokio::select! {
-            () = drain::drain_for_shutdown(&node) => {}
+            () = drain_for_shutdown(&node) => {}
             _ = terminate.recv() => info!("told to stop again: stopping at once"),
             _ = interrupt.recv() => info!("told to stop again: stopping at once"),
         }
@@ -186,19 +191,8 @@ fn kill_own_process() {
     let _ = kill_process(getpid(), Signal::KILL);
 }
 
-/// Connections that the kernel keeps for us until they are accepted; it may keep fewer
-/// (`net.core.somaxconn`). The default, 128, is less than a crowd that comes back after a failure,
-/// and what does not fit then is lost without a word.
-const BACKLOG: u32 = 4_096;
-
 fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
-    let listen = || {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        socket.listen(BACKLOG)
-    };
-    listen().map_err(|source| StartError::Bind { address, source })
+    conclave_transport::bind(address).map_err(|source| StartError::Bind { address, source })
 }
 
 fn start_logging(config: &Config) {

@@ -3,10 +3,9 @@
 use std::time::Duration;
 
 use conclave_memory::{Confinement, PageKind, prepare, usage};
+use conclave_transport::shutdown_requested;
 use tokio::sync::watch;
 use tracing::{info, warn};
-
-use crate::listener::shutdown_requested;
 
 /// Between looks at whether all secrets have found secret pages.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);

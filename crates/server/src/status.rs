@@ -11,15 +11,15 @@ use conclave_replica::log::Room;
 use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_store::Kind;
+use conclave_transport::call;
 use futures::future::join_all;
-use tokio::sync::Mutex;
 
-use crate::ceremony::recovering::RECOVERY_PENDING;
-use crate::dialer::RequiredProof;
 use crate::hosted::HostedDomain;
-use crate::node::{NO_QUORUM, Node};
-use crate::peer;
-use crate::token::HsmToken;
+use crate::hosted::hsm_token::HsmToken;
+use crate::hosted::status_texts::{NO_QUORUM, RECOVERY_PENDING};
+use crate::node::Node;
+use crate::peer::client::STATUS_TIMEOUT;
+use crate::peer::dialer::RequiredProof;
 
 /// The answer of this node to another node.
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
@@ -75,9 +75,6 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         spare_voters: replica.spare_voters,
     }
 }
-
-/// The last answer about all members, and when this node began to ask them.
-pub(crate) type StatusCache = Mutex<Option<(Instant, StatusResponse)>>;
 
 /// The whole answer: public values only, so a sealed node gives it too. Each question to another node costs a TLS handshake,
 /// so callers that wait at the same time get the same answer.
@@ -210,9 +207,9 @@ pub(crate) async fn fetch_member_status(
 ) -> Option<(NodeStatusResponse, bool)> {
     let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
     let fetch = async |required| {
-        let mut client = peer::client(node, &member.name, &member.peer, to, required).ok()?;
+        let mut client = node.dialer.client(&member.name, &member.peer, to, required).ok()?;
         let reports = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
-        peer::call(peer::STATUS_TIMEOUT, reports).await.ok()
+        call(STATUS_TIMEOUT, reports).await.ok()
     };
     let (proven, any) = tokio::join!(fetch(RequiredProof::Open), fetch(RequiredProof::None));
     if let Some(report) = proven {

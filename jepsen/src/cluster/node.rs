@@ -76,7 +76,7 @@ impl Node {
              peer.listen = '{peer}'
              probe = {{ listen = '{probe}', metrics = true, allow_remote = true }}
              tls = {{ ca = '../ca.pem', cert = '../{name}.pem', key = '../{name}.key' }}
-             log.level = 'info,openraft=error,conclave_server::probe=debug'
+             log.level = 'info,openraft=error,conclave_server::monitoring::probe=debug'
              raft.snapshot_entries = {}\n",
             setup.snapshot_entries
         );

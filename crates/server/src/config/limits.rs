@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-use super::{ConfigError, check_range};
+use crate::config::error::{ConfigError, check_range};
 
 /// `[limits]` as it is written.
 #[derive(Debug, Deserialize, Default)]

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use serde::Deserialize;
 
-use super::ConfigError;
+use crate::config::error::ConfigError;
 
 /// `[probe]` as it is written.
 #[derive(Debug, Deserialize)]

@@ -9,7 +9,7 @@ use conclave_hsm::{IvSource, PinSource, Settings, TokenSelector};
 use conclave_seal::SealKind;
 use serde::Deserialize;
 
-use super::ConfigError;
+use crate::config::error::ConfigError;
 
 /// Longest token label, serial number and variable name, bytes. PKCS#11 has room for 32 and 16;
 /// the rest is for modules that are not so strict.

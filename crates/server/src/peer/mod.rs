@@ -1,12 +1,7 @@
-//! What nodes say to each other beside Raft: greetings, founding, admission, shares, status.
-//!
-//! Every caller is a node of this cluster, by its certificate; one that was removed is refused.
-//! Calls about a domain carry cluster, domain and the target's Raft id, and any other node refuses
-//! them.
+//! Calls to other nodes, and the mutual proofs of being open. The handlers for incoming calls are
+//! in `rpc`.
 
-mod client;
-mod members;
-mod router;
-
-pub(crate) use client::{Client, STATUS_TIMEOUT, call, client, client_through, unproven_client};
-pub(crate) use router::peer_router;
+pub(crate) mod client;
+pub(crate) mod credentials;
+pub(crate) mod dialer;
+mod proven_stream;

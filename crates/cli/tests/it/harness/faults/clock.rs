@@ -62,7 +62,7 @@ pub fn with_clocks_of_their_own(cluster: &mut Cluster) -> Vec<Clock> {
         }
         let config = &cluster.node(id).config;
         let quiet = fs::read_to_string(config).unwrap();
-        let level = "\n[log]\nlevel = \"info,conclave_server=debug\"\n";
+        let level = "\n[log]\nlevel = \"info,conclave_server=debug,conclave_transport=debug\"\n";
         fs::write(config, quiet + level).unwrap();
     }
     for file in fs::read_dir(&fresh).unwrap() {

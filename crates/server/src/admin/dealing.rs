@@ -1,0 +1,322 @@
+//! Dealing a new root key. A change of members, a rotation of the root key and new operator shares have these steps in
+//! common.
+//!
+//! 1. Reserve a number for the dealing.
+//! 2. Send all members their shares. Each member stores its share and acknowledges this.
+//! 3. Commit the change. The dealing is complete if all members have acknowledged, and pending if not.
+//!
+//! If the command breaks off before step 3, only the number is lost. `tending` serves the members that were away.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use conclave_crypto::SystemEntropy;
+use conclave_proto::record::{Admissions, Members, ShareCounter};
+use conclave_replica::MembersError;
+use conclave_seal::dealing::{self, NewOperators, PlanError};
+use conclave_seal::members::recipients;
+use conclave_seal::{Dealing, EpochNumber, Ground, RaftId, SealKind};
+use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
+use conclave_transport::call;
+use futures::future::join_all;
+use prost::Message;
+use tracing::{info, warn};
+
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
+use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::execute::system_events::SystemEvent;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::hosted::records::{Guards, read_with_guard};
+use crate::node::pending::StartKeysByMember;
+use crate::peer::dialer::RequiredProof;
+use crate::unseal::effects::apply_effects_for_request;
+
+/// How long a member may take to store its share. A slow HSM may need most of this time. A member that takes longer gets the
+/// share again later.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+/// How often a dealing begins anew, because another change of the same records came first. Such changes are rare, so a higher
+/// number shows a fault.
+const DEALINGS_MAX: u32 = 3;
+
+/// The members that get shares of a new root key, and the changes that are committed with the dealing.
+pub(crate) struct DealingChange {
+    /// The members that get shares.
+    pub(crate) members: Members,
+    /// Digest of the members record that this change rests on. The change conflicts if the record changes.
+    pub(crate) members_guard: Option<GuardDigest>,
+    /// Whether the voters change too.
+    pub(crate) changes_voters: bool,
+    /// Whether a new domain key must follow. A removed node or the process of an abandoned admission knows the present key.
+    pub(crate) owes_rotation: bool,
+    /// Whether the share threshold must not fall, although a member leaves.
+    pub(crate) keeps_threshold: bool,
+    /// New members. Nothing is committed until they have stored their shares.
+    pub(crate) must_store: Vec<RaftId>,
+    /// A new operator key.
+    pub(crate) operators: Option<NewOperators>,
+    /// After a theft, only known processes get a share, and members without an acknowledgement get none later. They must be
+    /// replaced.
+    pub(crate) theft: Option<TheftDealing>,
+}
+
+/// The additional parts of a dealing after a theft.
+pub(crate) struct TheftDealing {
+    pub(crate) start_keys: StartKeysByMember,
+    pub(crate) operators: NewOperators,
+}
+
+impl DealingChange {
+    /// A dealing to the present members.
+    pub(crate) fn deal_to(members: Members, members_guard: Option<GuardDigest>) -> Self {
+        Self {
+            members,
+            members_guard,
+            changes_voters: false,
+            keeps_threshold: false,
+            owes_rotation: false,
+            must_store: Vec::new(),
+            operators: None,
+            theft: None,
+        }
+    }
+
+    /// A change of members. A majority of the next ones must store a share, so they must be open.
+    pub(crate) fn members_change(
+        next: Members,
+        members_guard: Option<GuardDigest>,
+        must_store: Vec<RaftId>,
+    ) -> DealingChange {
+        DealingChange {
+            changes_voters: true,
+            owes_rotation: true,
+            must_store,
+            ..DealingChange::deal_to(next, members_guard)
+        }
+    }
+}
+
+impl AdminProcedure<'_> {
+    /// Deals a new root key, sends all members their shares, and commits the change. If another change of the same records
+    /// came first, the dealing begins anew. If the members changed, the order ends with an error.
+    pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, RequestError> {
+        let mut attempt = 1;
+        loop {
+            match self.deal_once(&change).await {
+                Err(StepError::Conflict)
+                    if attempt < DEALINGS_MAX && self.has_same_members(&change) =>
+                {
+                    info!(attempt, "what this dealing rests on has changed: it begins anew");
+                    attempt += 1;
+                    // The keeper would do this soon. If this fails, the next dealing gives the reason.
+                    let _ = self.hosted.refresh_keyring();
+                }
+                dealt => return Ok(dealt?),
+            }
+        }
+    }
+
+    /// Whether the members are the same as when the change was prepared.
+    fn has_same_members(&self, change: &DealingChange) -> bool {
+        let members = RecordId::singleton(Kind::Members);
+        self.hosted.replica.view().guard(&members) == change.members_guard
+    }
+
+    async fn deal_once(&self, change: &DealingChange) -> Result<EpochNumber, StepError> {
+        let (hosted, theft) = (self.hosted, change.theft.as_ref());
+        let names: Vec<&str> =
+            change.members.members.iter().map(|member| member.name.as_str()).collect();
+        let (mut inputs, mut guards) = dealing_inputs(hosted)?;
+        inputs.epochs.owes_rotation |= change.owes_rotation;
+        guards.insert(RecordId::singleton(Kind::Members), change.members_guard);
+        let (number, reserved) = self.reserve_epoch(&inputs, &guards, &names).await?;
+        guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);
+        // The root key of an abandoned dealing must not prove that a recipient is open.
+        if let Some(dealings) = hosted.dealings() {
+            let effects = hosted.seal().drop_given_up(&dealings);
+            apply_effects_for_request(hosted, effects)?;
+        }
+
+        let mut recipients =
+            recipients(&change.members.members).map_err(|error| precondition(error.to_string()))?;
+        for recipient in &mut recipients {
+            let start_key = theft.and_then(|theft| theft.start_keys.get(&recipient.raft_id));
+            recipient.enrolment_key = *start_key.unwrap_or(&recipient.enrolment_key);
+        }
+        if theft.is_some() {
+            // Who still has a share under the operator key before this one stores a new share now, or never.
+            inputs.operator.previous = None;
+        }
+        let operators = theft.map(|theft| &theft.operators).or(change.operators.as_ref());
+        let threshold_min =
+            if change.keeps_threshold { inputs.epochs.newest().threshold } else { 1 };
+        let dealt = hosted.with_keyring(|keyring| {
+            let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+            dealing::plan_with_threshold(
+                keyring,
+                &inputs,
+                number,
+                &recipients,
+                threshold_min,
+                operators,
+                &mut SystemEntropy,
+            )
+            .map_err(|error| match error {
+                // The domain keys have changed, or the keyring is out of date.
+                PlanError::DomainKeys => StepError::Conflict,
+                error => precondition(error.to_string()).into(),
+            })
+        })?;
+        let acknowledged = self.deliver_shares(&dealt, change).await?;
+        let writes = dealt
+            .writes(&acknowledged, theft.is_some())
+            .map_err(|error| unavailable(error.to_string()))?;
+        let missing = names.len() - acknowledged.len();
+        let parameters = vec![
+            ("step", "commit".to_owned()),
+            ("epoch", number.to_string()),
+            ("threshold", dealt.epoch.threshold.to_string()),
+            ("missing", missing.to_string()),
+        ];
+        let index = if change.changes_voters {
+            self.change_voters(change, writes, &guards, parameters, &names).await?
+        } else {
+            self.commit_step(guards, writes, &parameters, &names).await?.log_index.0
+        };
+        info!(epoch = %number, members = ?names, missing, "a new root key was dealt");
+        self.adopt_root(&dealt, index).await;
+        Ok(number)
+    }
+
+    async fn reserve_epoch(
+        &self,
+        inputs: &Ground,
+        guards: &Guards,
+        names: &[&str],
+    ) -> Result<(EpochNumber, Option<GuardDigest>), StepError> {
+        let (counter, counter_guard) =
+            read_with_guard(&self.hosted.replica.view(), Kind::ShareCounter)?;
+        let (number, reserve) = dealing::reserve(&counter, &inputs.epochs)
+            .map_err(|error| unavailable(error.to_string()))?;
+        let mut guards = guards.clone();
+        guards.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
+        let parameters = [("step", "deal".to_owned()), ("epoch", number.to_string())];
+        let revision = self.commit_step(guards, vec![reserve], &parameters, names).await?;
+        // Once a later dealing has begun, this one must not be committed: nodes keep the root key of the last one only.
+        let replica = &self.hosted.replica;
+        let applied = replica.wait_applied(revision.log_index.0, Instant::now() + STEP_TIMEOUT);
+        applied.await.map_err(|error| unavailable(error.to_string()))?;
+        let (counter, reserved) = read_with_guard(&replica.view(), Kind::ShareCounter)?;
+        match ShareCounter::decode(counter.as_ref()) {
+            Ok(counter) if counter.last_dealt == number.0 => Ok((number, reserved)),
+            _ => Err(StepError::Conflict),
+        }
+    }
+
+    /// Sends all members their shares. Returns the members that have stored theirs, with their kinds of seal.
+    async fn deliver_shares(
+        &self,
+        dealt: &Dealing,
+        change: &DealingChange,
+    ) -> Result<BTreeMap<RaftId, SealKind>, RequestError> {
+        let plan = dealt.plan();
+        let sent = dealt.deliveries.iter().map(async |delivery| {
+            let members = &change.members.members;
+            let member = members.iter().find(|member| member.raft_id == delivery.to.0);
+            let member = member.ok_or_else(|| unavailable("a share was dealt to nobody"))?;
+            let theft = change.theft.as_ref();
+            if theft.is_some_and(|theft| !theft.start_keys.contains_key(&delivery.to)) {
+                return Err(unavailable(format!(
+                    "the start code of {} was not given",
+                    member.name
+                )));
+            }
+            let mut client = self.client(member, RequiredProof::Open)?;
+            let stored = client.store_share(delivery.to_request(&plan));
+            let stored = call(STORE_TIMEOUT, stored).await.map_err(|error| {
+                let (name, reason) = (&member.name, error.message);
+                unavailable(format!("{name} did not store its share: {reason}"))
+            })?;
+            let (domain, dealing) = (self.hosted.domain_id(), &plan.dealing);
+            let has_stored =
+                |seal: &SealKind| dealing.has_stored(domain, delivery.to, *seal, &stored.signature);
+            SealKind::parse(&stored.seal).filter(has_stored).ok_or_else(|| {
+                unavailable(format!("{} does not show that it stored its share", member.name))
+            })
+        });
+        let mut acknowledged = BTreeMap::new();
+        for (delivery, stored) in dealt.deliveries.iter().zip(join_all(sent).await) {
+            match stored {
+                Ok(seal) => {
+                    acknowledged.insert(delivery.to, seal);
+                }
+                Err(error) if change.must_store.contains(&delivery.to) => return Err(error),
+                Err(error) => warn!(reason = error.message, "a share was not stored yet"),
+            }
+        }
+        Ok(acknowledged)
+    }
+
+    async fn change_voters(
+        &self,
+        change: &DealingChange,
+        mut writes: Vec<Write>,
+        guards: &Guards,
+        parameters: Vec<(&'static str, String)>,
+        names: &[&str],
+    ) -> Result<u64, StepError> {
+        let hosted = self.hosted;
+        let now_ms = hosted
+            .replica
+            .now_ms()
+            .ok_or_else(|| unavailable("cluster time is not known yet; retry"))?;
+        let resources = names.iter().map(|&name| name.to_owned()).collect();
+        let event =
+            SystemEvent { parameters, ..SystemEvent::by(self.caller, "ChangeMembers", resources) };
+        let mut guards = guards.clone();
+        let (mut admissions, admissions_guard) = {
+            let view = hosted.replica.view();
+            let id = RecordId::singleton(Kind::Admissions);
+            let blob = view.blob(&id).ok().flatten().unwrap_or_default();
+            let admissions = Admissions::decode(blob.as_ref());
+            (admissions.map_err(|_| unavailable("the admissions cannot be read"))?, view.guard(&id))
+        };
+        guards.insert(RecordId::singleton(Kind::Admissions), admissions_guard);
+        admissions.admissions.retain(|admission| {
+            admission.member.as_ref().is_some_and(|member| !names.contains(&member.name.as_str()))
+        });
+        let mut members = change.members.clone();
+        members.members.sort_by_key(|member| member.raft_id);
+        writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
+        writes.push(Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec()));
+        let entry = event.encrypt(hosted, now_ms)?;
+        let record = member_change(&writes, entry).map_err(|error| invalid(error.to_string()))?;
+        let voters: Vec<u64> = members.members.iter().map(|member| member.raft_id).collect();
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let changed = hosted.replica.change_members(&voters, record, &guards, deadline).await;
+        changed.map_err(|error| match error {
+            MembersError::Overtaken => StepError::Conflict,
+            error => unavailable(format!("the members did not change: {error}")).into(),
+        })
+    }
+
+    /// This node made the root key, so it opens the new share epoch without the shares of others.
+    pub(crate) async fn adopt_root(&self, dealt: &Dealing, index: u64) {
+        let hosted = self.hosted;
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        if hosted.replica.wait_applied(index, deadline).await.is_err() {
+            return;
+        }
+        let is_member = hosted.share_epochs().is_some_and(|epochs| {
+            epochs.get(dealt.epoch.number).is_some_and(|e| e.holder(hosted.raft_id()).is_some())
+        });
+        if is_member {
+            hosted.adopt_root(dealt.epoch.number, dealt.root.duplicate());
+        }
+        // After a loss of power, sealed nodes have only the records that their disks know to be committed.
+        if hosted.replica.settle(deadline).await.is_err() {
+            warn!(
+                "the new root key is committed, but a majority may not know this after a loss of power"
+            );
+        }
+    }
+}

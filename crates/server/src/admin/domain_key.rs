@@ -1,0 +1,73 @@
+//! Automatic rotation of the domain key, after the removal of a node or a change of operators.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_crypto::SystemEntropy;
+use conclave_seal::keyring::rotation::DomainKeyEpochs;
+use tracing::info;
+
+use crate::error::{RequestError, unavailable};
+use crate::execute::system_events::{SystemEvent, commit_event_once};
+use crate::hosted::HostedDomain;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Whether a removed node or former operators may know the domain key, and no share epoch is pending.
+pub(crate) fn owes_rotation(hosted: &HostedDomain) -> bool {
+    let epochs = hosted.share_epochs();
+    epochs.is_some_and(|epochs| epochs.owes_rotation && epochs.pending.is_none())
+}
+
+/// The epoch of the domain key in use.
+pub(crate) fn current_domain_key(hosted: &HostedDomain) -> Option<u32> {
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
+    epochs.map(|epochs| epochs.current)
+}
+
+/// Makes new domain keys while `is_due` says so.
+pub(crate) async fn rotate_domain_key_while(
+    hosted: &Arc<HostedDomain>,
+    is_due: impl Fn(&HostedDomain) -> bool,
+    deadline: Instant,
+) -> Result<(), RequestError> {
+    while is_due(hosted) {
+        if !hosted.is_open() {
+            return Err(unavailable("this node was sealed before there was a new domain key"));
+        }
+        // Another node may be first, and this one may not have the newest root key yet.
+        let rotated = rotate_domain_key(hosted).await;
+        if Instant::now() >= deadline {
+            rotated?;
+            return Err(unavailable("there is no new domain key yet; see `conclave status`"));
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// A new domain key without anybody's order.
+pub(crate) async fn rotate_domain_key(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
+    let Some(now_ms) = hosted.replica.now_ms() else { return Ok(()) };
+    let change = hosted.with_keyring(|keyring| {
+        let view = hosted.replica.view();
+        keyring.map(|keyring| keyring.rotate_domain_key(&view, now_ms, &mut SystemEntropy))
+    });
+    let change = match change {
+        None => return Ok(()),
+        Some(change) => change.map_err(|error| unavailable(error.to_string()))?,
+    };
+    let event = SystemEvent {
+        action: "RotateDomainKey",
+        resources: vec![domain_key_resource(change.epochs.current)],
+        ..SystemEvent::default()
+    };
+    commit_event_once(hosted, &event, &change.writes, change.guards).await?;
+    info!(epoch = change.epochs.current, "a new domain key, since others could reach the old one");
+    Ok(())
+}
+
+/// How audit entries name a domain key.
+pub(crate) fn domain_key_resource(epoch: u32) -> String {
+    format!("domain-key/{epoch}")
+}

@@ -1,0 +1,122 @@
+//! Takes a node out of service without an effect on clients: the node accepts no new requests, finishes the open ones, and
+//! hands over the leadership.
+//!
+//! A drained node still replicates and votes, and answers `status` and the operators. `conclave node undrain` or a restart
+//! puts the node back into service. The state is not stored: most nodes are drained for a restart, and should serve after it.
+//! A node also drains itself before it stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_proto::peer::NodeStatusRequest;
+use conclave_seal::RaftId;
+use conclave_transport::call;
+use futures::future::join_all;
+use tracing::{info, warn};
+
+use crate::error::{RequestError, unavailable};
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::node::gate::{DRAINED, STOPPING};
+use crate::peer::client::STATUS_TIMEOUT;
+use crate::peer::dialer::RequiredProof;
+
+/// How many log entries the next leader may lack when it is chosen. It gets them before its election.
+const TARGET_LAG_MAX: u64 = 64;
+/// How long open requests may take to end. Requests have a deadline of their own (8 s).
+pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
+/// The same for a node that stops.
+const SHUTDOWN_FINISH_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Drains this node. When this returns, another node leads and no request is open.
+pub(crate) async fn drain_this_node(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+) -> Result<(), RequestError> {
+    node.gate.close(DRAINED);
+    hosted.replica.set_reluctant(true);
+    transfer_leadership(node, hosted).await.map_err(unavailable)?;
+    if !node.gate.wait_until_idle(FINISH_TIMEOUT).await {
+        return Err(unavailable(
+            "drained, but requests are still open; repeat it to wait for them",
+        ));
+    }
+    info!("drained by order");
+    Ok(())
+}
+
+/// Drains a node that stops. The node stops even if this fails.
+pub(crate) async fn drain_for_shutdown(node: &Arc<Node>) {
+    node.gate.close(STOPPING);
+    let Some(hosted) = node.hosted() else { return };
+    hosted.replica.set_reluctant(true);
+    if let Err(reason) = transfer_leadership(node, &hosted).await {
+        warn!(reason, "stopping without handing leadership over: the others will elect");
+    }
+    if !node.gate.wait_until_idle(SHUTDOWN_FINISH_TIMEOUT).await {
+        warn!(
+            "stopping while requests are open: their clients will be told that the outcome is unknown"
+        );
+    }
+}
+
+/// Hands the leadership to a voter that lacks only the last log entries. Does nothing if this node does not lead.
+pub(crate) async fn transfer_leadership(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+) -> Result<(), String> {
+    if !is_leader(hosted) {
+        return Ok(());
+    }
+    let targets = find_transfer_targets(node, hosted).await;
+    let mut reason = "no other voter is open, up to date and serving".to_owned();
+    for target in targets {
+        match hosted.replica.transfer_leader(target).await {
+            Ok(()) => {
+                info!(target, "leadership handed over");
+                return Ok(());
+            }
+            Err(_) if !is_leader(hosted) => return Ok(()),
+            Err(error) => reason = error.to_string(),
+        }
+    }
+    Err(reason)
+}
+
+pub(crate) fn is_leader(hosted: &HostedDomain) -> bool {
+    hosted.replica.status().leader == Some(hosted.raft_id().0)
+}
+
+/// The other voters that can lead, the best first.
+pub(crate) async fn find_transfer_targets(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+) -> Vec<u64> {
+    let status = hosted.replica.status();
+    let members = hosted.members().unwrap_or_default().members;
+    let own = hosted.raft_id().0;
+    let mut calls = Vec::new();
+    for member in members {
+        if member.raft_id == own || !status.voters.contains(&member.raft_id) {
+            continue;
+        }
+        // Only a leader knows how far the others are behind.
+        let lag = match is_leader(hosted) {
+            true => status.lags.get(&member.raft_id).copied().unwrap_or(u64::MAX),
+            false => 0,
+        };
+        calls.push(async move {
+            let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
+            let mut client =
+                node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open).ok()?;
+            let response = client.node_status(NodeStatusRequest { asker: own });
+            let response = call(STATUS_TIMEOUT, response).await.ok()?;
+            let is_suitable =
+                lag <= TARGET_LAG_MAX && !response.drained && response.state == "open";
+            is_suitable.then_some((lag, member.raft_id))
+        });
+    }
+    let mut targets: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+    targets.sort_unstable();
+    targets.into_iter().map(|(_, raft_id)| raft_id).collect()
+}

@@ -1,0 +1,87 @@
+//! `node drain` and `node undrain`: an operator's order, authorised and audited by the node that is
+//! asked, carried out by the node it is about.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::peer::DrainRequest;
+use conclave_proto::record::Member;
+use conclave_transport::call;
+
+use crate::admin::drain::{FINISH_TIMEOUT, drain_this_node, find_transfer_targets};
+use crate::admin::procedure::AdminProcedure;
+use crate::error::{ErrorKind, RequestError, precondition, unavailable};
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+
+/// Leadership moves, then open requests end.
+const DRAIN_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_add(Duration::from_secs(10));
+
+/// Drains the node of that name, or puts it back into service.
+pub(crate) async fn set_drained(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    name: &str,
+    drained: bool,
+) -> Result<(), RequestError> {
+    let action = if drained { AdminAction::DrainNode } else { AdminAction::UndrainNode };
+    let procedure = AdminProcedure::new(node, hosted, caller, action);
+    let request = DrainRequest { drained, log_index: procedure.begin(&[name]).await? };
+    procedure.refresh().await?;
+    let members = procedure.members()?.members;
+    let Some(member) = members.into_iter().find(|member| member.name == name) else {
+        return Err(precondition(format!("{name} is not a member; see `conclave node list`")));
+    };
+    if drained && !can_another_node_serve(node, hosted, &member).await {
+        return Err(precondition(format!(
+            "nobody could serve in place of {name}: unseal or undrain another voter first, or stop {name} if that is meant"
+        )));
+    }
+    if member.raft_id == hosted.raft_id().0 {
+        return apply_drain_request(node, hosted, request).await;
+    }
+    let mut client = procedure.client(&member, RequiredProof::Open)?;
+    let response = call(DRAIN_TIMEOUT, client.drain(request)).await;
+    let Err(error) = response.map_err(RequestError::from) else { return Ok(()) };
+    let message = format!("{name}: {error}");
+    match error.kind {
+        ErrorKind::FailedPrecondition => Err(precondition(message)),
+        _ => Err(unavailable(message)),
+    }
+}
+
+/// Drains this node, or ends that.
+pub(crate) async fn apply_drain_request(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    DrainRequest { drained, log_index }: DrainRequest,
+) -> Result<(), RequestError> {
+    // The network may deliver an order after a newer order.
+    if !node.gate.accept_command(log_index) {
+        return Err(precondition(
+            "a newer drain or undrain has replaced this request; see `conclave status`",
+        ));
+    }
+    if drained {
+        return drain_this_node(node, hosted).await;
+    }
+    node.gate.reopen();
+    tracing::info!("serving again by order");
+    Ok(())
+}
+
+async fn can_another_node_serve(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    drained: &Member,
+) -> bool {
+    let serves_here = hosted.is_open() && node.gate.closed_reason().is_none();
+    if drained.raft_id != hosted.raft_id().0 && serves_here {
+        return true;
+    }
+    let others = find_transfer_targets(node, hosted).await;
+    others.into_iter().any(|raft_id| raft_id != drained.raft_id)
+}

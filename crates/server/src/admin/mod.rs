@@ -1,0 +1,9 @@
+//! Procedures of operators: key rotations and draining, and the common steps of all procedures.
+//! `membership` builds on these steps.
+
+pub(crate) mod dealing;
+pub(crate) mod domain_key;
+pub(crate) mod drain;
+pub(crate) mod drain_command;
+pub(crate) mod procedure;
+pub(crate) mod root_key;

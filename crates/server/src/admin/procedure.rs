@@ -1,0 +1,201 @@
+//! An operator's command as a sequence of authorized and audited steps.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_kms::{Admin, AdminAction, Caller, Refusal, Request};
+use conclave_proto::record::{Member, Members};
+use conclave_proto::seal::SignedApproval;
+use conclave_seal::RaftId;
+use conclave_seal::approval::{self, APPROVALS_MAX, Action};
+use conclave_store::{GuardDigest, Kind, Revision, Write};
+use prost::Message;
+use tokio::sync::MutexGuard;
+
+use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
+use crate::execute::request::{commit_request, would_succeed};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::hosted::records::{Guards, read_with_guard};
+use crate::node::Node;
+use crate::peer::client::PeerClient;
+use crate::peer::dialer::RequiredProof;
+
+/// How long one step may take.
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// An order of an operator, with the steps that carry it out.
+pub(crate) struct AdminProcedure<'a> {
+    pub(crate) node: &'a Arc<Node>,
+    pub(crate) hosted: &'a Arc<HostedDomain>,
+    pub(crate) caller: &'a Caller,
+    pub(crate) action: AdminAction,
+    /// k operators signed it, so the caller needs no role.
+    pub(crate) is_approved: bool,
+}
+
+impl<'a> AdminProcedure<'a> {
+    /// The order of a caller whose role must allow it.
+    pub(crate) fn new(
+        node: &'a Arc<Node>,
+        hosted: &'a Arc<HostedDomain>,
+        caller: &'a Caller,
+        action: AdminAction,
+    ) -> Self {
+        Self { node, hosted, caller, action, is_approved: false }
+    }
+
+    /// Commits one step: authorised as the operator's, audited, with its writes.
+    ///
+    /// # Errors
+    /// [`StepError::Overtaken`] if a guard does not hold any more. An audit entry says so.
+    pub(crate) async fn commit_step(
+        &self,
+        guards: Guards,
+        writes: Vec<Write>,
+        parameters: &[(&'static str, String)],
+        resources: &[&str],
+    ) -> Result<Revision, StepError> {
+        self.commit(&self.request(self.step(guards, writes, parameters, resources))).await
+    }
+
+    fn step(
+        &self,
+        guards: Guards,
+        writes: Vec<Write>,
+        parameters: &[(&'static str, String)],
+        resources: &[&str],
+    ) -> Admin {
+        let parameters = parameters.iter();
+        Admin {
+            action: self.action,
+            resources: resources.iter().map(|&name| name.to_owned()).collect(),
+            parameters: parameters
+                .map(|(name, value)| ((*name).to_owned(), value.clone()))
+                .collect(),
+            guards,
+            writes,
+        }
+    }
+
+    fn request(&self, step: Admin) -> Request {
+        match self.is_approved {
+            true => Request::approved(step),
+            false => Request::from(step),
+        }
+    }
+
+    async fn commit(&self, request: &Request) -> Result<Revision, StepError> {
+        let counters = &self.node.request_counters;
+        let committed_request =
+            commit_request(self.hosted, counters, self.caller, Duration::ZERO, request).await?;
+        if matches!(committed_request.reply, Err(Refusal::Overtaken)) {
+            return Err(StepError::Conflict);
+        }
+        let (_, revision) = committed_request.into_response(&self.hosted.domain_name())?;
+        Ok(revision)
+    }
+
+    /// Authorises the order and writes one audit entry, however often the client retries. Returns the log index at which
+    /// the first attempt began, so that a late attempt can leave newer changes alone.
+    pub(crate) async fn begin(&self, resources: &[&str]) -> Result<u64, RequestError> {
+        let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
+        let request = if self.is_approved { Request::approved(step) } else { Request::once(step) };
+        Ok(self.commit(&request).await?.log_index.0)
+    }
+
+    /// Waits until no other change of the members or of the root key is under way, and the records here are up to date. A
+    /// caller without the right to such a change does not wait.
+    pub(crate) async fn lock_and_refresh(&self) -> Result<MutexGuard<'_, ()>, RequestError> {
+        self.authorize().await?;
+        let lock = self.node.admin_lock.lock().await;
+        self.refresh().await?;
+        Ok(lock)
+    }
+
+    /// Brings the records here up to date, and checks the caller's role against these records.
+    pub(crate) async fn refresh(&self) -> Result<(), RequestError> {
+        read_barrier(self.hosted, Instant::now() + COMMIT_TIMEOUT).await?;
+        self.authorize().await
+    }
+
+    /// Checks the caller's role against the records here. Only a denial is audited.
+    async fn authorize(&self) -> Result<(), RequestError> {
+        let request = self.request(self.step(Guards::new(), Vec::new(), &[], &[]));
+        if !would_succeed(self.hosted, self.caller, &request)? {
+            self.commit(&request).await?;
+        }
+        Ok(())
+    }
+
+    /// The numbers of the operators who approved this at `since_ms` or later, for the audit log.
+    ///
+    /// # Errors
+    /// If fewer than k operators approved.
+    pub(crate) fn check_approvals(
+        &self,
+        action: &Action,
+        approvals: &[SignedApproval],
+        since_ms: u64,
+    ) -> Result<String, RequestError> {
+        if approvals.len() > APPROVALS_MAX {
+            return Err(invalid(format!("at most {APPROVALS_MAX} approvals in one request")));
+        }
+        let record = dealing_inputs(self.hosted)?.0.operator;
+        // Not the time of the cluster, which a stolen member may have moved ahead.
+        let now_ms = self.hosted.replica.own_clock_ms();
+        let since_ms = since_ms.max(self.members()?.theft_ms);
+        let domain = self.hosted.domain_id();
+        let approved = approval::check(action, approvals, domain, &record, (since_ms, now_ms));
+        let operators = approved.map_err(|error| precondition(error.to_string()))?;
+        let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
+        Ok(operators.join(","))
+    }
+
+    pub(crate) fn members(&self) -> Result<Members, RequestError> {
+        self.hosted.members().ok_or_else(|| unavailable("no members known here yet"))
+    }
+
+    /// The members, and the guard for this version of the record.
+    pub(crate) fn members_with_guard(
+        &self,
+    ) -> Result<(Members, Option<GuardDigest>), RequestError> {
+        let (blob, guard) = read_with_guard(&self.hosted.replica.view(), Kind::Members)?;
+        let members = Members::decode(blob.as_ref())
+            .map_err(|_| unavailable("the members record cannot be read here"))?;
+        Ok((members, guard))
+    }
+
+    pub(crate) fn client(
+        &self,
+        member: &Member,
+        wanted: RequiredProof,
+    ) -> Result<PeerClient, RequestError> {
+        let to = Some((self.hosted.domain_id(), RaftId(member.raft_id)));
+        self.node.dialer.client(&member.name, &member.peer, to, wanted)
+    }
+}
+
+/// Why a step failed.
+pub(crate) enum StepError {
+    /// Another change of the same records came first. Nothing was written, and the order must begin anew.
+    Conflict,
+    /// The error for the caller.
+    Failed(RequestError),
+}
+
+impl From<RequestError> for StepError {
+    fn from(error: RequestError) -> Self {
+        Self::Failed(error)
+    }
+}
+
+impl From<StepError> for RequestError {
+    fn from(error: StepError) -> Self {
+        match error {
+            StepError::Conflict => unavailable("what this rests on has just changed; retry"),
+            StepError::Failed(error) => error,
+        }
+    }
+}

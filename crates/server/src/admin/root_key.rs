@@ -1,0 +1,58 @@
+//! A new root key by order, and going on without a member that does not store its share of one.
+
+use std::sync::Arc;
+
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::v1::RotateRootResponse;
+use conclave_seal::{RaftId, dealing};
+
+use crate::admin::dealing::DealingChange;
+use crate::admin::procedure::AdminProcedure;
+use crate::error::{RequestError, precondition};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::node::Node;
+use crate::status::member_names;
+
+/// Deals a new root key to the members there are.
+pub(crate) async fn rotate_root(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+) -> Result<RotateRootResponse, RequestError> {
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    procedure.begin(&[]).await?;
+    let (members, members_guard) = procedure.members_with_guard()?;
+    let epoch = procedure.deal(DealingChange::deal_to(members, members_guard)).await?;
+    Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
+}
+
+/// The members whom a pending dealing waits for.
+pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
+    let members = hosted.members().unwrap_or_default().members;
+    let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
+    pending.map(|pending| member_names(&members, pending.missing())).unwrap_or_default()
+}
+
+/// Leaves a member out of the pending dealing. It stays a member and votes, without a share.
+pub(crate) async fn exclude_node(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    name: &str,
+) -> Result<(), RequestError> {
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::ExcludeNode);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let members = procedure.members()?.members;
+    let member = members.iter().find(|member| member.name == name);
+    let member = member
+        .ok_or_else(|| precondition(format!("{name} is not a member; see `conclave node list`")))?;
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    let write = dealing::excluded(&inputs.epochs, RaftId(member.raft_id))
+        .map_err(|error| precondition(error.to_string()))?;
+    let epoch = [("epoch", inputs.epochs.newest().number.to_string())];
+    procedure.commit_step(guards, vec![write], &epoch, &[name]).await?;
+    hosted.shares_changed.notify_one();
+    Ok(())
+}

@@ -1,0 +1,53 @@
+//! Errors in the configuration file.
+
+use std::path::PathBuf;
+
+/// Why a configuration cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    /// The file cannot be read.
+    #[error("cannot read the configuration {path}: {source}; pass its path with --config")]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// What the system said.
+        source: std::io::Error,
+    },
+    /// It is not TOML, or has a key that does not exist.
+    #[error("the configuration {path} is not valid: {source}")]
+    Parse {
+        /// The file.
+        path: PathBuf,
+        /// Where and why.
+        source: Box<toml::de::Error>,
+    },
+    /// A value is out of its range.
+    #[error("{key} = {value}: {expected}")]
+    Value {
+        /// The key, as written in the file.
+        key: &'static str,
+        /// What stood there.
+        value: String,
+        /// What may stand there.
+        expected: &'static str,
+    },
+}
+
+/// Returns `value`, or else `default`, if the number lies in `min..=max`.
+pub(super) fn check_range(
+    key: &'static str,
+    value: Option<u64>,
+    default: u64,
+    min: u64,
+    max: u64,
+) -> Result<u64, ConfigError> {
+    let value = value.unwrap_or(default);
+    if (min..=max).contains(&value) {
+        return Ok(value);
+    }
+    Err(ConfigError::Value {
+        key,
+        value: format!("{value} (allowed: {min} to {max})"),
+        expected: "is out of range",
+    })
+}

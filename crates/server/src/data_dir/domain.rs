@@ -1,0 +1,128 @@
+//! The files of a domain: the wrapped shares and the record of a recovery.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use conclave_crypto::Key;
+use conclave_proto::seal::Recovered;
+use conclave_seal::stored::decrypt_disk_keys;
+use conclave_seal::{DomainId, EpochNumber, OperatorKey, RaftId, StoredShare};
+use prost::Message;
+
+use crate::data_dir::error::{DataDirError, damaged, io_at};
+use crate::data_dir::files::{
+    check_format, create_private_dir, decode_file, read_file, sync_dir, write_atomically,
+};
+
+/// The folder of one domain.
+#[derive(Clone, Debug)]
+pub(crate) struct DomainDir {
+    pub(crate) path: PathBuf,
+    pub(crate) domain_id: [u8; 16],
+    pub(crate) raft_id: u64,
+    /// The origin of a recovered folder.
+    pub(crate) recovered: Option<Recovered>,
+}
+
+/// The associated data of a recovered disk key. It covers the facts about the source, which later enter the audit log.
+pub(crate) fn recovery_context(raft_id: u64, recovered: &Recovered) -> Vec<u8> {
+    let facts = Recovered { disk_keys: Vec::new(), ..recovered.clone() };
+    [&raft_id.to_be_bytes()[..], &facts.encode_to_vec()].concat()
+}
+
+pub(super) fn read_recovered(domain: &Path) -> Result<Option<Recovered>, DataDirError> {
+    let path = domain.join("recovered");
+    let Some(bytes) = read_file(&path)? else { return Ok(None) };
+    let recovered = decode_file::<Recovered>(&path, &bytes)?;
+    check_format(&path, recovered.format)?;
+    Ok(Some(recovered))
+}
+
+impl DomainDir {
+    /// Checks that a recovered folder belongs to this node.
+    pub(crate) fn check_owner(&self, name: &str) -> Result<(), DataDirError> {
+        match &self.recovered {
+            Some(recovered) if recovered.node != name => {
+                let (path, owner) = (self.path.clone(), recovered.node.clone());
+                Err(DataDirError::OtherNode { path, owner, name: name.to_owned() })
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The keys of the codes on this disk, from the node's share of `epoch`. None: there is no such share, `root` is not the
+    /// root key of this epoch, or no open node signed the share for these operators.
+    pub(crate) fn disk_keys(
+        &self,
+        operator: &OperatorKey,
+        (epoch, root): (EpochNumber, &Key),
+    ) -> Result<Option<Vec<Key>>, DataDirError> {
+        let mut shares = self.shares()?.into_iter().filter(|(number, _)| *number == epoch.0);
+        let stored = shares.next().and_then(|(_, bytes)| StoredShare::parse(&bytes).ok());
+        let domain = DomainId(self.domain_id);
+        let signed = stored.filter(|it| it.plan.check(domain, operator.domain()).is_ok());
+        Ok(signed.and_then(|stored| stored.disk_keys_by_root(root, RaftId(self.raft_id))))
+    }
+
+    /// The key of the codes on a recovered disk, which has no share yet. `root` must be a root key of the domain, because
+    /// everybody can make the key of a recovered folder under a key of their own.
+    pub(crate) fn recovered_disk_key(&self, epoch: EpochNumber, root: &Key) -> Option<Key> {
+        let recovered = self.recovered.as_ref()?;
+        let under = (root, DomainId(self.domain_id), epoch);
+        let context = recovery_context(self.raft_id, recovered);
+        let mut keys = recovered.disk_keys.iter().filter(|key| key.share_epoch == epoch.0);
+        keys.find_map(|key| decrypt_disk_keys(&key.encrypted, under, &context)?.pop())
+    }
+
+    /// Whether this node has ever had a share, or was recovered.
+    pub(crate) fn was_member(&self) -> Result<bool, DataDirError> {
+        let shares = self.path.join("shares");
+        let has_shares = shares.try_exists().map_err(io_at(&shares))?;
+        Ok(self.recovered.is_some() || has_shares)
+    }
+
+    /// The encrypted shares by share epoch.
+    pub(crate) fn shares(&self) -> Result<Vec<(u64, Vec<u8>)>, DataDirError> {
+        let folder = self.path.join("shares");
+        let entries = match fs::read_dir(&folder) {
+            Ok(entries) => entries,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(source) => return Err(DataDirError::Io { path: folder, source }),
+        };
+        let mut shares = Vec::new();
+        for entry in entries {
+            let path = entry.map_err(io_at(&folder))?.path();
+            if path.extension().is_some() {
+                continue; // half-written: a rename is what makes it count
+            }
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            let epoch =
+                name.parse().map_err(|_| damaged(&path, "its name is not a share epoch"))?;
+            if let Some(bytes) = read_file(&path)? {
+                shares.push((epoch, bytes));
+            }
+        }
+        shares.sort_by_key(|(epoch, _)| *epoch);
+        Ok(shares)
+    }
+
+    /// Stores an encrypted share durably.
+    pub(crate) fn put_share(&self, epoch: u64, bytes: &[u8]) -> Result<(), DataDirError> {
+        let folder = self.path.join("shares");
+        create_private_dir(&folder)?;
+        sync_dir(&self.path)?;
+        write_atomically(&folder.join(epoch.to_string()), bytes)
+    }
+
+    /// Deletes the share of `epoch`.
+    pub(crate) fn delete_share(&self, epoch: u64) -> Result<(), DataDirError> {
+        let folder = self.path.join("shares");
+        let path = folder.join(epoch.to_string());
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(io_at(&path)),
+        }?;
+        sync_dir(&folder)
+    }
+}

@@ -1,0 +1,237 @@
+//! The data directory of a node.
+//!
+//! | path | contents |
+//! |---|---|
+//! | `lock` | locked while the node runs |
+//! | `enrolment` | the HPKE enrolment key, generated once |
+//! | `domains/<hex id>/identity` | the domain id and the node's Raft id |
+//! | `domains/<hex id>/shares/<epoch>` | the node's wrapped shares |
+//! | `domains/<hex id>/recovered` | the source of a recovery, if any |
+//! | `domains/<hex id>/…` | the replica's log, snapshots and audit segments |
+//!
+//! The only plaintext secret in the directory is the enrolment key, which decrypts only messages
+//! inside connections between open nodes.
+
+pub(crate) mod domain;
+pub(crate) mod error;
+pub(crate) mod files;
+mod unfinished;
+
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{Path, PathBuf};
+
+use conclave_crypto::{HpkePrivateKey, SystemEntropy};
+use conclave_proto::seal::{Enrolment, NodeIdentity};
+use prost::Message;
+use zeroize::Zeroizing;
+
+use self::domain::{DomainDir, read_recovered};
+use self::error::{DataDirError, damaged, io_at};
+use self::files::{
+    FORMAT, check_format, create_private_dir, decode_file, read_file, refuse_links, sync_dir,
+    write_atomically,
+};
+
+/// A locked data folder.
+#[derive(Debug)]
+pub(crate) struct DataDir {
+    path: PathBuf,
+    /// The open file holds the lock.
+    _lock: File,
+}
+
+impl DataDir {
+    /// Creates or opens the folder and locks it.
+    pub(crate) fn open(path: &Path) -> Result<Self, DataDirError> {
+        create_private_dir(path)?;
+        let lock_path = path.join("lock");
+        let lock = OpenOptions::new()
+            .create(true)
+            .truncate(false)
+            .write(true)
+            .mode(0o600)
+            .custom_flags(rustix::fs::OFlags::NOFOLLOW.bits() as i32)
+            .open(&lock_path)
+            .map_err(io_at(&lock_path))?;
+        if rustix::fs::flock(&lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_err() {
+            return Err(DataDirError::InUse { path: path.to_owned() });
+        }
+        Ok(Self { path: path.to_owned(), _lock: lock })
+    }
+
+    /// The node's enrolment key, made when the folder is new.
+    pub(crate) fn load_or_create_enrolment_key(&self) -> Result<HpkePrivateKey, DataDirError> {
+        let path = self.path.join("enrolment");
+        if let Some(bytes) = read_file(&path)? {
+            let bytes = Zeroizing::new(bytes);
+            let mut file = decode_file::<Enrolment>(&path, &bytes)?;
+            check_format(&path, file.format)?;
+            let key = Zeroizing::new(std::mem::take(&mut file.private_key));
+            return HpkePrivateKey::from_bytes(&key).map_err(|_| damaged(&path, "not a key"));
+        }
+        let key = HpkePrivateKey::generate(&mut SystemEntropy);
+        self.put_enrolment_key(&key)?;
+        Ok(key)
+    }
+
+    /// Stores the enrolment key of a node that is no member yet.
+    pub(crate) fn put_enrolment_key(&self, key: &HpkePrivateKey) -> Result<(), DataDirError> {
+        let mut file = Enrolment { format: FORMAT, private_key: key.to_secret().expose().to_vec() };
+        let bytes = Zeroizing::new(file.encode_to_vec());
+        zeroize::Zeroize::zeroize(&mut file.private_key);
+        write_atomically(&self.path.join("enrolment"), &bytes)
+    }
+
+    /// The domain in this folder, if there is one.
+    pub(crate) fn find_domain(&self) -> Result<Option<DomainDir>, DataDirError> {
+        if self.has_unfinished()? {
+            return Err(DataDirError::Unfinished { path: self.path.clone() });
+        }
+        let (found, without_identity) = scan_domains(&self.path.join("domains"))?;
+        for path in without_identity {
+            // A founding or an admission broke off before its first file. The folder is empty.
+            fs::remove_dir_all(&path).map_err(io_at(&path))?;
+        }
+        Ok(found)
+    }
+
+    /// Makes the folder of a new domain, or of a domain that admitted this node.
+    pub(crate) fn create_domain(
+        &self,
+        domain_id: [u8; 16],
+        raft_id: u64,
+        name: &str,
+    ) -> Result<DomainDir, DataDirError> {
+        let path = self.path.join("domains").join(hex::encode(domain_id));
+        // An earlier attempt broke off. Its folder has nothing that counts.
+        while let Some(left) = self.find_domain()? {
+            self.remove_domain(&left)?;
+        }
+        create_private_dir(&path)?;
+        let identity = NodeIdentity {
+            format: FORMAT,
+            domain_id: domain_id.to_vec(),
+            raft_id,
+            name: name.to_owned(),
+        };
+        write_atomically(&path.join("identity"), &identity.encode_to_vec())?;
+        sync_dir(&self.path.join("domains"))?;
+        sync_dir(&self.path)?;
+        Ok(DomainDir { path, domain_id, raft_id, recovered: None })
+    }
+
+    /// Removes a domain that this node never became a member of.
+    pub(crate) fn remove_domain(&self, domain: &DomainDir) -> Result<(), DataDirError> {
+        // The identity file goes first. Without this file, the other files have no meaning.
+        let identity = domain.path.join("identity");
+        fs::remove_file(&identity).map_err(io_at(&identity))?;
+        sync_dir(&domain.path)?;
+        fs::remove_dir_all(&domain.path).map_err(io_at(&domain.path))
+    }
+}
+
+/// The domain in a data folder, read without any change, and the lock that keeps a node from starting meanwhile.
+pub(crate) fn open_read_only(
+    path: &Path,
+) -> Result<(Option<File>, Option<DomainDir>), DataDirError> {
+    let lock_path = path.join("lock");
+    let lock = match File::open(&lock_path) {
+        Ok(lock) => Some(lock),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+        Err(source) => return Err(DataDirError::Io { path: lock_path, source }),
+    };
+    let is_free = |lock: &File| {
+        rustix::fs::flock(lock, rustix::fs::FlockOperation::NonBlockingLockExclusive).is_ok()
+    };
+    if !lock.as_ref().is_none_or(is_free) {
+        return Err(DataDirError::InUse { path: path.to_owned() });
+    }
+    Ok((lock, scan_domains(&path.join("domains"))?.0))
+}
+
+/// Finds the domain folder with an identity file. Also returns the folders without one.
+fn scan_domains(domains: &Path) -> Result<(Option<DomainDir>, Vec<PathBuf>), DataDirError> {
+    let (mut found, mut without_identity) = (None, Vec::new());
+    let entries = match fs::read_dir(domains) {
+        Ok(entries) => entries,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return Ok((None, without_identity));
+        }
+        Err(source) => return Err(DataDirError::Io { path: domains.to_owned(), source }),
+    };
+    refuse_links(domains)?;
+    for entry in entries {
+        let path = entry.map_err(io_at(domains))?.path();
+        let Some(bytes) = read_file(&path.join("identity"))? else {
+            without_identity.push(path);
+            continue;
+        };
+        let identity = decode_file::<NodeIdentity>(&path, &bytes)?;
+        check_format(&path, identity.format)?;
+        let domain_id = identity
+            .domain_id
+            .as_slice()
+            .try_into()
+            .map_err(|_| damaged(&path, "its domain id is not 16 bytes"))?;
+        if found.is_some() {
+            return Err(damaged(domains, "two domains in one folder"));
+        }
+        let recovered = read_recovered(&path)?;
+        found = Some(DomainDir { path, domain_id, raft_id: identity.raft_id, recovered });
+    }
+    Ok((found, without_identity))
+}
+
+#[cfg(test)]
+mod tests {
+    use conclave_crypto::Key;
+    use conclave_proto::seal::{Recovered, RecoveredDiskKey};
+    use conclave_seal::stored::encrypt_disk_keys;
+    use conclave_seal::{DomainId, EpochNumber};
+
+    use super::domain::recovery_context;
+    use super::*;
+
+    #[test]
+    fn a_data_directory_survives_a_restart() {
+        let dir = tempfile::tempdir().unwrap();
+        let public = {
+            let folder = DataDir::open(dir.path()).unwrap();
+            assert!(matches!(DataDir::open(dir.path()), Err(DataDirError::InUse { .. })));
+            assert!(folder.find_domain().unwrap().is_none());
+            let domain = folder.create_domain([7; 16], 3, "n3").unwrap();
+            for epoch in 1..=3 {
+                domain.put_share(epoch, b"wrapped").unwrap();
+            }
+            domain.delete_share(1).unwrap();
+            domain.delete_share(1).unwrap();
+            *folder.load_or_create_enrolment_key().unwrap().public().as_bytes()
+        };
+        let folder = DataDir::open(dir.path()).unwrap();
+        assert_eq!(folder.load_or_create_enrolment_key().unwrap().public().as_bytes(), &public);
+        let domain = folder.find_domain().unwrap().unwrap();
+        assert_eq!((domain.domain_id, domain.raft_id), ([7; 16], 3));
+        let epochs: Vec<u64> = domain.shares().unwrap().iter().map(|(epoch, _)| *epoch).collect();
+        assert_eq!(epochs, [2, 3]);
+        folder.remove_domain(&domain).unwrap();
+        assert!(folder.find_domain().unwrap().is_none());
+    }
+
+    #[test]
+    fn a_recovered_disk_key_opens_only_with_the_true_facts() {
+        let (root, epoch) = (Key::generate(&mut SystemEntropy), EpochNumber(1));
+        let facts = Recovered { last_index: 7, ..Recovered::default() };
+        let (under, context) = ((&root, DomainId([7; 16]), epoch), recovery_context(3, &facts));
+        let encrypted = encrypt_disk_keys(&[&root], under, &context, &mut SystemEntropy);
+        let opens_with = |last_index| {
+            let disk_keys = vec![RecoveredDiskKey { share_epoch: 1, encrypted: encrypted.clone() }];
+            let recovered = Some(Recovered { last_index, disk_keys, ..facts.clone() });
+            let folder =
+                DomainDir { path: PathBuf::new(), domain_id: [7; 16], raft_id: 3, recovered };
+            folder.recovered_disk_key(epoch, &root).is_some()
+        };
+        assert!(opens_with(7) && !opens_with(8));
+    }
+}

@@ -1,0 +1,92 @@
+//! A domain's folder that is being made from what is left of a lost quorum. It lies in
+//! `<data_dir>/recovering` until it is whole, and counts with one rename.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use conclave_proto::seal::{NodeIdentity, Recovered};
+use prost::Message;
+
+use crate::data_dir::DataDir;
+use crate::data_dir::error::{DataDirError, io_at};
+use crate::data_dir::files::{FORMAT, create_private_dir, sync_dir, write_atomically};
+
+const UNFINISHED: &str = "recovering";
+const DOMAINS: &str = "domains";
+/// What a folder may hold that is otherwise empty.
+const LOCK: &str = "lock";
+/// What a file system's own top folder holds.
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// A folder that is being made.
+#[derive(Debug)]
+pub(crate) struct UnfinishedRecovery<'a> {
+    folder: &'a DataDir,
+    domain_id: [u8; 16],
+    path: PathBuf,
+}
+
+impl DataDir {
+    /// Whether the making of a domain's folder was begun here and not finished.
+    pub(super) fn has_unfinished(&self) -> Result<bool, DataDirError> {
+        let domains = self.path.join(UNFINISHED).join(DOMAINS);
+        domains.try_exists().map_err(io_at(&domains))
+    }
+
+    /// Removes what an earlier attempt left.
+    pub(crate) fn clear_unfinished(&self) -> Result<(), DataDirError> {
+        let path = self.path.join(UNFINISHED);
+        match fs::remove_dir_all(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(io_at(&path)),
+        }
+    }
+
+    /// Whether nothing is in it.
+    pub(crate) fn is_empty(&self) -> Result<bool, DataDirError> {
+        for entry in fs::read_dir(&self.path).map_err(io_at(&self.path))? {
+            let name = entry.map_err(io_at(&self.path))?.file_name();
+            if name != LOCK && name != LOST_AND_FOUND {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Begins to make the folder of this domain.
+    pub(crate) fn begin_unfinished(
+        &self,
+        domain_id: [u8; 16],
+    ) -> Result<UnfinishedRecovery<'_>, DataDirError> {
+        let path = self.path.join(UNFINISHED).join(DOMAINS).join(hex::encode(domain_id));
+        create_private_dir(&path)?;
+        Ok(UnfinishedRecovery { folder: self, domain_id, path })
+    }
+}
+
+impl UnfinishedRecovery<'_> {
+    /// Where to make it.
+    pub(crate) fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Names it and makes it count.
+    pub(crate) fn finish(self, raft_id: u64, recovered: &Recovered) -> Result<(), DataDirError> {
+        write_atomically(&self.path.join("recovered"), &recovered.encode_to_vec())?;
+        let identity = NodeIdentity {
+            format: FORMAT,
+            domain_id: self.domain_id.to_vec(),
+            raft_id,
+            name: recovered.node.clone(),
+        };
+        write_atomically(&self.path.join("identity"), &identity.encode_to_vec())?;
+        let top = self.folder.path.join(UNFINISHED);
+        let (from, to) = (top.join(DOMAINS), self.folder.path.join(DOMAINS));
+        sync_dir(&from)?;
+        fs::rename(&from, &to).map_err(io_at(&to))?;
+        sync_dir(&self.folder.path)?;
+        sync_dir(&top)?;
+        fs::remove_dir(&top).map_err(io_at(&top))
+    }
+}

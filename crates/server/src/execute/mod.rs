@@ -1,0 +1,9 @@
+//! The request executor: decide from the applied records, commit with an audit entry, respond.
+//!
+//! `request` handles client requests, and `system_events` handles the node's own actions. Both end
+//! in `commit`, which has the retry loop for conflicts.
+
+pub(crate) mod commit;
+mod compute_pool;
+pub(crate) mod request;
+pub(crate) mod system_events;

@@ -1,0 +1,323 @@
+//! Clients' requests: decided from what is applied here, committed together with their audit entry, and only then
+//! answered, denials included.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::SystemEntropy;
+use conclave_kms::fields::RequestId;
+use conclave_kms::{
+    Caller, Ctx, DecideError, Decision, Plan, Refusal, Request, Response, decide, may_ask, replay,
+};
+use conclave_replica::{AppliedView, Standing};
+use conclave_seal::Keyring;
+use conclave_seal::keyring::AnswerError;
+use conclave_store::{RecordId, Revision};
+use conclave_transport::Connection;
+use tracing::error;
+
+use crate::error::{ErrorKind, RequestError, outcome_unknown, revision_text, unavailable};
+use crate::execute::commit::{COMMIT_TIMEOUT, Committed, NextStep, commit_decision, read_barrier};
+use crate::execute::compute_pool::prepare_in_pool;
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::node::counters::RequestCounters;
+use crate::node::throttle::Throttle;
+
+/// The domain keys change a few times a year; that they do again while they are read is a marvel.
+const REFRESHES_MAX: u32 = 8;
+
+/// What a client says about its call.
+#[derive(Clone, Debug)]
+pub(crate) struct CallMeta {
+    pub(crate) request_id: RequestId,
+    /// Age of the first attempt; zero if this is it.
+    pub(crate) age: Duration,
+}
+
+impl CallMeta {
+    /// The request id that this attempt repeats, or empty.
+    pub(crate) fn retry_of(&self) -> Option<RequestId> {
+        (!self.age.is_zero()).then(|| self.request_id.clone())
+    }
+}
+
+/// The response to a request, with the revision at which the operation took effect.
+pub(crate) struct ExecutedRequest {
+    pub(crate) response: Response,
+    pub(crate) domain: String,
+    pub(crate) revision: Revision,
+}
+
+/// Executes a request of a client.
+pub(crate) async fn execute_request(
+    node: &Node,
+    connection: &Connection,
+    meta: &CallMeta,
+    request: Request,
+) -> Result<ExecutedRequest, RequestError> {
+    let hosted = node.require_quorum()?;
+    let _request_guard = node.gate.enter()?;
+    let caller = caller_of(connection, meta);
+    // Only a caller who may have a key pair gets one generated.
+    let request = if request.is_slow() && is_authorized(&hosted, &caller, &request) {
+        prepare_in_pool(&caller.principal, request).await?
+    } else {
+        request
+    };
+    let counters = &node.request_counters;
+    let committed_request = tokio::select! {
+        biased;
+        committed_request = commit_request(&hosted, counters, &caller, meta.age, &request) => committed_request?,
+        () = hosted.replica.quorum_lost(), if hosted.is_open() => {
+            counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
+            return Err(outcome_unknown("this node lost its quorum during the request"));
+        }
+    };
+    let domain = hosted.domain_name();
+    let (response, revision) = committed_request.into_response(&domain)?;
+    Ok(ExecutedRequest { response, domain, revision })
+}
+
+/// An operation that was committed together with its audit entry.
+pub(crate) struct CommittedRequest {
+    pub(crate) reply: Result<Response, Refusal>,
+    pub(crate) revision: Revision,
+}
+
+impl CommittedRequest {
+    /// The response with its revision, or the refusal with its revision.
+    pub(crate) fn into_response(self, domain: &str) -> Result<(Response, Revision), RequestError> {
+        match self.reply {
+            Ok(response) => Ok((response, self.revision)),
+            Err(refusal) => {
+                let revision = Some(revision_text(domain, self.revision));
+                Err(RequestError { revision, ..refusal.into() })
+            }
+        }
+    }
+}
+
+/// Refuses what is over the principal's rate, and counts it.
+pub(crate) fn check_rate(
+    node: &Node,
+    throttle: &Throttle,
+    principal: &str,
+) -> Result<(), RequestError> {
+    let Err(wait) = throttle.take(principal, Instant::now()) else { return Ok(()) };
+    node.request_counters.throttled.fetch_add(1, Ordering::Relaxed);
+    let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX).max(1);
+    let error = RequestError::named(
+        ErrorKind::ResourceExhausted,
+        "ThrottlingException",
+        format!(
+            "too many requests of this principal at this node; nothing was done, retry in {wait_ms} ms"
+        ),
+    );
+    Err(RequestError { retry_after_ms: Some(wait_ms), ..error })
+}
+
+/// Who calls, as decisions and audit entries name it.
+pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
+    Caller {
+        principal: connection.identity.name().to_owned(),
+        certificate_serial: connection.identity.serial().to_owned(),
+        source_address: connection.remote.to_string(),
+        request_id: meta.request_id.clone(),
+        retry_of: meta.retry_of(),
+    }
+}
+
+/// Commits a request together with its audit entry.
+pub(crate) async fn commit_request(
+    hosted: &HostedDomain,
+    counters: &RequestCounters,
+    caller: &Caller,
+    age: Duration,
+    request: &Request,
+) -> Result<CommittedRequest, RequestError> {
+    let committed_request = decide_and_commit(hosted, counters, caller, age, request).await;
+    let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
+    match &committed_request {
+        Ok(CommittedRequest { reply: Ok(_), .. }) => count(&counters.committed),
+        Ok(CommittedRequest { reply: Err(_), .. }) => count(&counters.refused),
+        Err(_) => count(&counters.unavailable),
+    };
+    if committed_request.as_ref().is_err_and(|error| error.kind == ErrorKind::OutcomeUnknown) {
+        count(&counters.outcome_unknown);
+    }
+    committed_request
+}
+
+async fn decide_and_commit(
+    hosted: &HostedDomain,
+    counters: &RequestCounters,
+    caller: &Caller,
+    age: Duration,
+    request: &Request,
+) -> Result<CommittedRequest, RequestError> {
+    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    let standing = hosted.replica.standing();
+    // A sealed node says so itself, below.
+    if !matches!(standing, Standing::Proven | Standing::Silent) {
+        return Err(unavailable(format!("this node is {standing}; retry on another node")));
+    }
+    if request.needs_read_index() {
+        read_barrier(hosted, deadline).await?;
+    }
+    if hosted.replica.now_ms().is_none() {
+        return Err(unavailable("cluster time is not known yet; retry"));
+    }
+    let mut proposed = 0_u64;
+    let committed = commit_decision(hosted, deadline, |now_ms| {
+        Ok(match decide_request(hosted, caller, age, request, now_ms)? {
+            Decision::Plan(Plan { body, reply }) => {
+                proposed += 1;
+                NextStep::Commit(body, reply)
+            }
+            Decision::Compute(computation) => {
+                NextStep::Compute(caller.principal.clone(), computation)
+            }
+        })
+    })
+    .await;
+    counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
+    let Committed { revision, value, first_response } = committed?;
+    let reply = match first_response {
+        Some(encrypted) => replay_first_response(hosted, caller, request, &encrypted)?,
+        None => value,
+    };
+    Ok(CommittedRequest { reply, revision })
+}
+
+/// Whether the request would be done, by what is applied here. Nothing is committed.
+pub(crate) fn would_succeed(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    request: &Request,
+) -> Result<bool, RequestError> {
+    let now_ms = hosted.replica.now_ms().unwrap_or_default();
+    let decided = decide_request(hosted, caller, Duration::ZERO, request, now_ms)?;
+    Ok(matches!(decided, Decision::Plan(Plan { reply: Ok(_), .. })))
+}
+
+/// Whether the caller may ask for this at all, by what is applied here.
+pub(crate) fn is_authorized(hosted: &HostedDomain, caller: &Caller, request: &Request) -> bool {
+    let now_ms = hosted.replica.now_ms().unwrap_or_default();
+    let authorized = with_context(hosted, caller, now_ms, |_, ctx| may_ask(ctx, request));
+    matches!(authorized, Some(Ok(true)))
+}
+
+/// What is to happen by a record of what is due, by what is applied here.
+pub(crate) fn scheduled_request(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    due: RecordId,
+    passed_ms: u64,
+) -> Result<Option<Request>, RequestError> {
+    let now_ms = hosted.replica.now_ms().unwrap_or_default();
+    let found = with_context(hosted, caller, now_ms, |_, ctx| Request::due(ctx, due, passed_ms));
+    found.transpose().map(Option::flatten).map_err(decision_failed)
+}
+
+/// Decides from one consistent reading. No lock outlives this.
+fn decide_request(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    age: Duration,
+    request: &Request,
+    now_ms: u64,
+) -> Result<Decision, RequestError> {
+    let decided = with_context(hosted, caller, now_ms, |view, ctx| {
+        if request.is_mutation() && !age.is_zero() && may_have_forgotten(view, now_ms, age) {
+            return Err(outcome_unknown("this retry is older than what the cluster remembers"));
+        }
+        decide(ctx, request).map_err(decision_failed)
+    });
+    decided.unwrap_or_else(|| {
+        Err(unavailable(
+            "this node is sealed; retry on an open node, or unseal it with `conclave operator unseal`",
+        ))
+    })
+}
+
+/// Lends what a decision works with, all from one reading, with a keyring that has the domain keys of
+/// that reading; `None` if the node is not open. The keeper would refresh the keyring soon; whoever
+/// needs it sooner does it. If it cannot be read anew, it still opens what it did, and what it seals
+/// conflicts.
+fn with_context<T>(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    now_ms: u64,
+    mut work: impl FnMut(&AppliedView<'_>, &mut Ctx<'_>) -> T,
+) -> Option<T> {
+    let info = hosted.info()?;
+    let mut run = |keyring: Option<&Keyring>, must_be_fresh: bool| {
+        let Some(keyring) = keyring else { return KeyringAccess::NotOpen };
+        let view = hosted.replica.view();
+        if must_be_fresh && !keyring.knows_domain_keys_of(&view) {
+            return KeyringAccess::Stale;
+        }
+        let mut ctx = Ctx {
+            view: &view,
+            keyring,
+            cache: &hosted.cache,
+            entropy: &mut SystemEntropy,
+            now_ms,
+            node: &hosted.name,
+            region: &hosted.region,
+            domain: &info,
+            keys_max: hosted.keys_max,
+            caller,
+        };
+        KeyringAccess::Done(work(&view, &mut ctx))
+    };
+    for _ in 0..REFRESHES_MAX {
+        match hosted.with_keyring(|keyring| run(keyring, true)) {
+            KeyringAccess::Done(done) => return Some(done),
+            KeyringAccess::NotOpen => return None,
+            KeyringAccess::Stale if matches!(hosted.refresh_keyring(), Ok(true)) => {}
+            KeyringAccess::Stale => break,
+        }
+    }
+    match hosted.with_keyring(|keyring| run(keyring, false)) {
+        KeyringAccess::Done(done) => Some(done),
+        KeyringAccess::NotOpen | KeyringAccess::Stale => None,
+    }
+}
+
+enum KeyringAccess<T> {
+    Done(T),
+    NotOpen,
+    Stale,
+}
+
+/// Whether the first attempt's token may have fallen out of the table.
+fn may_have_forgotten(view: &AppliedView<'_>, now_ms: u64, age: Duration) -> bool {
+    let began = now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
+    view.state().token_horizon_ms().is_some_and(|horizon| horizon >= began)
+}
+
+fn replay_first_response(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    request: &Request,
+    encrypted: &[u8],
+) -> Result<Result<Response, Refusal>, RequestError> {
+    let now_ms = hosted.replica.now_ms().unwrap_or_default();
+    let replayed = |_: &AppliedView<'_>, ctx: &mut Ctx<'_>| match replay(ctx, request, encrypted) {
+        Err(DecideError::Answer(AnswerError::UnknownEpoch { .. })) => Err(outcome_unknown(
+            "it was done before, but the domain key that its answer was kept under is retired",
+        )),
+        replayed => replayed.map_err(decision_failed),
+    };
+    with_context(hosted, caller, now_ms, replayed).unwrap_or_else(|| {
+        Err(outcome_unknown("it was done before, but this node was sealed meanwhile"))
+    })
+}
+
+/// A decision failed for a reason that is ours: it goes to the log, not to the caller.
+fn decision_failed(error: impl std::fmt::Display) -> RequestError {
+    error!(%error, "a decision failed");
+    unavailable("internal error; the node's log has the reason")
+}

@@ -1,0 +1,66 @@
+//! The records behind a dealing: the share epochs, the domain keys and the operator key.
+
+use conclave_proto::record::DomainKeys;
+use conclave_seal::operator::OperatorKeyRecordError;
+use conclave_seal::{Ground, OperatorKeyRecord, ShareEpochs};
+use conclave_store::{Kind, RecordId};
+use prost::Message;
+use tracing::warn;
+
+use crate::error::{RequestError, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::records::{Guards, read_with_guard};
+
+/// The records that a dealing rests on, and guards on exactly this reading of them. New root keys are encrypted to the
+/// operator key, so this node's share must confirm the record. If it does not, a member that was stolen has changed the
+/// record, and the next dealing brings the real one back.
+pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), RequestError> {
+    read_inputs(hosted, |epochs, record| {
+        let (seal, newest) = (hosted.seal(), epochs.newest().number);
+        let signed = seal.signed_operator(newest).ok_or_else(|| {
+            unavailable(
+                "this node has no share of the newest root key yet; retry, or run the command at another node",
+            )
+        })?;
+        if let Ok(record) = record
+            && seal.confirms(newest, &record) == Some(true)
+        {
+            return Ok(record);
+        }
+        warn!(
+            "somebody changed the record of the operators' key; this node goes on with the key in its share, and `conclave operator rotate-root` brings the record back"
+        );
+        let previous = signed.previous.clone().filter(|_| epochs.pending.is_some());
+        Ok(OperatorKeyRecord { previous, ..signed.clone() })
+    })
+}
+
+/// The same for a node without a share, which believes the record.
+pub(crate) fn unconfirmed_dealing_inputs(
+    hosted: &HostedDomain,
+) -> Result<(Ground, Guards), RequestError> {
+    read_inputs(hosted, |_, record| record.map_err(|error| unavailable(error.to_string())))
+}
+
+/// The records, with the operator key that `confirm` makes of its record.
+fn read_inputs(
+    hosted: &HostedDomain,
+    confirm: impl FnOnce(
+        &ShareEpochs,
+        Result<OperatorKeyRecord, OperatorKeyRecordError>,
+    ) -> Result<OperatorKeyRecord, RequestError>,
+) -> Result<(Ground, Guards), RequestError> {
+    let view = hosted.replica.view();
+    let (epochs, epochs_guard) = read_with_guard(&view, Kind::ShareEpoch)?;
+    let (keys, keys_guard) = read_with_guard(&view, Kind::DomainKeys)?;
+    let (operator, operator_guard) = read_with_guard(&view, Kind::OperatorKey)?;
+    // `confirm` locks the seal, and others read the records while they hold the seal.
+    drop(view);
+    let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
+    let domain_keys = DomainKeys::decode(keys.as_ref())
+        .map_err(|_| unavailable("the domain keys cannot be read here"))?;
+    let operator = confirm(&epochs, OperatorKeyRecord::parse(&operator))?;
+    let inputs = Ground { epochs, domain_keys, operator };
+    let guards = Ground::RECORDS.into_iter().map(RecordId::singleton);
+    Ok((inputs, guards.zip([epochs_guard, keys_guard, operator_guard]).collect()))
+}

@@ -1,0 +1,162 @@
+//! Reads of the public records, as applied on this node. A sealed node can read these records too.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+
+use conclave_kms::DomainInfo;
+use conclave_proto::record::{Admissions, Domain, Members, ShareCounter};
+use conclave_seal::{Dealings, EpochNumber, OperatorKeyRecord, ShareEpochs};
+use conclave_store::{GuardDigest, Kind, RecordId, View};
+use prost::Message;
+
+use crate::error::{RequestError, permission_denied, unavailable};
+use crate::hosted::HostedDomain;
+use crate::peer::credentials::PeerProof;
+
+/// The records that say who is a member and holds a root key that counts.
+const MEMBERSHIP_RECORDS: [Kind; 3] = [Kind::Members, Kind::Admissions, Kind::ShareEpoch];
+
+/// The guards of a txn, by record.
+pub(crate) type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
+
+impl HostedDomain {
+    /// A public singleton record as applied here.
+    pub(crate) fn public_record<M: Message + Default>(&self, kind: Kind) -> Option<M> {
+        debug_assert!(kind.is_public());
+        let blob = self.replica.view().blob(&RecordId::singleton(kind)).ok()??;
+        M::decode(blob.as_ref()).ok()
+    }
+
+    /// Whether the record is there, readable or not.
+    fn has_record(&self, kind: Kind) -> bool {
+        self.replica.view().digest(&RecordId::singleton(kind)).is_some()
+    }
+
+    /// The share epochs as applied here.
+    pub(crate) fn share_epochs(&self) -> Option<ShareEpochs> {
+        let id = RecordId::singleton(Kind::ShareEpoch);
+        let blob = self.replica.view().blob(&id).ok()??;
+        ShareEpochs::parse(&blob).ok()
+    }
+
+    /// What the records say about dealings, once the domain has any.
+    pub(crate) fn dealings(&self) -> Option<Dealings> {
+        let view = self.replica.view();
+        let blob = |kind| view.blob(&RecordId::singleton(kind)).ok()?;
+        let epochs = ShareEpochs::parse(&blob(Kind::ShareEpoch)?).ok()?;
+        let counter = ShareCounter::decode(&blob(Kind::ShareCounter)?[..]).ok()?;
+        let log_index = view.state().applied().0;
+        Some(Dealings { epochs, last_dealt: EpochNumber(counter.last_dealt), log_index })
+    }
+
+    /// The operator key's public record as applied here.
+    pub(crate) fn operator_key(&self) -> Option<OperatorKeyRecord> {
+        let id = RecordId::singleton(Kind::OperatorKey);
+        let blob = self.replica.view().blob(&id).ok()??;
+        OperatorKeyRecord::parse(&blob).ok()
+    }
+
+    /// The members as applied here; none before the domain is founded.
+    pub(crate) fn members(&self) -> Option<Members> {
+        self.public_record(Kind::Members)
+    }
+
+    /// Whether this node is a member, as applied here.
+    pub(crate) fn is_member(&self) -> bool {
+        let members = self.members().unwrap_or_default().members;
+        members.iter().any(|member| member.raft_id == self.raft_id().0)
+    }
+
+    /// Whether this node leads a recovered domain and has yet to become its only member.
+    pub(crate) fn is_recovery_pending(&self) -> bool {
+        self.dir.recovered.is_some() && self.members().is_some() && !self.is_member()
+    }
+
+    /// Nodes admitted but not yet members.
+    pub(crate) fn admissions(&self) -> Admissions {
+        self.public_record(Kind::Admissions).unwrap_or_default()
+    }
+
+    /// The domain's name and account, once it is founded.
+    pub(crate) fn info(&self) -> Option<Arc<DomainInfo>> {
+        if let Some(info) = &*self.info.read().unwrap_or_else(PoisonError::into_inner) {
+            return Some(Arc::clone(info));
+        }
+        let domain: Domain = self.public_record(Kind::Domain)?;
+        let info = Arc::new(DomainInfo { name: domain.name, account: domain.account });
+        *self.info.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&info));
+        Some(info)
+    }
+
+    /// The domain's name, or empty before it is founded.
+    pub(crate) fn domain_name(&self) -> String {
+        self.info().map(|info| info.name.clone()).unwrap_or_default()
+    }
+
+    /// Whether the replica has applied the txn that founds the domain.
+    pub(crate) fn is_initialized(&self) -> bool {
+        self.has_record(Kind::Domain)
+    }
+
+    /// Whether a node of that name is a member or admitted, as applied here. Before the first
+    /// members are known here every node of the cluster may call: founding needs it, and a learner
+    /// hears of the members from the leader.
+    pub(crate) fn is_member_or_admitted(&self, name: &str) -> bool {
+        let Some(members) = self.members() else { return !self.has_record(Kind::Members) };
+        members.members.iter().any(|member| member.name == name)
+            || self.admissions().admissions.iter().any(|admission| {
+                admission.member.as_ref().is_some_and(|member| member.name == name)
+            })
+    }
+
+    /// Checks that the caller is a member, and holds a root key that counts by the records as applied here. This node may still
+    /// hold an older root key, which somebody who was removed has too.
+    ///
+    /// # Errors
+    /// Permission denied.
+    pub(crate) fn check_member(
+        &self,
+        name: &str,
+        proof: Option<&PeerProof>,
+    ) -> Result<(), RequestError> {
+        // Each message of a node comes here, so the records are not read again before they change.
+        let records = {
+            let view = self.replica.view();
+            MEMBERSHIP_RECORDS.map(|kind| view.digest(&RecordId::singleton(kind)))
+        };
+        let state = (self.credentials.version(), records);
+        if proof.is_some_and(|proof| proof.member_in() == Some(state)) {
+            return Ok(());
+        }
+        if !self.is_member_or_admitted(name) {
+            return Err(permission_denied(format!("{name} is no member of this domain")));
+        }
+        let epochs = self.share_epochs();
+        let is_valid = |epoch| epochs.as_ref().is_none_or(|epochs| epochs.get(epoch).is_some());
+        match proof {
+            Some(proof) if self.credentials.accepts_in_epochs(proof, is_valid) => {
+                proof.set_member_in(state);
+                Ok(())
+            }
+            _ => Err(permission_denied(format!(
+                "{name} has not proved to hold a root key that counts"
+            ))),
+        }
+    }
+
+    /// Whether a node of that name was removed, as applied here.
+    pub(crate) fn has_removed(&self, name: &str) -> bool {
+        self.members().is_some_and(|members| members.former.iter().any(|former| former == name))
+    }
+}
+
+/// A public record and its guard, from one reading.
+pub(crate) fn read_with_guard(
+    view: &impl View,
+    kind: Kind,
+) -> Result<(Arc<[u8]>, Option<GuardDigest>), RequestError> {
+    let id = RecordId::singleton(kind);
+    let blob = view.blob(&id).ok().flatten();
+    blob.map(|blob| (blob, view.guard(&id)))
+        .ok_or_else(|| unavailable("the domain's records are not known here yet"))
+}

@@ -1,0 +1,243 @@
+//! `conclave node add` and `node replace`, and admission by join token.
+//!
+//! A transaction admits the new node, and the log index of the transaction becomes the node's Raft
+//! id. The node starts as a learner, and copies the records and the audit log. Then all members get
+//! shares of a new root key (see `admin::dealing`), and the node becomes a voter.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::{HpkePublicKey, SystemEntropy};
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::peer::{AdmitRequest, JoinRequest};
+use conclave_proto::record::Member;
+use conclave_proto::v1::{AddNodesRequest, InitMember};
+use conclave_replica::PeerNode;
+use conclave_seal::RaftId;
+use conclave_seal::approval::start_code_of;
+use conclave_seal::start_code::{Way, encrypt_root_key};
+use conclave_transport::call;
+use futures::future::try_join_all;
+use tracing::info;
+
+use crate::admin::dealing::DealingChange;
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
+use crate::execute::request::check_rate;
+use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::membership::admission::add_node_action;
+use crate::membership::verify::{check_nodes, member_record, verify_node};
+use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+
+/// The most nodes that one change adds.
+const ADDED_MAX: usize = 8;
+/// For so long, a command that replaces a node may be retried.
+const RETRY_WINDOW_MS: u64 = 15 * 60 * 1_000;
+/// How long a learner may take to copy the records and the audit log.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
+
+/// Admits nodes, waits until they have caught up, and makes them voters in one change.
+pub(crate) async fn add_nodes(
+    procedure: &AdminProcedure<'_>,
+    request: &AddNodesRequest,
+) -> Result<(), RequestError> {
+    let AdminProcedure { node, hosted, caller, .. } = *procedure;
+    let AddNodesRequest { nodes: new_nodes, approvals, replace } = request;
+    check_nodes(new_nodes, ADDED_MAX)?;
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    // An audit entry is written before any node is called. A node with a join token retries under new request ids.
+    let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
+    if !procedure.is_approved || caller.retry_of.is_none() {
+        procedure.begin(&names).await?;
+    }
+    let current = procedure.members()?;
+    let is_member =
+        |new: &InitMember| current.members.iter().any(|m| m.name == new.name && m.peer == new.peer);
+    if caller.retry_of.is_some() && !replace && new_nodes.iter().all(is_member) {
+        return Ok(());
+    }
+    let identity = dealing_inputs(hosted)?.0.operator.identity;
+    let (mut verified_nodes, mut approved_by) = (Vec::new(), Vec::new());
+    for new in new_nodes {
+        let former = current.members.iter().find(|member| member.name == new.name);
+        if former.is_some() && !replace {
+            return Err(precondition(format!("{} is a member already", new.name)));
+        }
+        match procedure.check_approvals(&add_node_action(new), approvals, 0) {
+            Ok(operators) => approved_by.push(operators),
+            Err(error) => return Err(audit_refusal(hosted, caller, &new.name, error).await),
+        }
+        let verified = verify_node(node, new).await?;
+        let description = &verified.description;
+        match former {
+            Some(member)
+                if member.raft_id == description.raft_id
+                    && member.enrolment_key == description.enrolment_key
+                    && caller.retry_of.is_some()
+                    && member.added_ms + RETRY_WINDOW_MS > hosted.replica.own_clock_ms() =>
+            {
+                return Ok(()); // The first attempt replaced the node.
+            }
+            Some(_) if !description.domain_id.is_empty() => {
+                return Err(precondition(format!(
+                    "{} still has its disk; if it shall be replaced, stop it and empty its data folder first",
+                    new.name
+                )));
+            }
+            Some(member) if procedure.is_approved && procedure.is_open(member).await => {
+                let message =
+                    format!("{} is open, and a join token replaces only a lost member", new.name);
+                return Err(audit_refusal(hosted, caller, &new.name, precondition(message)).await);
+            }
+            _ => {}
+        }
+        if let Err(error) = procedure.check_approvals_unused(new, &verified, approvals) {
+            return Err(audit_refusal(hosted, caller, &new.name, error).await);
+        }
+        if !description.domain_id.is_empty() && description.domain_id != hosted.domain_id().0 {
+            return Err(precondition(format!(
+                "{} belongs to another domain; stop it, empty its data folder, and add it again",
+                new.name
+            )));
+        }
+        verified_nodes.push(verified);
+    }
+    // The new machines have answered and are approved. Only now are the lost members removed.
+    for new in new_nodes {
+        if current.members.iter().any(|member| member.name == new.name) {
+            procedure.remove_member(&new.name, None).await?;
+        }
+    }
+    let mut joiners = Vec::new();
+    for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {
+        // Again, with guards: a second process may be using the same approvals at another member.
+        let guards = procedure.check_approvals_unused(new, &verified, approvals)?;
+        let description = verified.description.clone();
+        // Not the start key: the start key of a node with a join token comes from the token, which somebody may find later.
+        let admission_key = HpkePublicKey::from_bytes(&description.admission_key)
+            .map_err(|_| precondition(format!("{} has no key for the root key", new.name)))?;
+        let raft_id = match procedure.find_earlier_admission(new, &description) {
+            Some(raft_id) => {
+                let parameters = [("step", "resume".to_owned())];
+                procedure.commit_step(guards, Vec::new(), &parameters, &[&new.name]).await?;
+                raft_id
+            }
+            None => procedure.admit(new, verified, guards, approved_by).await?.log_index.0,
+        };
+        let mut client = node.dialer.client(&new.name, &new.peer, None, RequiredProof::None)?;
+        let domain_id = hosted.domain_id().0.to_vec();
+        let root_key = hosted.with_keyring(|keyring| {
+            let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+            if *keyring.identity_key().keys() != identity {
+                return Err(precondition(
+                    "the operators got new shares meanwhile, and must approve again",
+                ));
+            }
+            let root = (keyring.root_epoch(), keyring.root());
+            let to = (hosted.domain_id(), RaftId(raft_id), Way::Admission);
+            let (identity, process) =
+                (keyring.identity_key(), (&admission_key, &new.start_code[..]));
+            encrypt_root_key(root, to, process, identity, &mut SystemEntropy)
+                .map_err(|error| unavailable(error.to_string()))
+        })?;
+        let request = AdmitRequest { domain_id, raft_id, root_key };
+        call(STEP_TIMEOUT, client.admit(request)).await.map_err(|error| {
+            let message = format!(
+                "{} does not let itself be admitted, and may have the root key now; the unverified reason: {}",
+                new.name,
+                error.message
+            );
+            // A refusal by the node itself is final. After a broken connection, a retry may help.
+            if RequestError::from(error).kind == ErrorKind::FailedPrecondition {
+                precondition(message)
+            } else {
+                unavailable(message)
+            }
+        })?;
+        info!(name = new.name, raft_id, "admitted");
+        let added_ms = hosted.replica.own_clock_ms();
+        joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, description) });
+    }
+    let deadline = Instant::now() + CATCH_UP_TIMEOUT;
+    let catch_up = async |joiner: &Member| {
+        let node = PeerNode { name: joiner.name.clone(), peer: joiner.peer.clone() };
+        let added = hosted.replica.add_learner(joiner.raft_id, node, deadline).await;
+        added
+            .map_err(|error| unavailable(format!("{} does not catch up: {error}", joiner.name)))?;
+        info!(name = joiner.name, "caught up");
+        Ok::<_, RequestError>(())
+    };
+    try_join_all(joiners.iter().map(catch_up)).await?;
+    let (mut next, members_guard) = procedure.members_with_guard()?;
+    let is_member = |new: &Member| next.members.iter().any(|it| it.raft_id == new.raft_id);
+    if joiners.iter().all(is_member) {
+        return Ok(()); // Another attempt of this command, at another node, was faster.
+    }
+    next.former.retain(|name| !joiners.iter().any(|joiner| joiner.name == *name));
+    let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();
+    next.members.extend(joiners);
+    procedure.deal(DealingChange::members_change(next, members_guard, must_store)).await.map(drop)
+}
+
+/// Adds the node `name`, which asks for this with a join token. k operators approved its start code in advance, so nobody
+/// else has to.
+pub(crate) async fn add_node_with_token(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    name: &str,
+    request: JoinRequest,
+) -> Result<(), RequestError> {
+    let JoinRequest { peer, approvals, again } = request;
+    let mut caller = Caller::node(name);
+    caller.retry_of = again.then(|| caller.request_id.clone());
+    let procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
+    let start_code = start_code_of(name, &approvals).unwrap_or_default();
+    let new = InitMember { name: name.to_owned(), peer, start_code };
+    if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
+        // Only here: a thief of the TLS key must not keep out the node that has the approvals.
+        check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
+        let error = audit_refusal(hosted, &caller, name, error).await;
+        return Err(permission_denied(error.message));
+    }
+    // Whoever adds a node holds up all other changes of the members, so the new node must answer first. And a thief with
+    // approvals and a TLS key takes one place in the queue.
+    let _join_guard = JoinGuard::try_acquire(&node.joining, name)
+        .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
+    verify_node(node, &new).await?;
+    let request = AddNodesRequest { nodes: vec![new], approvals, replace: true };
+    add_nodes(&AdminProcedure { is_approved: true, ..procedure }, &request).await
+}
+
+/// Writes an audit entry about approvals that do not count. Returns the reason.
+async fn audit_refusal(
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    name: &str,
+    reason: RequestError,
+) -> RequestError {
+    let event = SystemEvent::by(caller, "AddNodes", vec![name.to_owned()]);
+    let refused = reason.message.clone();
+    record_or_defer_event(hosted, SystemEvent { refused, ..event }).await;
+    reason
+}
+
+/// A lock for a name. One process at a time may add this node.
+struct JoinGuard<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
+
+impl<'a> JoinGuard<'a> {
+    fn try_acquire(names: &'a Mutex<BTreeSet<String>>, name: &'a str) -> Option<Self> {
+        let is_new = names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
+        // A guard that is dropped releases the name, so no guard is made for a refusal.
+        is_new.then(|| Self(names, name))
+    }
+}
+
+impl Drop for JoinGuard<'_> {
+    fn drop(&mut self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).remove(self.1);
+    }
+}

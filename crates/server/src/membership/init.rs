@@ -1,0 +1,259 @@
+//! The beginning of a domain, in two calls.
+//!
+//! *Prepare* deals everything in memory and hands the operators their shares; *commit* forms the
+//! Raft group, gives every founder its wrapped share, and commits all records in one txn. So the
+//! operators hold their shares before anything exists that needs them, and a founding that breaks
+//! off before that txn has founded nothing: the next one begins with empty nodes.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_crypto::{Entropy, SystemEntropy};
+use conclave_kms::Caller;
+use conclave_proto::peer::{FoundRequest, StoreShareRequest};
+use conclave_proto::v1::{InitMember, InitPlan, InitShares};
+use conclave_replica::PeerNode;
+use conclave_seal::operator_share::OperatorSplit;
+use conclave_seal::start_code::{Way, encrypt_root_key};
+use conclave_seal::{FoundingInput, RaftId, SealKind, found};
+use conclave_store::{Revision, TxnBody};
+use conclave_transport::{CallError, call};
+use tracing::{info, warn};
+
+use crate::error::{ErrorKind, RequestError, invalid, outcome_unknown, precondition, unavailable};
+use crate::execute::commit::{Committed, NextStep, commit_decision};
+use crate::execute::system_events::SystemEvent;
+use crate::membership::verify::{check_nodes, member_record, verify_node};
+use crate::node::Node;
+use crate::node::pending::{InitialMember, PendingInit};
+use crate::peer::dialer::RequiredProof;
+
+/// Founders at most; more nodes can be added later.
+const INITIAL_MEMBERS_MAX: usize = 9;
+/// A prepared founding is forgotten after this long.
+const PREPARED_LIFETIME: Duration = Duration::from_secs(600);
+/// How long the founders may take to answer, elect a leader and commit.
+const INIT_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Deals in memory and gives the operators their shares.
+pub(crate) async fn prepare_init(
+    node: &Arc<Node>,
+    caller: &Caller,
+    request: &InitPlan,
+) -> Result<InitShares, RequestError> {
+    let _admin_lock = node.admin_lock.lock().await;
+    check_not_initialized(node)?;
+    if let Some(reason) = &node.unseal_disabled {
+        return Err(precondition(reason.as_str()));
+    }
+    let split = OperatorSplit::new(request.threshold, request.shares)
+        .map_err(|error| invalid(error.to_string()))?;
+    let named = check_members(node, &request.members)?;
+
+    let mut initial_members = Vec::new();
+    let mut members = Vec::new();
+    let mut unfinished = Vec::new();
+    for (raft_id, member) in (1..).zip(named) {
+        let verified = verify_node(node, member).await?;
+        if verified.description.founded {
+            return Err(precondition(format!(
+                "{} belongs to a domain already; founding works once, on empty nodes",
+                member.name
+            )));
+        }
+        if !verified.description.domain_id.is_empty() {
+            unfinished.push(member.name.as_str());
+        }
+        initial_members.push(InitialMember {
+            name: member.name.clone(),
+            peer: member.peer.clone(),
+            raft_id,
+            start_code: member.start_code.clone(),
+            start_key: verified.start_key,
+        });
+        let seal = SealKind::parse(&verified.description.seal)
+            .ok_or_else(|| precondition(format!("{} has an unknown seal", member.name)))?;
+        members.push((member_record(&member.peer, raft_id, verified.description), seal));
+    }
+    if !unfinished.is_empty() {
+        return Err(precondition(format!(
+            "these nodes hold a domain whose initialization broke off: {}. Move their data folders aside, restart the nodes, and read the new start codes",
+            unfinished.join(", ")
+        )));
+    }
+
+    let mut entropy = SystemEntropy;
+    let mut init_id = [0; 16];
+    entropy.fill(&mut init_id);
+    let input = FoundingInput {
+        domain_name: request.domain.clone(),
+        account: request.account.clone(),
+        cluster: node.cluster.to_string(),
+        members,
+        split,
+        now_ms: wall_clock_ms(),
+        creator: caller.principal.clone(),
+    };
+    let founding = found(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
+    let response = InitShares {
+        init_id: init_id.to_vec(),
+        operator_shares: founding.operator_shares.iter().map(|s| s.expose().to_owned()).collect(),
+        audit_verifier_key: founding.verifier_key.clone(),
+        domain_id: founding.keyring.domain().0.to_vec(),
+    };
+    let pending = PendingInit {
+        init_id,
+        prepared: Instant::now(),
+        initial_members,
+        founding,
+        creator: caller.principal.clone(),
+    };
+    *lock_pending(node) = Some(pending);
+    // What was dealt must not stay in memory if nobody commits it.
+    let node = Arc::downgrade(node);
+    tokio::spawn(async move {
+        tokio::time::sleep(PREPARED_LIFETIME).await;
+        if let Some(node) = node.upgrade() {
+            let mut pending = lock_pending(&node);
+            pending.take_if(|pending| pending.init_id == init_id);
+        }
+    });
+    Ok(response)
+}
+
+/// Forms the group, delivers the shares and commits the domain's first txn.
+pub(crate) async fn commit_init(
+    node: &Arc<Node>,
+    caller: &Caller,
+    init_id: &[u8],
+) -> Result<(String, Revision), RequestError> {
+    let _admin_lock = node.admin_lock.lock().await;
+    check_not_initialized(node)?;
+    let pending = lock_pending(node).take_if(|pending| {
+        pending.init_id == init_id
+            && pending.prepared.elapsed() < PREPARED_LIFETIME
+            && pending.creator == caller.principal
+    });
+    let Some(pending) = pending else {
+        return Err(precondition(
+            "no such founding is prepared here; run `conclave operator init` again",
+        ));
+    };
+    let keyring = &pending.founding.keyring;
+    let domain_id = keyring.domain();
+    for member in &pending.initial_members {
+        let mut client =
+            node.dialer.client(&member.name, &member.peer, None, RequiredProof::None)?;
+        let (root, to) = ((keyring.root_epoch(), keyring.root()), RaftId(member.raft_id));
+        let process = (&member.start_key, &member.start_code[..]);
+        let root_key = encrypt_root_key(
+            root,
+            (domain_id, to, Way::Founding),
+            process,
+            keyring.identity_key(),
+            &mut SystemEntropy,
+        );
+        let request = FoundRequest {
+            root_key: root_key.map_err(|error| unavailable(error.to_string()))?,
+            domain_id: domain_id.0.to_vec(),
+            raft_id: member.raft_id,
+        };
+        call(INIT_TIMEOUT, client.found(request))
+            .await
+            .map_err(|error| member_failed(member, &error))?;
+    }
+    // Not the node's own root keys: a thief of the start code may have given this empty node a root key.
+    let dialer = node.dialer.with_root(keyring.root_epoch(), keyring.root().duplicate());
+    for member in &pending.initial_members {
+        let raft_id = RaftId(member.raft_id);
+        let delivery = pending
+            .founding
+            .deliveries
+            .iter()
+            .find(|delivery| delivery.to == raft_id)
+            .ok_or_else(|| unavailable("a founder was dealt no share"))?;
+        let request: StoreShareRequest = delivery.to_request(&pending.founding.plan());
+        // Only the process with the start code has the root key by now.
+        let target = Some((domain_id, raft_id));
+        let mut client = dialer.client(&member.name, &member.peer, target, RequiredProof::Open)?;
+        call(INIT_TIMEOUT, client.store_share(request))
+            .await
+            .map_err(|error| member_failed(member, &error))?;
+    }
+
+    let hosted = node.require_hosted()?;
+    let nodes: BTreeMap<u64, PeerNode> = pending
+        .initial_members
+        .iter()
+        .map(|f| (f.raft_id, PeerNode { name: f.name.clone(), peer: f.peer.clone() }))
+        .collect();
+    hosted
+        .replica
+        .initialize(nodes)
+        .await
+        .map_err(|error| unavailable(format!("the group cannot be formed: {error}")))?;
+
+    let initial_members =
+        pending.initial_members.iter().map(|member| member.name.clone()).collect();
+    let event = SystemEvent::by(caller, "Init", initial_members);
+    let mut records = Some((pending.founding.guards(), pending.founding.writes.clone()));
+    let txn = |now_ms| {
+        let first = || precondition("another founding came first");
+        let (guards, writes) = records.take().ok_or_else(first)?;
+        let entry = event.entry(&node.name, &node.config.region, now_ms);
+        let body = TxnBody::new(now_ms, keyring.seal_entry(&entry, &mut SystemEntropy));
+        Ok(NextStep::Commit(TxnBody { guards, writes, ..body }, ()))
+    };
+    match commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {
+        Ok(Committed { revision, .. }) => {
+            info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain founded");
+            Ok((pending.founding.verifier_key.clone(), revision))
+        }
+        Err(error) if error.kind == ErrorKind::FailedPrecondition => Err(error),
+        Err(error) => {
+            let reason = error.message;
+            warn!(reason, "founding was not committed in time");
+            Err(outcome_unknown(format!(
+                "{reason}; look at `conclave operator status`: if the domain is not initialized, run `conclave operator init` again"
+            )))
+        }
+    }
+}
+
+fn check_members<'a>(
+    node: &Node,
+    members: &'a [InitMember],
+) -> Result<&'a [InitMember], RequestError> {
+    check_nodes(members, INITIAL_MEMBERS_MAX)?;
+    if !members.iter().any(|member| member.name == node.name) {
+        return Err(invalid(format!(
+            "this node, {}, must be among the members: call one of them",
+            node.name
+        )));
+    }
+    Ok(members)
+}
+
+fn check_not_initialized(node: &Node) -> Result<(), RequestError> {
+    if node.hosted().is_some_and(|hosted| hosted.is_initialized()) {
+        return Err(precondition(
+            "this node belongs to a domain already; founding works once, on empty nodes",
+        ));
+    }
+    Ok(())
+}
+
+fn member_failed(member: &InitialMember, error: &CallError) -> RequestError {
+    unavailable(format!("{} at {}: {}", member.name, member.peer, error.message))
+}
+
+fn wall_clock_ms() -> u64 {
+    let since =
+        std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+fn lock_pending(node: &Node) -> std::sync::MutexGuard<'_, Option<PendingInit>> {
+    node.pending_init.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+}

@@ -1,0 +1,15 @@
+//! Changes of the nodes and the operators of a domain. Every change deals a new root key.
+//!
+//! `init`, `add`, `remove`, `theft`, `operator_shares` and `recover` run on the node called by the
+//! operator. `join` and `enter` run on a new node.
+
+pub(crate) mod add;
+mod admission;
+pub(crate) mod enter;
+pub(crate) mod init;
+pub(crate) mod join;
+pub(crate) mod operator_shares;
+pub(crate) mod recover;
+pub(crate) mod remove;
+mod theft;
+pub(crate) mod verify;

@@ -1,0 +1,121 @@
+//! New shares for the operators, and the way in with operator shares alone.
+//!
+//! k holders of present shares must approve new shares and name the principal that gets them: an operator's certificate, or an
+//! approval made for somebody else, gives nobody the root key. The new shares are handed out first and count from the
+//! commit on. The commit deals a new root key to the nodes too, so no node's share stays under the old operator key.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::{Entropy, SystemEntropy};
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::seal::DealOperatorShares;
+use conclave_proto::v1::{DealtOperatorShares, NewOperatorShares, OperatorSharesPlan};
+use conclave_seal::OperatorSplit;
+use conclave_seal::approval::Action;
+use conclave_seal::dealing::NewOperators;
+
+use crate::admin::dealing::DealingChange;
+use crate::admin::domain_key::{owes_rotation, rotate_domain_key_while};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::admin::root_key::members_without_share;
+use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::node::Node;
+use crate::node::pending::PendingOperators;
+
+/// Prepared shares are forgotten after this long.
+const PREPARED_LIFETIME: Duration = Duration::from_secs(600);
+
+/// Deals a new operator key in memory and gives the operators their shares.
+pub(crate) async fn prepare_operator_shares(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    request: &OperatorSharesPlan,
+) -> Result<NewOperatorShares, RequestError> {
+    let split = OperatorSplit::new(request.threshold, request.shares)
+        .map_err(|error| invalid(error.to_string()))?;
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::DealOperatorShares);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let (threshold, shares) = (request.threshold, request.shares);
+    let principal = caller.principal.clone();
+    let action = Action::DealOperatorShares(DealOperatorShares { threshold, shares, principal });
+    let approved_by = procedure.check_approvals(&action, &request.approvals, 0);
+    let outcome = match &approved_by {
+        Ok(operators) => operators.clone(),
+        Err(error) => error.message.clone(),
+    };
+    let parameters =
+        [("step", "prepare".to_owned()), ("split", split.to_string()), ("approvedBy", outcome)];
+    procedure.commit_step(BTreeMap::new(), Vec::new(), &parameters, &[]).await?;
+    approved_by?;
+
+    let stolen = match &request.compromised {
+        Some(stolen) => Some(procedure.prepare_stolen_removal(stolen).await?),
+        None => None,
+    };
+    let present = dealing_inputs(hosted)?.0.operator;
+    let (operators, texts) =
+        NewOperators::after(&present, hosted.domain_id(), split, &mut SystemEntropy)
+            .map_err(|error| unavailable(error.to_string()))?;
+    let mut id = [0; 16];
+    SystemEntropy.fill(&mut id);
+    let response = NewOperatorShares {
+        id: id.to_vec(),
+        operator_shares: texts.iter().map(|text| text.expose().to_owned()).collect(),
+        generation: operators.key.generation.0,
+        domain_id: operators.key.domain().0.to_vec(),
+    };
+    let (prepared, creator) = (Instant::now(), caller.principal.clone());
+    *lock_pending(node) = Some(PendingOperators { id, prepared, operators, stolen, creator });
+    // What was dealt must not stay in memory if nobody commits it.
+    let node = Arc::downgrade(node);
+    tokio::spawn(async move {
+        tokio::time::sleep(PREPARED_LIFETIME).await;
+        if let Some(node) = node.upgrade() {
+            lock_pending(&node).take_if(|pending| pending.id == id);
+        }
+    });
+    Ok(response)
+}
+
+/// Makes the prepared shares count, and deals a new root key with them.
+pub(crate) async fn commit_operator_shares(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    id: &[u8],
+) -> Result<DealtOperatorShares, RequestError> {
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::DealOperatorShares);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let prepared = lock_pending(node).take_if(|pending| {
+        pending.id == id
+            && pending.prepared.elapsed() < PREPARED_LIFETIME
+            && pending.creator == caller.principal
+    });
+    let prepared = prepared.ok_or_else(|| {
+        precondition(
+            "these operator shares are not prepared here. If `conclave status` shows their generation, they count. If not, destroy them and run `conclave operator deal` again",
+        )
+    })?;
+    let PendingOperators { operators, stolen, .. } = prepared;
+    if let Some(stolen) = stolen {
+        return procedure.remove_stolen_node(stolen, operators).await;
+    }
+    let (members, members_guard) = procedure.members_with_guard()?;
+    let operators = Some(operators);
+    let change = DealingChange { operators, ..DealingChange::deal_to(members, members_guard) };
+    let epoch = procedure.deal(change).await?;
+    // The operators before can open what is under the old domain key, also what is written from now on.
+    let deadline = Instant::now() + STEP_TIMEOUT;
+    rotate_domain_key_while(hosted, owes_rotation, deadline).await?;
+    let missing = members_without_share(hosted);
+    Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys: Vec::new() })
+}
+
+fn lock_pending(node: &Node) -> MutexGuard<'_, Option<PendingOperators>> {
+    node.pending_operators.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,241 @@
+//! `conclave operator recover`: opens a node with operator shares alone.
+//!
+//! After a recovery from a single disk or snapshot, the node also becomes the only member: the node
+//! deals a new root key to itself, removes the lost members, and audits the source of the recovery.
+//! Until then, no record has the node's Raft id, and the node holds no share. The operator shares
+//! authorize the step, because the record of an authorized principal may be lost.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_crypto::SystemEntropy;
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::record::{Admissions, Member, Members};
+use conclave_proto::seal::{RecoverDomain, SignedApproval};
+use conclave_proto::v1::RecoveredNode;
+use conclave_seal::approval::{self, Action, VALID_MS};
+use conclave_seal::members::recipients;
+use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
+use conclave_seal::pool::{OperatorSharePool, PoolError, Progress};
+use conclave_seal::start_code::{Method, ReplyKey};
+use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
+use conclave_store::{Kind, RecordId, Write};
+use prost::Message;
+use tracing::{info, warn};
+
+use crate::admin::procedure::AdminProcedure;
+use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::execute::system_events::{SystemEvent, commit_event_once, record_or_defer_event};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
+use crate::hosted::records::read_with_guard;
+use crate::membership::admission::add_former_member;
+use crate::node::Node;
+use crate::unseal::operator::{SubmittedShares, share_refused};
+use crate::unseal::own_share::store_own_share;
+
+/// How long a node with the root key may take to open. Without a quorum, the node waits for other nodes to open.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Opens this node with the operators' key alone. The shares are the authority. A node that leads a
+/// recovered domain becomes its only member with that, under a new root key. Returns the encrypted answer.
+pub(crate) async fn recover_with_shares(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    encrypted: &[u8],
+) -> Result<Vec<u8>, RequestError> {
+    let start_keys = node.start_keys();
+    let given = combine_operator_shares(node, hosted, encrypted);
+    let event = SystemEvent {
+        refused: given.as_ref().err().map(|s| s.message.clone()).unwrap_or_default(),
+        ..SystemEvent::by(caller, "Recover", vec![hosted.name.clone()])
+    };
+    record_or_defer_event(hosted, event).await;
+    let (operator, shares, reply_key) = given?;
+    let record = hosted.seal().operator_record().cloned();
+    let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
+    let Some((number, _)) = roots.as_ref().and_then(|roots| roots.last()) else {
+        return Err(precondition("the records of this node have no root key for these operators"));
+    };
+    let number = *number;
+    warn!(epoch = %number, "opening with operator shares alone");
+    // The newest first: its share tells who wrote the disk. Somebody may know older root keys.
+    for (epoch, root) in roots.unwrap_or_default().into_iter().rev() {
+        // Everybody can encrypt a root key to the operators, and write it to the disk of a stopped node.
+        let (domain, known) = (hosted.domain_id(), operator.domain());
+        let plan = hosted.seal().kept_share(epoch).map(|stored| stored.plan.clone());
+        let is_genuine = plan.is_some_and(|plan| plan.check(domain, known).is_ok())
+            || hosted
+                .decrypt_keyring(&root)
+                .is_ok_and(|it| it.identity_key().keys().domain() == known);
+        let mut seal = hosted.seal();
+        if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
+            return Err(precondition("an operator has sealed this node meanwhile"));
+        }
+        if is_genuine && seal.adopt(epoch, &root) {
+            drop(seal);
+            hosted.install_root(epoch, root);
+        }
+    }
+    if !hosted.holds_root() {
+        let detail = hosted.detail();
+        return Err(precondition(format!(
+            "no root key in the records of this node counts. The disk may be forged or damaged: recover from another disk. {detail}"
+        )));
+    }
+    hosted.shares_changed.notify_one();
+    let alone = hosted.is_recovery_pending();
+    let is_open = tokio::time::timeout(OPEN_TIMEOUT, hosted.wait_until_open()).await.is_ok();
+    if !is_open && alone {
+        return Err(unavailable(format!("it does not open: {}", hosted.detail())));
+    }
+    let share_epoch = match alone {
+        true => become_sole_member(node, hosted, caller, &operator, &shares).await?,
+        false => {
+            info!("recovered: deal a new root key to the nodes next");
+            number
+        }
+    };
+    let state = hosted.state().as_str().to_owned();
+    let response = RecoveredNode { state, share_epoch: share_epoch.0, alone };
+    Ok(reply_key.encrypt(&response.encode_to_vec(), &mut SystemEntropy))
+}
+
+/// Combines operator shares. Returns the operator key and the shares that were needed.
+fn combine_operator_shares(
+    node: &Node,
+    hosted: &HostedDomain,
+    encrypted: &[u8],
+) -> Result<(OperatorKey, Vec<OperatorShare>, ReplyKey), RequestError> {
+    if let Some(reason) = hosted.unseal_disabled() {
+        return Err(precondition(reason));
+    }
+    let (shares, reply_key) = SubmittedShares::decrypt(node, Method::Recover, encrypted)?;
+    let record = hosted.seal().operator_record().cloned();
+    let record =
+        record.ok_or_else(|| unavailable("the domain's records are not known here yet"))?;
+    let (mut pool, mut taken) = (OperatorSharePool::default(), Vec::<OperatorShare>::new());
+    for text in shares.iter() {
+        let progress = pool.add(text, hosted.domain_id(), &record, 0).map_err(share_refused)?;
+        let share =
+            OperatorShare::from_text(text).map_err(PoolError::from).map_err(share_refused)?;
+        if taken.iter().all(|other| other.share.x != share.share.x) {
+            taken.push(share);
+        }
+        if let Progress::Complete(key) = progress {
+            return Ok((key, taken, reply_key));
+        }
+    }
+    let (held, threshold) = (pool.len(), record.split.threshold());
+    Err(invalid(format!("{held} distinct operator shares were given, it takes {threshold}")))
+}
+
+/// Deals a new root key to this node alone and makes it the only member. This node is open. Nodes of the group before
+/// stop when they see that the holders of `shares` approved this.
+pub(crate) async fn become_sole_member(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    operator: &OperatorKey,
+    shares: &[OperatorShare],
+) -> Result<EpochNumber, RequestError> {
+    let _admin_lock = node.admin_lock.lock().await;
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
+    let (before, members_guard) = procedure.members_with_guard()?;
+    let (mut inputs, mut guards) = unconfirmed_dealing_inputs(hosted)?;
+    // The records may come from a copy that somebody changed. Only the operators who are here get the new root key.
+    let is_theirs = |record: &&OperatorKeyRecord| record.is_key(hosted.domain_id(), operator);
+    let theirs = inputs.operator.each().find(is_theirs).cloned();
+    let theirs = theirs.ok_or_else(|| precondition("these records are of other operators"))?;
+    // A stolen member may have added signing keys of its own, to approve new nodes later.
+    let signing_keys = all_signing_keys(shares, theirs.split);
+    let signing_keys = signing_keys.map_err(|error| unavailable(error.to_string()))?;
+    inputs.operator = OperatorKeyRecord { previous: None, signing_keys, ..theirs };
+    guards.insert(RecordId::singleton(Kind::Members), members_guard);
+
+    let (counter, counter_guard) = read_with_guard(&hosted.replica.view(), Kind::ShareCounter)?;
+    let (number, reserve) = dealing::reserve(&counter, &inputs.epochs)
+        .map_err(|error| unavailable(error.to_string()))?;
+    let mut reserving = guards.clone();
+    reserving.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
+    let parameters = vec![("step", "deal".to_owned()), ("epoch", number.to_string())];
+    let event = recovery_event(hosted, caller, parameters);
+    commit_event_once(hosted, &event, &[reserve], reserving).await?;
+
+    let member = node.member_record(hosted.raft_id().0);
+    let recipients = recipients(std::slice::from_ref(&member))
+        .map_err(|error| precondition(error.to_string()))?;
+    let dealt = hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
+        dealing::plan(keyring, &inputs, number, &recipients, None, &mut SystemEntropy)
+            .map_err(|error| precondition(error.to_string()))
+    })?;
+    let me = hosted.raft_id();
+    let share = dealt.epoch.dealt_to(hosted.domain_id(), &dealt.root, me);
+    let share = share.map_err(|error| unavailable(error.to_string()))?;
+    let seal = store_own_share(node, hosted, share, dealt.plan(), false, &|| Ok(())).await?;
+    let acknowledged = BTreeMap::from([(me, seal)]);
+    let mut writes =
+        dealt.writes(&acknowledged, true).map_err(|error| unavailable(error.to_string()))?;
+    let recovery = sign_recovery(hosted, shares);
+    // The recovered records may not know that a join token was used, so all earlier approvals end.
+    let theft_ms = hosted.replica.own_clock_ms();
+    let mut put = |kind, blob| writes.push(Write::put(RecordId::singleton(kind), blob));
+    put(
+        Kind::Members,
+        Members { recovery, theft_ms, ..with_sole_member(before, member) }.encode_to_vec(),
+    );
+    put(Kind::Admissions, Admissions::default().encode_to_vec());
+    let event = recovery_event(hosted, caller, source_parameters(hosted, number));
+    let revision = commit_event_once(hosted, &event, &writes, guards).await?;
+    warn!(epoch = %number, "this node is the only member now, under a new root key");
+    procedure.adopt_root(&dealt, revision.log_index.0).await;
+    info!("grow the domain again with `conclave node add`");
+    Ok(number)
+}
+
+/// What shows nodes of the old group that k operators let this node go on alone.
+fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedApproval> {
+    let action = Action::RecoverDomain(RecoverDomain { raft_id: hosted.raft_id().0 });
+    let now_ms = hosted.replica.own_clock_ms();
+    shares.iter().map(|share| approval::sign(&action, share, now_ms, VALID_MS)).collect()
+}
+
+/// The members after the recovery: this node alone. All others become former members.
+fn with_sole_member(before: Members, member: Member) -> Members {
+    let mut next = Members { members: vec![member], recovery: Vec::new(), ..before.clone() };
+    before.members.into_iter().for_each(|former| add_former_member(&mut next, former));
+    next.former.retain(|name| *name != next.members[0].name);
+    next
+}
+
+/// What the folder was made from, for the audit log.
+fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'static str, String)> {
+    let mut parameters = vec![("step", "commit".to_owned()), ("epoch", number.to_string())];
+    if let Some(from) = &hosted.dir.recovered {
+        parameters.extend([
+            ("sourceRaftId", from.source_raft_id.to_string()),
+            ("sourceIndex", from.last_index.to_string()),
+            ("sourceTerm", from.last_term.to_string()),
+            ("sourceCommittedIndex", from.committed_index.to_string()),
+            ("sourceTimeMs", from.time_ms.to_string()),
+            ("sourceAuditSize", from.audit_size.to_string()),
+            ("sourceAuditHead", hex::encode(&from.audit_head)),
+            ("madeMs", from.made_ms.to_string()),
+        ]);
+    }
+    parameters
+}
+
+fn recovery_event(
+    hosted: &HostedDomain,
+    caller: &Caller,
+    parameters: Vec<(&'static str, String)>,
+) -> SystemEvent {
+    SystemEvent {
+        parameters,
+        ..SystemEvent::by(caller, "RecoverDomain", vec![hosted.name.clone()])
+    }
+}

@@ -1,0 +1,159 @@
+//! Removing a node. The node hands over the leadership, and then the other members get a new root key.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::peer::HandOverRequest;
+use conclave_proto::record::{Admission, Member};
+use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
+use conclave_store::{Kind, RecordId, View, Write};
+use conclave_transport::call;
+use prost::Message;
+
+use crate::admin::dealing::{DealingChange, TheftDealing};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::error::{RequestError, precondition, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::records::read_with_guard;
+use crate::hosted::status_texts::REMOVED;
+use crate::membership::admission::add_former_member;
+use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+
+/// Removes a node. If the node leads, it first hands over the leadership.
+pub(crate) async fn remove_node(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &Caller,
+    name: &str,
+) -> Result<(), RequestError> {
+    let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RemoveNode);
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    // The caller is authorised, and an audit entry is written, before anything changes.
+    let began = procedure.begin(&[name]).await?;
+    // A Raft id is the log index of the node's admission.
+    if procedure
+        .members()?
+        .members
+        .iter()
+        .any(|member| member.name == name && member.raft_id > began)
+    {
+        return Err(precondition(format!(
+            "{name} was added after this request began, and stays; to remove the new {name}, use a new request id"
+        )));
+    }
+    let was_removed = || hosted.has_removed(name) && !hosted.is_member_or_admitted(name);
+    if caller.retry_of.is_some() && was_removed() {
+        return Ok(());
+    }
+    procedure.remove_member(name, None).await.map(drop)
+}
+
+impl AdminProcedure<'_> {
+    /// Takes a member out and deals a new root key to the others.
+    pub(super) async fn remove_member(
+        &self,
+        name: &str,
+        theft: Option<TheftDealing>,
+    ) -> Result<EpochNumber, RequestError> {
+        let (mut next, members_guard) = self.members_with_guard()?;
+        let Some(at) = next.members.iter().position(|member| member.name == name) else {
+            let was_admitted = self.revoke_admission(name).await?;
+            // An earlier removal may have stopped half-way.
+            let is_repeated = theft.is_some() && self.hosted.has_removed(name);
+            if !was_admitted && !is_repeated {
+                let message = format!("{name} is not a member; see `conclave node list`");
+                return Err(precondition(message));
+            }
+            let (members, members_guard) = self.members_with_guard()?;
+            let change = DealingChange::deal_to(members, members_guard);
+            return self.deal(DealingChange { theft, owes_rotation: true, ..change }).await;
+        };
+        if next.members.len() == 1 {
+            return Err(precondition("the last member cannot be removed"));
+        }
+        let leaving = next.members.remove(at);
+        add_former_member(&mut next, leaving.clone());
+        self.transfer_leadership_from(&leaving, &next.members).await?;
+        let change = DealingChange::members_change(next, members_guard, Vec::new());
+        // An attacker can stop a replacement after this step, and no operator has asked for a lower threshold.
+        let keeps_threshold = self.action == AdminAction::AddNodes;
+        let epoch = self.deal(DealingChange { theft, keeps_threshold, ..change }).await?;
+        if leaving.raft_id == self.hosted.raft_id().0 {
+            // The node may never get the log entry of its own removal, because the others send it nothing any more.
+            self.hosted.wipe();
+            self.hosted.set_detail(REMOVED);
+        }
+        Ok(epoch)
+    }
+
+    /// Removes a node whose addition broke off. It has the root key and the records already. Returns whether there was one.
+    async fn revoke_admission(&self, name: &str) -> Result<bool, RequestError> {
+        let replica = &self.hosted.replica;
+        let admissions_id = RecordId::singleton(Kind::Admissions);
+        let admissions_guard = replica.view().guard(&admissions_id);
+        let mut admissions = self.hosted.admissions();
+        let is_this = |it: &mut Admission| it.member.as_ref().is_some_and(|it| it.name == name);
+        let removed: Vec<Admission> = admissions.admissions.extract_if(.., is_this).collect();
+        if removed.is_empty() {
+            return Ok(false);
+        }
+        let (mut members, members_guard) = self.members_with_guard()?;
+        // This admission may have displaced an admission with another join token, so all approvals for the name end now.
+        let added_ms = replica.own_clock_ms();
+        for member in removed.into_iter().filter_map(|it| it.member) {
+            add_former_member(&mut members, Member { added_ms, ..member });
+        }
+        let (epochs, epochs_guard) = read_with_guard(&replica.view(), Kind::ShareEpoch)?;
+        let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
+        // The node may know the domain key too.
+        let epochs = ShareEpochs { owes_rotation: true, ..epochs };
+        let (members_id, epochs_id) =
+            (RecordId::singleton(Kind::Members), RecordId::singleton(Kind::ShareEpoch));
+        let guards = BTreeMap::from([
+            (admissions_id, admissions_guard),
+            (members_id, members_guard),
+            (epochs_id, epochs_guard),
+        ]);
+        let writes = vec![
+            Write::put(admissions_id, admissions.encode_to_vec()),
+            Write::put(members_id, members.encode_to_vec()),
+            Write::put(epochs_id, epochs.encode()),
+        ];
+        let parameters = [("step", "forget admission".to_owned())];
+        let written = self.commit_step(guards, writes, &parameters, &[name]).await?.log_index.0;
+        let applied = replica.wait_applied(written, Instant::now() + STEP_TIMEOUT).await;
+        applied.map_err(|error| unavailable(error.to_string()))?;
+        Ok(true)
+    }
+
+    async fn transfer_leadership_from(
+        &self,
+        leaving: &Member,
+        staying: &[Member],
+    ) -> Result<(), RequestError> {
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let mut targets = staying.iter().cycle();
+        while Instant::now() < deadline {
+            match self.hosted.replica.status().leader {
+                Some(leader) if leader == leaving.raft_id => {}
+                Some(_) => return Ok(()),
+                None => {
+                    tokio::time::sleep(Duration::from_millis(50)).await;
+                    continue;
+                }
+            }
+            // The new leader may refuse. Then the next candidate is asked.
+            let Some(target) = targets.next() else { break };
+            let to = Some((self.hosted.domain_id(), RaftId(leaving.raft_id)));
+            let mut client =
+                self.node.dialer.client(&leaving.name, &leaving.peer, to, RequiredProof::None)?;
+            let request = HandOverRequest { to: target.raft_id };
+            let _ = call(STEP_TIMEOUT, client.hand_over(request)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+        Err(unavailable("leadership does not move away from the node that leaves; retry"))
+    }
+}

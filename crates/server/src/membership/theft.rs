@@ -1,0 +1,176 @@
+//! The remedy after the theft of an open node.
+//!
+//! The thief has all keys of the stolen node, and can pose as every node with a stolen TLS key. The thief can also hide the
+//! removal from members. So one change removes the node and replaces all keys:
+//!
+//! - The operators get new shares. The thief may have read the old shares when operators unsealed the stolen node.
+//! - Each share of the new root key is encrypted to one process. An operator has read the start code of this process.
+//! - A member that does not store the new share at once must be replaced.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use conclave_proto::record::Member;
+use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
+use conclave_seal::dealing::NewOperators;
+use conclave_seal::{Dealings, EpochNumber, RaftId};
+use conclave_store::{Kind, RecordId, View, Write};
+use futures::future::join_all;
+use prost::Message;
+use uuid::Uuid;
+
+use crate::admin::dealing::TheftDealing;
+use crate::admin::domain_key::{current_domain_key, rotate_domain_key_while};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::error::{ErrorKind, RequestError, precondition, unavailable};
+use crate::hosted::audit_log::audit_hash_at;
+use crate::membership::verify::{VerifiedNode, verify_node};
+use crate::node::pending::StolenNode;
+use crate::status::fetch_member_status;
+
+/// The pause between two questions to the members.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl AdminProcedure<'_> {
+    /// Compares the start codes of the open members with their processes.
+    ///
+    /// # Errors
+    /// If the code of an open member is not given, or another process answers in place of a member.
+    pub(crate) async fn prepare_stolen_removal(
+        &self,
+        stolen: &CompromisedNode,
+    ) -> Result<StolenNode, RequestError> {
+        let AdminProcedure { node, hosted, .. } = *self;
+        let CompromisedNode { name, start_codes } = stolen;
+        if *name == node.name {
+            // The thief may read the memory of this node, and so the new root key.
+            return Err(unavailable(format!(
+                "{name} cannot carry out its own removal; send the command to another node"
+            )));
+        }
+        let mut members = self.members()?.members;
+        members.retain(|member| member.name != *name);
+        // A member with a known start code gets a share, also over a slow connection.
+        let calls = members.iter().map(async |member| {
+            let is_expected = member.name == node.name || start_codes.contains_key(&member.name);
+            let is_open = is_expected
+                || fetch_member_status(node, hosted, member)
+                    .await
+                    .is_some_and(|(_, is_proven)| is_proven);
+            is_open.then_some(member)
+        });
+        let open: Vec<&Member> = join_all(calls).await.into_iter().flatten().collect();
+        let mut start_keys = BTreeMap::new();
+        for member in open {
+            let (name, peer) = (member.name.clone(), member.peer.clone());
+            let start_code = start_codes.get(&name).cloned().ok_or_else(|| {
+                precondition(format!(
+                    "the start code of {name} is not known, and without it {name} would get no share; read it on that machine, in /run/conclave/start-code or the configured start_code_file, and give --start-code {name}=CODE"
+                ))
+            })?;
+            let verified = verify_node(node, &InitMember { name, peer, start_code }).await;
+            let VerifiedNode { description, start_key, .. } = match verified {
+                // The node is down. An operator must replace the node later.
+                Err(error) if error.kind == ErrorKind::Unavailable => continue,
+                verified => verified?,
+            };
+            if (description.raft_id, &description.enrolment_key)
+                != (member.raft_id, &member.enrolment_key)
+            {
+                return Err(precondition(format!(
+                    "the records name another machine as {}: a stolen node has changed them. Recover the domain from a copy of the time before",
+                    member.name
+                )));
+            }
+            start_keys.insert(RaftId(member.raft_id), start_key);
+        }
+        Ok(StolenNode { name: name.clone(), start_keys })
+    }
+
+    /// Removes the stolen node, and waits until the stolen keys open no new records.
+    pub(crate) async fn remove_stolen_node(
+        &self,
+        stolen: StolenNode,
+        operators: NewOperators,
+    ) -> Result<DealtOperatorShares, RequestError> {
+        let StolenNode { name, start_keys } = stolen;
+        let hosted = self.hosted;
+        // The stolen node may have an unused join token, or may have changed the date in the record.
+        let (mut members, members_guard) = self.members_with_guard()?;
+        members.theft_ms = hosted.replica.own_clock_ms();
+        let id = RecordId::singleton(Kind::Members);
+        let (guards, writes) =
+            (BTreeMap::from([(id, members_guard)]), vec![Write::put(id, members.encode_to_vec())]);
+        let parameters = [("step", "begin".to_owned()), ("compromised", true.to_string())];
+        let begun = self.commit_step(guards, writes, &parameters, &[&name]).await?.log_index.0;
+        let applied = hosted.replica.wait_applied(begun, Instant::now() + STEP_TIMEOUT).await;
+        applied.map_err(|error| unavailable(error.to_string()))?;
+
+        let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
+        if hosted.is_member_or_admitted(&name) || !self.records_match_dealing(epoch) {
+            return Err(unavailable(
+                "this node has not applied the removal, or somebody changed the records meanwhile; run the command again",
+            ));
+        }
+        // The thief can read every record under the present domain key, also from later copies of disks.
+        let deadline = Instant::now() + STEP_TIMEOUT;
+        let known = current_domain_key(hosted);
+        rotate_domain_key_while(hosted, |hosted| current_domain_key(hosted) == known, deadline)
+            .await?;
+        let missing = self.wait_for_proofs(deadline).await?;
+        let keys = hosted.replica.view().list(Kind::Key, None, usize::MAX);
+        let known_keys = keys.iter().map(|key| Uuid::from_bytes(*key.id()).to_string()).collect();
+        Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys })
+    }
+
+    /// Whether the records contain the dealing of this node and no other dealing. The thief may have led the domain during the
+    /// commit, and may have written other records.
+    fn records_match_dealing(&self, epoch: EpochNumber) -> bool {
+        let hosted = self.hosted;
+        let (Some(dealings), Some(operators)) = (hosted.dealings(), hosted.operator_key()) else {
+            return false;
+        };
+        let Dealings { epochs, last_dealt, .. } = dealings;
+        let is_alone = epochs.pending.is_none() && last_dealt == epoch;
+        let holds_root = hosted.credentials.roots().contains(epoch);
+        let seal = hosted.seal();
+        let is_dealt = seal.dealing(epoch).is_some_and(|dealing| {
+            (epochs.complete.number, epochs.complete.root_check) == (epoch, dealing.root_check)
+        });
+        is_alone && holds_root && is_dealt && seal.confirms(epoch, &operators) == Some(true)
+    }
+
+    /// Waits until a majority has proved to hold the new root key, and all members that answer have the audit history of this
+    /// node. Returns the silent members. The thief may lead these members.
+    async fn wait_for_proofs(&self, deadline: Instant) -> Result<Vec<String>, RequestError> {
+        let AdminProcedure { node, hosted, .. } = *self;
+        let rotated_at = hosted.replica.view().state().head().size;
+        loop {
+            let members = hosted.members().unwrap_or_default().members;
+            let others = members.iter().filter(|member| member.name != node.name);
+            let calls = others.map(async |member| {
+                let Some((report, true)) = fetch_member_status(node, hosted, member).await else {
+                    return Some((member.name.clone(), false));
+                };
+                let is_behind = report.audit_size < rotated_at
+                    || audit_hash_at(hosted, report.audit_size).await.ok()
+                        != Some(report.audit_head);
+                is_behind.then(|| (member.name.clone(), true))
+            });
+            let missing: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+            let is_majority = missing.len() * 2 < members.len();
+            let is_any_behind = missing.iter().any(|(_, is_behind)| *is_behind);
+            let missing: Vec<String> = missing.into_iter().map(|(name, _)| name).collect();
+            if is_majority && !is_any_behind {
+                return Ok(missing);
+            }
+            if Instant::now() >= deadline {
+                return Err(unavailable(format!(
+                    "the node is removed, but {} did not prove to have the new root key: somebody may hold up their connections. The removal is complete when `conclave status` shows them open",
+                    missing.join(", ")
+                )));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Authenticates another node's process by its start code.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_crypto::{HpkePublicKey, SystemEntropy};
+use conclave_pki::NodeName;
+use conclave_proto::peer::{DescribeRequest, HelloRequest, NodeDescription};
+use conclave_proto::record::Member;
+use conclave_proto::v1::InitMember;
+use conclave_seal::StartCode;
+use conclave_seal::start_code::{Method, StartCodeError, encrypt_request};
+use conclave_transport::{CallError, call};
+use prost::Message;
+
+use crate::config::is_host_port;
+use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+
+const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// What a node says about itself, and the start key of its process.
+pub(crate) struct VerifiedNode {
+    pub(crate) description: NodeDescription,
+    pub(crate) start_key: HpkePublicKey,
+}
+
+/// What a node says about itself before it belongs to a domain. The start code proves that the keys in the
+/// answer belong to the process that a person has looked at.
+pub(crate) async fn verify_node(
+    node: &Arc<Node>,
+    new: &InitMember,
+) -> Result<VerifiedNode, RequestError> {
+    let InitMember { name, peer: addr, start_code } = new;
+    let expected: StartCode = start_code.parse().map_err(|error| {
+        let error: StartCodeError = error;
+        invalid(format!("{name}: {error}"))
+    })?;
+    let mut client = node.dialer.client(name, addr, None, RequiredProof::None)?;
+    let info = call(CALL_TIMEOUT, client.hello(HelloRequest {})).await;
+    let info = info.map_err(|error| unverified_call_failed(new, error))?;
+    let keys = [&info.start_key, &info.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
+    let [Ok(start_key), Ok(enrolment_key)] = keys else {
+        return Err(precondition(format!("{name} at {addr} answers without proper keys")));
+    };
+    if !expected.is_of((&start_key, &enrolment_key), &info.encrypted_salt) {
+        return Err(precondition(format!(
+            "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in /run/conclave/start-code or the configured start_code_file. If it is the same, another machine answers in place of {name}"
+        )));
+    }
+    // The code vouches for the keys only, so the process itself must say the rest.
+    let refused = |_| precondition(format!("another machine answers in place of {name}"));
+    let (encrypted, reply_key) =
+        encrypt_request(Method::Describe, &[], &start_key, &mut SystemEntropy).map_err(refused)?;
+    let described = client.describe(DescribeRequest { encrypted });
+    let described = call(CALL_TIMEOUT, described).await;
+    let described = described.map_err(|error| unverified_call_failed(new, error))?;
+    let description = reply_key.decrypt(&described.encrypted).map_err(refused)?;
+    let description = NodeDescription::decode(description.expose())
+        .map_err(|error| precondition(format!("{name} cannot be understood: {error}")))?;
+    if description.enrolment_key != info.enrolment_key {
+        return Err(precondition(format!("another machine answers in place of {name}")));
+    }
+    if description.name != *name || description.cluster != node.cluster.as_ref() {
+        return Err(precondition(format!(
+            "{addr} is {} of cluster {}",
+            description.name, description.cluster
+        )));
+    }
+    if description.feature_level < conclave_store::FEATURE_LEVEL {
+        return Err(precondition(format!("{name} runs an older version; upgrade it first")));
+    }
+    Ok(VerifiedNode { description, start_key })
+}
+
+/// Drops the error text of an unverified machine. Operators would mistake the text for the advice
+/// of a member.
+fn unverified_call_failed(
+    InitMember { name, peer, .. }: &InitMember,
+    error: CallError,
+) -> RequestError {
+    let reason = match error.is_from_peer {
+        true => format!("refused with {:?}", error.code),
+        false => error.message,
+    };
+    unavailable(format!("{name} at {peer} does not answer: {reason}"))
+}
+
+/// The public record of a member, from what it said of itself.
+pub(crate) fn member_record(peer: &str, raft_id: u64, description: NodeDescription) -> Member {
+    Member {
+        raft_id,
+        name: description.name,
+        peer: peer.to_owned(),
+        api: description.api,
+        region: description.region,
+        zone: description.zone,
+        enrolment_key: description.enrolment_key,
+        ..Member::default()
+    }
+}
+
+/// Names and addresses that can be nodes', each once.
+pub(crate) fn check_nodes(nodes: &[InitMember], max: usize) -> Result<(), RequestError> {
+    if nodes.is_empty() || nodes.len() > max {
+        return Err(invalid(format!("name 1 to {max} nodes, as NAME=HOST:PORT")));
+    }
+    let (mut names, mut addrs) = (BTreeSet::new(), BTreeSet::new());
+    for node in nodes {
+        if node.name.parse::<NodeName>().is_err() || !is_host_port(&node.peer) {
+            return Err(invalid(format!("{}={} is not NAME=HOST:PORT", node.name, node.peer)));
+        }
+        if !names.insert(&node.name) || !addrs.insert(&node.peer) {
+            return Err(invalid(format!("{}={} is given twice", node.name, node.peer)));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,168 @@
+//! The metrics of a node.
+
+use std::sync::atomic::Ordering;
+
+use conclave_seal::keyring::rotation::DomainKeyEpochs;
+use conclave_transport::{Certificates, ListenerCounters};
+use prometheus_client::metrics::counter::ConstCounter;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::{Registry, Unit};
+
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+
+/// Read at each scrape, so that nothing has to be kept up to date in between.
+pub(super) fn collect_metrics(node: &Node) -> Registry {
+    let mut registry = Registry::with_prefix("conclave");
+    register_listener(&mut registry, "api", &node.api_counters);
+    register_listener(&mut registry, "peer", &node.peer_counters);
+    let requests = &node.request_counters;
+    for (name, help, value) in [
+        ("operations_committed", "Operations whose audit entry was committed", &requests.committed),
+        (
+            "operations_refused",
+            "Operations that were denied or refused, and audited",
+            &requests.refused,
+        ),
+        (
+            "operations_conflicted",
+            "Decisions taken again because a guard failed",
+            &requests.conflicts,
+        ),
+        ("operations_unavailable", "Requests turned away before they began", &requests.unavailable),
+        ("operations_throttled", "Requests over their principal's rate", &requests.throttled),
+        (
+            "operations_outcome_unknown",
+            "Requests whose outcome was not known in time",
+            &requests.outcome_unknown,
+        ),
+    ] {
+        counter(&mut registry, name, help, value.load(Ordering::Relaxed));
+    }
+    register_certificates(&mut registry, &node.certificates);
+    register_memory(&mut registry);
+    let has_quorum = node.hosted().is_some_and(|hosted| hosted.replica.has_quorum());
+    for (name, help, value) in [
+        (
+            "ready",
+            "1 if this node serves clients, as /readyz says",
+            node.not_ready_reason().is_none(),
+        ),
+        ("quorum", "1 if this node reaches a leader with a majority of the voters", has_quorum),
+    ] {
+        gauge(&mut registry, name, help, value.into(), Unit::Other("bool".to_owned()));
+    }
+    if let Some(hosted) = node.hosted() {
+        register_replica(&mut registry, &hosted, has_quorum);
+        register_domain_keys(&mut registry, &hosted);
+    }
+    registry
+}
+
+fn register_replica(registry: &mut Registry, hosted: &HostedDomain, has_quorum: bool) {
+    for (name, value) in hosted.replica.counters().each() {
+        counter(registry, &format!("replica_{name}"), "Counted by the replica", value);
+    }
+    let status = hosted.replica.status();
+    if let Some(spare) = status.spare_voters {
+        let unit = Unit::Other("voters".to_owned());
+        gauge(registry, "spare", "Active voters beyond a majority", spare.into(), unit);
+    }
+    let is_leader = has_quorum && status.leader == Some(status.raft_id);
+    for (name, help, value, unit) in [
+        ("raft_term", "Raft term", status.term, "terms"),
+        ("raft_applied", "Last applied log entry", status.applied_index, "entries"),
+        ("raft_last", "Last log entry", status.last_log_index.unwrap_or_default(), "entries"),
+        ("audit_size", "Entries in the audit log", status.audit_size, "entries"),
+        ("open", "1 if this node is open", hosted.is_open().into(), "bool"),
+        ("leader", "1 if this node leads", is_leader.into(), "bool"),
+    ] {
+        let unit = Unit::Other(unit.to_owned());
+        gauge(registry, name, help, i64::try_from(value).unwrap_or(i64::MAX), unit);
+    }
+}
+
+/// Of the leader alone how many records are left: it counts them.
+fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
+    let Some(epochs) = epochs else { return };
+    let keys = Unit::Other("keys".to_owned());
+    let older = i64::try_from(epochs.older.len()).unwrap_or(i64::MAX);
+    gauge(registry, "domain_key", "The domain key in use", epochs.current.into(), keys.clone());
+    gauge(registry, "domain_keys_older", "Older domain keys that are not retired", older, keys);
+    if let Some(left) = hosted.reencryption.left(epochs.current) {
+        let left = i64::try_from(left).unwrap_or(i64::MAX);
+        let (help, unit) = ("Records under older domain keys", Unit::Other("records".to_owned()));
+        gauge(registry, "records_to_reseal", help, left, unit);
+    }
+}
+
+/// Secrets on the heap are those that no more memory could be locked for.
+fn register_memory(registry: &mut Registry) {
+    let usage = conclave_memory::usage();
+    for (name, help, value, unit) in [
+        ("secret_memory", "Memory locked for secrets", usage.mapped, "bytes"),
+        ("secrets", "Secrets in memory", usage.secrets, "values"),
+        ("secrets_unlocked", "Secrets in memory that is not locked", usage.on_heap, "values"),
+    ] {
+        let unit = Unit::Other(unit.to_owned());
+        gauge(registry, name, help, i64::try_from(value).unwrap_or(i64::MAX), unit);
+    }
+}
+
+fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
+    let active = certificates.active();
+    let material = &active.material;
+    for (name, help, value) in [
+        ("certificate_expiry", "When this node's certificate ends", material.not_after()),
+        (
+            "authority_expiry",
+            "When the authority that this node's certificate rests on ends",
+            material.authority_not_after(),
+        ),
+    ] {
+        gauge(registry, name, help, value, Unit::Seconds);
+    }
+    gauge(
+        registry,
+        "authorities",
+        "Authorities trusted",
+        i64::try_from(material.authorities()).unwrap_or(i64::MAX),
+        Unit::Other("certificates".to_owned()),
+    );
+    let (replaced, refused) = (certificates.replaced(), certificates.refused());
+    counter(registry, "tls_files_replaced", "TLS files taken while running", replaced);
+    counter(registry, "tls_files_refused", "TLS files refused while running", refused);
+}
+
+fn register_listener(registry: &mut Registry, name: &str, counters: &ListenerCounters) {
+    for (metric, help, value) in [
+        ("connections_accepted", "Connections accepted", &counters.accepted),
+        ("connections_turned_away", "Connections closed at once, over a quota", &counters.rejected),
+        (
+            "connections_cut",
+            "Connections closed because they made this end wait",
+            &counters.timed_out,
+        ),
+        (
+            "connections_outlived",
+            "Connections closed because their certificate is not good any more",
+            &counters.certificate_expired,
+        ),
+        ("handshake_failures", "TLS handshakes that failed", &counters.handshake_failures),
+        ("requests_read", "Requests read", &counters.requests_read),
+    ] {
+        counter(registry, &format!("{name}_{metric}"), help, value.load(Ordering::Relaxed));
+    }
+    let open = i64::try_from(counters.open.load(Ordering::Relaxed)).unwrap_or(i64::MAX);
+    let unit = Unit::Other("connections".to_owned());
+    gauge(registry, &format!("{name}_open"), "Connections that have been let in", open, unit);
+}
+
+fn counter(registry: &mut Registry, name: &str, help: &str, value: u64) {
+    registry.register(name, help, ConstCounter::new(value));
+}
+
+fn gauge(registry: &mut Registry, name: &str, help: &str, value: i64, unit: Unit) {
+    registry.register_with_unit(name, help, unit, ConstGauge::new(value));
+}

@@ -1,0 +1,71 @@
+//! `/healthz`, `/readyz` and `/metrics`: on the api port, behind the same mutual TLS as everything
+//! there, and on the probe listener if there is one.
+//!
+//! `/healthz`: the process answers. `/readyz`: 200 if this node is open and has a quorum, else
+//! 503, with the reason for those who hold a certificate. `/metrics`: Prometheus text.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use prometheus_client::encoding::text::encode;
+
+use crate::monitoring::metrics::collect_metrics;
+use crate::node::Node;
+
+pub(crate) fn monitoring_router(node: Arc<Node>) -> Router {
+    Router::new()
+        .route("/healthz", get(healthy))
+        .route("/readyz", get(ready))
+        .route("/metrics", get(metrics))
+        .with_state(node)
+}
+
+/// What the probe listener answers, to anyone.
+pub(crate) fn probe_router(node: Arc<Node>, with_metrics: bool) -> Router {
+    let router = Router::new()
+        .route("/healthz", get(healthy))
+        .route("/health", get(healthy))
+        .route("/readyz", get(ready_without_reason))
+        .route("/ready", get(ready_without_reason));
+    let router = if with_metrics { router.route("/metrics", get(metrics)) } else { router };
+    router.with_state(node)
+}
+
+async fn healthy() -> &'static str {
+    "ok\n"
+}
+
+/// Why a node is not ready names other nodes and operators' progress: not for anyone.
+async fn ready_without_reason(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
+    match node.not_ready_reason() {
+        None => (StatusCode::OK, "ready\n"),
+        Some(_) => (StatusCode::SERVICE_UNAVAILABLE, "not ready\n"),
+    }
+}
+
+async fn ready(State(node): State<Arc<Node>>) -> (StatusCode, String) {
+    match node.not_ready_reason() {
+        None => (StatusCode::OK, "ready\n".to_owned()),
+        Some(reason) => (StatusCode::SERVICE_UNAVAILABLE, format!("{reason}\n")),
+    }
+}
+
+async fn metrics(State(node): State<Arc<Node>>) -> impl IntoResponse {
+    let mut text = String::new();
+    match encode(&mut text, &collect_metrics(&node)) {
+        Ok(()) => (
+            StatusCode::OK,
+            [(header::CONTENT_TYPE, "application/openmetrics-text; version=1.0.0; charset=utf-8")],
+            text,
+        ),
+        Err(_) => (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            [(header::CONTENT_TYPE, "text/plain; charset=utf-8")],
+            "metrics cannot be written\n".to_owned(),
+        ),
+    }
+}

@@ -1,0 +1,453 @@
+//! A node, and the domain that it hosts.
+
+pub(crate) mod counters;
+pub(crate) mod gate;
+pub(crate) mod join_token;
+pub(crate) mod pending;
+pub(crate) mod start_error;
+pub(crate) mod throttle;
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
+use std::time::Instant;
+
+use axum::Router;
+use conclave_crypto::self_test::SelfTestFailed;
+use conclave_crypto::{HpkePrivateKey, SystemEntropy};
+use conclave_pki::ClusterName;
+use conclave_proto::record::Member;
+use conclave_proto::v1::StatusResponse;
+use conclave_replica::log::Room;
+use conclave_replica::{Replica, ReplicaConfig, Standing};
+use conclave_seal::{DomainId, NodeSeal, RaftId, SealKind, StartKeys, StoredShare};
+use conclave_transport::{Certificates, ListenerCounters};
+use tokio::sync::{mpsc, watch};
+use tracing::{error, info, warn};
+
+use self::counters::RequestCounters;
+use self::gate::RequestGate;
+use self::join_token::JoinTokenFile;
+use self::pending::{PendingInit, PendingOperators};
+use self::start_error::StartError;
+use self::throttle::Throttle;
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::data_dir::domain::DomainDir;
+use crate::data_dir::error::DataDirError;
+use crate::data_dir::files::{create_cache_dir, put_start_code};
+use crate::error::{RequestError, unavailable};
+use crate::hosted::HostedDomain;
+use crate::hosted::hsm_token::HsmToken;
+use crate::hosted::status_texts::NO_QUORUM;
+use crate::peer::credentials::Credentials;
+use crate::peer::dialer::Dialer;
+
+/// What a node sets going when it takes up a domain; given by whoever stands above both.
+#[derive(Clone, Copy)]
+pub(crate) struct NodeHooks {
+    /// The routes of the peer listener, with and without a domain.
+    pub(crate) peer_router: fn(&Arc<Node>, Option<&Arc<HostedDomain>>) -> Router,
+    /// Starts the loop that keeps a domain.
+    pub(crate) start_reconcilers: fn(&Arc<Node>, &Arc<HostedDomain>, watch::Receiver<bool>),
+    /// Starts requesting admission with a join token.
+    pub(crate) start_joining: fn(&Arc<Node>, JoinTokenFile, watch::Receiver<bool>),
+}
+
+/// The last answer about all members, and when this node began to ask them.
+type StatusCache = tokio::sync::Mutex<Option<(Instant, StatusResponse)>>;
+
+/// A node and everything its listeners share.
+pub(crate) struct Node {
+    pub(crate) config: Config,
+    pub(crate) name: String,
+    pub(crate) cluster: ClusterName,
+    pub(crate) dialer: Dialer,
+    pub(crate) credentials: Arc<Credentials>,
+    pub(crate) enrolment: HpkePrivateKey,
+    start_keys: RwLock<Arc<StartKeys>>,
+    /// The root key comes encrypted to this key when the node is added. Each process has a new one.
+    pub(crate) admission_key: HpkePrivateKey,
+    pub(crate) api_counters: Arc<ListenerCounters>,
+    pub(crate) peer_counters: Arc<ListenerCounters>,
+    pub(crate) request_counters: RequestCounters,
+    /// Whether clients are served.
+    pub(crate) gate: RequestGate,
+    pub(crate) status_cache: StatusCache,
+    /// How fast each principal may go on.
+    pub(crate) throttle: Throttle,
+    /// How often each may be refused an unsealing.
+    pub(crate) unseal_throttle: Throttle,
+    /// Shares dealt for a founding that the operators have not yet confirmed.
+    pub(crate) pending_init: Mutex<Option<PendingInit>>,
+    /// New operator shares that the operators have not yet confirmed.
+    pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
+    /// Taking up or giving up a domain, one at a time.
+    pub(crate) domain_lock: tokio::sync::Mutex<()>,
+    /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a thief's domain would otherwise
+    /// survive into the real domain.
+    bound_domain: OnceLock<[u8; 16]>,
+    /// The highest Raft id that this process has had. A replayed admission must not bring an id back with an empty log.
+    pub(crate) last_raft_id: AtomicU64,
+    /// The highest share epoch of an admission. A replayed admission must not bring an older root key back.
+    pub(crate) last_admitted_epoch: AtomicU64,
+    /// The nodes that are being added with a join token.
+    pub(crate) joining: Mutex<BTreeSet<String>>,
+    /// Founding, admission and changes of members, one at a time.
+    pub(crate) admin_lock: tokio::sync::Mutex<()>,
+    pub(crate) certificates: Arc<Certificates>,
+    /// Why no key may come into this process, if none may.
+    pub(crate) unseal_disabled: Option<String>,
+    folder: DataDir,
+    hosted: RwLock<Option<Arc<HostedDomain>>>,
+    peer_router: RwLock<Router>,
+    hooks: NodeHooks,
+    stop: watch::Receiver<bool>,
+    failed: mpsc::Sender<String>,
+}
+
+impl Node {
+    /// Opens the data folder and takes up the domain in it, if there is one.
+    pub(crate) async fn start(
+        mut config: Config,
+        certificates: Arc<Certificates>,
+        tested: Result<(), SelfTestFailed>,
+        hooks: NodeHooks,
+        stop: watch::Receiver<bool>,
+        failed: mpsc::Sender<String>,
+    ) -> Result<Arc<Self>, StartError> {
+        let identity = certificates.active().material.identity().clone();
+        let name = identity.name().to_owned();
+        let cluster = identity.cluster().clone();
+        let folder = DataDir::open(&config.data_dir)?;
+        create_cache_dir(&config.cache_dir.join(&name))?;
+        let mut domain = folder.find_domain()?;
+        if let Some(begun) = &domain
+            && !begun.was_member()?
+        {
+            // A founding or an admission that broke off. The next one gives this node another Raft id: the others remember how
+            // far the disk had come under the former one.
+            folder.remove_domain(begun)?;
+            domain = None;
+        }
+        // Others may have the token of a node that was a member, and could answer for its start code.
+        let token = config.join_token.as_deref().filter(|_| domain.is_none());
+        let joining = token.map(|path| JoinTokenFile::read(path, &name)).transpose()?;
+        let (enrolment, start_keys) = match &joining {
+            Some(JoinTokenFile { token, .. }) => {
+                config.domain.get_or_insert(token.domain);
+                let (enrolment, start_keys) = token.keys();
+                folder.put_enrolment_key(&enrolment)?;
+                (enrolment, start_keys)
+            }
+            None => {
+                let enrolment = folder.load_or_create_enrolment_key()?;
+                let start_keys = StartKeys::generate(&enrolment.public(), &mut SystemEntropy);
+                (enrolment, start_keys)
+            }
+        };
+        let limits = config.limits;
+        let credentials = Arc::new(Credentials::new(name.clone()));
+        let node = Arc::new(Self {
+            dialer: Dialer::new(
+                Arc::clone(&certificates),
+                cluster.clone(),
+                Arc::clone(&credentials),
+            ),
+            credentials,
+            config,
+            name,
+            cluster,
+            enrolment,
+            start_keys: RwLock::new(Arc::new(start_keys)),
+            admission_key: HpkePrivateKey::generate(&mut SystemEntropy),
+            api_counters: Arc::default(),
+            peer_counters: Arc::default(),
+            request_counters: RequestCounters::default(),
+            gate: RequestGate::default(),
+            throttle: Throttle::new(limits.requests_per_second, limits.burst),
+            unseal_throttle: Throttle::for_unsealing(),
+            pending_init: Mutex::default(),
+            pending_operators: Mutex::default(),
+            status_cache: StatusCache::default(),
+            domain_lock: tokio::sync::Mutex::default(),
+            bound_domain: OnceLock::new(),
+            last_raft_id: AtomicU64::new(0),
+            last_admitted_epoch: AtomicU64::new(0),
+            joining: Mutex::default(),
+            admin_lock: tokio::sync::Mutex::default(),
+            certificates,
+            unseal_disabled: tested.err().map(|failed| failed.to_string()),
+            folder,
+            hosted: RwLock::new(None),
+            peer_router: RwLock::new(Router::new()),
+            hooks,
+            stop,
+            failed,
+        });
+        node.write_start_code()?;
+        node.set_peer_router(None);
+        if let Some(domain) = domain {
+            node.bind_to(domain.domain_id)?;
+            node.host_domain(domain).await?;
+        }
+        if let Some(joining) = joining {
+            (node.hooks.start_joining)(&node, joining, node.stop.clone());
+        }
+        Ok(node)
+    }
+
+    /// The domain this node hosts, if any.
+    pub(crate) fn hosted(&self) -> Option<Arc<HostedDomain>> {
+        self.hosted.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The domain this node hosts, or a status that says what to do.
+    pub(crate) fn require_hosted(&self) -> Result<Arc<HostedDomain>, RequestError> {
+        self.hosted().ok_or_else(|| {
+            unavailable(
+                "this node belongs to no domain yet: found one with `conclave operator init`, or admit the node with `conclave node add`",
+            )
+        })
+    }
+
+    /// The hosted domain, for a request that must be committed. A node without a quorum refuses at once, so that the client
+    /// tries another node. A sealed node gives its own reason later.
+    pub(crate) fn require_quorum(&self) -> Result<Arc<HostedDomain>, RequestError> {
+        let hosted = self.require_hosted()?;
+        if !hosted.replica.has_quorum() && hosted.is_open() {
+            self.request_counters.unavailable.fetch_add(1, Ordering::Relaxed);
+            return Err(unavailable(format!("{NO_QUORUM}; retry on another node")));
+        }
+        Ok(hosted)
+    }
+
+    /// Makes the folder of a domain this node was founded into or admitted to, and starts it. The caller must have proved to
+    /// belong to the domain in the configuration.
+    pub(crate) async fn enter_domain(
+        self: &Arc<Self>,
+        domain_id: [u8; 16],
+        raft_id: u64,
+    ) -> Result<Arc<HostedDomain>, StartError> {
+        self.bind_to(domain_id)?;
+        let folder = self.folder.create_domain(domain_id, raft_id, &self.name)?;
+        self.host_domain(folder).await
+    }
+
+    /// Fails if this process has had another domain.
+    pub(crate) fn bind_to(&self, domain_id: [u8; 16]) -> Result<(), StartError> {
+        match *self.bound_domain.get_or_init(|| domain_id) == domain_id {
+            true => Ok(()),
+            false => Err(StartError::SecondDomain),
+        }
+    }
+
+    /// Stops and removes a domain that this node never became a member of.
+    pub(crate) async fn abandon_domain(self: &Arc<Self>) -> Result<(), StartError> {
+        let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
+        self.set_peer_router(None);
+        if let Some(hosted) = hosted {
+            warn!(domain = %hex::encode(hosted.dir.domain_id), "giving up an unfinished admission");
+            // The seal comes first, so that a late share does not bring the root key back. The connections stay, because one
+            // of them brought the call that leads here.
+            hosted.seal().seal_by_order();
+            self.credentials.wipe_keys();
+            hosted.replica.shutdown().await;
+            if let Some(token) = &hosted.token {
+                token.stop().await;
+            }
+            self.folder.remove_domain(&hosted.dir)?;
+        }
+        Ok(())
+    }
+
+    async fn host_domain(
+        self: &Arc<Self>,
+        folder: DomainDir,
+    ) -> Result<Arc<HostedDomain>, StartError> {
+        folder.check_owner(&self.name)?;
+        self.last_raft_id.fetch_max(folder.raft_id, Ordering::Relaxed);
+        let raft = self.config.raft;
+        let mut config = ReplicaConfig::new(
+            &folder.path,
+            self.cluster.as_ref(),
+            folder.domain_id,
+            folder.raft_id,
+            self.name.as_str(),
+        );
+        config.index_dir = self.config.cache_dir.join(&self.name).join("index");
+        config.snapshot_every = raft.snapshot_entries;
+        config.heartbeat_ms = raft.heartbeat_ms;
+        config.election_min_ms = raft.election_ms_min;
+        config.election_max_ms = raft.election_ms_max;
+        config.starts_silent = true;
+        let replica = Replica::start(config, Arc::new(self.dialer.clone())).await?;
+        let (domain, mut shares) = (DomainId(folder.domain_id), Vec::new());
+        for (epoch, bytes) in folder.shares()? {
+            let stored = StoredShare::parse(&bytes)?;
+            stored.plan.check(domain, domain).map_err(|_| StartError::ForeignShare { epoch })?;
+            shares.push(stored);
+        }
+        let newest = shares.last().map(|stored| stored.plan.operator.identity.domain());
+        match (self.config.domain, newest) {
+            // Somebody may have stolen the identity keys from before this domain id, and signed shares with them.
+            (Some(expected), Some(found)) => {
+                shares.retain(|stored| stored.plan.check(domain, expected).is_ok());
+                if shares.is_empty() {
+                    return Err(StartError::OtherDomain { found, expected });
+                }
+            }
+            (Some(_), None) => {}
+            (None, newest) => {
+                let domain = newest.unwrap_or(domain);
+                info!(%domain, "add the domain id that `conclave operator init` printed to the configuration: the node then enters no other domain");
+            }
+        }
+        let raft_id = RaftId(folder.raft_id);
+        let seal = NodeSeal::new(domain, raft_id, self.name.clone(), shares);
+        info!(%domain, %raft_id, "hosting a domain, sealed");
+        let token = self.config.seal.pkcs11.clone();
+        let token =
+            token.map(|settings| HsmToken::start(settings, domain, raft_id, self.name.clone()));
+        let hosted = Arc::new(HostedDomain::new(
+            folder,
+            &self.config,
+            replica,
+            seal,
+            token,
+            Arc::clone(&self.credentials),
+            self.unseal_disabled.clone(),
+        ));
+        *self.hosted.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&hosted));
+        self.set_peer_router(Some(&hosted));
+        tokio::spawn(watch_replica(Arc::downgrade(self), Arc::clone(&hosted)));
+        (self.hooks.start_reconcilers)(self, &hosted, self.stop.clone());
+        Ok(hosted)
+    }
+
+    fn set_peer_router(self: &Arc<Self>, hosted: Option<&Arc<HostedDomain>>) {
+        let router = (self.hooks.peer_router)(self, hosted);
+        *self.peer_router.write().unwrap_or_else(PoisonError::into_inner) = router;
+    }
+
+    /// The routes of the peer listener as they are now.
+    pub(crate) fn peer_router(&self) -> Router {
+        self.peer_router.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// What this node wraps shares with from now on.
+    pub(crate) fn seal_kind(&self) -> SealKind {
+        self.config.seal.kind
+    }
+
+    /// Why this node cannot serve clients, if it cannot.
+    pub(crate) fn not_ready_reason(&self) -> Option<String> {
+        let Some(hosted) = self.hosted() else {
+            return Some("not a member of any domain".to_owned());
+        };
+        if let Some(reason) = self.gate.closed_reason() {
+            return Some(reason.to_owned());
+        }
+        if !hosted.is_open() {
+            return Some(format!("{}: {}", hosted.state().as_str(), hosted.detail()));
+        }
+        let standing = hosted.replica.standing();
+        if standing != Standing::Proven {
+            return Some(standing.to_string());
+        }
+        if hosted.replica.status().log_room == Room::Exhausted {
+            return Some("the disk is full".to_owned());
+        }
+        (!hosted.replica.has_quorum()).then(|| NO_QUORUM.to_owned())
+    }
+
+    /// The keys of this process, until the node is sealed by order.
+    pub(crate) fn start_keys(&self) -> Arc<StartKeys> {
+        self.start_keys.read().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn write_start_code(&self) -> Result<(), DataDirError> {
+        let file = &self.config.start_code_file;
+        let start_keys = self.start_keys();
+        if start_keys.is_of_token {
+            return put_start_code(file, &self.name, None);
+        }
+        // The log must not be a source of start codes, because the log also quotes other machines.
+        info!(
+            ?file,
+            "to add or unseal this node, take the start code from this file, never from a log"
+        );
+        put_start_code(file, &self.name, Some(&start_keys.code))
+    }
+
+    /// This node as the records have it.
+    pub(crate) fn member_record(&self, raft_id: u64) -> Member {
+        Member {
+            raft_id,
+            name: self.name.clone(),
+            peer: self.config.peer.advertise.clone(),
+            api: self.config.api.advertise.clone(),
+            region: self.config.region.clone(),
+            zone: self.config.zone.clone(),
+            enrolment_key: self.enrolment.public().as_bytes().to_vec(),
+            ..Member::default()
+        }
+    }
+
+    /// Wipes all keys of this node, until an operator ends it. Operator shares that somebody recorded on their way to this
+    /// process are worth nothing afterwards.
+    pub(crate) fn wipe_by_operator(&self, hosted: &HostedDomain) {
+        // First, so that a recovery that is under way sees the order. The disk comes last, because a write may hang.
+        self.replace_start_keys();
+        hosted.wipe_by_operator();
+        *self.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.pending_operators.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        self.write_new_start_code();
+    }
+
+    /// What was encrypted to this process before is worth nothing afterwards.
+    pub(crate) fn renew_start_keys(&self) {
+        self.replace_start_keys();
+        self.write_new_start_code();
+    }
+
+    fn replace_start_keys(&self) {
+        let keys = Arc::new(StartKeys::generate(&self.enrolment.public(), &mut SystemEntropy));
+        *self.start_keys.write().unwrap_or_else(PoisonError::into_inner) = keys;
+    }
+
+    fn write_new_start_code(&self) {
+        if let Err(error) = self.write_start_code() {
+            warn!(%error, "the file with the start code has an old code; restart this node");
+        }
+    }
+
+    /// Ends the replica in order, then the connection to the HSM; gives whether no call to it is
+    /// under way any more.
+    pub(crate) async fn shutdown(&self) -> bool {
+        let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
+        let mut hsm_stopped = true;
+        if let Some(hosted) = hosted {
+            hosted.wipe();
+            hosted.replica.shutdown().await;
+            if let Some(token) = &hosted.token {
+                hsm_stopped = token.stop().await;
+            }
+        }
+        info!(requests = self.api_counters.requests_read.load(Ordering::Relaxed), "stopped");
+        hsm_stopped
+    }
+}
+
+/// A replica that stopped by itself, as on a disk that failed, ends the process: what went wrong
+/// must not be served over.
+async fn watch_replica(node: Weak<Node>, hosted: Arc<HostedDomain>) {
+    let reason = hosted.replica.stopped().await;
+    let Some(node) = node.upgrade() else { return };
+    let is_current = node.hosted().is_some_and(|current| Arc::ptr_eq(&current, &hosted));
+    if is_current && !*node.stop.borrow() {
+        error!(reason, "the replica stopped");
+        // Somebody else's failure may have been reported first.
+        let _ = node.failed.try_send(reason);
+    }
+}

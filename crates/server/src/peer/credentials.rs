@@ -1,0 +1,225 @@
+//! Open nodes prove to each other that they are open. [`conclave_seal::proof`] has the frames.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+
+use conclave_crypto::Key;
+use conclave_pki::domain;
+use conclave_planted_bugs::Bug;
+use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots, member_proof};
+use conclave_seal::{DomainId, EpochNumber, IdentityKey};
+use conclave_store::BlobDigest;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+/// The root keys of this node, with which it proves to be open, and checks the proofs of others.
+pub(crate) struct Credentials {
+    name: String,
+    roots: RwLock<HeldRoots>,
+    /// The identity key of the domain, while this node is open.
+    identity: RwLock<Option<IdentityKey>>,
+    /// Counts the changes of `roots`.
+    version: AtomicU64,
+    /// Cancelled when this node is sealed: the connections that rest on its proof end.
+    open: Mutex<CancellationToken>,
+    /// Former members by name, and the share epoch from which on their root keys count. A node may come back under its name.
+    removed: RwLock<BTreeMap<String, EpochNumber>>,
+}
+
+impl Credentials {
+    /// Makes the credentials of the sealed node `name`.
+    pub(crate) fn new(name: String) -> Self {
+        Self {
+            name,
+            roots: RwLock::default(),
+            identity: RwLock::default(),
+            version: AtomicU64::new(1),
+            open: Mutex::default(),
+            removed: RwLock::default(),
+        }
+    }
+
+    /// The name in this node's certificate.
+    pub(crate) fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// Adds a root key. Returns whether the key is new here.
+    pub(crate) fn insert(&self, epoch: EpochNumber, root: Key) -> bool {
+        let mut roots = self.roots_mut();
+        let is_new = !roots.contains(epoch);
+        roots.insert(epoch, root);
+        is_new
+    }
+
+    /// Wipes the root keys of epochs that do not count any more.
+    pub(crate) fn retain(&self, is_valid: impl Fn(EpochNumber) -> bool) {
+        self.roots_mut().retain(is_valid);
+    }
+
+    /// Wipes the root key of a dealing that can never be committed.
+    pub(crate) fn remove(&self, epoch: EpochNumber) {
+        self.roots_mut().remove(epoch);
+    }
+
+    /// Takes the names of former members. Of these, only nodes with a root key of `newest` or later are heard: while a new root
+    /// key is pending, a removed node still has one that counts.
+    pub(crate) fn set_removed(&self, names: Vec<String>, newest: EpochNumber) {
+        let removed = names.into_iter().map(|name| (name, newest)).collect();
+        *self.removed.write().unwrap_or_else(PoisonError::into_inner) = removed;
+        self.version.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Takes the identity key of the domain, with which removed nodes recognize this node.
+    pub(crate) fn set_identity_key(&self, identity: IdentityKey) {
+        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = Some(identity);
+    }
+
+    /// Wipes all keys.
+    pub(crate) fn wipe_keys(&self) {
+        *self.identity.write().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.roots_mut() = HeldRoots::default();
+    }
+
+    /// Wipes all keys and ends the connections that rest on them: the node is sealed.
+    pub(crate) fn wipe_and_disconnect(&self) {
+        self.wipe_keys();
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        std::mem::take(&mut *open).cancel();
+    }
+
+    /// The root keys.
+    pub(crate) fn roots(&self) -> RwLockReadGuard<'_, HeldRoots> {
+        self.roots.read().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn roots_mut(&self) -> RwLockWriteGuard<'_, HeldRoots> {
+        let roots = self.roots.write().unwrap_or_else(PoisonError::into_inner);
+        self.version.fetch_add(1, Ordering::SeqCst);
+        roots
+    }
+
+    /// Grows with each change of what proofs are checked against.
+    pub(crate) fn version(&self) -> u64 {
+        self.version.load(Ordering::SeqCst)
+    }
+
+    /// Whether the sender of `proof` holds a root key of this node. A sealed node accepts no sender.
+    pub(crate) fn accepts(&self, proof: &PeerProof) -> bool {
+        let version = self.version();
+        if proof.accepted_in.load(Ordering::Relaxed) == version
+            || Bug::SealedVoteCounted.is_active()
+        {
+            return true;
+        }
+        let accepts = self.accepts_in_epochs(proof, |_| true);
+        if accepts {
+            proof.accepted_in.store(version, Ordering::Relaxed);
+        }
+        accepts
+    }
+
+    /// The same with a root key whose epoch counts.
+    pub(crate) fn accepts_in_epochs(
+        &self,
+        proof: &PeerProof,
+        is_valid: impl Fn(EpochNumber) -> bool,
+    ) -> bool {
+        let PeerProof { frame, exporter, from_client, name, .. } = proof;
+        let binding = Binding { exporter, from_client: *from_client, name };
+        let removed = self.removed.read().unwrap_or_else(PoisonError::into_inner);
+        let since = removed.get(name).copied();
+        let is_valid = |epoch| since.is_none_or(|since| epoch >= since) && is_valid(epoch);
+        self.roots().proves_open(frame, &binding, is_valid)
+    }
+
+    /// Exchanges frames with the node called `peer`, before any other byte. The connection must end when the future
+    /// that comes back ends: this node is sealed then.
+    ///
+    /// # Errors
+    /// If the connection breaks.
+    pub(crate) async fn exchange_proofs(
+        &self,
+        stream: &mut TlsStream<TcpStream>,
+        peer: &str,
+    ) -> io::Result<(PeerProof, WaitForCancellationFutureOwned)> {
+        let dialled = matches!(stream, TlsStream::Client(_));
+        let exporter = match stream {
+            TlsStream::Client(stream) => {
+                stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None)
+            }
+            TlsStream::Server(stream) => {
+                stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None)
+            }
+        };
+        let exporter = exporter.map_err(io::Error::other)?;
+        // Before the frame: a sealing between the two must end this connection.
+        let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let own = Binding { exporter: &exporter, from_client: dialled, name: &self.name };
+        let proofs = {
+            let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
+            let domain_proof = identity.as_ref().map(|identity| identity.sign(&member_proof(&own)));
+            let domain_proof = domain::on_connection(&domain_proof.unwrap_or_default());
+            [&self.roots().frame(&own)[..], &domain_proof].concat()
+        };
+        stream.write_all(&proofs).await?;
+        stream.flush().await?;
+        let mut frame = [0; FRAME_LEN];
+        stream.read_exact(&mut frame).await?;
+        let keys = usize::from(stream.read_u8().await?);
+        let mut domain_proof = vec![0; keys * domain::SIGNED_KEY_LEN];
+        stream.read_exact(&mut domain_proof).await?;
+        let (name, accepted_in) = (peer.to_owned(), AtomicU64::new(0));
+        let from_client = !dialled;
+        let member_in = Mutex::default();
+        let proof =
+            PeerProof { frame, domain_proof, exporter, from_client, name, accepted_in, member_in };
+        Ok((proof, open.cancelled_owned()))
+    }
+}
+
+/// What came from the other end of a connection. Each call that needs a proof checks the frame again, because this
+/// node may open, or get a new root key, while the connection lasts.
+#[derive(Debug)]
+pub(crate) struct PeerProof {
+    frame: [u8; FRAME_LEN],
+    domain_proof: Vec<u8>,
+    exporter: [u8; 32],
+    from_client: bool,
+    name: String,
+    /// The version of the credentials that accepted this proof last.
+    accepted_in: AtomicU64,
+    member_in: Mutex<Option<MembershipVersion>>,
+}
+
+/// The version of the credentials, and the digests of the records that name the members.
+type MembershipVersion = (u64, [Option<BlobDigest>; 3]);
+
+impl PeerProof {
+    /// The state in which the sender was found to be a member last.
+    pub(crate) fn member_in(&self) -> Option<MembershipVersion> {
+        *self.member_in.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The sender is a member in this state.
+    pub(crate) fn set_member_in(&self, state: MembershipVersion) {
+        *self.member_in.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
+    }
+
+    /// Whether the sender has the identity key of `domain`, or a newer one. So has each open node, and each node that was open
+    /// before it was removed.
+    pub(crate) fn proves_domain(&self, domain: DomainId) -> bool {
+        let Self { domain_proof, exporter, from_client, name, .. } = self;
+        let binding = Binding { exporter, from_client: *from_client, name };
+        domain.check(domain_proof, &member_proof(&binding)).is_ok()
+    }
+
+    /// Whether the sender says itself that it is sealed.
+    pub(crate) fn claims_sealed(&self) -> bool {
+        self.domain_proof.is_empty() && self.frame.iter().all(|byte| *byte == 0)
+    }
+}

@@ -1,0 +1,75 @@
+//! Closes an outgoing connection when a proof becomes invalid.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio_util::sync::WaitForCancellationFutureOwned;
+
+/// A connection that ends when this node is sealed, or when the other end has no root key any more that this node accepts.
+pub(crate) struct ProvenStream<S> {
+    stream: S,
+    sealed: Pin<Box<WaitForCancellationFutureOwned>>,
+    is_proven: Box<dyn Fn() -> bool + Send>,
+}
+
+impl<S> ProvenStream<S> {
+    pub(crate) fn new(
+        stream: S,
+        sealed: WaitForCancellationFutureOwned,
+        is_proven: impl Fn() -> bool + Send + 'static,
+    ) -> Self {
+        Self { stream, sealed: Box::pin(sealed), is_proven: Box::new(is_proven) }
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for ProvenStream<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        // HTTP/2 reads all the time, so the end of a connection is found here.
+        match Pin::new(&mut self.stream).poll_read(cx, buffer) {
+            Poll::Pending => {
+                ready!(self.sealed.as_mut().poll(cx));
+                Poll::Ready(Err(io::Error::other("this node was sealed")))
+            }
+            _ if !(self.is_proven)() => {
+                Poll::Ready(Err(io::Error::other("the other node holds an old root key")))
+            }
+            read => read,
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for ProvenStream<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffers: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.stream).poll_write_vectored(cx, buffers)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}

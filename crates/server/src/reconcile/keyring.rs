@@ -1,0 +1,204 @@
+//! What a node does unasked: follows the share epoch, keeps its keyring fresh, adds audit keys ahead
+//! of need, and hands leadership on while it cannot serve. One loop over time and applied entries.
+//! What concerns shares has a loop of its own, in `ceremony::tending`.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::{Key, SystemEntropy};
+use conclave_proto::record::SecretKey;
+use conclave_seal::{Effect, SealState};
+use conclave_store::{BlobDigest, Kind, RecordId, View, Write};
+use conclave_transport::shutdown_requested;
+use prost::Message;
+use tokio::sync::watch;
+use tracing::{error, warn};
+use zeroize::{Zeroize, Zeroizing};
+
+use crate::data_dir::error::DataDirError;
+use crate::error::unavailable;
+use crate::execute::system_events::{SystemEvent, commit_event};
+use crate::hosted::HostedDomain;
+use crate::hosted::status_texts::{EXCLUDED, REMOVED};
+use crate::node::Node;
+use crate::reconcile::leader_health::LeaderHealth;
+use crate::reconcile::removal_check::{REMOVAL_CHECK_INTERVAL, seal_if_removed};
+use crate::unseal::effects::apply_effects;
+
+/// Between rounds while nothing is applied.
+const IDLE_INTERVAL: Duration = Duration::from_millis(250);
+/// Between rounds however much is applied: nothing here is urgent.
+const INTERVAL_MIN: Duration = Duration::from_millis(20);
+
+pub(super) async fn reconcile_keyring(
+    node: Weak<Node>,
+    hosted: Weak<HostedDomain>,
+    mut observed: ObservedRecords,
+    mut stop: watch::Receiver<bool>,
+) {
+    let Some(mut applied) = hosted.upgrade().map(|hosted| hosted.replica.applied_watch()) else {
+        return;
+    };
+    let mut leader_health = LeaderHealth::default();
+    let mut last_removal_check = None::<Instant>;
+    let mut adding_key = tokio::spawn(async {});
+    loop {
+        tokio::select! {
+            changed = applied.changed() => if changed.is_err() { return },
+            () = tokio::time::sleep(IDLE_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+        tokio::time::sleep(INTERVAL_MIN).await;
+        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
+        follow_records_or_wipe(&hosted, &mut observed);
+        leader_health.check(&node, &hosted);
+        if hosted.is_open() {
+            refresh_keyring(&hosted);
+            // Whoever keeps this from being committed must not keep the node from following the records.
+            if adding_key.is_finished() {
+                let hosted = Arc::clone(&hosted);
+                adding_key = tokio::spawn(async move { add_audit_key(&hosted).await });
+            }
+        }
+        let is_due = last_removal_check.is_none_or(|at| at.elapsed() >= REMOVAL_CHECK_INTERVAL);
+        if is_due && hosted.seal().state() != SealState::Sealed {
+            last_removal_check = Some(Instant::now());
+            tokio::spawn(async move { seal_if_removed(&node, &hosted).await });
+        }
+    }
+}
+
+/// Digests of the records last looked at.
+#[derive(Default)]
+pub(super) struct ObservedRecords {
+    epoch: Option<BlobDigest>,
+    counter: Option<BlobDigest>,
+    operator: Option<BlobDigest>,
+    members: Option<BlobDigest>,
+    /// When the last compromised node was removed, as of the last share epoch.
+    theft_ms: Option<u64>,
+}
+
+pub(super) fn follow_records_or_wipe(hosted: &Arc<HostedDomain>, observed: &mut ObservedRecords) {
+    if let Err(error) = follow_records(hosted, observed) {
+        error!(%error, "the disk refused a share; sealing this node");
+        hosted.wipe();
+    }
+}
+
+fn follow_records(
+    hosted: &Arc<HostedDomain>,
+    observed: &mut ObservedRecords,
+) -> Result<(), DataDirError> {
+    let (epoch, counter, operator, members) = {
+        let view = hosted.replica.view();
+        (
+            view.digest(&RecordId::singleton(Kind::ShareEpoch)),
+            view.digest(&RecordId::singleton(Kind::ShareCounter)),
+            view.digest(&RecordId::singleton(Kind::OperatorKey)),
+            view.digest(&RecordId::singleton(Kind::Members)),
+        )
+    };
+    let is_other_dealing = (epoch, counter) != (observed.epoch, observed.counter);
+    if operator != observed.operator
+        && let Some(record) = hosted.operator_key()
+    {
+        hosted.seal().operator_key_changed(record);
+        observed.operator = operator;
+    }
+    if (epoch, members) != (observed.epoch, observed.members)
+        && let Some(record) = hosted.share_epochs()
+    {
+        hosted.refuse_removed(&record);
+        observed.members = members;
+    }
+    if epoch != observed.epoch
+        && let Some(record) = hosted.share_epochs()
+    {
+        let effects = hosted.seal().epochs_changed(record.clone());
+        hosted.drop_old_roots(&record, &hosted.seal());
+        let theft_ms = hosted.members().map(|members| members.theft_ms);
+        if observed.theft_ms.is_some_and(|known| Some(known) != theft_ms) {
+            hosted.replica.forget_disks();
+        }
+        observed.theft_ms = theft_ms;
+        let lost_its_share = effects.iter().any(|effect| matches!(effect, Effect::DropKeyring));
+        apply_effects(hosted, effects)?;
+        observed.epoch = epoch;
+        hosted.shares_changed.notify_one();
+        if lost_its_share {
+            warn!("this node holds no share any more: all keys wiped");
+            hosted.wipe();
+            hosted.set_detail(if hosted.is_member() { EXCLUDED } else { REMOVED });
+        }
+    }
+    if is_other_dealing && let Some(dealings) = hosted.dealings() {
+        let effects = hosted.seal().drop_given_up(&dealings);
+        apply_effects(hosted, effects)?;
+        observed.counter = counter;
+    }
+    hosted.seal().tick(hosted.replica.own_clock_ms());
+    Ok(())
+}
+
+fn refresh_keyring(hosted: &HostedDomain) {
+    if let Err(error) = hosted.refresh_keyring() {
+        error!(%error, "the keyring cannot be read anew");
+    }
+}
+
+/// Keeps one audit key ahead of the segment being written.
+async fn add_audit_key(hosted: &HostedDomain) {
+    let segment = hosted.replica.view().state().segment().number;
+    let newest = {
+        let view = hosted.replica.view();
+        let mut newest = 0;
+        // Numbered from 1 without gaps.
+        while view.digest(&RecordId::numbered(Kind::AuditKey, newest + 1)).is_some() {
+            newest += 1;
+        }
+        newest
+    };
+    if newest == 0 || newest > segment {
+        return;
+    }
+    let number = newest + 1;
+    let id = RecordId::numbered(Kind::AuditKey, number);
+    let encrypted = hosted.with_keyring(|keyring| {
+        keyring.map(|keyring| {
+            let keys_guard = keyring.domain_keys_guard();
+            let key = Key::generate(&mut SystemEntropy);
+            let mut message = SecretKey { key: key.expose().to_vec(), number };
+            let plaintext = Zeroizing::new(message.encode_to_vec());
+            message.key.zeroize();
+            (keyring.seal_record(&id, &plaintext, &mut SystemEntropy), keys_guard)
+        })
+    });
+    let Some((encrypted, keys_guard)) = encrypted else { return };
+    // A stolen member may have planted the key after it, which would become the newest one.
+    let planted = RecordId::numbered(Kind::AuditKey, number + 1);
+    let writes = [Write::put(id, encrypted), Write::delete(planted)];
+    let event = SystemEvent {
+        action: "AddAuditKey",
+        parameters: vec![("number", number.to_string())],
+        ..SystemEvent::default()
+    };
+    let added = commit_event(hosted, &event, &writes, || {
+        if hosted.replica.view().digest(&id).is_some() {
+            return Err(unavailable("another node was first"));
+        }
+        if hosted.replica.view().guard(&keys_guard.0) != keys_guard.1 {
+            return Err(unavailable("the domain key was rotated meanwhile"));
+        }
+        Ok(BTreeMap::from([
+            (id, None),
+            (planted, hosted.replica.view().guard(&planted)),
+            keys_guard,
+        ]))
+    })
+    .await;
+    if let Err(error) = added {
+        tracing::debug!(status = error.message, "no audit key added");
+    }
+}

@@ -1,0 +1,38 @@
+//! Background loops. Each loop compares the node with the replicated records or the clock, and
+//! repairs the difference.
+
+mod keyring;
+mod leader_health;
+mod reencrypt;
+mod removal_check;
+mod scheduler;
+mod shares;
+pub(crate) mod throttle_audit;
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use self::keyring::{ObservedRecords, follow_records_or_wipe, reconcile_keyring};
+use self::reencrypt::start_reencryption;
+use self::scheduler::start_scheduler;
+use self::shares::start_share_reconcilers;
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::unseal::open::run_opener;
+
+/// Starts the loop; it ends with the node, with the domain, or when told to stop.
+pub(crate) fn start_reconcilers(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    stop: watch::Receiver<bool>,
+) {
+    // Operators may come as soon as the node answers.
+    let mut observed = ObservedRecords::default();
+    follow_records_or_wipe(hosted, &mut observed);
+    start_share_reconcilers(node, hosted, stop.clone());
+    tokio::spawn(run_opener(Arc::downgrade(hosted), stop.clone()));
+    start_reencryption(hosted, stop.clone());
+    start_scheduler(node, hosted, stop.clone());
+    tokio::spawn(reconcile_keyring(Arc::downgrade(node), Arc::downgrade(hosted), observed, stop));
+}

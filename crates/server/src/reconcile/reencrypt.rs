@@ -1,0 +1,274 @@
+//! Sealing records again under the newest domain key, in the background, and retiring the old one.
+//!
+//! The leader does the work, one page of records at a time. Each record names its domain key, so a new leader starts again
+//! and finds fewer records.
+//!
+//! 1. Count the records under older keys.
+//! 2. Seal these records under the newest key.
+//! 3. Count again. When no record is left and all retries have expired, one txn retires the older keys.
+//!
+//! `keyring/rotation.rs` of `conclave-seal` explains why no new record comes under an older key.
+//!
+//! Requests go first: after each page, the leader rests for several times the duration of the page. A request may meet a
+//! record that was just sealed again. The request then conflicts once, and the node decides again.
+//!
+//! After a key is retired, each node takes a snapshot and purges the older log. So no live state contains the key.
+
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+use conclave_crypto::SystemEntropy;
+use conclave_seal::keyring::resealing::{NothingOlder, Older, Page, Walk};
+use conclave_seal::keyring::rotation::{DomainKeyEpochs, DomainKeyError};
+use conclave_store::View;
+use conclave_transport::shutdown_requested;
+use tokio::sync::watch;
+use tracing::{debug, error, info};
+
+use crate::admin::domain_key::{domain_key_resource, owes_rotation, rotate_domain_key};
+use crate::error::{RequestError, internal, unavailable};
+use crate::execute::system_events::{SystemEvent, commit_event_once};
+use crate::hosted::HostedDomain;
+
+/// Between looks while there is nothing to do.
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
+/// After something did not work.
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after each step, as a multiple of the time that the step took.
+const PAUSE_FACTOR: u32 = 8;
+/// Rests within these bounds: neither in a tight loop nor asleep after one slow commit.
+const PAUSE_MIN: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// Between two requests for the snapshot without which a retired key's wrap stays on this disk.
+const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Starts the loop; it ends with the domain, or when told to stop.
+pub(crate) fn start_reencryption(hosted: &Arc<HostedDomain>, stop: watch::Receiver<bool>) {
+    tokio::spawn(run(Arc::downgrade(hosted), stop));
+}
+
+async fn run(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
+    let mut phase = ReencryptionPhase::Idle;
+    let mut retired = RetiredKeyCleanup::default();
+    loop {
+        let pause = {
+            let Some(hosted) = hosted.upgrade() else { return };
+            let began = Instant::now();
+            match step(&hosted, &mut phase, &mut retired).await {
+                Ok(Pause::Proportional) => {
+                    (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
+                }
+                Ok(Pause::Idle) => IDLE_INTERVAL,
+                Err(error) => {
+                    debug!(reason = error.message, "records are not sealed again now");
+                    RETRY_INTERVAL
+                }
+            }
+        };
+        tokio::select! {
+            () = tokio::time::sleep(pause) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+    }
+}
+
+/// Where the work stands.
+enum ReencryptionPhase {
+    /// Nothing to do here.
+    Idle,
+    /// How many there are.
+    Counting(Walk),
+    /// One page after another.
+    Reencrypting(Walk),
+    /// Nothing is left; the old keys go when their time has come.
+    Retiring(NothingOlder),
+}
+
+enum Pause {
+    Proportional,
+    Idle,
+}
+
+async fn step(
+    hosted: &Arc<HostedDomain>,
+    phase: &mut ReencryptionPhase,
+    retired: &mut RetiredKeyCleanup,
+) -> Result<Pause, RequestError> {
+    let epochs = DomainKeyEpochs::read(&hosted.replica.view()).map_err(reencryption_failed)?;
+    let Some(epochs) = epochs else { return Ok(Pause::Idle) };
+    retired.advance(hosted, &epochs).await;
+
+    let status = hosted.replica.status();
+    let is_open_leader = hosted.is_open() && status.leader == Some(status.raft_id);
+    if is_open_leader && owes_rotation(hosted) {
+        match rotate_domain_key(hosted).await {
+            Ok(()) => return Ok(Pause::Proportional),
+            // There may be too many domain keys, so the retirement of older keys must go on.
+            Err(error) => debug!(reason = error.message, "no new domain key yet"),
+        }
+    }
+    if !is_open_leader || epochs.older.is_empty() {
+        *phase = ReencryptionPhase::Idle;
+        hosted.reencryption.clear();
+        return Ok(Pause::Idle);
+    }
+    if phase.newest() != Some(epochs.current) {
+        *phase = ReencryptionPhase::Idle;
+        hosted.reencryption.clear();
+    }
+    match phase {
+        ReencryptionPhase::Idle => {
+            info!(newest = epochs.current, older = ?epochs.older, "sealing records again");
+            *phase = ReencryptionPhase::counting(hosted)?;
+            Ok(Pause::Proportional)
+        }
+        ReencryptionPhase::Counting(scan) => {
+            let page = read_page(hosted, scan)?;
+            scan.pass(&page);
+            if scan.is_over() {
+                hosted.reencryption.set(scan.newest(), scan.older());
+                info!(
+                    left = scan.older(),
+                    of = scan.seen(),
+                    "counted records under older domain keys"
+                );
+                *phase = match scan.nothing_older() {
+                    Some(proof) => ReencryptionPhase::Retiring(proof),
+                    None => ReencryptionPhase::Reencrypting(start_scan(hosted)?),
+                };
+            }
+            Ok(Pause::Proportional)
+        }
+        ReencryptionPhase::Reencrypting(scan) => {
+            let page = read_page(hosted, scan)?;
+            if !page.older.is_empty() {
+                reencrypt_records(hosted, &page.older).await?;
+                hosted.reencryption.subtract(page.older.len());
+            }
+            scan.pass(&page);
+            if scan.is_over() {
+                *phase = ReencryptionPhase::counting(hosted)?;
+            }
+            Ok(Pause::Proportional)
+        }
+        ReencryptionPhase::Retiring(proof) => retire_older_keys(hosted, *proof, &epochs).await,
+    }
+}
+
+impl ReencryptionPhase {
+    fn counting(hosted: &HostedDomain) -> Result<Self, RequestError> {
+        start_scan(hosted).map(Self::Counting)
+    }
+
+    fn newest(&self) -> Option<u32> {
+        match self {
+            Self::Idle => None,
+            Self::Counting(scan) | Self::Reencrypting(scan) => Some(scan.newest()),
+            Self::Retiring(proof) => Some(proof.than()),
+        }
+    }
+}
+
+fn start_scan(hosted: &HostedDomain) -> Result<Walk, RequestError> {
+    let scan = Walk::new(&hosted.replica.view()).map_err(reencryption_failed)?;
+    scan.ok_or_else(|| unavailable("no domain keys here"))
+}
+
+/// One reading, let go of before anything is computed.
+fn read_page(hosted: &HostedDomain, scan: &Walk) -> Result<Page, RequestError> {
+    scan.look(&hosted.replica.view()).map_err(reencryption_failed)
+}
+
+/// One txn. If one of the records has changed since it was read, none is written.
+async fn reencrypt_records(
+    hosted: &Arc<HostedDomain>,
+    older: &[Older],
+) -> Result<(), RequestError> {
+    let encrypted = hosted.with_keyring(|keyring| {
+        let keyring = keyring.ok_or_else(|| unavailable("this node was sealed"))?;
+        let writes = keyring.seal_again(older, &mut SystemEntropy).map_err(reencryption_failed)?;
+        Ok::<_, RequestError>((writes, keyring.domain_keys_guard(), keyring.domain_key_epoch()))
+    })?;
+    let (writes, keys_guard, epoch) = encrypted;
+    let guards = older.iter().map(|older| (older.id, older.guard)).chain([keys_guard]).collect();
+    let event = SystemEvent {
+        action: "ReSealRecords",
+        resources: vec![domain_key_resource(epoch)],
+        parameters: vec![("count", older.len().to_string())],
+        ..SystemEvent::default()
+    };
+    commit_event_once(hosted, &event, &writes, guards).await.map(drop)
+}
+
+async fn retire_older_keys(
+    hosted: &Arc<HostedDomain>,
+    proof: NothingOlder,
+    epochs: &DomainKeyEpochs,
+) -> Result<Pause, RequestError> {
+    let Some(now_ms) = hosted.replica.now_ms() else { return Ok(Pause::Idle) };
+    let change = hosted.with_keyring(|keyring| {
+        let view = hosted.replica.view();
+        keyring.map(|keyring| keyring.retire_domain_keys(&view, now_ms, proof))
+    });
+    let change = match change {
+        None | Some(Err(DomainKeyError::TooSoon { .. } | DomainKeyError::Stale)) => {
+            return Ok(Pause::Idle);
+        }
+        Some(change) => change.map_err(reencryption_failed)?,
+    };
+    let gone = |epoch: &&u32| !change.epochs.older.contains(epoch);
+    let event = SystemEvent {
+        action: "RetireDomainKey",
+        resources: epochs
+            .older
+            .iter()
+            .filter(gone)
+            .map(|&epoch| domain_key_resource(epoch))
+            .collect(),
+        ..SystemEvent::default()
+    };
+    commit_event_once(hosted, &event, &change.writes, change.guards).await?;
+    Ok(Pause::Idle)
+}
+
+fn reencryption_failed(error: impl std::fmt::Display) -> RequestError {
+    error!(%error, "records cannot be sealed again");
+    internal("records cannot be sealed again; see the log")
+}
+
+/// Cleans the disk of this node after a key is retired. Sealed nodes can do this too.
+#[derive(Default)]
+struct RetiredKeyCleanup {
+    known: Option<DomainKeyEpochs>,
+    /// The wrap is in no state from this log entry on.
+    gone_at: Option<u64>,
+    snapshot_requested: Option<Instant>,
+}
+
+impl RetiredKeyCleanup {
+    async fn advance(&mut self, hosted: &HostedDomain, epochs: &DomainKeyEpochs) {
+        let before = self.known.replace(epochs.clone());
+        let mut missing = before.map(|before| before.older).unwrap_or_default();
+        missing.retain(|epoch| *epoch != epochs.current && !epochs.older.contains(epoch));
+        if !missing.is_empty() {
+            info!(retired = ?missing, "domain keys retired: their wraps are gone from the state");
+            self.gone_at = Some(hosted.replica.view().applied().0);
+            self.snapshot_requested = None;
+        }
+        let Some(gone_at) = self.gone_at else { return };
+        let status = hosted.replica.status();
+        if status.purged_index >= Some(gone_at) {
+            info!("the wraps of retired domain keys are in neither snapshot nor log of this node");
+            self.gone_at = None;
+        } else if self
+            .snapshot_requested
+            .is_none_or(|asked| asked.elapsed() >= SNAPSHOT_RETRY_INTERVAL)
+        {
+            self.snapshot_requested = Some(Instant::now());
+            // Either is tried again if it comes to nothing.
+            let _ = hosted.replica.trigger_snapshot().await;
+        } else if status.snapshot_index >= Some(gone_at) {
+            let _ = hosted.replica.purge_log(gone_at).await;
+        }
+    }
+}

@@ -1,0 +1,68 @@
+//! Detects a removal or a recovery during this node's absence. No leader sends log entries to a
+//! removed node, so the node has to query the members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_proto::peer::{HelloRequest, NodeStatusRequest};
+use conclave_seal::{RaftId, SealState, approval};
+use conclave_transport::call;
+use tracing::warn;
+
+use crate::error::{ErrorKind, RequestError};
+use crate::hosted::HostedDomain;
+use crate::hosted::status_texts::{LEFT_BEHIND, REMOVED};
+use crate::node::Node;
+use crate::peer::client::STATUS_TIMEOUT;
+use crate::peer::dialer::RequiredProof;
+
+/// Between rounds of asking the others whether this node still belongs to them.
+pub(super) const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A node that was away during its removal, or during a recovery, gets no log entry about it, because nobody sends the
+/// node any. The node asks the members. Refusals must last, because a member that has just started may not know yet who
+/// belongs to the domain.
+pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
+    let mut reason = find_removal_reason(node, hosted).await;
+    if reason == Some(REMOVED) {
+        tokio::time::sleep(REMOVAL_CHECK_INTERVAL).await;
+        reason = find_removal_reason(node, hosted).await;
+    }
+    if let Some(reason) = reason
+        && hosted.seal().state() != SealState::Sealed
+    {
+        warn!(reason, "all keys wiped");
+        node.wipe_by_operator(hosted);
+        hosted.set_detail(reason);
+    }
+}
+
+/// Why this node does not belong to the domain any more, if most of the others refuse it or one of them was recovered.
+/// Only open nodes of the domain count: a thief with the TLS keys of the others must not make this node wipe its keys.
+async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<&'static str> {
+    let members = hosted.members().filter(|_| !hosted.is_recovery_pending())?;
+    let operators = hosted.operator_key()?;
+    let (mut others, mut refusing) = (0, 0);
+    for member in members.members.iter().filter(|m| m.raft_id != hosted.raft_id().0) {
+        others += 1;
+        let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
+        let required = RequiredProof::Domain(hosted.known_id());
+        let Ok(mut client) = node.dialer.client(&member.name, &member.peer, to, required) else {
+            continue;
+        };
+        let response = call(
+            STATUS_TIMEOUT,
+            client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 }),
+        )
+        .await;
+        let Err(error) = response else { continue };
+        refusing += usize::from(RequestError::from(error).kind == ErrorKind::PermissionDenied);
+        if let Ok(info) = call(STATUS_TIMEOUT, client.hello(HelloRequest {})).await
+            && approval::recovered(&info.recovery, hosted.domain_id(), &operators)
+                > hosted.raft_id()
+        {
+            return Some(LEFT_BEHIND);
+        }
+    }
+    (refusing * 2 > others).then_some(REMOVED)
+}

@@ -1,0 +1,182 @@
+//! What nodes do after a dealing is committed, without an order. Members ask for root keys, and store and acknowledge
+//! the shares that they missed. When no share is missing any more, one node makes the pending dealing the complete one. All
+//! nodes try this at the same time, and guards let one of them succeed.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_crypto::SystemEntropy;
+use conclave_seal::members::recipients;
+use conclave_seal::{Ground, RaftId, ShareEpoch, dealing};
+use conclave_transport::{call, shutdown_requested};
+use futures::future::join_all;
+use tokio::sync::watch;
+use tracing::{debug, info, warn};
+
+use crate::error::RequestError;
+use crate::execute::system_events::{SystemEvent, commit_event_once};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+use crate::unseal::exchange::request_shares;
+use crate::unseal::own_share::{
+    change_disk_key, destroy_unused_hsm_keys, rewrap_own_share, unwrap_own_share,
+};
+
+/// The pause between two rounds.
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
+/// How many rounds pass between two attempts to send missing shares.
+const ROUNDS_PER_DELIVERY: u32 = 4;
+/// How long a member may take to store its share.
+const STORE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Starts the rounds. They end when the node stops or gives up the domain.
+///
+/// The HSM has a loop of its own, so a slow HSM delays no other member.
+pub(crate) fn start_share_reconcilers(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    stop: watch::Receiver<bool>,
+) {
+    tokio::spawn(reconcile_shares(Arc::downgrade(node), Arc::downgrade(hosted), stop.clone()));
+    tokio::spawn(reconcile_hsm(Arc::downgrade(node), Arc::downgrade(hosted), stop));
+}
+
+async fn reconcile_shares(
+    node: Weak<Node>,
+    hosted: Weak<HostedDomain>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut round = 0_u32;
+    loop {
+        let Some(shares_changed) =
+            hosted.upgrade().map(|hosted| Arc::clone(&hosted.shares_changed))
+        else {
+            return;
+        };
+        tokio::select! {
+            () = shares_changed.notified() => {}
+            () = tokio::time::sleep(ROUND_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
+        if !hosted.seal().wanted().is_empty() {
+            request_shares(&node, &hosted).await;
+        }
+        if !hosted.is_open() {
+            continue;
+        }
+        if let Err(error) = change_disk_key(&hosted).await {
+            warn!(reason = error.message, "the disk does not get its new key yet");
+        }
+        let done = async {
+            acknowledge_share(&hosted).await?;
+            if round.is_multiple_of(ROUNDS_PER_DELIVERY) {
+                deliver_missing(&node, &hosted).await?;
+            }
+            complete_dealing(&hosted).await
+        };
+        if let Err(error) = done.await {
+            debug!(reason = error.message, "another node was first, or nobody leads");
+        }
+        round = round.wrapping_add(1);
+    }
+}
+
+/// Decrypts this node's share, encrypts the share again under the configured seal, and destroys older keys in the HSM.
+async fn reconcile_hsm(
+    node: Weak<Node>,
+    hosted: Weak<HostedDomain>,
+    mut stop: watch::Receiver<bool>,
+) {
+    let mut cleaned_up = None;
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(ROUND_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
+        unwrap_own_share(&hosted).await;
+        rewrap_own_share(&node, &hosted).await;
+        let kept = hosted.seal().kept();
+        let kept = (kept, hosted.seal().newest_epoch());
+        if cleaned_up.as_ref() != Some(&kept) && destroy_unused_hsm_keys(&hosted).await {
+            cleaned_up = Some(kept);
+        }
+    }
+}
+
+/// Commits an acknowledgement that this node has stored its share, with the kind of seal, unless the records have it.
+async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    for number in inputs.epochs.each().map(|epoch| epoch.number) {
+        let Some(kind) = hosted.seal().sealed_with(number) else { continue };
+        let me = hosted.raft_id();
+        let Some(write) = dealing::acknowledged(&inputs.epochs, number, me, kind) else { continue };
+        let event = SystemEvent {
+            action: "AcknowledgeShare",
+            resources: vec![hosted.name.clone()],
+            parameters: vec![("epoch", number.to_string()), ("seal", kind.as_str().to_owned())],
+            ..SystemEvent::default()
+        };
+        return commit_event_once(hosted, &event, &[write], guards).await.map(drop);
+    }
+    Ok(())
+}
+
+/// Sends the shares of the pending dealing to all members that have not acknowledged them.
+async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
+    let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
+        return Ok(());
+    };
+    if hosted.seal().kept_share(pending.number).is_some_and(|stored| stored.after_theft) {
+        return Ok(());
+    }
+    let (Ground { operator, .. }, _) = dealing_inputs(hosted)?;
+    let plan = hosted.with_keyring(|keyring| keyring?.plan(pending, operator));
+    let Some(plan) = plan else { return Ok(()) };
+    let pending = &plan.dealing;
+    let missing: Vec<RaftId> = pending.missing().collect();
+    let members = hosted.members().unwrap_or_default().members;
+    let waiting = members.iter().filter(|member| missing.contains(&RaftId(member.raft_id)));
+    let sent = waiting.map(async |member| {
+        let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
+        let (name, addr) = (&member.name, &member.peer);
+        let mut client = node.dialer.client(name, addr, to, RequiredProof::Open).ok()?;
+        let recipient = recipients(std::slice::from_ref(member)).ok()?.pop()?;
+        let delivery = hosted
+            .with_keyring(|keyring| keyring?.deliver(&plan, &recipient, &mut SystemEntropy))?;
+        let stored = client.store_share(delivery.to_request(&plan));
+        match call(STORE_TIMEOUT, stored).await {
+            Ok(_) => info!(name = member.name, epoch = %pending.number, "has its share now"),
+            Err(error) => {
+                debug!(name = member.name, reason = error.message, "does not take its share");
+            }
+        }
+        Some(())
+    });
+    join_all(sent).await;
+    Ok(())
+}
+
+/// Completes the pending dealing if all members have acknowledged it.
+async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
+    let is_due = |epoch: &ShareEpoch| epoch.missing().next().is_none();
+    let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
+    if !pending.as_ref().is_some_and(is_due) {
+        return Ok(());
+    }
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    let number = inputs.epochs.newest().number;
+    let Some(writes) = dealing::completed(inputs) else { return Ok(()) };
+    let event = SystemEvent {
+        action: "CompleteShareEpoch",
+        resources: vec![hosted.name.clone()],
+        parameters: vec![("epoch", number.to_string())],
+        ..SystemEvent::default()
+    };
+    commit_event_once(hosted, &event, &writes, guards).await?;
+    info!(epoch = %number, "the pending dealing is complete: older shares and root keys go");
+    Ok(())
+}

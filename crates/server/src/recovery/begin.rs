@@ -1,0 +1,129 @@
+//! The data folder of a node that leads a recovered domain alone.
+
+use std::path::{Path, PathBuf};
+use std::time::SystemTime;
+
+use conclave_crypto::{Key, SystemEntropy};
+use conclave_pki::{Kind, TlsMaterial};
+use conclave_proto::seal::{Recovered, RecoveredDiskKey};
+use conclave_replica::PeerNode;
+use conclave_replica::recovery::{self, Holding};
+use conclave_seal::pool::{OperatorSharePool, Progress};
+use conclave_seal::stored::encrypt_disk_keys;
+use conclave_seal::{DomainId, EpochNumber, OperatorKey};
+use zeroize::Zeroizing;
+
+use crate::config::Config;
+use crate::data_dir::DataDir;
+use crate::data_dir::domain::recovery_context;
+use crate::data_dir::files::FORMAT;
+use crate::recovery::error::RecoverError;
+use crate::recovery::source::{From, LockedSource, Statement, operator_record};
+
+/// A data folder that was made.
+#[derive(Clone, Debug)]
+pub struct RecoveredDataDir {
+    /// The node for this folder, as its certificate names it.
+    pub node: String,
+    /// The folder.
+    pub data_dir: PathBuf,
+    /// Its Raft id in the new group.
+    pub raft_id: u64,
+}
+
+/// Makes the data folder of the node that `config` is the configuration of, from what `summary` says. With k operator
+/// shares, nobody can have the operators trust a disk that somebody else wrote, neither the source nor the new folder.
+///
+/// # Errors
+/// [`RecoverError`]; then nothing was made, and it can be begun again.
+pub async fn begin(
+    from: &From,
+    summary: &Statement,
+    config: &Path,
+    operator_shares: &[Zeroizing<String>],
+) -> Result<RecoveredDataDir, RecoverError> {
+    let config = Config::load(config)?;
+    let now = SystemTime::now();
+    let material = TlsMaterial::load(&config.tls, &[Kind::Node], now)?;
+    let name = material.identity().name().to_owned();
+    let cluster = material.identity().cluster().to_string();
+    if !conclave_audit::Origin::new(&cluster, &summary.domain)
+        .is_ok_and(|origin| origin.as_str() == summary.origin)
+    {
+        return Err(RecoverError::OtherCluster { origin: summary.origin.clone(), cluster });
+    }
+    let locked = LockedSource::open(from)?;
+    let folder = DataDir::open(&config.data_dir)?;
+    folder.clear_unfinished()?;
+    if !folder.is_empty()? {
+        return Err(RecoverError::NotEmpty(config.data_dir));
+    }
+    let contents = recovery::read(&locked.source).await?;
+    if locked.summarize(&contents)? != *summary {
+        return Err(recovery::RecoveryError::Changed.into());
+    }
+    let domain = DomainId(contents.domain_id);
+    let (operator, mut roots) = decrypt_roots(&contents, operator_shares)?;
+    if let Some(source) = &locked.folder {
+        // Everybody can encrypt a root key to the operators. A share shows which root keys are the domain's.
+        let (mut genuine, mut is_authentic) = (Vec::new(), false);
+        for (epoch, root) in roots {
+            if let Some(disk_keys) = source.disk_keys(&operator, (epoch, &root))? {
+                is_authentic = is_authentic || contents.is_under(&disk_keys);
+                genuine.push((epoch, root));
+            }
+        }
+        if !is_authentic {
+            return Err(RecoverError::Changed);
+        }
+        roots = genuine;
+    }
+    let unfinished = folder.begin_unfinished(contents.domain_id)?;
+    let disk_key = Key::generate(&mut SystemEntropy);
+    let node = PeerNode { name: name.clone(), peer: config.peer.advertise.clone() };
+    let raft_id =
+        recovery::rebuild(&locked.source, &contents, unfinished.path(), node, disk_key.duplicate())
+            .await?;
+    let made_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
+    let mut recovered = Recovered {
+        format: FORMAT,
+        node: name.clone(),
+        made_ms: u64::try_from(made_ms).unwrap_or(u64::MAX),
+        source_raft_id: summary.raft_id,
+        last_index: summary.last_index,
+        last_term: summary.last_term,
+        committed_index: summary.committed_index,
+        time_ms: summary.time_ms,
+        audit_size: summary.audit_size,
+        audit_head: summary.audit_head.to_vec(),
+        disk_keys: Vec::new(),
+    };
+    let context = recovery_context(raft_id, &recovered);
+    for (epoch, root) in &roots {
+        let encrypted =
+            encrypt_disk_keys(&[&disk_key], (root, domain, *epoch), &context, &mut SystemEntropy);
+        recovered.disk_keys.push(RecoveredDiskKey { share_epoch: epoch.0, encrypted });
+    }
+    unfinished.finish(raft_id, &recovered)?;
+    Ok(RecoveredDataDir { node: name, data_dir: config.data_dir, raft_id })
+}
+
+/// The operators' key, and the root keys that the operators have a right to.
+fn decrypt_roots(
+    contents: &Holding,
+    shares: &[Zeroizing<String>],
+) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
+    let (domain, record) = (DomainId(contents.domain_id), operator_record(contents)?);
+    let mut pool = OperatorSharePool::default();
+    for share in shares {
+        if let Progress::Complete(operator) = pool.add(share, domain, &record, 0)? {
+            let roots = operator.unwrap_roots(domain, &record);
+            return if roots.is_empty() {
+                Err(RecoverError::NoRoot)
+            } else {
+                Ok((operator, roots))
+            };
+        }
+    }
+    Err(RecoverError::TooFewShares { given: pool.len(), threshold: record.split.threshold() })
+}

@@ -1,0 +1,168 @@
+//! The source of a recovery: a data directory or a snapshot.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use conclave_audit::VerifierKey;
+use conclave_proto::record::{Domain, Members, PublicKeys};
+use conclave_replica::recovery::{self, Holding, Source};
+use conclave_seal::{OperatorKeyRecord, ShareEpochs};
+use conclave_store::{Kind, RecordId};
+use prost::Message;
+
+use crate::data_dir::domain::DomainDir;
+use crate::data_dir::open_read_only;
+use crate::recovery::error::RecoverError;
+
+/// Where to recover from.
+#[derive(Clone, Debug)]
+pub enum From {
+    /// The data folder of a node that is stopped.
+    DataDir(PathBuf),
+    /// A snapshot file, and the folder with the audit history that it names.
+    Snapshot {
+        /// The file.
+        file: PathBuf,
+        /// The folder.
+        audit: PathBuf,
+    },
+}
+
+/// The statement that operators see before they decide on a recovery.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Statement {
+    /// The domain's id.
+    pub domain_id: [u8; 16],
+    /// The name of the domain. Empty: not founded.
+    pub domain: String,
+    /// Its audit log's origin, which names cluster and domain.
+    pub origin: String,
+    /// The Raft id that the disk was used under; 0 for a snapshot.
+    pub raft_id: u64,
+    /// Log index of the snapshot, if there is one.
+    pub snapshot_index: Option<u64>,
+    /// The last log entry and its term.
+    pub last_index: u64,
+    /// Its term.
+    pub last_term: u64,
+    /// The last log entry that this disk knew to be committed.
+    pub committed_index: u64,
+    /// Cluster time of the last batch, milliseconds since 1970.
+    pub time_ms: u64,
+    /// Entries of the audit log.
+    pub audit_size: u64,
+    /// Its head after them.
+    pub audit_head: [u8; 32],
+    /// Records of all kinds.
+    pub records: usize,
+    /// The members, by name.
+    pub members: Vec<String>,
+    /// The newest share epoch.
+    pub share_epoch: u64,
+    /// The generation of the operator shares that open it.
+    pub operator_generation: u64,
+    /// How many of them it takes.
+    pub operator_threshold: u8,
+    /// How many there are.
+    pub operator_shares: u8,
+}
+
+impl Statement {
+    /// Log entries taken over that this disk did not know to be committed.
+    pub fn uncertain(&self) -> u64 {
+        self.last_index.saturating_sub(self.committed_index)
+    }
+}
+
+/// Says what there is to recover.
+///
+/// # Errors
+/// [`RecoverError`].
+pub async fn inspect(from: &From) -> Result<Statement, RecoverError> {
+    let locked = LockedSource::open(from)?;
+    let contents = recovery::read(&locked.source).await?;
+    locked.summarize(&contents)
+}
+
+/// A locked source folder. No other process uses it until this is dropped.
+pub(super) struct LockedSource {
+    pub(super) source: Source,
+    raft_id: u64,
+    /// None: a snapshot file alone.
+    pub(super) folder: Option<DomainDir>,
+    _lock: Option<File>,
+}
+
+impl LockedSource {
+    pub(super) fn open(from: &From) -> Result<Self, RecoverError> {
+        match from {
+            From::DataDir(path) => {
+                let (lock, domain) = open_read_only(path)?;
+                let domain = domain.ok_or_else(|| RecoverError::NoDomain(path.clone()))?;
+                let (domain_id, raft_id) = (domain.domain_id, domain.raft_id);
+                let source = Source::Disk { dir: domain.path.clone(), domain_id, raft_id };
+                Ok(Self { source, raft_id, folder: Some(domain), _lock: lock })
+            }
+            From::Snapshot { file, audit } => {
+                let source = Source::Snapshot { file: file.clone(), audit: audit.clone() };
+                Ok(Self { source, raft_id: 0, folder: None, _lock: None })
+            }
+        }
+    }
+
+    pub(super) fn summarize(&self, contents: &Holding) -> Result<Statement, RecoverError> {
+        let record = |kind, label| public_record(contents, kind, label);
+        let unreadable = RecoverError::NotInitialized;
+        let domain = Domain::decode(record(Kind::Domain, "the domain record")?)
+            .map_err(|_| unreadable("a readable domain record"))?;
+        let members = Members::decode(record(Kind::Members, "the members")?)
+            .map_err(|_| unreadable("readable members"))?;
+        let epochs = ShareEpochs::parse(record(Kind::ShareEpoch, "the share epochs")?)
+            .map_err(|_| unreadable("readable share epochs"))?;
+        let operator = operator_record(contents)?;
+        let keys = PublicKeys::decode(record(Kind::PublicKeys, "the audit key")?)
+            .map_err(|_| unreadable("a readable audit key"))?;
+        let key: VerifierKey =
+            keys.audit_verifier.parse().map_err(|_| unreadable("a readable audit key"))?;
+        Ok(Statement {
+            origin: key.name().to_owned(),
+            domain_id: contents.domain_id,
+            domain: domain.name,
+            raft_id: self.raft_id,
+            snapshot_index: contents.snapshot_index,
+            last_index: contents.last.index,
+            last_term: contents.last.leader_id.term,
+            committed_index: contents.committed_index,
+            time_ms: contents.time_ms,
+            audit_size: contents.audit_size,
+            audit_head: contents.audit_head,
+            records: contents.records,
+            members: members.members.into_iter().map(|member| member.name).collect(),
+            share_epoch: epochs.newest().number.0,
+            operator_generation: operator.generation.0,
+            operator_threshold: operator.split.threshold(),
+            operator_shares: operator.split.shares(),
+        })
+    }
+}
+
+fn public_record<'a>(
+    contents: &'a Holding,
+    kind: Kind,
+    label: &'static str,
+) -> Result<&'a [u8], RecoverError> {
+    let blob = contents.public.get(&RecordId::singleton(kind));
+    blob.map(AsRef::as_ref).ok_or(RecoverError::NotInitialized(label))
+}
+
+pub(super) fn operator_record(contents: &Holding) -> Result<OperatorKeyRecord, RecoverError> {
+    let record = public_record(contents, Kind::OperatorKey, "the operator key")?;
+    OperatorKeyRecord::parse(record)
+        .map_err(|_| RecoverError::NotInitialized("a readable operator key"))
+}
+
+/// The audit history beside a snapshot, where a node keeps it.
+pub fn audit_beside(snapshot: &Path) -> PathBuf {
+    let domain = snapshot.parent().and_then(Path::parent).unwrap_or(Path::new("."));
+    domain.join("audit")
+}

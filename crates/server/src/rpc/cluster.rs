@@ -1,0 +1,280 @@
+//! The `Cluster` service: a codec over the ceremonies.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use conclave_crypto::{Secret, SystemEntropy};
+use conclave_kms::{AdminAction, Caller};
+use conclave_proto::v1::cluster_server::Cluster;
+use conclave_proto::v1::{
+    AddNodesRequest, AddNodesResponse, CommitInitRequest, CommitInitResponse,
+    CommitOperatorSharesRequest, CommitOperatorSharesResponse, DrainNodeRequest, DrainNodeResponse,
+    ExcludeNodeRequest, ExcludeNodeResponse, GetStartKeysRequest, GetStartKeysResponse, InitPlan,
+    OperatorSharesPlan, PrepareInitRequest, PrepareInitResponse, PrepareOperatorSharesRequest,
+    PrepareOperatorSharesResponse, RecoverRequest, RecoverResponse, RemoveNodeRequest,
+    RemoveNodeResponse, RotateDomainKeyRequest, RotateDomainKeyResponse, RotateRootRequest,
+    RotateRootResponse, SealRequest, SealResponse, StatusRequest, StatusResponse, UnsealRequest,
+    UnsealResponse,
+};
+use conclave_seal::start_code::{Method, ReplyKey, decrypt_request};
+use prost::Message;
+use tonic::{Request, Response, Status};
+use zeroize::Zeroizing;
+
+use crate::admin::drain_command::set_drained;
+use crate::admin::procedure::AdminProcedure;
+use crate::admin::root_key::{exclude_node, rotate_root};
+use crate::error::{RequestError, internal, invalid, precondition};
+use crate::execute::request::{CallMeta, caller_of, check_rate, execute_request};
+use crate::membership::add::add_nodes;
+use crate::membership::init::{commit_init, prepare_init};
+use crate::membership::operator_shares::{commit_operator_shares, prepare_operator_shares};
+use crate::membership::recover::recover_with_shares;
+use crate::membership::remove::remove_node;
+use crate::node::Node;
+use crate::rpc::codec::{from_message, into_message};
+use crate::rpc::metadata::{connection_of, put_revision, require_client};
+use crate::status::cluster_status;
+use crate::unseal::operator::{seal_node, unseal_node};
+
+/// Answers the `Cluster` service.
+pub(crate) struct ClusterApi(pub(crate) Arc<Node>);
+
+impl ClusterApi {
+    /// Decrypts a request to this process.
+    fn decrypt(
+        &self,
+        method: Method,
+        encrypted: &[u8],
+    ) -> Result<(Secret, ReplyKey), RequestError> {
+        decrypt_request(method, encrypted, &self.0.start_keys().key).map_err(|_| {
+            invalid("the request was encrypted to another process, or changed; read the start code again")
+        })
+    }
+}
+
+/// Who calls: a client. A node's certificate is good for looking, not for ceremonies.
+fn client_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
+    let meta = CallMeta::of_any_age(request.metadata())?;
+    Ok(caller_of(&require_client(connection_of(request)?)?, &meta))
+}
+
+#[tonic::async_trait]
+impl Cluster for ClusterApi {
+    async fn prepare_init(
+        &self,
+        request: Request<PrepareInitRequest>,
+    ) -> Result<Response<PrepareInitResponse>, Status> {
+        let (caller, node) = (client_caller(&request)?, &self.0);
+        let (plan, reply_key) = self.decrypt(Method::PrepareInit, &request.get_ref().encrypted)?;
+        let plan = InitPlan::decode(plan.expose())
+            .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
+        if plan.principal != caller.principal {
+            return Err(precondition(format!(
+                "{} sent this plan, and it came with the certificate of {}: another machine answers in place of this node",
+                plan.principal, caller.principal
+            )).into());
+        }
+        let shares = prepare_init(node, &caller, &plan).await?;
+        let shares = Zeroizing::new(shares.encode_to_vec());
+        let encrypted = reply_key.encrypt(&shares, &mut SystemEntropy);
+        Ok(Response::new(PrepareInitResponse { encrypted }))
+    }
+
+    async fn commit_init(
+        &self,
+        request: Request<CommitInitRequest>,
+    ) -> Result<Response<CommitInitResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
+        let init_id = request.into_inner().init_id;
+        let committed = async move { commit_init(&node, &caller, &init_id).await };
+        let (audit_verifier_key, revision) = run_to_completion(committed).await?;
+        let mut response = Response::new(CommitInitResponse { audit_verifier_key, principal });
+        let domain = self.0.require_hosted()?.domain_name();
+        put_revision(response.metadata_mut(), &domain, revision);
+        Ok(response)
+    }
+
+    async fn get_start_keys(
+        &self,
+        request: Request<GetStartKeysRequest>,
+    ) -> Result<Response<GetStartKeysResponse>, Status> {
+        client_caller(&request)?;
+        let start_keys = self.0.start_keys();
+        if start_keys.is_of_token {
+            return Err(precondition(
+                "this node waits for its place with a join token; to use a start code instead, take `join_token` out of its configuration and start it again",
+            ).into());
+        }
+        Ok(Response::new(GetStartKeysResponse {
+            start_key: start_keys.key.public().as_bytes().to_vec(),
+            enrolment_key: self.0.enrolment.public().as_bytes().to_vec(),
+            encrypted_salt: start_keys.encrypted_salt.clone(),
+        }))
+    }
+
+    async fn unseal(
+        &self,
+        request: Request<UnsealRequest>,
+    ) -> Result<Response<UnsealResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let hosted = self.0.require_hosted()?;
+        check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
+        let encrypted =
+            unseal_node(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
+        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
+        Ok(Response::new(UnsealResponse { encrypted }))
+    }
+
+    async fn seal(&self, request: Request<SealRequest>) -> Result<Response<SealResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let hosted = self.0.require_hosted()?;
+        seal_node(&self.0, &hosted, &caller).await?;
+        Ok(Response::new(SealResponse {}))
+    }
+
+    async fn status(
+        &self,
+        request: Request<StatusRequest>,
+    ) -> Result<Response<StatusResponse>, Status> {
+        Ok(Response::new(cluster_status(&self.0, request.get_ref().local_only).await))
+    }
+
+    async fn add_nodes(
+        &self,
+        request: Request<AddNodesRequest>,
+    ) -> Result<Response<AddNodesResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let _request_guard = node.gate.enter()?;
+        let request = request.into_inner();
+        let added = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::AddNodes);
+            add_nodes(&procedure, &request).await
+        };
+        run_to_completion(added).await?;
+        let nodes = cluster_status(&self.0, false).await.nodes;
+        Ok(Response::new(AddNodesResponse { nodes }))
+    }
+
+    async fn remove_node(
+        &self,
+        request: Request<RemoveNodeRequest>,
+    ) -> Result<Response<RemoveNodeResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let _request_guard = node.gate.enter()?;
+        let name = request.into_inner().name;
+        let removed = async move { remove_node(&node, &hosted, &caller, &name).await };
+        run_to_completion(removed).await?;
+        Ok(Response::new(RemoveNodeResponse {}))
+    }
+
+    async fn rotate_root(
+        &self,
+        request: Request<RotateRootRequest>,
+    ) -> Result<Response<RotateRootResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let _request_guard = node.gate.enter()?;
+        let rotated = async move { rotate_root(&node, &hosted, &caller).await };
+        Ok(Response::new(run_to_completion(rotated).await?))
+    }
+
+    async fn prepare_operator_shares(
+        &self,
+        request: Request<PrepareOperatorSharesRequest>,
+    ) -> Result<Response<PrepareOperatorSharesResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let hosted = self.0.require_hosted()?;
+        let _request_guard = self.0.gate.enter()?;
+        check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
+        let (plan, reply_key) =
+            self.decrypt(Method::PrepareOperatorShares, &request.get_ref().encrypted)?;
+        let plan = OperatorSharesPlan::decode(plan.expose())
+            .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
+        let prepared = prepare_operator_shares(&self.0, &hosted, &caller, &plan).await?;
+        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
+        let prepared = Zeroizing::new(prepared.encode_to_vec());
+        let encrypted = reply_key.encrypt(&prepared, &mut SystemEntropy);
+        Ok(Response::new(PrepareOperatorSharesResponse { encrypted }))
+    }
+
+    async fn commit_operator_shares(
+        &self,
+        request: Request<CommitOperatorSharesRequest>,
+    ) -> Result<Response<CommitOperatorSharesResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        let _request_guard = node.gate.enter()?;
+        let (id, reply_key) =
+            self.decrypt(Method::CommitOperatorShares, &request.get_ref().encrypted)?;
+        let dealt =
+            async move { commit_operator_shares(&node, &hosted, &caller, id.expose()).await };
+        let dealt = run_to_completion(dealt).await?.encode_to_vec();
+        let encrypted = reply_key.encrypt(&dealt, &mut SystemEntropy);
+        Ok(Response::new(CommitOperatorSharesResponse { encrypted }))
+    }
+
+    async fn recover(
+        &self,
+        request: Request<RecoverRequest>,
+    ) -> Result<Response<RecoverResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let hosted = self.0.require_hosted()?;
+        check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
+        let encrypted =
+            recover_with_shares(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
+        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
+        Ok(Response::new(RecoverResponse { encrypted }))
+    }
+
+    async fn exclude_node(
+        &self,
+        request: Request<ExcludeNodeRequest>,
+    ) -> Result<Response<ExcludeNodeResponse>, Status> {
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let _request_guard = node.gate.enter()?;
+        let name = request.into_inner().name;
+        exclude_node(&node, &hosted, &caller, &name).await?;
+        Ok(Response::new(ExcludeNodeResponse {}))
+    }
+
+    async fn drain_node(
+        &self,
+        request: Request<DrainNodeRequest>,
+    ) -> Result<Response<DrainNodeResponse>, Status> {
+        let caller = client_caller(&request)?;
+        // No request to be let in: a drained node takes the order to serve again.
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let DrainNodeRequest { name, drained } = request.into_inner();
+        let done = async move { set_drained(&node, &hosted, &caller, &name, drained).await };
+        run_to_completion(done).await?;
+        let spare_voters = cluster_status(&self.0, false).await.spare_voters;
+        Ok(Response::new(DrainNodeResponse { spare_voters }))
+    }
+
+    async fn rotate_domain_key(
+        &self,
+        request: Request<RotateDomainKeyRequest>,
+    ) -> Result<Response<RotateDomainKeyResponse>, Status> {
+        let meta = CallMeta::parse(request.metadata())?;
+        let connection = require_client(connection_of(&request)?)?;
+        let request = from_message(request.into_inner())?;
+        let executed = execute_request(&self.0, &connection, &meta, request).await?;
+        let mut response = Response::new(into_message(executed.response)?);
+        put_revision(response.metadata_mut(), &executed.domain, executed.revision);
+        Ok(response)
+    }
+}
+
+/// What a ceremony comes to. It goes on if the caller hangs up: half of one helps nobody.
+async fn run_to_completion<T: Send + 'static>(
+    ceremony: impl Future<Output = Result<T, RequestError>> + Send + 'static,
+) -> Result<T, RequestError> {
+    tokio::spawn(ceremony)
+        .await
+        .unwrap_or_else(|_| Err(internal("the ceremony ended unexpectedly; see the node's log")))
+}

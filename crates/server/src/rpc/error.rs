@@ -1,0 +1,64 @@
+//! Maps a [`RequestError`] to a gRPC status.
+
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Status};
+
+use crate::error::{ErrorKind, RequestError};
+use crate::rpc::metadata::put_revision_text;
+
+/// Header: the name of the exception in AWS KMS.
+const ERROR_NAME: &str = "conclave-error";
+/// Header of a refusal: milliseconds until a request may succeed (gRPC retry design, A6).
+const RETRY_AFTER_MS: &str = "grpc-retry-pushback-ms";
+
+impl From<RequestError> for Status {
+    fn from(error: RequestError) -> Self {
+        let mut status = Self::new(grpc_code(error.kind), error.message);
+        let metadata = status.metadata_mut();
+        if let Some(name) = error.name {
+            metadata.insert(ERROR_NAME, MetadataValue::from_static(name));
+        }
+        if let Some(revision) = error.revision {
+            put_revision_text(metadata, revision);
+        }
+        if let Some(wait_ms) = error.retry_after_ms {
+            metadata.insert(RETRY_AFTER_MS, MetadataValue::from(wait_ms));
+        }
+        status
+    }
+}
+
+fn grpc_code(kind: ErrorKind) -> Code {
+    match kind {
+        ErrorKind::InvalidArgument => Code::InvalidArgument,
+        ErrorKind::NotFound => Code::NotFound,
+        ErrorKind::AlreadyExists => Code::AlreadyExists,
+        ErrorKind::Unauthenticated => Code::Unauthenticated,
+        ErrorKind::PermissionDenied => Code::PermissionDenied,
+        ErrorKind::ResourceExhausted => Code::ResourceExhausted,
+        ErrorKind::FailedPrecondition => Code::FailedPrecondition,
+        ErrorKind::Unavailable => Code::Unavailable,
+        ErrorKind::Internal => Code::Internal,
+        ErrorKind::OutcomeUnknown => Code::DeadlineExceeded,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_has_exactly_the_metadata_of_its_error() {
+        let status = Status::from(RequestError::new(ErrorKind::OutcomeUnknown, "late"));
+        assert_eq!((status.code(), status.message()), (Code::DeadlineExceeded, "late"));
+        assert!(status.metadata().is_empty());
+
+        let error = RequestError::named(ErrorKind::ResourceExhausted, "ThrottlingException", "");
+        let revision = Some("main:7:0".to_owned());
+        let status = Status::from(RequestError { revision, retry_after_ms: Some(5), ..error });
+        let header = |name: &str| status.metadata().get(name).unwrap();
+        assert_eq!(header("conclave-error"), "ThrottlingException");
+        assert_eq!(header("conclave-revision"), "main:7:0");
+        assert_eq!(header("grpc-retry-pushback-ms"), "5");
+    }
+}

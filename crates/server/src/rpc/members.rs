@@ -1,0 +1,243 @@
+//! The `Members` service: a codec over the ceremonies.
+
+use std::sync::{Arc, Weak};
+
+use conclave_crypto::SystemEntropy;
+use conclave_proto::peer::members_server::Members;
+use conclave_proto::peer::{
+    AdmitRequest, AdmitResponse, DescribeRequest, DescribeResponse, DrainRequest, DrainResponse,
+    FoundRequest, FoundResponse, HandOverRequest, HandOverResponse, HelloRequest, HelloResponse,
+    JoinRequest, JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse,
+    ReleaseShareRequest, ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse,
+    StoreShareRequest, StoreShareResponse,
+};
+use conclave_replica::{Identity, PeerCaller};
+use conclave_seal::delivery::open_request;
+use conclave_seal::start_code::{Method, decrypt_request};
+use prost::Message;
+use tonic::{Request, Response, Status};
+
+use crate::admin::drain_command::apply_drain_request;
+use crate::error::{RequestError, internal, invalid, precondition, unavailable};
+use crate::hosted::HostedDomain;
+use crate::membership::add::add_node_with_token;
+use crate::membership::enter::{enter_as_initial_member, enter_as_learner};
+use crate::node::Node;
+use crate::peer::credentials::PeerProof;
+use crate::rpc::metadata::connection_of;
+use crate::status::local_status;
+use crate::unseal::exchange::{issue_challenge, release_own_share};
+use crate::unseal::own_share::store_own_share;
+
+/// Answers the `Members` service. The node owns the routes this sits in, hence the weak reference.
+pub(crate) struct MembersApi(Weak<Node>);
+
+impl MembersApi {
+    pub(crate) fn new(node: &Arc<Node>) -> Self {
+        Self(Arc::downgrade(node))
+    }
+
+    fn node(&self) -> Result<Arc<Node>, RequestError> {
+        self.0.upgrade().ok_or_else(|| unavailable("stopping"))
+    }
+
+    /// The domain the call is about, once it is sure that it is meant for this node and comes from
+    /// one that may call. Gives the caller's name too.
+    fn check_target_and_caller<T>(
+        &self,
+        request: &Request<T>,
+    ) -> Result<(Arc<Node>, Arc<HostedDomain>, String), Status> {
+        let node = self.node()?;
+        let hosted = node.require_hosted()?;
+        Identity::new(node.cluster.as_ref(), hosted.domain_id().0)
+            .check(hosted.raft_id().0, request.metadata())?;
+        // The message may come long after the headers.
+        request.extensions().get::<PeerCaller>().map_or(Ok(()), PeerCaller::check)?;
+        let caller = connection_of(request)?.identity.name().to_owned();
+        // A node that was away may not know the newest members.
+        if hosted.has_removed(&caller) && !hosted.is_member_or_admitted(&caller) {
+            return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
+        }
+        Ok((node, hosted, caller))
+    }
+}
+
+#[tonic::async_trait]
+impl Members for MembersApi {
+    async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
+        let node = self.node()?;
+        let members = node.hosted().and_then(|hosted| hosted.members());
+        let start_keys = node.start_keys();
+        Ok(Response::new(HelloResponse {
+            start_key: start_keys.key.public().as_bytes().to_vec(),
+            enrolment_key: node.enrolment.public().as_bytes().to_vec(),
+            encrypted_salt: start_keys.encrypted_salt.clone(),
+            recovery: members.map(|members| members.recovery).unwrap_or_default(),
+        }))
+    }
+
+    async fn describe(
+        &self,
+        request: Request<DescribeRequest>,
+    ) -> Result<Response<DescribeResponse>, Status> {
+        let node = self.node()?;
+        let decrypted =
+            decrypt_request(Method::Describe, &request.get_ref().encrypted, &node.start_keys().key);
+        // A request with content was meant for another method, whose caller must not get this answer.
+        let (_, reply_key) = decrypted
+            .ok()
+            .filter(|(content, _)| content.expose().is_empty())
+            .ok_or_else(|| invalid("the request was encrypted to another process, or changed"))?;
+        let hosted = node.hosted();
+        let description = NodeDescription {
+            name: node.name.clone(),
+            cluster: node.cluster.to_string(),
+            api: node.config.api.advertise.clone(),
+            peer: node.config.peer.advertise.clone(),
+            region: node.config.region.clone(),
+            zone: node.config.zone.clone(),
+            enrolment_key: node.enrolment.public().as_bytes().to_vec(),
+            domain_id: hosted.as_ref().map(|h| h.domain_id().0.to_vec()).unwrap_or_default(),
+            raft_id: hosted.as_ref().map(|h| h.raft_id().0).unwrap_or_default(),
+            founded: hosted.is_some_and(|h| h.is_initialized()),
+            feature_level: conclave_store::FEATURE_LEVEL,
+            seal: node.seal_kind().as_str().to_owned(),
+            admission_key: node.admission_key.public().as_bytes().to_vec(),
+        };
+        let encrypted = reply_key.encrypt(&description.encode_to_vec(), &mut SystemEntropy);
+        Ok(Response::new(DescribeResponse { encrypted }))
+    }
+
+    async fn found(
+        &self,
+        request: Request<FoundRequest>,
+    ) -> Result<Response<FoundResponse>, Status> {
+        let node = self.node()?;
+        let request = request.into_inner();
+        // It goes on if the caller hangs up: a folder half made is nothing.
+        task_result(
+            tokio::spawn(async move { enter_as_initial_member(&node, &request).await }).await,
+        )?;
+        Ok(Response::new(FoundResponse {}))
+    }
+
+    async fn admit(
+        &self,
+        request: Request<AdmitRequest>,
+    ) -> Result<Response<AdmitResponse>, Status> {
+        let node = self.node()?;
+        let caller = connection_of(&request)?.identity.name().to_owned();
+        let request = request.into_inner();
+        task_result(
+            tokio::spawn(async move { enter_as_learner(&node, &caller, &request).await }).await,
+        )?;
+        Ok(Response::new(AdmitResponse {}))
+    }
+
+    async fn join(&self, request: Request<JoinRequest>) -> Result<Response<JoinResponse>, Status> {
+        let (node, caller) = (self.node()?, connection_of(&request)?.identity.name().to_owned());
+        let hosted = node.require_hosted()?;
+        let request = request.into_inner();
+        let joined = async move { add_node_with_token(&node, &hosted, &caller, request).await };
+        task_result(tokio::spawn(joined).await)?;
+        Ok(Response::new(JoinResponse {}))
+    }
+
+    async fn store_share(
+        &self,
+        request: Request<StoreShareRequest>,
+    ) -> Result<Response<StoreShareResponse>, Status> {
+        let (node, hosted, _) = self.check_target_and_caller(&request)?;
+        let start_keys = node.start_keys();
+        let open = |own_key| {
+            open_request(request.get_ref(), own_key, hosted.domain_id(), hosted.raft_id())
+        };
+        // After a theft, shares are encrypted to the start keys of known processes.
+        let (after_theft, opened) = match open(&node.enrolment) {
+            Err(_) => (true, open(&start_keys.key)),
+            opened => (false, opened),
+        };
+        let (share, plan) = opened.map_err(|error| precondition(error.to_string()))?;
+        let dealing = plan.dealing.clone();
+        if plan.check(hosted.domain_id(), hosted.known_id()).is_err() {
+            return Err(Status::permission_denied(
+                "an open node of this domain must sign a dealing",
+            ));
+        }
+        let (connection, domain) = (connection_of(&request)?, hosted.clone());
+        let proof = request.extensions().get::<Arc<PeerProof>>().cloned();
+        let dealer = move || domain.check_member(connection.identity.name(), proof.as_deref());
+        // On its own, so that it ends even if the caller does not wait for it: a slow HSM wraps for
+        // half a minute. The node then says by itself that it has its share.
+        let here = Arc::clone(&hosted);
+        let store =
+            async move { store_own_share(&node, &hosted, share, plan, after_theft, &dealer).await };
+        let stored = tokio::spawn(store);
+        let seal = stored.await.map_err(|_| unavailable("the node is stopping"))??;
+        let signature = here
+            .seal()
+            .own_share(dealing.number)
+            .and_then(|own| dealing.sign_stored(here.domain_id(), own, seal))
+            .ok_or_else(|| unavailable("the share epoch has just changed"))?;
+        Ok(Response::new(StoreShareResponse { seal: seal.as_str().to_owned(), signature }))
+    }
+
+    async fn share_challenge(
+        &self,
+        request: Request<ShareChallengeRequest>,
+    ) -> Result<Response<ShareChallengeResponse>, Status> {
+        let (_, hosted, caller) = self.check_target_and_caller(&request)?;
+        Ok(Response::new(issue_challenge(&hosted, &caller, request.get_ref())?))
+    }
+
+    async fn release_share(
+        &self,
+        request: Request<ReleaseShareRequest>,
+    ) -> Result<Response<ReleaseShareResponse>, Status> {
+        let (node, hosted, caller) = self.check_target_and_caller(&request)?;
+        Ok(Response::new(release_own_share(&node, &hosted, &caller, request.get_ref()).await?))
+    }
+
+    async fn node_status(
+        &self,
+        request: Request<NodeStatusRequest>,
+    ) -> Result<Response<NodeStatusResponse>, Status> {
+        let (node, hosted, caller) = self.check_target_and_caller(&request)?;
+        let asker = request.get_ref().asker;
+        let mut members = hosted.members().unwrap_or_default().members.into_iter();
+        if members.any(|member| member.name == caller && member.raft_id > asker) {
+            return Err(Status::permission_denied(format!(
+                "another machine took the place of {caller}"
+            )));
+        }
+        Ok(Response::new(local_status(&node, &hosted)))
+    }
+
+    async fn hand_over(
+        &self,
+        request: Request<HandOverRequest>,
+    ) -> Result<Response<HandOverResponse>, Status> {
+        let (_, hosted, _) = self.check_target_and_caller(&request)?;
+        hosted
+            .replica
+            .transfer_leader(request.get_ref().to)
+            .await
+            .map_err(|error| unavailable(error.to_string()))?;
+        Ok(Response::new(HandOverResponse {}))
+    }
+
+    async fn drain(
+        &self,
+        request: Request<DrainRequest>,
+    ) -> Result<Response<DrainResponse>, Status> {
+        let (node, hosted, _) = self.check_target_and_caller(&request)?;
+        apply_drain_request(&node, &hosted, request.into_inner()).await?;
+        Ok(Response::new(DrainResponse {}))
+    }
+}
+
+fn task_result<T>(
+    result: Result<Result<T, RequestError>, tokio::task::JoinError>,
+) -> Result<T, RequestError> {
+    result.unwrap_or_else(|_| Err(internal("it ended unexpectedly; see the node's log")))
+}

@@ -1,0 +1,103 @@
+//! The metadata of a call: the caller, the request id, the age of a retry, and the revision.
+
+use std::time::Duration;
+
+use conclave_kms::fields::RequestId;
+use conclave_pki::Kind;
+use conclave_store::Revision;
+use conclave_transport::Connection;
+use tonic::Request;
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+use crate::error::{
+    ErrorKind, RequestError, invalid, outcome_unknown, permission_denied, revision_text,
+};
+use crate::execute::request::CallMeta;
+
+/// Header: the request id, chosen by the client; a retry keeps it.
+pub(crate) const REQUEST_ID: &str = "conclave-request-id";
+/// Header: how long ago the first attempt was sent, by the client's monotonic clock.
+pub(crate) const ATTEMPT_AGE_MS: &str = "conclave-attempt-age-ms";
+/// Header: the revision at which the operation took effect.
+pub(crate) const REVISION: &str = "conclave-revision";
+
+/// Oldest attempt that is still served: clients give up at 30 s.
+pub(crate) const ATTEMPT_AGE_MAX: Duration = Duration::from_secs(30);
+
+impl CallMeta {
+    /// Reads and checks the headers; a call without a request id gets a fresh one.
+    ///
+    /// What the cluster remembers of an attempt it forgets after a while, so a late retry is refused.
+    pub(crate) fn parse(metadata: &MetadataMap) -> Result<Self, RequestError> {
+        let meta = Self::of_any_age(metadata)?;
+        if meta.age > ATTEMPT_AGE_MAX {
+            return Err(outcome_unknown("the first attempt is more than 30 s old"));
+        }
+        Ok(meta)
+    }
+
+    /// The same for a ceremony, however long ago it was begun: it finds out from the records what is
+    /// done already, and a node that joins may take minutes to catch up.
+    pub(crate) fn of_any_age(metadata: &MetadataMap) -> Result<Self, RequestError> {
+        let request_id = match metadata.get(REQUEST_ID) {
+            None => RequestId::random(),
+            Some(value) => RequestId::parse(value.to_str().unwrap_or_default())?,
+        };
+        let age = match metadata.get(ATTEMPT_AGE_MS) {
+            None => Duration::ZERO,
+            Some(value) => match value.to_str().ok().and_then(|v| v.parse::<u64>().ok()) {
+                Some(ms) => Duration::from_millis(ms),
+                None => return Err(invalid("conclave-attempt-age-ms takes whole milliseconds")),
+            },
+        };
+        Ok(Self { request_id, age })
+    }
+}
+
+/// The caller's connection, which the listener adds to each request.
+pub(crate) fn connection_of<T>(request: &Request<T>) -> Result<Connection, RequestError> {
+    let connection = request.extensions().get::<Connection>().cloned();
+    connection.ok_or_else(|| RequestError::new(ErrorKind::Unauthenticated, "no certificate"))
+}
+
+/// Refuses a node's certificate. The API listener accepts nodes for status and metrics, but a node
+/// must not act as a principal of the same name.
+pub(crate) fn require_client(connection: Connection) -> Result<Connection, RequestError> {
+    match connection.identity.kind() {
+        Kind::Client => Ok(connection),
+        Kind::Node => Err(permission_denied("a node's certificate is not a client's")),
+    }
+}
+
+/// Puts the revision among the headers of a response or an error.
+pub(crate) fn put_revision(metadata: &mut MetadataMap, domain: &str, revision: Revision) {
+    put_revision_text(metadata, revision_text(domain, revision));
+}
+
+pub(crate) fn put_revision_text(metadata: &mut MetadataMap, revision: String) {
+    if let Ok(mut value) = MetadataValue::try_from(revision) {
+        // Never the same twice, so it would only fill the table of known headers at either end.
+        value.set_sensitive(true);
+        metadata.insert(REVISION, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn request_ids_are_bounded() {
+        let mut metadata = MetadataMap::new();
+        assert!(CallMeta::parse(&metadata).unwrap().retry_of().is_none());
+        metadata.insert(REQUEST_ID, "abc-1".parse().unwrap());
+        metadata.insert(ATTEMPT_AGE_MS, "12".parse().unwrap());
+        assert_eq!(CallMeta::parse(&metadata).unwrap().retry_of().unwrap().as_str(), "abc-1");
+        metadata.insert(ATTEMPT_AGE_MS, "30001".parse().unwrap());
+        assert_eq!(CallMeta::parse(&metadata).unwrap_err().kind, ErrorKind::OutcomeUnknown);
+        assert!(CallMeta::of_any_age(&metadata).is_ok());
+        metadata.insert(ATTEMPT_AGE_MS, "1".parse().unwrap());
+        metadata.insert(REQUEST_ID, "x".repeat(129).parse().unwrap());
+        assert_eq!(CallMeta::parse(&metadata).unwrap_err().kind, ErrorKind::InvalidArgument);
+    }
+}

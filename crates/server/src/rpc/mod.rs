@@ -1,0 +1,16 @@
+//! The edge of the node. Handlers parse a message, call the lower layers, and map errors to gRPC or
+//! AWS. No other module uses the gRPC `Status`.
+//!
+//! `api_listener` routes clients to `kms`, `aws`, `cluster` and `audit`. `peer_listener` routes
+//! nodes to `members` and to the replica.
+
+pub(crate) mod api_listener;
+pub(crate) mod audit;
+mod aws;
+mod cluster;
+mod codec;
+mod error;
+mod kms;
+mod members;
+pub(crate) mod metadata;
+pub(crate) mod peer_listener;

@@ -1,0 +1,126 @@
+//! The services of the peer listener, and who may call them.
+//!
+//! Only open nodes take part in Raft, so every method needs a proof that the caller is open. The exceptions are the
+//! methods with which a node opens or becomes a member.
+
+use std::io;
+use std::sync::{Arc, Weak};
+
+use axum::Router;
+use axum::extract::Request as HttpRequest;
+use axum::middleware::{Next, from_fn};
+use conclave_pki::Identity;
+use conclave_proto::peer::members_server::MembersServer;
+use conclave_replica::PeerCaller;
+use conclave_transport::{App, Connection};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tokio_util::sync::WaitForCancellationFutureOwned;
+use tonic::Status;
+use tonic::service::Routes;
+
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::peer::credentials::{Credentials, PeerProof};
+use crate::rpc::members::MembersApi;
+
+/// The methods that a node may call without proof of being open. `Found` and `Admit` take a start code, `Join` approvals of
+/// k operators, `ReleaseShare` a signature by the share of the caller, and the others tell public facts.
+const WITHOUT_PROOF: [&str; 8] = [
+    "/conclave.peer.v1.Members/Hello",
+    "/conclave.peer.v1.Members/Describe",
+    "/conclave.peer.v1.Members/Found",
+    "/conclave.peer.v1.Members/Admit",
+    "/conclave.peer.v1.Members/Join",
+    "/conclave.peer.v1.Members/ShareChallenge",
+    "/conclave.peer.v1.Members/ReleaseShare",
+    "/conclave.peer.v1.Members/NodeStatus",
+];
+/// Requests to the leader. A removed node may still have a root key that counts, and gets no answer all the same.
+const FOR_MEMBERS: [&str; 4] = [
+    "/conclave.peer.v1.Replication/Propose",
+    "/conclave.peer.v1.Replication/ReadIndex",
+    "/conclave.peer.v1.Replication/AddLearner",
+    "/conclave.peer.v1.Replication/ChangeMembers",
+];
+
+/// The application behind the peer listener.
+pub(crate) struct PeerApp(pub(crate) Arc<Node>);
+
+impl App for PeerApp {
+    type Proof = PeerProof;
+
+    fn router(&self) -> Router {
+        self.0.peer_router()
+    }
+
+    async fn exchange_proofs(
+        &self,
+        stream: &mut TlsStream<TcpStream>,
+        peer: &Identity,
+    ) -> io::Result<Option<(PeerProof, WaitForCancellationFutureOwned)>> {
+        self.0.credentials.exchange_proofs(stream, peer.name()).await.map(Some)
+    }
+
+    fn accepts(&self, proof: &PeerProof) -> bool {
+        self.0.credentials.accepts(proof)
+    }
+}
+
+/// The routes of the peer listener. The service of the replica is there once the node has a domain.
+pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) -> Router {
+    let mut routes = Routes::new(MembersServer::new(MembersApi::new(node)));
+    if let Some(hosted) = hosted {
+        routes = routes.add_service(hosted.replica.services());
+    }
+    let (credentials, hosted) = (Arc::clone(&node.credentials), hosted.map(Arc::downgrade));
+    let check = move |mut request: HttpRequest, next: Next| {
+        let checked = check_proof(&mut request, &credentials, hosted.as_ref());
+        async move {
+            match checked {
+                Ok(()) => next.run(request).await,
+                Err(status) => status.into_http(),
+            }
+        }
+    };
+    routes.into_axum_router().layer(from_fn(check))
+}
+
+fn check_proof(
+    request: &mut HttpRequest,
+    credentials: &Arc<Credentials>,
+    hosted: Option<&Weak<HostedDomain>>,
+) -> Result<(), Status> {
+    let path = request.uri().path();
+    if WITHOUT_PROOF.contains(&path) {
+        return Ok(());
+    }
+    let needs_membership = FOR_MEMBERS.contains(&path);
+    let connection = request.extensions().get::<Connection>().cloned();
+    let connection = connection.ok_or_else(|| Status::unauthenticated("no node certificate"))?;
+    let proof = request.extensions().get::<Arc<PeerProof>>().cloned();
+    let name = connection.identity.name().to_owned();
+    let (credentials, hosted) = (Arc::clone(credentials), hosted.cloned().unwrap_or_default());
+    let check = move |as_member: bool| {
+        let proof = proof.as_deref();
+        if as_member {
+            let hosted = hosted.upgrade();
+            let hosted = hosted.ok_or_else(|| Status::permission_denied("no domain is here"))?;
+            return Ok(hosted.check_member(connection.identity.name(), proof)?);
+        }
+        match proof {
+            Some(proof) if credentials.accepts(proof) => Ok(()),
+            _ if credentials.roots().is_empty() => {
+                Err(Status::permission_denied("this node is sealed"))
+            }
+            _ => Err(Status::permission_denied(
+                "only a node that has proved to be open may call this",
+            )),
+        }
+    };
+    check(needs_membership)?;
+    // A stream may last longer than the root key that its proof rests on, and a request may wait while its sender is removed.
+    let caller = PeerCaller::new(name, move || check(needs_membership));
+    request.extensions_mut().insert(caller);
+    Ok(())
+}

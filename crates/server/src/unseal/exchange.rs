@@ -1,0 +1,180 @@
+//! Shares between members: asking for them, and releasing one's own.
+//!
+//! A release needs no quorum: after a restart of all nodes there is none. Each node gives its own share only, to a
+//! holder of the newest dealing that the node knows.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_crypto::SystemEntropy;
+use conclave_crypto::sharing::Share;
+use conclave_proto::peer::{
+    ReleaseShareRequest, ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse,
+};
+use conclave_replica::PeerNode;
+use conclave_seal::exchange::{Parties, Refusal, ask};
+use conclave_seal::{RaftId, SealState, ShareEpoch};
+use conclave_transport::call;
+use futures::stream::{FuturesUnordered, StreamExt};
+use tokio::time::timeout;
+use tracing::debug;
+
+use crate::error::{RequestError, permission_denied, precondition, unavailable};
+use crate::execute::request::check_rate;
+use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+use crate::peer::dialer::RequiredProof;
+use crate::unseal::effects::apply_effects;
+
+/// How long one member may take to release its share.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
+/// After this wait, the next holder is asked too, so that an unreachable holder does not delay the opening.
+const NEXT_HOLDER_AFTER: Duration = Duration::from_millis(250);
+
+/// Asks the other holders of each dealing whose root key is wanted, once. What comes back goes to the
+/// state machine, which opens the node when it has enough.
+pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
+    // Raft's configuration is on the disk before the records that it belongs to are applied.
+    let nodes = hosted.replica.status().nodes;
+    // A single node needs nobody else's.
+    let effects = hosted.seal().reopen();
+    if let Err(error) = apply_effects(hosted, effects) {
+        tracing::error!(%error, "the disk refused");
+    }
+    let wanted: Vec<ShareEpoch> = hosted.seal().wanted().into_iter().cloned().collect();
+    let mut missing = Vec::new();
+    for epoch in wanted {
+        let others = epoch.holders.iter().filter(|holder| holder.raft_id != hosted.raft_id());
+        let mut others = others.filter_map(|it| Some((it.raft_id, nodes.get(&it.raft_id.0)?)));
+        let (epoch, mut pending) = (&epoch, FuturesUnordered::new());
+        while hosted.seal().wanted().iter().any(|wanted| wanted.number == epoch.number) {
+            if let Some((releaser, PeerNode { name, peer })) = others.next() {
+                pending.push(async move {
+                    (releaser, name, request_share(node, hosted, epoch, releaser, name, peer).await)
+                });
+            }
+            let Ok(response) = timeout(NEXT_HOLDER_AFTER, pending.next()).await else { continue };
+            let Some((releaser, name, share)) = response else { break };
+            let effects =
+                share.map(|share| hosted.seal().share_received(releaser, epoch.number, share));
+            match effects {
+                Ok(Ok(effects)) => {
+                    if let Err(error) = apply_effects(hosted, effects) {
+                        tracing::error!(%error, "the disk refused");
+                    }
+                }
+                Ok(Err(reason)) => missing.push(format!("{name}: {reason}")),
+                Err(error) => missing.push(format!("{name}: {}", error.message)),
+            }
+        }
+    }
+    let waits = hosted.seal().waits_for();
+    // A node that was sealed meanwhile says why it was.
+    let is_opening = hosted.seal().state() == SealState::ShareReady;
+    if is_opening && !waits.is_empty() {
+        debug!(waits, ?missing, "not enough shares yet");
+        hosted.set_detail(if missing.is_empty() {
+            waits
+        } else {
+            format!("{waits}; {}", missing.join("; "))
+        });
+    }
+}
+
+async fn request_share(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    epoch: &ShareEpoch,
+    releaser: RaftId,
+    name: &str,
+    addr: &str,
+) -> Result<Share, RequestError> {
+    let mut client = node.dialer.client(
+        name,
+        addr,
+        Some((hosted.domain_id(), releaser)),
+        RequiredProof::None,
+    )?;
+    let requester = hosted.raft_id();
+    let challenge =
+        call(RELEASE_TIMEOUT, client.share_challenge(ShareChallengeRequest { asker: requester.0 }))
+            .await?;
+    let nonce = challenge
+        .nonce
+        .as_slice()
+        .try_into()
+        .map_err(|_| unavailable("the challenge is malformed"))?;
+    let parties = Parties { asker: requester, giver: releaser };
+    let (pending, request) = {
+        let seal = hosted.seal();
+        let own = seal
+            .own_share(epoch.number)
+            .ok_or_else(|| unavailable("this node is sealed again, or the share epoch changed"))?;
+        ask(own, hosted.domain_id(), epoch.number, parties, nonce, &mut SystemEntropy)
+    };
+    let response = call(RELEASE_TIMEOUT, client.release_share(request)).await?;
+    pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
+}
+
+/// A member asks for a nonce.
+pub(crate) fn issue_challenge(
+    hosted: &HostedDomain,
+    caller: &str,
+    request: &ShareChallengeRequest,
+) -> Result<ShareChallengeResponse, RequestError> {
+    let requester = RaftId(request.asker);
+    check_name(hosted, caller, requester)?;
+    let seal = hosted.seal();
+    if seal.state() == SealState::Sealed {
+        return Err(unavailable("this node is sealed itself"));
+    }
+    let now_ms = hosted.replica.own_clock_ms();
+    let nonce = hosted
+        .releaser
+        .challenge(requester, &seal, now_ms)
+        .map_err(|refusal| precondition(refusal.to_string()))?;
+    Ok(ShareChallengeResponse { nonce: nonce.to_vec() })
+}
+
+/// Gives this node's share to a member that has proved to have its own share.
+pub(crate) async fn release_own_share(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    caller: &str,
+    request: &ReleaseShareRequest,
+) -> Result<ReleaseShareResponse, RequestError> {
+    let requester = RaftId(request.asker);
+    check_name(hosted, caller, requester)?;
+    let released = {
+        let seal = hosted.seal();
+        let release = hosted.releaser.check(request, &seal, hosted.replica.own_clock_ms());
+        release.and_then(|release| {
+            let own = seal.own_share(release.epoch()).ok_or(Refusal::OwnShare)?;
+            release.answer(own, &mut SystemEntropy)
+        })
+    };
+    if released.is_err() {
+        // Every refusal is an audit entry, so nobody gets them without end. A good request has no limit: a thief with the
+        // TLS key of a node could use the limit up, and the node could not open.
+        check_rate(node, &node.unseal_throttle, &format!("node/{caller}"))?;
+    }
+    let event = SystemEvent {
+        action: "ReleaseShare",
+        resources: vec![hosted.name.clone(), caller.to_owned()],
+        parameters: vec![("epoch", request.epoch.to_string()), ("asker", requester.to_string())],
+        refused: released.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+        ..SystemEvent::default()
+    };
+    record_or_defer_event(hosted, event).await;
+    released.map_err(|refusal| permission_denied(refusal.to_string()))
+}
+
+/// The certificate must name the member that asks, if that member is known here.
+fn check_name(hosted: &HostedDomain, caller: &str, requester: RaftId) -> Result<(), RequestError> {
+    let members = hosted.members().unwrap_or_default().members;
+    if members.iter().all(|member| member.raft_id != requester.0 || member.name == caller) {
+        return Ok(());
+    }
+    Err(permission_denied(format!("{caller} is not the member with Raft id {requester}")))
+}

@@ -1,0 +1,64 @@
+//! From the root key to an open node.
+//!
+//! With a root key, a node takes part in Raft and catches up. Once the records are here that the root key opens, the
+//! opening is audited, and the node serves.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_transport::shutdown_requested;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use crate::execute::system_events::{SystemEvent, record_event_with};
+use crate::hosted::HostedDomain;
+
+/// Between looks at the records while a root key waits for them.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Opens the node whenever a root key has come, and goes on with each newer root key.
+pub(crate) async fn run_opener(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
+    let mut failed = String::new();
+    loop {
+        let Some(hosted) = hosted.upgrade() else { return };
+        tokio::select! {
+            () = hosted.root_received.notified() => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+        let reason = match try_open(&hosted).await {
+            Ok(()) => String::new(),
+            Err(reason) => reason,
+        };
+        if reason != failed && !reason.is_empty() {
+            error!(reason, "this node does not open with its root key");
+            hosted.set_detail(reason.clone());
+        }
+        failed = reason;
+    }
+}
+
+async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
+    let Some(keyring) = hosted.next_keyring().map_err(|error| error.to_string())? else {
+        return Ok(());
+    };
+    let epoch = keyring.root_epoch();
+    if hosted.is_open() {
+        hosted.open(keyring);
+        info!(%epoch, "goes on with the root key of a later share epoch");
+        return Ok(());
+    }
+    let event = SystemEvent {
+        action: "Open",
+        resources: vec![hosted.name.clone()],
+        parameters: vec![("epoch", epoch.to_string())],
+        ..SystemEvent::default()
+    };
+    record_event_with(hosted, &keyring, &event)
+        .await
+        .map_err(|error| format!("cannot audit its opening: {}", error.message))?;
+    if hosted.open(keyring) {
+        info!(%epoch, "open");
+    }
+    Ok(())
+}

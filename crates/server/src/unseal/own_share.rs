@@ -1,0 +1,239 @@
+//! This node's own share. The node encrypts a new share with the seal in the configuration, and encrypts the share again when
+//! the configuration names another seal. A node with an HSM decrypts the share at each start.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use conclave_crypto::SystemEntropy;
+use conclave_crypto::sharing::Share;
+use conclave_seal::{
+    Dealings, DealtShare, Effect, EpochNumber, Keyring, NodeSeal, OperatorKeyRecord, Plan,
+    SealKind, SealState, StoredShare, WrappedShare,
+};
+use tracing::{debug, error, info, warn};
+
+use crate::error::{RequestError, precondition, unavailable};
+use crate::execute::system_events::{SystemEvent, record_or_defer_event};
+use crate::hosted::HostedDomain;
+use crate::hosted::dealing_inputs::dealing_inputs;
+use crate::node::Node;
+use crate::unseal::effects::{apply_effects, apply_effects_for_request};
+
+/// How far behind the leader a node may be that gets a share.
+const LAG_MAX: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Refuses a node that may not deal.
+type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);
+
+/// Writes a new share to the disk. Returns the kind of seal that encrypts the share. `dealer` refuses a dealer that is no
+/// member any more. `after_theft`: see [`StoredShare`].
+pub(crate) async fn store_own_share(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    own: DealtShare,
+    plan: Plan,
+    after_theft: bool,
+    dealer: DealerCheck<'_>,
+) -> Result<SealKind, RequestError> {
+    if let Some(reason) = hosted.unseal_disabled() {
+        return Err(precondition(reason));
+    }
+    let number = plan.dealing.number;
+    // The node may be behind the leader, or have no share of the newest root key yet.
+    let began = Instant::now();
+    while let Err(refused) = check_dealer(hosted, number, dealer) {
+        if began.elapsed() > LAG_MAX {
+            return Err(refused);
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    let wrapped = wrap_share(hosted, node.seal_kind(), number, &own.share, &plan.operator).await?;
+    let _lock = hosted.changing_disk_key.lock().await;
+    let disk_key = hosted.replica.disk_key().ok_or_else(|| precondition("this node is sealed"))?;
+    hosted.replica.write_code().await.map_err(|error| unavailable(error.to_string()))?;
+    let (me, entropy) = (hosted.raft_id(), &mut SystemEntropy);
+    let mut stored = StoredShare::new((wrapped, &own), plan, me, &disk_key, entropy);
+    // The dealer may have been removed while the HSM encrypted the share.
+    let dealings = check_dealer(hosted, number, dealer)?;
+    stored.after_theft = after_theft;
+    stored.log_index = dealings.as_ref().map_or(0, |dealings| dealings.log_index);
+    let root = own.root.duplicate();
+    update_share(hosted, number, |seal| {
+        if seal.state() != SealState::Open {
+            return Err(unavailable("this node was sealed meanwhile"));
+        }
+        let effects = seal.store_share(stored, own);
+        let mut effects = effects.map_err(|error| precondition(error.to_string()))?;
+        effects.extend(dealings.iter().flat_map(|dealings| seal.drop_given_up(dealings)));
+        Ok(effects)
+    })?;
+    // Before the acknowledgement: after the commit, only the new root key proves that this node is open.
+    hosted.adopt_root(number, root);
+    hosted.shares_changed.notify_one();
+    let kept = hosted.seal().sealed_with(number);
+    kept.ok_or_else(|| unavailable("the share epoch has just changed"))
+}
+
+/// Refuses a share epoch that is not reserved, and a dealer without a root key that counts. So the next dealing has a higher
+/// number, and removes a share that a thief of the root key stored here. Returns the dealings, if the domain has any.
+fn check_dealer(
+    hosted: &HostedDomain,
+    number: EpochNumber,
+    dealer: DealerCheck<'_>,
+) -> Result<Option<Dealings>, RequestError> {
+    let dealings = hosted.dealings();
+    let is_possible = match &dealings {
+        Some(it) => number == it.last_dealt || it.epochs.get(number).is_some(),
+        // The first dealing comes before all records.
+        None => number == EpochNumber(1),
+    };
+    if !is_possible {
+        return Err(precondition(format!(
+            "the domain has not reserved share epoch {number}, or has begun a later dealing"
+        )));
+    }
+    dealer()?;
+    Ok(dealings)
+}
+
+/// Puts the disk under the key that came with the newest share, when no older share is left. An older root key and an older
+/// copy of this disk then give no key of this disk.
+pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
+    let _lock = hosted.changing_disk_key.lock().await;
+    let Some((epoch, key)) = hosted.seal().next_disk_key() else { return Ok(()) };
+    let refused = |error: &dyn std::fmt::Display| unavailable(error.to_string());
+    // The share has both keys until the whole disk is under the new one.
+    hosted.replica.set_disk_key(key.duplicate()).map_err(|error| refused(&error))?;
+    hosted.replica.write_code().await.map_err(|error| refused(&error))?;
+    update_share(hosted, epoch, |seal| Ok(seal.disk_key_changed(epoch, &key, &mut SystemEntropy)))?;
+    info!(%epoch, "the disk has a new key");
+    Ok(())
+}
+
+/// Decrypts this node's share with the HSM, if the HSM has the key and the node needs the share. While the HSM refuses, the
+/// status of the node shows the reason.
+pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
+    if hosted.unseal_disabled().is_some() {
+        return;
+    }
+    let Some(share) = hosted.seal().to_unwrap().cloned() else { return };
+    let is_wanted = || hosted.seal().to_unwrap().is_some();
+    let Some(token) = &hosted.token else {
+        hosted.set_detail(
+            "its share is under an HSM, and its configuration has no [seal.pkcs11] section",
+        );
+        return;
+    };
+    let unwrapped = match token.unwrap(&share).await {
+        Ok(unwrapped) => unwrapped,
+        Err(reason) => {
+            if is_wanted() {
+                hosted.set_detail(format!("its HSM does not give its share: {reason}"));
+            }
+            return;
+        }
+    };
+    if !is_wanted() {
+        return; // An operator sealed the node meanwhile.
+    }
+    let effects = hosted.seal().unwrapped(share.epoch, unwrapped.expose());
+    match effects {
+        Ok(effects) => {
+            info!(epoch = %share.epoch, "the HSM has unwrapped this node's share");
+            hosted.set_detail("");
+            if let Err(error) = apply_effects(hosted, effects) {
+                error!(%error, "the disk refused");
+            }
+            // The others' shares are wanted next.
+            hosted.shares_changed.notify_one();
+        }
+        Err(reason) => hosted.set_detail(reason.to_string()),
+    }
+}
+
+/// Encrypts this node's share again if the configuration names another seal.
+pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
+    let kind = node.seal_kind();
+    let copy = |(epoch, share): (EpochNumber, &Share)| {
+        (epoch, Share { x: share.x, y: share.y.duplicate() })
+    };
+    let Some((epoch, share)) = hosted.seal().to_rewrap(kind).map(copy) else { return };
+    let operators = match dealing_inputs(hosted) {
+        Ok((inputs, _)) => inputs.operator,
+        Err(error) => return debug!(reason = error.message, "the share keeps its seal for now"),
+    };
+    let Some(dealing) = hosted.seal().dealing(epoch).cloned() else { return };
+    let plan = |keyring: Option<&Keyring>| keyring?.plan(dealing, operators.clone());
+    let Some(plan) = hosted.with_keyring(plan) else { return };
+    let wrapped = match wrap_share(hosted, kind, epoch, &share, &operators).await {
+        Ok(wrapped) => wrapped,
+        Err(error) => {
+            warn!(reason = error.message, "the share is not under the configured seal yet");
+            return;
+        }
+    };
+    let event = SystemEvent {
+        action: "ChangeSeal",
+        resources: vec![hosted.name.clone()],
+        parameters: vec![("epoch", epoch.to_string()), ("seal", kind.as_str().to_owned())],
+        ..SystemEvent::default()
+    };
+    if update_share(hosted, epoch, |seal| Ok(seal.rewrapped(wrapped, plan, &mut SystemEntropy)))
+        .is_ok()
+    {
+        info!(%epoch, seal = kind.as_str(), "the share is under another seal now");
+        record_or_defer_event(hosted, event).await;
+    }
+}
+
+/// Changes a share in memory and on the disk, under one lock. A share that is not on the disk must not be acknowledged, and
+/// the HSM must keep the key of a share that is on the disk. If the disk refuses, the old share stays.
+fn update_share(
+    hosted: &Arc<HostedDomain>,
+    epoch: EpochNumber,
+    update: impl FnOnce(&mut NodeSeal) -> Result<Vec<Effect>, RequestError>,
+) -> Result<(), RequestError> {
+    let mut seal = hosted.seal();
+    let before = seal.kept_share(epoch).cloned();
+    let effects = update(&mut seal)?;
+    apply_effects_for_request(hosted, effects).inspect_err(|_| seal.not_persisted(epoch, before))
+}
+
+/// Destroys the keys in the HSM that encrypt no share any more. Returns false if the HSM refuses.
+pub(crate) async fn destroy_unused_hsm_keys(hosted: &Arc<HostedDomain>) -> bool {
+    let Some(token) = &hosted.token else { return true };
+    // Before, nothing shows who wrote the files that say which keys are in use.
+    if !hosted.is_open() {
+        return false;
+    }
+    match token.destroy_keys(|epoch| hosted.seal().is_token_key_gone(epoch)).await {
+        Ok(0) => true,
+        Ok(destroyed) => {
+            info!(destroyed, "keys of older share epochs were destroyed in the token");
+            true
+        }
+        Err(_) => false,
+    }
+}
+
+async fn wrap_share(
+    hosted: &HostedDomain,
+    kind: SealKind,
+    epoch: EpochNumber,
+    share: &Share,
+    operators: &OperatorKeyRecord,
+) -> Result<WrappedShare, RequestError> {
+    match (kind, &hosted.token) {
+        (SealKind::Pkcs11, Some(token)) => token
+            .wrap(epoch, share)
+            .await
+            .map_err(|reason| unavailable(format!("the HSM of {} refused: {reason}", hosted.name))),
+        (SealKind::Pkcs11, None) => Err(precondition("this node has no HSM configured")),
+        (SealKind::Operator, _) => {
+            let (domain, own) = (hosted.domain_id(), (hosted.name.as_str(), share));
+            WrappedShare::by_operators(operators, domain, epoch, own, &mut SystemEntropy)
+                .map_err(|error| unavailable(error.to_string()))
+        }
+    }
+}

@@ -1,0 +1,40 @@
+//! The interface between a listener and its application.
+
+use std::io;
+
+use conclave_pki::Identity;
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tokio_util::sync::WaitForCancellationFutureOwned;
+
+/// The application behind a listener.
+pub trait App: Send + Sync + 'static {
+    /// The peer's evidence beyond its certificate. After an exchange of proofs, every request has
+    /// an `Arc<Self::Proof>` in its extensions.
+    type Proof: Send + Sync + 'static;
+
+    /// The routes. Called for each request, so the routes may change at run time.
+    fn router(&self) -> axum::Router;
+
+    /// What a client that knows the domain checks, on the connection with that exporter.
+    fn domain_proof(&self, _exporter: &[u8; 32]) -> Vec<u8> {
+        Vec::new()
+    }
+
+    /// Exchanges proofs with the peer before the first HTTP byte. Returns the peer's proof, and a
+    /// future whose completion closes the connection. By default, nothing is exchanged.
+    fn exchange_proofs(
+        &self,
+        _stream: &mut TlsStream<TcpStream>,
+        _peer: &Identity,
+    ) -> impl Future<Output = io::Result<Option<(Self::Proof, WaitForCancellationFutureOwned)>>> + Send
+    {
+        async { Ok(None) }
+    }
+
+    /// Whether a proof is currently valid. A proven connection is safe from eviction, and closes
+    /// when its proof becomes invalid.
+    fn accepts(&self, _proof: &Self::Proof) -> bool {
+        false
+    }
+}

@@ -1,0 +1,316 @@
+//! The node's TLS material in force, and its replacement while the node runs.
+//!
+//! The files are read again every few seconds, and at once on SIGHUP. A set that differs is checked
+//! whole (key, chain, kind, name, dates) before it is taken; one that does not hold is refused with
+//! a line in the log and a count, and the old one stays. What is taken serves new connections;
+//! open ones go on, as long as their own certificates are still trusted (see `listener`).
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use conclave_pki::{
+    ClusterName, ConfigError, Kind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
+    api_server_config, peer_server_config,
+};
+use tokio::signal::unix::Signal;
+use tokio::sync::watch;
+use tokio_rustls::rustls::ServerConfig;
+use tracing::{error, info, warn};
+
+/// Between looks at the files.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// A refused set is tried again this often: one that is not valid yet becomes so.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// Days before an end at which the log says so, once each.
+const WARN_DAYS: [i64; 3] = [30, 7, 1];
+const DAY_SECS: i64 = 86_400;
+
+/// What a node's connections are made with, checked.
+pub struct ActiveTls {
+    /// The certificate, the key and the CA bundle.
+    pub material: TlsMaterial,
+    pub(crate) api: Arc<ServerConfig>,
+    pub(crate) peer: Arc<ServerConfig>,
+}
+
+impl ActiveTls {
+    pub(crate) fn new(material: TlsMaterial, cluster: &ClusterName) -> Result<Self, ConfigError> {
+        let api = api_server_config(&material, cluster)?;
+        let peer = peer_server_config(&material, cluster)?;
+        Ok(Self { material, api, peer })
+    }
+}
+
+/// The material in force, for all who make or take connections.
+pub struct Certificates {
+    files: TlsFiles,
+    pub(crate) cluster: ClusterName,
+    active: watch::Sender<Arc<ActiveTls>>,
+    /// SHA-256 of the files the material was first read from.
+    first_digest: [u8; 32],
+    replaced: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl Certificates {
+    /// Reads and checks the files.
+    pub fn load(files: &TlsFiles) -> Result<Self, TlsLoadError> {
+        let pem = TlsPem::read(files).map_err(MaterialError::from)?;
+        let material = pem.check(&[Kind::Node], SystemTime::now())?;
+        let cluster = material.identity().cluster().clone();
+        let active = ActiveTls::new(material, &cluster)?;
+        Ok(Self {
+            files: files.clone(),
+            cluster,
+            active: watch::Sender::new(Arc::new(active)),
+            first_digest: pem.digest(),
+            replaced: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+        })
+    }
+
+    /// The material for new connections.
+    pub fn active(&self) -> Arc<ActiveTls> {
+        Arc::clone(&self.active.borrow())
+    }
+
+    /// Follows what is in force.
+    pub fn watch(&self) -> watch::Receiver<Arc<ActiveTls>> {
+        self.active.subscribe()
+    }
+
+    /// Sets that were taken since the start.
+    pub fn replaced(&self) -> u64 {
+        self.replaced.load(Ordering::Relaxed)
+    }
+
+    /// Sets that were refused since the start.
+    pub fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    /// Watches the files and the dates until the task is dropped.
+    pub async fn run_reloader(self: Arc<Self>, mut hangup: Signal) {
+        let mut schedule = ReloadSchedule::new(self.first_digest);
+        let mut warnings = ExpiryWarnings::default();
+        loop {
+            warnings.check(&self.active().material, unix_now());
+            let forced = tokio::select! {
+                () = tokio::time::sleep(POLL_INTERVAL) => false,
+                _ = hangup.recv() => true,
+            };
+            let files = self.files.clone();
+            let read = tokio::task::spawn_blocking(move || {
+                TlsPem::read(&files).map_err(|error| error.to_string())
+            });
+            let Ok(read) = read.await else { continue };
+            let digest = read.as_ref().map(TlsPem::digest).map_err(Clone::clone);
+            match schedule.next_action(digest.clone(), forced, Instant::now()) {
+                ReloadAction::Skip => {}
+                ReloadAction::Try { report } => {
+                    self.try_reload(read, digest, report, &mut schedule)
+                }
+            }
+        }
+    }
+
+    fn try_reload(
+        &self,
+        read: Result<TlsPem, String>,
+        digest: FilesDigest,
+        report: bool,
+        schedule: &mut ReloadSchedule,
+    ) {
+        let loaded = read.and_then(|pem| self.activate(&pem).map_err(|error| error.to_string()));
+        match loaded {
+            Ok(active) => {
+                schedule.record_loaded(digest);
+                self.replaced.fetch_add(1, Ordering::Relaxed);
+                let material = &active.material;
+                info!(
+                    serial = material.identity().serial(),
+                    not_after = material.not_after(),
+                    authorities = material.authorities(),
+                    "TLS files replaced"
+                );
+            }
+            Err(reason) => {
+                schedule.record_refused(digest, Instant::now());
+                if report {
+                    self.refused.fetch_add(1, Ordering::Relaxed);
+                    warn!(reason, "new TLS files refused; the old ones stay in force");
+                }
+            }
+        }
+    }
+
+    fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, TlsLoadError> {
+        let material = pem.check(&[Kind::Node], SystemTime::now())?;
+        material.check_replaces(&self.active.borrow().material)?;
+        let active = Arc::new(ActiveTls::new(material, &self.cluster)?);
+        self.active.send_replace(Arc::clone(&active));
+        Ok(active)
+    }
+}
+
+/// Why TLS files cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsLoadError {
+    /// The files are unreadable or invalid.
+    #[error(transparent)]
+    Material(#[from] MaterialError),
+    /// rustls refused the material.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+}
+
+/// Seconds since the epoch by this machine's clock: what certificates' dates are compared with.
+fn unix_now() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// What the files looked like: their digest, or why they could not be read.
+type FilesDigest = Result<[u8; 32], String>;
+
+/// When to try what is on disk.
+struct ReloadSchedule {
+    active: FilesDigest,
+    /// Seen once: tried when it is still so at the next look, since files are replaced one by one.
+    settling: Option<FilesDigest>,
+    refused: Option<(FilesDigest, Instant)>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum ReloadAction {
+    Skip,
+    Try { report: bool },
+}
+
+impl ReloadSchedule {
+    fn new(active: [u8; 32]) -> Self {
+        Self { active: Ok(active), settling: None, refused: None }
+    }
+
+    fn next_action(&mut self, digest: FilesDigest, forced: bool, now: Instant) -> ReloadAction {
+        if digest == self.active {
+            self.settling = None;
+            self.refused = None;
+            return ReloadAction::Skip;
+        }
+        if forced {
+            return ReloadAction::Try { report: true };
+        }
+        if let Some((refused, at)) = &self.refused
+            && *refused == digest
+        {
+            let again = now.saturating_duration_since(*at) >= RETRY_INTERVAL;
+            return if again { ReloadAction::Try { report: false } } else { ReloadAction::Skip };
+        }
+        if self.settling.as_ref() == Some(&digest) {
+            return ReloadAction::Try { report: true };
+        }
+        self.settling = Some(digest);
+        ReloadAction::Skip
+    }
+
+    fn record_loaded(&mut self, digest: FilesDigest) {
+        *self = Self { active: digest, settling: None, refused: None };
+    }
+
+    fn record_refused(&mut self, digest: FilesDigest, now: Instant) {
+        self.settling = None;
+        self.refused = Some((digest, now));
+    }
+}
+
+/// Which ends the log has spoken of: (end, days that were left at most).
+#[derive(Default)]
+struct ExpiryWarnings {
+    certificate: Option<(i64, i64)>,
+    ca: Option<(i64, i64)>,
+}
+
+impl ExpiryWarnings {
+    fn check(&mut self, material: &TlsMaterial, now: i64) {
+        Self::warn_once(
+            &mut self.certificate,
+            "this node's certificate",
+            material.not_after(),
+            now,
+        );
+        Self::warn_once(&mut self.ca, "the authority", material.authority_not_after(), now);
+    }
+
+    fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, not_after: i64, now: i64) {
+        let Some(days) = warning_threshold_days(not_after, now) else { return };
+        if *last == Some((not_after, days)) {
+            return;
+        }
+        *last = Some((not_after, days));
+        if days == 0 {
+            error!(not_after, "{subject} has expired: replace the files");
+        } else {
+            warn!(not_after, "{subject} expires in less than {days} days: replace the files");
+        }
+    }
+}
+
+/// The smallest of [`WARN_DAYS`] that is left, 0 once it is over; none while there is time.
+fn warning_threshold_days(not_after: i64, now: i64) -> Option<i64> {
+    if not_after < now {
+        return Some(0);
+    }
+    WARN_DAYS.into_iter().rev().find(|days| not_after - now < days * DAY_SECS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_files_are_loaded_once_they_have_settled() {
+        let now = Instant::now();
+        let mut schedule = ReloadSchedule::new([0; 32]);
+        let (one, two) = (|| Ok([1; 32]), || Ok([2; 32]));
+        assert_eq!(schedule.next_action(Ok([0; 32]), false, now), ReloadAction::Skip);
+        assert_eq!(
+            schedule.next_action(one(), false, now),
+            ReloadAction::Skip,
+            "half of it may be written"
+        );
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "it changed again");
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Try { report: true });
+        schedule.record_refused(two(), now);
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "told once");
+        let later = now + RETRY_INTERVAL;
+        assert_eq!(
+            schedule.next_action(two(), false, later),
+            ReloadAction::Try { report: false },
+            "its day may come"
+        );
+        assert_eq!(
+            schedule.next_action(two(), true, now),
+            ReloadAction::Try { report: true },
+            "by order"
+        );
+        schedule.record_loaded(two());
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip);
+        assert_eq!(schedule.next_action(one(), true, now), ReloadAction::Try { report: true });
+        let unreadable = || Err("no such file".to_owned());
+        assert_eq!(schedule.next_action(unreadable(), false, now), ReloadAction::Skip);
+        assert_eq!(
+            schedule.next_action(unreadable(), false, now),
+            ReloadAction::Try { report: true }
+        );
+    }
+
+    #[test]
+    fn warnings_come_at_30_7_and_1_days_and_at_the_end() {
+        let days = |days: i64| warning_threshold_days(days * DAY_SECS, 0);
+        assert_eq!([days(31), days(30), days(29), days(7)], [None, None, Some(30), Some(30)]);
+        assert_eq!([days(6), days(1), days(0)], [Some(7), Some(7), Some(1)]);
+        assert_eq!(warning_threshold_days(-1, 0), Some(0));
+    }
+}

@@ -1,0 +1,43 @@
+//! The identity of the caller, as seen by request handlers.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use conclave_pki::{ConnectionClock, Identity, SENT};
+use tokio::sync::Notify;
+use tonic::metadata::MetadataMap;
+
+/// A request of a client that was under way for longer is refused.
+const DELAY_MAX: Duration = Duration::from_secs(3);
+
+/// Who is at the other end, checked by TLS.
+#[derive(Clone, Debug)]
+pub struct Connection {
+    /// The subject of the peer's certificate.
+    pub identity: Arc<Identity>,
+    /// The source address.
+    pub remote: SocketAddr,
+    /// By which late requests are recognized. Only clients of ours say when they sent a request.
+    pub(crate) clock: Option<ConnectionClock>,
+    /// A request was late, so the connection ends.
+    pub(crate) late: Arc<Notify>,
+}
+
+impl Connection {
+    /// Whether a request was held back in the network. The handler must refuse such a request,
+    /// because the client has given up or has retried.
+    ///
+    /// A delayed request also closes the connection: if the cause is a slow clock at the client,
+    /// a new connection resets the measurement.
+    #[must_use]
+    pub fn close_if_delayed(&self, metadata: &MetadataMap) -> bool {
+        let Some(clock) = &self.clock else { return false };
+        let sent = metadata.get(SENT).map(|sent| sent.to_str().unwrap_or_default());
+        let is_delayed = clock.delay(sent) > DELAY_MAX;
+        if is_delayed {
+            self.late.notify_one();
+        }
+        is_delayed
+    }
+}

@@ -1,0 +1,328 @@
+//! The task of an incoming connection: the TLS handshake, the proofs, and then HTTP/1.1 or HTTP/2.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::task::Poll;
+use std::time::{Duration, Instant, SystemTime};
+
+use axum::body::Body;
+use conclave_pki::{ConnectionClock, Identity, domain, peer_identity};
+use futures::stream::{FuturesUnordered, StreamExt};
+use hyper::body::Incoming;
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
+use tokio::sync::{Notify, watch};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::server::TlsStream;
+use tower::ServiceExt;
+use tracing::{debug, warn};
+
+use crate::app::App;
+use crate::certificates::ActiveTls;
+use crate::connection::Connection;
+use crate::counters::ListenerCounters;
+use crate::permits::{ConnectionPermit, Permits};
+use crate::profile::{HEAD_TIMEOUT, Profile};
+use crate::shutdown::shutdown_requested;
+use crate::timeouts::{DeadlineTracker, TrackedResponse, TrackedStream};
+use crate::write_coalescer::coalesce_writes;
+
+/// A handshake that takes longer is cut.
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Largest header list of a request, bytes. The largest of ours is the request id.
+const HEADERS_MAX: u32 = 16 * 1024;
+/// Streams that the peer reset and this node has not handled yet (CVE-2023-44487).
+const PENDING_RESETS_MAX: usize = 64;
+/// Streams that this end had to reset because the other broke the protocol.
+const LOCAL_RESETS_MAX: usize = 256;
+/// How long open requests may take to end once the connection or the node is to stop.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
+/// HTTP/2 pings find an end that is gone: asked this often, cut after the same without an answer.
+const PING_INTERVAL: Duration = Duration::from_secs(10);
+/// Between looks at a connection's deadlines.
+const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// Between looks at whether a connection's certificate is still good; also after each replacement.
+const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
+
+pub(crate) struct ConnectionTask<A> {
+    pub(crate) profile: Profile,
+    pub(crate) remote: SocketAddr,
+    pub(crate) tls: watch::Receiver<Arc<ActiveTls>>,
+    pub(crate) app: Arc<A>,
+    pub(crate) counters: Arc<ListenerCounters>,
+    pub(crate) stop: watch::Receiver<bool>,
+}
+
+impl<A: App> ConnectionTask<A> {
+    pub(crate) async fn run(
+        mut self,
+        stream: TcpStream,
+        mut permit: ConnectionPermit,
+        permits: &Permits,
+    ) {
+        let Some(stream) = self.handshake(stream).await else { return };
+        let Some((chain, identity)) = self.peer_certificate(&stream) else { return };
+        let is_accepted = permit.accept(identity.name(), self.profile.per_name);
+        self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
+        if is_accepted {
+            tokio::select! {
+                () = self.serve(stream, chain, identity, &permit) => {}
+                () = permit.evicted() => {
+                    self.counters.rejected.fetch_add(1, Ordering::Relaxed);
+                }
+            }
+        } else {
+            self.counters.rejected.fetch_add(1, Ordering::Relaxed);
+        }
+        drop(permit);
+        self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
+    }
+
+    async fn handshake(&mut self, stream: TcpStream) -> Option<TlsStream<TcpStream>> {
+        let _ = stream.set_nodelay(true);
+        let config = Arc::clone((self.profile.tls)(&self.tls.borrow_and_update()));
+        let handshaking = TlsAcceptor::from(config).accept(stream);
+        let remote = self.remote;
+        match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshaking).await {
+            Ok(Ok(stream)) => return Some(stream),
+            Ok(Err(error)) => debug!(%remote, %error, "TLS handshake failed"),
+            Err(_) => debug!(%remote, "TLS handshake timed out"),
+        }
+        self.counters.handshake_failures.fetch_add(1, Ordering::Relaxed);
+        None
+    }
+
+    fn peer_certificate(
+        &self,
+        stream: &TlsStream<TcpStream>,
+    ) -> Option<(Vec<CertificateDer<'static>>, Arc<Identity>)> {
+        let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
+        let chain: Vec<_> = chain.iter().map(|it| it.clone().into_owned()).collect();
+        match peer_identity(&chain) {
+            Ok(identity) => Some((chain, Arc::new(identity))),
+            // The verifier let it through, so this cannot be: refuse all the same.
+            Err(error) => {
+                warn!(remote = %self.remote, %error, "a verified certificate names nobody");
+                None
+            }
+        }
+    }
+
+    async fn serve(
+        &mut self,
+        mut stream: TlsStream<TcpStream>,
+        chain: Vec<CertificateDer<'static>>,
+        identity: Arc<Identity>,
+        permit: &ConnectionPermit,
+    ) {
+        let remote = self.remote;
+        let session = stream.get_ref().1;
+        let protocol = session.alpn_protocol();
+        let wants_proof = protocol == Some(domain::ALPN);
+        let is_http_2 = wants_proof || protocol == Some(b"h2");
+        let mut clock = None;
+        if wants_proof {
+            let proving = prove_domain(&*self.app, &mut stream);
+            let Ok(Ok(began)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, proving).await else {
+                return;
+            };
+            clock = Some(began);
+        }
+        let mut stream = tokio_rustls::TlsStream::Server(stream);
+        let exchange = self.app.exchange_proofs(&mut stream, &identity);
+        let Ok(Ok(exchanged)) = tokio::time::timeout(HANDSHAKE_TIMEOUT, exchange).await else {
+            debug!(%remote, "closing a connection: the peer sent no proof");
+            return;
+        };
+        let (proof, revoked) = exchanged.unzip();
+        let proof = proof.map(Arc::new);
+        let proven = proof.clone().filter(|proof| self.app.accepts(proof));
+        if proven.is_some() {
+            permit.mark_proven();
+        }
+        let revoked = async {
+            match revoked {
+                Some(revoked) => revoked.await,
+                None => std::future::pending().await,
+            }
+        };
+        tokio::pin!(revoked);
+        // A removed node must not keep the places that it had as a member.
+        let app = Arc::clone(&self.app);
+        let is_outdated = || proven.as_ref().is_some_and(|proof| !app.accepts(proof));
+        let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
+        let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
+        let stream = TokioIo::new(stream);
+        let late = Arc::new(Notify::new());
+        let service = ConnectionService {
+            connection: Connection { identity, remote, clock, late: Arc::clone(&late) },
+            proof,
+            app: Arc::clone(&self.app),
+            counters: Arc::clone(&self.counters),
+            tracker: Arc::clone(&tracker),
+        };
+        let builder = self.http_builder(is_http_2);
+        let connection = builder.serve_connection(stream, service);
+        tokio::pin!(connection);
+
+        let mut ticks = tokio::time::interval(DEADLINE_CHECK_INTERVAL);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut checked = Instant::now();
+        let mut closing_since = None::<Instant>;
+        let ended = loop {
+            let event = poll_when_woken(async {
+                tokio::select! {
+                    biased;
+                    () = &mut revoked => ConnectionEvent::Revoked,
+                    () = shutdown_requested(&mut self.stop), if closing_since.is_none() => ConnectionEvent::Close,
+                    () = late.notified(), if closing_since.is_none() => ConnectionEvent::Close,
+                    _ = ticks.tick() => ConnectionEvent::Tick,
+                }
+            });
+            let event = tokio::select! {
+                biased;
+                ended = poll_fn(|cx| match connection.as_mut().poll(cx) {
+                    Poll::Pending => match flusher.poll_send(cx) {
+                        Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
+                        _ => Poll::Pending,
+                    },
+                    ended => ended,
+                }) => break ended,
+                event = event => event,
+            };
+            let must_close = match event {
+                ConnectionEvent::Revoked => return,
+                ConnectionEvent::Close => true,
+                ConnectionEvent::Tick => {
+                    if let Some(timeout) = tracker.find_timeout() {
+                        self.counters.timed_out.fetch_add(1, Ordering::Relaxed);
+                        debug!(%remote, ?timeout, "connection cut");
+                        return;
+                    }
+                    match closing_since {
+                        Some(since) if since.elapsed() > DRAIN_TIMEOUT => return,
+                        Some(_) => false,
+                        None => is_outdated() || self.is_certificate_outdated(&chain, &mut checked),
+                    }
+                }
+            };
+            if must_close {
+                connection.as_mut().graceful_shutdown();
+                closing_since = Some(Instant::now());
+            }
+        };
+        if let Err(error) = ended {
+            debug!(%remote, %error, "connection ended");
+        }
+    }
+
+    /// Whether the certificate that the connection was let in with would not be let in any more: it
+    /// has expired, or its authority was replaced.
+    fn is_certificate_outdated(
+        &mut self,
+        chain: &[CertificateDer<'static>],
+        checked: &mut Instant,
+    ) -> bool {
+        // A sender that is gone replaces nothing.
+        let replaced = self.tls.has_changed().unwrap_or(false);
+        if !replaced && checked.elapsed() < CERTIFICATE_CHECK_INTERVAL {
+            return false;
+        }
+        *checked = Instant::now();
+        let active = Arc::clone(&self.tls.borrow_and_update());
+        let trusted = active.material.check_still_trusted(chain, SystemTime::now());
+        if let Err(error) = &trusted {
+            self.counters.certificate_expired.fetch_add(1, Ordering::Relaxed);
+            debug!(remote = %self.remote, %error, "the certificate is not good any more");
+        }
+        trusted.is_err()
+    }
+
+    fn http_builder(&self, is_http_2: bool) -> auto::Builder<TokioExecutor> {
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        builder
+            .http2()
+            .timer(TokioTimer::new())
+            .max_concurrent_streams(self.profile.streams_max)
+            .max_header_list_size(HEADERS_MAX)
+            .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
+            .max_local_error_reset_streams(LOCAL_RESETS_MAX)
+            .max_send_buf_size(self.profile.send_buffer)
+            .adaptive_window(false)
+            .initial_connection_window_size(self.profile.connection_window)
+            .initial_stream_window_size(self.profile.stream_window)
+            .keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(PING_INTERVAL);
+        builder
+            .http1()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .max_buf_size(HEADERS_MAX as usize);
+        if is_http_2 { builder.http2_only() } else { builder.http1_only() }
+    }
+}
+
+/// The rare events that may end a connection.
+enum ConnectionEvent {
+    Revoked,
+    Close,
+    Tick,
+}
+
+/// Gives `future` a waker of its own. Otherwise each request of a connection would poll the timers and locks in `future`.
+async fn poll_when_woken<T>(future: impl Future<Output = T>) -> T {
+    FuturesUnordered::from_iter([future]).next().await.expect("the set has one future")
+}
+
+async fn prove_domain(
+    app: &impl App,
+    stream: &mut TlsStream<TcpStream>,
+) -> std::io::Result<ConnectionClock> {
+    let session = stream.get_ref().1;
+    let exporter = session.export_keying_material([0; 32], domain::EXPORTER_LABEL, None);
+    let exporter = exporter.map_err(std::io::Error::other)?;
+    let proof = app.domain_proof(&exporter);
+    // Before the client can have the proof, so that no delay is missed.
+    let clock = ConnectionClock::start(&exporter);
+    stream.write_all(&domain::on_connection(&proof)).await?;
+    stream.flush().await?;
+    Ok(clock)
+}
+
+/// Answers the requests of one connection.
+struct ConnectionService<A: App> {
+    connection: Connection,
+    proof: Option<Arc<A::Proof>>,
+    app: Arc<A>,
+    counters: Arc<ListenerCounters>,
+    tracker: Arc<DeadlineTracker>,
+}
+
+impl<A: App> hyper::service::Service<hyper::Request<Incoming>> for ConnectionService<A> {
+    type Response = hyper::Response<TrackedResponse>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn call(&self, request: hyper::Request<Incoming>) -> Self::Future {
+        self.counters.requests_read.fetch_add(1, Ordering::Relaxed);
+        let (head, body) = request.into_parts();
+        let (body, in_flight) = self.tracker.track_request(body);
+        let mut request = hyper::Request::from_parts(head, Body::new(body));
+        request.extensions_mut().insert(self.connection.clone());
+        if let Some(proof) = &self.proof {
+            request.extensions_mut().insert(Arc::clone(proof));
+        }
+        let router = self.app.router();
+        Box::pin(async move {
+            let response = router.oneshot(request).await.unwrap_or_else(|e| match e {});
+            Ok(response.map(|body| in_flight.track_response(body)))
+        })
+    }
+}

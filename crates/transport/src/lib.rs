@@ -1,0 +1,32 @@
+//! The network transport of Conclave: HTTP over mutual TLS, with limits against hostile peers. The
+//! crate knows certificates and connections, but no keyring, no KMS key and no Raft.
+//!
+//! - [`serve`] runs a [`Listener`] for an [`App`], and adds the caller's [`Connection`] to each
+//!   request.
+//! - [`Certificates`] holds the TLS files and reloads them at run time.
+//! - [`lazy_channel`], [`connect_tls`] and [`call`] are the outgoing side.
+
+mod app;
+mod certificates;
+mod connection;
+mod connection_task;
+mod counters;
+mod descriptors;
+mod dialer;
+mod listener;
+mod permits;
+mod profile;
+mod shutdown;
+mod timeouts;
+mod write_coalescer;
+
+pub use app::App;
+pub use certificates::{ActiveTls, Certificates, TlsLoadError};
+pub use connection::Connection;
+pub use counters::ListenerCounters;
+pub use descriptors::reserve_descriptors;
+pub use dialer::{CallError, OptionalInterceptor, call, connect_tls, lazy_channel};
+pub use listener::{Listener, bind, serve};
+pub use permits::Quota;
+pub use profile::{API_PROFILE, PEER_PROFILE, Profile};
+pub use shutdown::shutdown_requested;

@@ -1,0 +1,257 @@
+//! Who may have how many connections: quotas taken before anything is read.
+//!
+//! A connection whose certificate has not been checked yet counts apart from those that have been
+//! let in, in all and by source, so that a host without a certificate can neither fill the listener
+//! nor keep others from shaking hands. Over a quota, a connection is closed at once: a client goes
+//! on to the next node instead of waiting.
+
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
+use std::net::{IpAddr, Ipv6Addr};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+/// Handshakes at once, from everywhere.
+const HANDSHAKES_MAX: usize = 1_024;
+/// Handshakes at once from one source. Above what a well-connected host opens at a time, well
+/// below [`HANDSHAKES_MAX`].
+const HANDSHAKES_PER_SOURCE_MAX: usize = 128;
+
+/// How many connections a listener holds.
+#[derive(Clone, Copy, Debug)]
+pub struct Quota {
+    /// In all.
+    pub connections: usize,
+    /// From one address.
+    pub per_source: usize,
+}
+
+/// The connections of one listener by where they come from.
+pub(crate) struct Permits {
+    quota: Quota,
+    counts: Mutex<Counts>,
+}
+
+#[derive(Default)]
+struct Counts {
+    all: Count,
+    /// Only sources that have any.
+    by_source: HashMap<IpAddr, Count>,
+    /// Connections that have been let in, by the name in the certificate.
+    by_name: HashMap<String, NameCount>,
+    last_number: u64,
+}
+
+#[derive(Default)]
+struct NameCount {
+    /// Connections of open nodes.
+    proven: usize,
+    /// The others, the oldest first. A cancelled one ends.
+    unproven: BTreeMap<u64, CancellationToken>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Count {
+    handshaking: usize,
+    accepted: usize,
+}
+
+/// A place at the listener, given back when dropped.
+pub(crate) struct ConnectionPermit {
+    permits: Arc<Permits>,
+    source: IpAddr,
+    /// Who was let in.
+    name: Option<String>,
+    number: u64,
+    /// Cancelled when a newer connection of the same name gets this place.
+    evicted: CancellationToken,
+}
+
+impl Permits {
+    pub(crate) fn new(quota: Quota) -> Arc<Self> {
+        Arc::new(Self { quota, counts: Mutex::default() })
+    }
+
+    /// A place for a handshake, or none if a quota is used up.
+    pub(crate) fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
+        let source = source(address);
+        let mut counts = self.counts();
+        let of_source = counts.by_source.get(&source).copied().unwrap_or_default();
+        let fits = counts.all.handshaking < HANDSHAKES_MAX
+            && counts.all.accepted < self.quota.connections
+            && of_source.handshaking < HANDSHAKES_PER_SOURCE_MAX
+            && of_source.accepted < self.quota.per_source;
+        if !fits {
+            return None;
+        }
+        counts.all.handshaking += 1;
+        counts.by_source.entry(source).or_default().handshaking += 1;
+        counts.last_number += 1;
+        let (number, evicted) = (counts.last_number, CancellationToken::new());
+        Some(ConnectionPermit { permits: Arc::clone(self), source, name: None, number, evicted })
+    }
+
+    /// Connections that have been let in.
+    pub(crate) fn accepted(&self) -> usize {
+        self.counts().all.accepted
+    }
+
+    fn counts(&self) -> MutexGuard<'_, Counts> {
+        self.counts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl ConnectionPermit {
+    /// The certificate was good, and names `name`, who may have `per_name` connections. If there are more, the oldest one of
+    /// those that are not from an open node ends: a thief of the TLS key must not keep the real node out. False if others took
+    /// what was left.
+    pub(crate) fn accept(&mut self, name: &str, per_name: usize) -> bool {
+        let mut counts = self.permits.counts();
+        let quota = self.permits.quota;
+        let of_source = counts.by_source.get(&self.source).copied().unwrap_or_default();
+        if counts.all.accepted >= quota.connections || of_source.accepted >= quota.per_source {
+            return false;
+        }
+        let of_name = counts.by_name.entry(name.to_owned()).or_default();
+        if of_name.proven + of_name.unproven.len() >= per_name {
+            let Some((_, oldest)) = of_name.unproven.pop_first() else { return false };
+            oldest.cancel();
+        }
+        of_name.unproven.insert(self.number, self.evicted.clone());
+        for count in counts.total_and_source(self.source) {
+            count.handshaking -= 1;
+            count.accepted += 1;
+        }
+        drop(counts);
+        self.name = Some(name.to_owned());
+        true
+    }
+
+    /// The other end is an open node: this connection gives way to no other.
+    pub(crate) fn mark_proven(&self) {
+        let mut counts = self.permits.counts();
+        let of_name = self.name.as_ref().and_then(|name| counts.by_name.get_mut(name));
+        if let Some(of_name) = of_name
+            && of_name.unproven.remove(&self.number).is_some()
+        {
+            of_name.proven += 1;
+        }
+    }
+
+    /// Ends when another connection gets this place.
+    pub(crate) fn evicted(&self) -> WaitForCancellationFutureOwned {
+        self.evicted.clone().cancelled_owned()
+    }
+}
+
+impl Counts {
+    fn total_and_source(&mut self, source: IpAddr) -> [&mut Count; 2] {
+        [&mut self.all, self.by_source.entry(source).or_default()]
+    }
+}
+
+impl Drop for ConnectionPermit {
+    fn drop(&mut self) {
+        let mut counts = self.permits.counts();
+        for count in counts.total_and_source(self.source) {
+            if self.name.is_some() {
+                count.accepted -= 1;
+            } else {
+                count.handshaking -= 1;
+            }
+        }
+        if counts.by_source.get(&self.source) == Some(&Count::default()) {
+            counts.by_source.remove(&self.source);
+        }
+        if let Some(name) = self.name.take()
+            && let Entry::Occupied(mut of_name) = counts.by_name.entry(name)
+        {
+            let named = of_name.get_mut();
+            if named.unproven.remove(&self.number).is_none() && !self.evicted.is_cancelled() {
+                named.proven -= 1;
+            }
+            if named.proven == 0 && named.unproven.is_empty() {
+                of_name.remove();
+            }
+        }
+    }
+}
+
+/// One host: an IPv4 address, or the /64 that an IPv6 host picks its addresses from.
+fn source(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V4(address) => IpAddr::V4(address),
+        IpAddr::V6(address) => {
+            let [a, b, c, d, ..] = address.segments();
+            IpAddr::V6(Ipv6Addr::new(a, b, c, d, 0, 0, 0, 0))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn ip(text: &str) -> IpAddr {
+        text.parse().unwrap()
+    }
+
+    #[test]
+    fn a_source_without_a_certificate_leaves_room_for_others() {
+        let permits = Permits::new(Quota { connections: 4, per_source: 2 });
+        let handshaking: Vec<ConnectionPermit> =
+            std::iter::from_fn(|| permits.try_acquire(ip("10.0.0.1"))).take(10_000).collect();
+        assert_eq!(handshaking.len(), HANDSHAKES_PER_SOURCE_MAX);
+        let mut other = permits.try_acquire(ip("10.0.0.2")).unwrap();
+        assert!(other.accept("n1", 1));
+        drop(handshaking);
+        assert!(permits.try_acquire(ip("10.0.0.1")).is_some());
+        assert_eq!(permits.accepted(), 1);
+        drop(other);
+        let counts = permits.counts();
+        assert!(
+            counts.by_source.is_empty() && counts.by_name.is_empty(),
+            "who has gone is forgotten"
+        );
+    }
+
+    #[test]
+    fn quotas_hold_in_all_and_by_source() {
+        let permits = Permits::new(Quota { connections: 3, per_source: 2 });
+        let enter = |from: &str| {
+            let mut permit = permits.try_acquire(ip(from))?;
+            permit.accept("n1", 3).then_some(permit)
+        };
+        let (a, b) = (enter("2001:db8::1").unwrap(), enter("2001:db8::2").unwrap());
+        assert!(enter("2001:db8::3").is_none(), "one /64 is one source");
+        let mut late = permits.try_acquire(ip("10.0.0.1")).unwrap();
+        let c = enter("10.0.0.2").unwrap();
+        assert!(!late.accept("n2", 3), "the last place went while it was shaking hands");
+        drop((a, late));
+        assert!(enter("::ffff:10.0.0.2").is_some());
+        drop((b, c));
+        assert_eq!(permits.accepted(), 0);
+    }
+
+    #[test]
+    fn one_name_from_many_addresses_leaves_room_for_others() {
+        let permits = Permits::new(Quota { connections: 1_000, per_source: 10 });
+        let enter = |address: String, name: &str| {
+            let mut permit = permits.try_acquire(ip(&address))?;
+            permit.accept(name, 3).then_some(permit)
+        };
+        // The first one is the real node.
+        let real = enter("10.0.1.1".to_owned(), "n1").unwrap();
+        real.mark_proven();
+        let crowd: Vec<_> = (0..200).map(|host| enter(format!("10.0.0.{host}"), "n1")).collect();
+        let stays = |permit: &&ConnectionPermit| !permit.evicted.is_cancelled();
+        assert_eq!(crowd.iter().flatten().filter(stays).count(), 2);
+        assert!(stays(&&real));
+        let late = enter("10.0.1.1".to_owned(), "n1").unwrap();
+        assert!(stays(&&late), "the real node gets another connection");
+        assert!(enter("10.0.0.1".to_owned(), "n2").is_some());
+        drop((real, crowd, late));
+        assert!(permits.counts().by_name.is_empty());
+    }
+}

@@ -1,0 +1,55 @@
+//! The limits of the two kinds of listener.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio_rustls::rustls::ServerConfig;
+
+use crate::certificates::ActiveTls;
+use crate::timeouts::Timeouts;
+
+/// The head of a request, and what HTTP/2 begins with, must arrive within this.
+pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// The body of a client's request must arrive within this: it has 64 KiB at most.
+const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A connection ends when the peer reads nothing for this long.
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The limits of a listener.
+#[derive(Clone, Copy)]
+pub struct Profile {
+    pub(crate) tls: fn(&ActiveTls) -> &Arc<ServerConfig>,
+    /// Requests at once on one HTTP/2 connection.
+    pub(crate) streams_max: u32,
+    /// What may be in flight to this node before it is read, bytes: a stream's and all streams'.
+    pub(crate) stream_window: u32,
+    pub(crate) connection_window: u32,
+    /// Bytes of a stream that may wait until the peer reads them.
+    pub(crate) send_buffer: usize,
+    /// Connections at once with certificates of one name.
+    pub(crate) per_name: usize,
+    pub(crate) timeouts: Timeouts,
+}
+
+/// For clients: many connections, small messages.
+pub const API_PROFILE: Profile = Profile {
+    tls: |active| &active.api,
+    streams_max: 256,
+    stream_window: 128 * 1024,
+    connection_window: 512 * 1024,
+    send_buffer: 128 * 1024,
+    per_name: usize::MAX,
+    timeouts: Timeouts { preface: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
+};
+
+/// For nodes: few connections, messages of megabytes, requests that are streams.
+pub const PEER_PROFILE: Profile = Profile {
+    tls: |active| &active.peer,
+    streams_max: 1_024,
+    stream_window: 1024 * 1024,
+    connection_window: 4 * 1024 * 1024,
+    send_buffer: 1024 * 1024,
+    // A thief with the key of one node and many addresses must leave room for the other nodes.
+    per_name: 64,
+    timeouts: Timeouts { preface: HEAD_TIMEOUT, body: None, stall: STALL_TIMEOUT },
+};
