@@ -61,7 +61,7 @@ impl From<Refusal> for RequestError {
     }
 }
 
-/// The request is not well formed: nothing began.
+/// The request is malformed, and had no effect.
 pub(crate) fn invalid(message: impl Into<String>) -> RequestError {
     RequestError::named(ErrorKind::InvalidArgument, "ValidationException", message)
 }
@@ -71,7 +71,8 @@ pub(crate) fn unavailable(message: impl Into<String>) -> RequestError {
     RequestError::named(ErrorKind::Unavailable, "KMSInternalException", message)
 }
 
-/// It may have happened or not: the audit log will tell, by its request id.
+/// The operation may or may not have taken effect. The audit log has the outcome under the request
+/// id.
 pub(crate) fn outcome_unknown(message: impl std::fmt::Display) -> RequestError {
     RequestError::named(
         ErrorKind::OutcomeUnknown,
@@ -82,7 +83,7 @@ pub(crate) fn outcome_unknown(message: impl std::fmt::Display) -> RequestError {
     )
 }
 
-/// It cannot be done in this state.
+/// The operation is impossible in the current state.
 pub(crate) fn precondition(message: impl Into<String>) -> RequestError {
     RequestError::named(ErrorKind::FailedPrecondition, "KMSInvalidStateException", message)
 }

@@ -1,5 +1,5 @@
-//! The parsers of outside bytes that are nobody's interface, for `conclave-fuzz` alone. Each says
-//! whether it took the bytes, and panics if it contradicts itself.
+//! Entry points for `conclave-fuzz` into private parsers. Each function returns whether the input
+//! was accepted, and panics on a broken invariant.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::membership::verify::check_nodes;
 use crate::rpc::audit::is_valid_audit_filter;
 use crate::rpc::metadata::{ATTEMPT_AGE_MS, REQUEST_ID};
 
-/// A configuration file's text.
+/// Parses a configuration file.
 pub fn config(text: &str) -> bool {
     let path = Path::new("/conclave.toml");
     match Config::parse(text, path, Path::new("/")) {
@@ -28,12 +28,12 @@ pub fn config(text: &str) -> bool {
     }
 }
 
-/// An address as members give it.
+/// Checks the address of a member.
 pub fn host_port(text: &str) -> bool {
     is_host_port(text)
 }
 
-/// The headers that each call may carry.
+/// Parses the headers of a gRPC call.
 pub fn call_headers(request_id: &[u8], age_ms: &[u8]) -> bool {
     let mut headers = MetadataMap::new();
     for (name, value) in [(REQUEST_ID, request_id), (ATTEMPT_AGE_MS, age_ms)] {
@@ -47,17 +47,18 @@ pub fn call_headers(request_id: &[u8], age_ms: &[u8]) -> bool {
     })
 }
 
-/// The nodes that a founding or an admission names.
+/// Checks the node list of an init or admission.
 pub fn nodes(nodes: &[InitMember], max: usize) -> bool {
     check_nodes(nodes, max).is_ok()
 }
 
-/// What a listing of the audit log asks for.
+/// Parses the filter of an audit listing.
 pub fn audit_filter(request: &ListAuditRequest) -> bool {
     is_valid_audit_filter(request)
 }
 
-/// A node's data folder, as at a start: its enrolment key, its domain and the shares there.
+/// Loads a data directory as at startup: the enrolment key, the domain and the shares.
+//> folder data_dir
 pub fn folder(path: &Path) -> bool {
     let Ok(folder) = DataDir::open(path) else { return false };
     let enrolment = folder.load_or_create_enrolment_key();

@@ -68,21 +68,22 @@ pub use config::{Config, ConfigError, LogFormat};
 pub use data_dir::error::DataDirError;
 pub use node::start_error::StartError;
 
-/// Runs a node until SIGTERM or SIGINT, on a runtime of its own. The first signal drains the node before
-/// the stop, a second signal stops the node at once.
+/// Runs a node on its own runtime until SIGTERM or SIGINT. The first signal drains the node before
+/// the shutdown. A second signal stops the node immediately.
 ///
 /// # Errors
-/// If the configuration, the certificates, the data folder or a port cannot be used. Nothing is
-/// bound before all of the configuration holds.
+/// If the configuration, the certificates, the data directory or a port is unusable. No port is
+/// bound before the whole configuration is checked.
 pub fn run(path: &Path) -> Result<(), StartError> {
     run_tested(path, &known_answers())
 }
 
-/// [`run`], with self-tests of the caller's choice: for tests of what a failing one leads to.
+/// Like [`run`], with the given self-tests. Lets tests inject a failing self-test.
 ///
 /// # Errors
-/// As [`run`]. A self-test that fails is none: the node runs, sealed.
+/// See [`run`]. A failed self-test is not an error: the node runs and stays sealed.
 #[doc(hidden)]
+//> run_tested run_with_self_tests
 pub fn run_tested(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     let config = Config::load(path)?;
     let threads = config.worker_threads;
@@ -165,15 +166,15 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     if ended.is_ok() {
         tokio::select! {
             () = drain_for_shutdown(&node) => {}
-            _ = terminate.recv() => info!("told to stop again: stopping at once"),
-            _ = interrupt.recv() => info!("told to stop again: stopping at once"),
+            _ = terminate.recv() => info!("second signal: stopping without a drain"),
+            _ = interrupt.recv() => info!("second signal: stopping without a drain"),
         }
     }
     stop.send_replace(true);
     let hsm_stopped = node.shutdown().await;
     let _ = api.await;
-    // Other nodes keep their streams to this node open until the streams break, so only answers that are
-    // on their way are waited for.
+    // Other nodes never close their streams to this node, so wait only briefly for responses in
+    // flight.
     let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, peers).await;
     if !hsm_stopped {
         kill_own_process();
@@ -181,11 +182,11 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     ended
 }
 
-/// How long other nodes may take to read their last answers.
+/// How long other nodes may take to read their last responses.
 const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Ends this process without tearing down its libraries. One of them is the HSM's module with a
-/// call under way: it may hold a lock that its own end waits for. Everything of ours is closed.
+/// Ends the process without running the destructors of libraries. The PKCS#11 module has a hanging
+/// call, and its destructor could deadlock. The node's own resources are already closed.
 fn kill_own_process() {
     warn!("the HSM does not answer; ending without it, by SIGKILL");
     let _ = kill_process(getpid(), Signal::KILL);
@@ -199,7 +200,7 @@ fn start_logging(config: &Config) {
     use tracing_subscriber::EnvFilter;
     let filter = EnvFilter::try_new(&config.log_level).unwrap_or_else(|_| EnvFilter::new("info"));
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // A subscriber that is already there (a test's) stays.
+    // Keep an existing subscriber, as installed by tests.
     let _ = match config.log_format {
         LogFormat::Text => builder.with_ansi(false).try_init(),
         LogFormat::Json => builder.json().try_init(),

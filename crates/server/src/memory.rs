@@ -1,4 +1,4 @@
-//! What this process does for its secrets, and how it stands with them.
+//! Protection of the secrets in process memory.
 
 use std::time::Duration;
 
@@ -7,10 +7,10 @@ use conclave_transport::shutdown_requested;
 use tokio::sync::watch;
 use tracing::{info, warn};
 
-/// Between looks at whether all secrets have found secret pages.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Protects the memory of the process before the process has a secret. One log line names the protections.
+/// Protects the memory of the process, and logs the protections. Must run before the first secret
+/// exists.
 pub(crate) fn protect_memory(best: PageKind) {
     let process = Confinement::enter();
     let secret_pages = prepare(best);
@@ -22,7 +22,7 @@ pub(crate) fn protect_memory(best: PageKind) {
     }
 }
 
-/// Says so when secrets had to go where they are not locked.
+/// Logs a warning when secrets spill over into unlocked memory.
 pub(crate) async fn warn_of_unlocked_secrets(mut stop: watch::Receiver<bool>) {
     let mut warn_above = 0;
     loop {

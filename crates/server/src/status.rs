@@ -1,4 +1,4 @@
-//! Status: of this node, and of all nodes as far as they answer.
+//! The data for `conclave status`: the status of this node and of all reachable members.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,7 +21,7 @@ use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
-/// The answer of this node to another node.
+/// The status of this node, as reported to other nodes.
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
     let replica = hosted.replica.status();
     let has_quorum = hosted.replica.has_quorum();
@@ -76,8 +76,8 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     }
 }
 
-/// The whole answer: public values only, so a sealed node gives it too. Each question to another node costs a TLS handshake,
-/// so callers that wait at the same time get the same answer.
+/// The status of the cluster. All values are public, so a sealed node responds too. Concurrent
+/// callers share a result, because each call to another node costs a TLS handshake.
 pub(crate) async fn cluster_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     if local_only {
         return collect_status(node, true).await;
@@ -156,7 +156,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         known.push((node.member_record(own_id), "learner"));
     }
     if hosted.is_recovery_pending() {
-        // The members on record are those of the group that was lost.
+        // The records still list the members of the lost group.
         known.retain(|(member, _)| member.name == node.name);
         for (member, role) in &mut known {
             (member.raft_id, *role) = (own_id, "recovered");
@@ -174,7 +174,8 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         }
     });
     let mut reports = join_all(calls).await;
-    // The own status comes last, because this node may have lost its quorum while it waited for the others.
+    // Read the local status last, because this node may have lost its quorum while waiting for the
+    // others.
     if let Some((.., own)) = reports.iter_mut().find(|(member, ..)| member.name == node.name) {
         *own = Some(local_status(node, &hosted));
     }
@@ -199,7 +200,7 @@ pub(crate) fn member_names(members: &[Member], ids: impl Iterator<Item = RaftId>
     ids.filter_map(name).map(|member| member.name.clone()).collect()
 }
 
-/// What a member says about itself, and whether it proved to be open on the connection of the answer.
+/// Returns the status of a member, and whether the member proved to be open on the same connection.
 pub(crate) async fn fetch_member_status(
     node: &Arc<Node>,
     hosted: &HostedDomain,
@@ -216,7 +217,8 @@ pub(crate) async fn fetch_member_status(
         return Some((report, true));
     }
     let mut report = any?;
-    // A sealed node cannot judge a proof, and has none to show.
+    // Only an open node can verify proofs, so only an open node distrusts a response without a
+    // proof.
     if hosted.is_open() {
         // Operators compare the audit heads after a theft.
         (report.audit_size, report.audit_head) = (0, Vec::new());

@@ -16,7 +16,8 @@ pub trait App: Send + Sync + 'static {
     /// The routes. Called for each request, so the routes may change at run time.
     fn router(&self) -> axum::Router;
 
-    /// What a client that knows the domain checks, on the connection with that exporter.
+    /// The opaque proof for clients with the protocol [`conclave_pki::domain::ALPN`], bound to the
+    /// connection by the TLS exporter.
     fn domain_proof(&self, _exporter: &[u8; 32]) -> Vec<u8> {
         Vec::new()
     }

@@ -1,9 +1,9 @@
-//! The node's TLS material in force, and its replacement while the node runs.
+//! The active TLS certificate, key and CA bundle, and their reload at run time.
 //!
-//! The files are read again every few seconds, and at once on SIGHUP. A set that differs is checked
-//! whole (key, chain, kind, name, dates) before it is taken; one that does not hold is refused with
-//! a line in the log and a count, and the old one stays. What is taken serves new connections;
-//! open ones go on, as long as their own certificates are still trusted (see `listener`).
+//! The files are read every few seconds, and immediately on SIGHUP. Changed files are fully checked
+//! (key, chain, kind, name, dates) before use. Invalid files are logged and counted, and the old
+//! files stay active. A reload applies to new connections. Open connections continue as long as the
+//! peer's certificate is still trusted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -18,15 +18,14 @@ use tokio::sync::watch;
 use tokio_rustls::rustls::ServerConfig;
 use tracing::{error, info, warn};
 
-/// Between looks at the files.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// A refused set is tried again this often: one that is not valid yet becomes so.
+/// How often refused files are checked again, because a certificate may not have been valid yet.
 const RETRY_INTERVAL: Duration = Duration::from_secs(60);
-/// Days before an end at which the log says so, once each.
+/// The log warns once at each of these numbers of days before an expiry.
 const WARN_DAYS: [i64; 3] = [30, 7, 1];
 const DAY_SECS: i64 = 86_400;
 
-/// What a node's connections are made with, checked.
+/// Checked TLS material, with the server configuration for each listener.
 pub struct ActiveTls {
     /// The certificate, the key and the CA bundle.
     pub material: TlsMaterial,
@@ -42,12 +41,12 @@ impl ActiveTls {
     }
 }
 
-/// The material in force, for all who make or take connections.
+/// The source of the active TLS material for listeners and dialers.
 pub struct Certificates {
     files: TlsFiles,
     pub(crate) cluster: ClusterName,
     active: watch::Sender<Arc<ActiveTls>>,
-    /// SHA-256 of the files the material was first read from.
+    /// SHA-256 of the files at startup.
     first_digest: [u8; 32],
     replaced: AtomicU64,
     refused: AtomicU64,
@@ -75,22 +74,22 @@ impl Certificates {
         Arc::clone(&self.active.borrow())
     }
 
-    /// Follows what is in force.
+    /// Subscribes to reloads.
     pub fn watch(&self) -> watch::Receiver<Arc<ActiveTls>> {
         self.active.subscribe()
     }
 
-    /// Sets that were taken since the start.
+    /// The number of successful reloads since startup.
     pub fn replaced(&self) -> u64 {
         self.replaced.load(Ordering::Relaxed)
     }
 
-    /// Sets that were refused since the start.
+    /// The number of refused reloads since startup.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Watches the files and the dates until the task is dropped.
+    /// Reloads changed files and warns of expiry, until the task is dropped.
     pub async fn run_reloader(self: Arc<Self>, mut hangup: Signal) {
         let mut schedule = ReloadSchedule::new(self.first_digest);
         let mut warnings = ExpiryWarnings::default();
@@ -139,7 +138,10 @@ impl Certificates {
                 schedule.record_refused(digest, Instant::now());
                 if report {
                     self.refused.fetch_add(1, Ordering::Relaxed);
-                    warn!(reason, "new TLS files refused; the old ones stay in force");
+                    warn!(
+                        reason,
+                        "new TLS files refused, still using the old files: correct the certificate, key or CA bundle"
+                    );
                 }
             }
         }
@@ -165,19 +167,20 @@ pub enum TlsLoadError {
     Config(#[from] ConfigError),
 }
 
-/// Seconds since the epoch by this machine's clock: what certificates' dates are compared with.
+/// The Unix time of this machine in seconds, for comparison with the dates of certificates.
 fn unix_now() -> i64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
 }
 
-/// What the files looked like: their digest, or why they could not be read.
+/// The digest of the TLS files, or the read error.
 type FilesDigest = Result<[u8; 32], String>;
 
-/// When to try what is on disk.
+/// Decides when to load the files on disk.
 struct ReloadSchedule {
     active: FilesDigest,
-    /// Seen once: tried when it is still so at the next look, since files are replaced one by one.
+    /// A digest from a single poll. The next poll must confirm the digest, because operators
+    /// replace the files one by one.
     settling: Option<FilesDigest>,
     refused: Option<(FilesDigest, Instant)>,
 }
@@ -225,7 +228,7 @@ impl ReloadSchedule {
     }
 }
 
-/// Which ends the log has spoken of: (end, days that were left at most).
+/// The last warnings in the log, each as (expiry time, threshold in days).
 #[derive(Default)]
 struct ExpiryWarnings {
     certificate: Option<(i64, i64)>,
@@ -240,7 +243,7 @@ impl ExpiryWarnings {
             material.not_after(),
             now,
         );
-        Self::warn_once(&mut self.ca, "the authority", material.authority_not_after(), now);
+        Self::warn_once(&mut self.ca, "the CA certificate", material.authority_not_after(), now);
     }
 
     fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, not_after: i64, now: i64) {
@@ -257,7 +260,7 @@ impl ExpiryWarnings {
     }
 }
 
-/// The smallest of [`WARN_DAYS`] that is left, 0 once it is over; none while there is time.
+/// The smallest threshold of [`WARN_DAYS`] above the remaining lifetime, or 0 after the expiry.
 fn warning_threshold_days(not_after: i64, now: i64) -> Option<i64> {
     if not_after < now {
         return Some(0);
@@ -283,17 +286,17 @@ mod tests {
         assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "it changed again");
         assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Try { report: true });
         schedule.record_refused(two(), now);
-        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "told once");
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "reported once");
         let later = now + RETRY_INTERVAL;
         assert_eq!(
             schedule.next_action(two(), false, later),
             ReloadAction::Try { report: false },
-            "its day may come"
+            "the certificate may be valid by now"
         );
         assert_eq!(
             schedule.next_action(two(), true, now),
             ReloadAction::Try { report: true },
-            "by order"
+            "after SIGHUP"
         );
         schedule.record_loaded(two());
         assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip);

@@ -8,19 +8,19 @@ use conclave_pki::{ConnectionClock, Identity, SENT};
 use tokio::sync::Notify;
 use tonic::metadata::MetadataMap;
 
-/// A request of a client that was under way for longer is refused.
+/// The longest accepted transit time of a client's request.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// Who is at the other end, checked by TLS.
+/// The authenticated remote end of a connection. Every request has a copy in its extensions.
 #[derive(Clone, Debug)]
 pub struct Connection {
     /// The subject of the peer's certificate.
     pub identity: Arc<Identity>,
     /// The source address.
     pub remote: SocketAddr,
-    /// By which late requests are recognized. Only clients of ours say when they sent a request.
+    /// Measures the transit time of requests. Only Conclave's own clients send timestamps.
     pub(crate) clock: Option<ConnectionClock>,
-    /// A request was late, so the connection ends.
+    /// Closes the connection after a delayed request.
     pub(crate) late: Arc<Notify>,
 }
 

@@ -34,21 +34,20 @@ use crate::shutdown::shutdown_requested;
 use crate::timeouts::{DeadlineTracker, TrackedResponse, TrackedStream};
 use crate::write_coalescer::coalesce_writes;
 
-/// A handshake that takes longer is cut.
+/// Applies to the TLS handshake, and again to each exchange of proofs.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Largest header list of a request, bytes. The largest of ours is the request id.
+/// The largest header list of a request, in bytes. Conclave's longest header is the request id.
 const HEADERS_MAX: u32 = 16 * 1024;
 /// Streams that the peer reset and this node has not handled yet (CVE-2023-44487).
 const PENDING_RESETS_MAX: usize = 64;
-/// Streams that this end had to reset because the other broke the protocol.
+/// The limit on stream resets after protocol errors of the peer.
 const LOCAL_RESETS_MAX: usize = 256;
-/// How long open requests may take to end once the connection or the node is to stop.
+/// How long running requests may take after a graceful shutdown begins.
 pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// HTTP/2 pings find an end that is gone: asked this often, cut after the same without an answer.
+/// The interval and the timeout of HTTP/2 pings, which detect a dead peer.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
-/// Between looks at a connection's deadlines.
 const DEADLINE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
-/// Between looks at whether a connection's certificate is still good; also after each replacement.
+/// How often the peer's certificate is checked again. A TLS reload triggers a check too.
 const CERTIFICATE_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct ConnectionTask<A> {
@@ -107,9 +106,9 @@ impl<A: App> ConnectionTask<A> {
         let chain: Vec<_> = chain.iter().map(|it| it.clone().into_owned()).collect();
         match peer_identity(&chain) {
             Ok(identity) => Some((chain, Arc::new(identity))),
-            // The verifier let it through, so this cannot be: refuse all the same.
+            // Unreachable after the TLS verifier has accepted the chain, but refuse anyway.
             Err(error) => {
-                warn!(remote = %self.remote, %error, "a verified certificate names nobody");
+                warn!(remote = %self.remote, %error, "closing a connection: the verified certificate has no valid identity");
                 None
             }
         }
@@ -154,7 +153,7 @@ impl<A: App> ConnectionTask<A> {
             }
         };
         tokio::pin!(revoked);
-        // A removed node must not keep the places that it had as a member.
+        // A removed node must not keep the permits from its time as a member.
         let app = Arc::clone(&self.app);
         let is_outdated = || proven.as_ref().is_some_and(|proof| !app.accepts(proof));
         let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
@@ -203,7 +202,7 @@ impl<A: App> ConnectionTask<A> {
                 ConnectionEvent::Tick => {
                     if let Some(timeout) = tracker.find_timeout() {
                         self.counters.timed_out.fetch_add(1, Ordering::Relaxed);
-                        debug!(%remote, ?timeout, "connection cut");
+                        debug!(%remote, ?timeout, "closing a connection: the peer timed out");
                         return;
                     }
                     match closing_since {
@@ -223,14 +222,13 @@ impl<A: App> ConnectionTask<A> {
         }
     }
 
-    /// Whether the certificate that the connection was let in with would not be let in any more: it
-    /// has expired, or its authority was replaced.
+    /// Whether the peer's certificate has expired, or its CA was replaced, since the handshake.
     fn is_certificate_outdated(
         &mut self,
         chain: &[CertificateDer<'static>],
         checked: &mut Instant,
     ) -> bool {
-        // A sender that is gone replaces nothing.
+        // Without a sender, no reload can happen.
         let replaced = self.tls.has_changed().unwrap_or(false);
         if !replaced && checked.elapsed() < CERTIFICATE_CHECK_INTERVAL {
             return false;
@@ -240,7 +238,7 @@ impl<A: App> ConnectionTask<A> {
         let trusted = active.material.check_still_trusted(chain, SystemTime::now());
         if let Err(error) = &trusted {
             self.counters.certificate_expired.fetch_add(1, Ordering::Relaxed);
-            debug!(remote = %self.remote, %error, "the certificate is not good any more");
+            debug!(remote = %self.remote, %error, "closing a connection: the peer's certificate is no longer trusted");
         }
         trusted.is_err()
     }
@@ -289,14 +287,14 @@ async fn prove_domain(
     let exporter = session.export_keying_material([0; 32], domain::EXPORTER_LABEL, None);
     let exporter = exporter.map_err(std::io::Error::other)?;
     let proof = app.domain_proof(&exporter);
-    // Before the client can have the proof, so that no delay is missed.
+    // Start the clock before sending the proof, so the measurement misses no delay.
     let clock = ConnectionClock::start(&exporter);
     stream.write_all(&domain::on_connection(&proof)).await?;
     stream.flush().await?;
     Ok(clock)
 }
 
-/// Answers the requests of one connection.
+/// Routes the requests of a connection.
 struct ConnectionService<A: App> {
     connection: Connection,
     proof: Option<Arc<A::Proof>>,

@@ -2,18 +2,18 @@
 
 use std::sync::atomic::AtomicU64;
 
-/// Counts of one listener.
+/// The metrics of a listener.
 #[derive(Debug, Default)]
 pub struct ListenerCounters {
     /// TCP connections, before any check.
     pub accepted: AtomicU64,
-    /// Closed at once, over a quota.
+    /// Connections closed because of a quota.
     pub rejected: AtomicU64,
-    /// Let in now.
+    /// Authenticated connections at this moment.
     pub open: AtomicU64,
-    /// Closed because the peer was too slow.
+    /// Connections closed because the peer was too slow.
     pub timed_out: AtomicU64,
-    /// Closed because the certificate they were let in with is not good any more.
+    /// Connections closed because the peer's certificate expired or its CA was replaced.
     pub certificate_expired: AtomicU64,
     /// TLS handshakes with an error or a timeout.
     pub handshake_failures: AtomicU64,

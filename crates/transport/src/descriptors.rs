@@ -1,16 +1,16 @@
-//! Enough file descriptors for the connections that are allowed, and some left for the disk.
+//! Fits the connection quota to the process's limit on file descriptors.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 
-/// For the log, the index, segments, snapshots and connections to peers: a crowd of clients must
-/// not keep the node from its own files.
+/// Descriptors reserved for files and outgoing connections. A flood of clients must not lock the
+/// node out of its disk.
 const RESERVED: u64 = 1_024;
-/// The api's and the peers'.
+/// The API listener and the peer listener.
 const LISTENERS: u64 = 2;
 
-/// Raises the process's limit as far as it may, and gives how many connections each listener can
-/// have of those it was to have.
+/// Raises the soft limit to the hard limit. Returns the number of connections for each listener, at
+/// most `wanted`.
 pub fn reserve_descriptors(wanted: usize) -> usize {
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
@@ -28,10 +28,10 @@ pub fn reserve_descriptors(wanted: usize) -> usize {
     possible
 }
 
-/// None: without limit.
+/// `descriptors` is `None` if the process has no limit.
 fn connections_that_fit(wanted: usize, descriptors: Option<u64>) -> usize {
     let Some(descriptors) = descriptors else { return wanted };
-    // Where even the node's own are scarce, half of what there is.
+    // Under a very low limit, reserve half of the descriptors.
     let reserved = RESERVED.min(descriptors / 2);
     let each = (descriptors - reserved) / LISTENERS;
     wanted.min(usize::try_from(each).unwrap_or(usize::MAX))

@@ -15,9 +15,9 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::certificates::Certificates;
 
-/// A connection that takes longer counts as unreachable.
+/// After this time, the peer counts as unreachable.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-/// Pings find a peer that is gone.
+/// HTTP/2 pings detect a dead peer.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Returns a gRPC channel to `addr`. The channel calls `connect` at its first use, and again after

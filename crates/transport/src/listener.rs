@@ -21,12 +21,11 @@ use crate::permits::{Permits, Quota};
 use crate::profile::Profile;
 use crate::shutdown::shutdown_requested;
 
-/// Connections that the kernel keeps for us until they are accepted; it may keep fewer
-/// (`net.core.somaxconn`). The default, 128, is less than a crowd that comes back after a failure,
-/// and what does not fit then is lost without a word.
+/// The length of the kernel's accept queue, capped by `net.core.somaxconn`. With the default of
+/// 128, connections are silently lost when many clients reconnect after an outage.
 const BACKLOG: u32 = 4_096;
 
-/// What a listener serves with.
+/// The settings and the application of a listener.
 pub struct Listener<A> {
     /// [`crate::API_PROFILE`] or [`crate::PEER_PROFILE`].
     pub profile: Profile,
@@ -58,14 +57,15 @@ pub async fn serve(
     mut stop: watch::Receiver<bool>,
 ) {
     let permits = Permits::new(settings.quota);
-    // Held by every connection: once all are back, all have ended.
+    // Each connection holds a sender, so the channel closes after the last connection.
     let (connected, mut all_ended) = tokio::sync::mpsc::channel::<Infallible>(1);
     loop {
         let (stream, remote) = tokio::select! {
             accepted = listener.accept() => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
-                    // Out of descriptors, most likely: wait for some to be given back.
+                    // Most likely the file descriptors are exhausted. Wait for connections to
+                    // close.
                     warn!(%error, "cannot accept a connection");
                     tokio::time::sleep(Duration::from_millis(50)).await;
                     continue;
@@ -77,7 +77,7 @@ pub async fn serve(
         counters.accepted.fetch_add(1, Ordering::Relaxed);
         let Some(permit) = permits.try_acquire(remote.ip()) else {
             counters.rejected.fetch_add(1, Ordering::Relaxed);
-            debug!(%remote, "turned away: too many connections");
+            debug!(%remote, "connection rejected: a connection quota is exhausted");
             continue;
         };
         let accepted = ConnectionTask {

@@ -1,9 +1,9 @@
-//! Who may have how many connections: quotas taken before anything is read.
+//! Connection quotas, enforced before the first byte is read.
 //!
-//! A connection whose certificate has not been checked yet counts apart from those that have been
-//! let in, in all and by source, so that a host without a certificate can neither fill the listener
-//! nor keep others from shaking hands. Over a quota, a connection is closed at once: a client goes
-//! on to the next node instead of waiting.
+//! Handshaking and authenticated connections have separate quotas, in total and per source. So a
+//! host without a certificate can neither fill the listener nor block other handshakes. A
+//! connection above a quota is closed immediately, so the client tries the next node instead of
+//! waiting.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -12,22 +12,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// Handshakes at once, from everywhere.
+/// Concurrent handshakes in total.
 const HANDSHAKES_MAX: usize = 1_024;
-/// Handshakes at once from one source. Above what a well-connected host opens at a time, well
-/// below [`HANDSHAKES_MAX`].
+/// Concurrent handshakes per source: enough for a busy host, and far below [`HANDSHAKES_MAX`].
 const HANDSHAKES_PER_SOURCE_MAX: usize = 128;
 
-/// How many connections a listener holds.
+/// The limits on the authenticated connections of a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Quota {
-    /// In all.
+    /// The limit in total.
     pub connections: usize,
-    /// From one address.
+    /// The limit per IPv4 address or IPv6 /64.
     pub per_source: usize,
 }
 
-/// The connections of one listener by where they come from.
+/// Counts the connections of a listener, and issues permits.
 pub(crate) struct Permits {
     quota: Quota,
     counts: Mutex<Counts>,
@@ -36,18 +35,18 @@ pub(crate) struct Permits {
 #[derive(Default)]
 struct Counts {
     all: Count,
-    /// Only sources that have any.
+    /// Contains only sources with a connection.
     by_source: HashMap<IpAddr, Count>,
-    /// Connections that have been let in, by the name in the certificate.
+    /// Authenticated connections, by the name in the certificate.
     by_name: HashMap<String, NameCount>,
     last_number: u64,
 }
 
 #[derive(Default)]
 struct NameCount {
-    /// Connections of open nodes.
+    /// Connections with an accepted proof.
     proven: usize,
-    /// The others, the oldest first. A cancelled one ends.
+    /// The other connections, oldest first. Cancelling a token evicts the connection.
     unproven: BTreeMap<u64, CancellationToken>,
 }
 
@@ -57,14 +56,14 @@ struct Count {
     accepted: usize,
 }
 
-/// A place at the listener, given back when dropped.
+/// A connection's share of the quotas, released on drop.
 pub(crate) struct ConnectionPermit {
     permits: Arc<Permits>,
     source: IpAddr,
-    /// Who was let in.
+    /// The name in the certificate. `None` during the handshake.
     name: Option<String>,
     number: u64,
-    /// Cancelled when a newer connection of the same name gets this place.
+    /// Cancelled when a newer connection of the same name takes over.
     evicted: CancellationToken,
 }
 
@@ -73,7 +72,7 @@ impl Permits {
         Arc::new(Self { quota, counts: Mutex::default() })
     }
 
-    /// A place for a handshake, or none if a quota is used up.
+    /// Returns a permit for a handshake, unless a quota is exhausted.
     pub(crate) fn try_acquire(self: &Arc<Self>, address: IpAddr) -> Option<ConnectionPermit> {
         let source = source(address);
         let mut counts = self.counts();
@@ -92,7 +91,7 @@ impl Permits {
         Some(ConnectionPermit { permits: Arc::clone(self), source, name: None, number, evicted })
     }
 
-    /// Connections that have been let in.
+    /// The number of authenticated connections.
     pub(crate) fn accepted(&self) -> usize {
         self.counts().all.accepted
     }
@@ -103,9 +102,10 @@ impl Permits {
 }
 
 impl ConnectionPermit {
-    /// The certificate was good, and names `name`, who may have `per_name` connections. If there are more, the oldest one of
-    /// those that are not from an open node ends: a thief of the TLS key must not keep the real node out. False if others took
-    /// what was left.
+    /// Upgrades the permit after the handshake. Returns false if a quota is exhausted by now.
+    ///
+    /// If `name` already has `per_name` connections, the oldest unproven connection is evicted: a
+    /// thief of the TLS key must not lock out the real node.
     pub(crate) fn accept(&mut self, name: &str, per_name: usize) -> bool {
         let mut counts = self.permits.counts();
         let quota = self.permits.quota;
@@ -128,7 +128,7 @@ impl ConnectionPermit {
         true
     }
 
-    /// The other end is an open node: this connection gives way to no other.
+    /// Protects the connection from eviction.
     pub(crate) fn mark_proven(&self) {
         let mut counts = self.permits.counts();
         let of_name = self.name.as_ref().and_then(|name| counts.by_name.get_mut(name));
@@ -139,7 +139,7 @@ impl ConnectionPermit {
         }
     }
 
-    /// Ends when another connection gets this place.
+    /// Completes when the connection is evicted.
     pub(crate) fn evicted(&self) -> WaitForCancellationFutureOwned {
         self.evicted.clone().cancelled_owned()
     }
@@ -178,7 +178,8 @@ impl Drop for ConnectionPermit {
     }
 }
 
-/// One host: an IPv4 address, or the /64 that an IPv6 host picks its addresses from.
+/// Identifies a host by its IPv4 address or its IPv6 /64, because an IPv6 host can choose any
+/// address in the /64.
 fn source(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
@@ -212,7 +213,7 @@ mod tests {
         let counts = permits.counts();
         assert!(
             counts.by_source.is_empty() && counts.by_name.is_empty(),
-            "who has gone is forgotten"
+            "closed connections leave no entries"
         );
     }
 
@@ -227,7 +228,7 @@ mod tests {
         assert!(enter("2001:db8::3").is_none(), "one /64 is one source");
         let mut late = permits.try_acquire(ip("10.0.0.1")).unwrap();
         let c = enter("10.0.0.2").unwrap();
-        assert!(!late.accept("n2", 3), "the last place went while it was shaking hands");
+        assert!(!late.accept("n2", 3), "the quota ran out during the handshake");
         drop((a, late));
         assert!(enter("::ffff:10.0.0.2").is_some());
         drop((b, c));
@@ -241,7 +242,7 @@ mod tests {
             let mut permit = permits.try_acquire(ip(&address))?;
             permit.accept(name, 3).then_some(permit)
         };
-        // The first one is the real node.
+        // The first connection comes from the real node.
         let real = enter("10.0.1.1".to_owned(), "n1").unwrap();
         real.mark_proven();
         let crowd: Vec<_> = (0..200).map(|host| enter(format!("10.0.0.{host}"), "n1")).collect();

@@ -8,9 +8,9 @@ use tokio_rustls::rustls::ServerConfig;
 use crate::certificates::ActiveTls;
 use crate::timeouts::Timeouts;
 
-/// The head of a request, and what HTTP/2 begins with, must arrive within this.
+/// The time limit for a request head and for the HTTP/2 preface.
 pub(crate) const HEAD_TIMEOUT: Duration = Duration::from_secs(10);
-/// The body of a client's request must arrive within this: it has 64 KiB at most.
+/// The time limit for the body of a client's request, at most 64 KiB.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 /// A connection ends when the peer reads nothing for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -19,14 +19,14 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 #[derive(Clone, Copy)]
 pub struct Profile {
     pub(crate) tls: fn(&ActiveTls) -> &Arc<ServerConfig>,
-    /// Requests at once on one HTTP/2 connection.
+    /// Concurrent requests per HTTP/2 connection.
     pub(crate) streams_max: u32,
-    /// What may be in flight to this node before it is read, bytes: a stream's and all streams'.
+    /// The HTTP/2 receive windows, in bytes.
     pub(crate) stream_window: u32,
     pub(crate) connection_window: u32,
     /// Bytes of a stream that may wait until the peer reads them.
     pub(crate) send_buffer: usize,
-    /// Connections at once with certificates of one name.
+    /// Concurrent connections per certificate name.
     pub(crate) per_name: usize,
     pub(crate) timeouts: Timeouts,
 }
@@ -42,7 +42,7 @@ pub const API_PROFILE: Profile = Profile {
     timeouts: Timeouts { preface: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
 };
 
-/// For nodes: few connections, messages of megabytes, requests that are streams.
+/// For nodes: few connections, messages of megabytes, streaming requests.
 pub const PEER_PROFILE: Profile = Profile {
     tls: |active| &active.peer,
     streams_max: 1_024,

@@ -1,10 +1,9 @@
-//! Deadlines of a connection, so that no peer blocks it for ever.
+//! Deadlines against slow or stalled peers.
 //!
-//! Every way in which the other end can make this one wait sets a [`Deadline`], and clears it when
-//! it moves on: greeting, sending a request's body, taking an answer, reading from its socket. The
-//! connection's own loop looks at them now and then and cuts the connection when one has passed.
-//! No timer runs per request. HTTP/2 pings, which are the HTTP library's, find the rest: an end that is
-//! gone, or stuck within a frame.
+//! Each wait for the peer sets a [`Deadline`]: for the HTTP/2 preface, for a request body, for flow
+//! control on a response, and for a blocked socket. The connection's task checks the deadlines
+//! periodically and closes an overdue connection, so requests need no timers. hyper's HTTP/2 pings
+//! detect the remaining cases: a dead peer, or a peer stuck within a frame.
 
 use std::io;
 use std::pin::Pin;
@@ -20,21 +19,22 @@ use hyper::body::Incoming;
 use slab::Slab;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// The HTTP/2 preface and the head of the SETTINGS frame that follows it (RFC 9113 section 3.4).
+/// The length of the HTTP/2 preface plus the header of the first SETTINGS frame (RFC 9113 section
+/// 3.4).
 const PREFACE_BYTES: u64 = 24 + 9;
 
-/// How long the other end may take for what.
+/// The time limits for the peer.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timeouts {
-    /// To greet, once the handshake is over.
+    /// For sending the HTTP/2 preface after the handshake.
     pub(crate) preface: Duration,
-    /// To send the whole body of a request; none where requests are streams.
+    /// For sending a whole request body. `None` allows streaming requests.
     pub(crate) body: Option<Duration>,
-    /// To take the next part of an answer, and to read what was written to its socket.
+    /// For accepting the next part of a response, and for reading from the socket.
     pub(crate) stall: Duration,
 }
 
-/// The open waits of one connection.
+/// The running deadlines of a connection.
 pub(crate) struct DeadlineTracker {
     began: Instant,
     timeouts: Timeouts,
@@ -48,7 +48,7 @@ pub(crate) struct DeadlineTracker {
 #[derive(Debug, Default)]
 struct Deadline(AtomicU64);
 
-/// Why a connection is cut.
+/// The deadline missed by the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeoutKind {
     Preface,
@@ -66,14 +66,14 @@ impl DeadlineTracker {
             writing: Deadline::default(),
             requests: Mutex::default(),
         };
-        // HTTP/1 has a time limit for heads, the first as any other.
+        // For HTTP/1, hyper's header timeout also covers the first request.
         if is_http_2 {
             tracker.set(&tracker.preface, timeouts.preface);
         }
         Arc::new(tracker)
     }
 
-    /// What the other end should have done by now and has not.
+    /// Returns a missed deadline, if any.
     pub(crate) fn find_timeout(&self) -> Option<TimeoutKind> {
         let now = self.now_ms();
         if self.preface.has_passed(now) {
@@ -86,7 +86,7 @@ impl DeadlineTracker {
         late.then_some(TimeoutKind::Request)
     }
 
-    /// A request's head has arrived.
+    /// Starts tracking a request after its head has arrived.
     pub(crate) fn track_request(
         self: &Arc<Self>,
         body: Incoming,
@@ -137,7 +137,7 @@ impl Deadline {
     }
 }
 
-/// A request that is being read, worked on or answered; forgotten when its last part is dropped.
+/// A handle on a request's deadline. Dropping the last handle ends the tracking.
 #[derive(Clone)]
 pub(crate) struct InFlightRequest(Arc<InFlightState>);
 
@@ -149,7 +149,7 @@ struct InFlightState {
 }
 
 impl InFlightRequest {
-    /// The answer is on its way.
+    /// Switches the deadline from the request to the response.
     pub(crate) fn track_response(self, body: Body) -> TrackedResponse {
         self.0.has_response.store(true, Ordering::Relaxed);
         self.0.tracker.set(&self.0.deadline, self.0.tracker.timeouts.stall);
@@ -171,7 +171,7 @@ pub(crate) struct TrackedRequest {
 
 impl TrackedRequest {
     fn clear_deadline(&self) {
-        // An answer that is under way has a deadline of its own.
+        // Once the response has started, the deadline belongs to the response.
         if !self.in_flight.0.has_response.load(Ordering::Relaxed) {
             self.in_flight.0.deadline.clear();
         }
@@ -208,8 +208,9 @@ impl Drop for TrackedRequest {
     }
 }
 
-/// An answer's body. The HTTP library asks for the next part once it has room for it, so it is the other
-/// end's turn from a part given until the next is asked for, and ours while none is there.
+/// The body of a response. hyper polls for the next frame only when its send buffer has room. So
+/// the deadline runs from each frame until the next poll, and pauses while the handler has no frame
+/// ready.
 pub(crate) struct TrackedResponse {
     inner: Body,
     in_flight: InFlightRequest,

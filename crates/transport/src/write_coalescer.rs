@@ -1,8 +1,8 @@
-//! Gathers the writes of one turn of a connection into one system call.
+//! Coalesces the writes from a single poll of a connection into one system call.
 //!
-//! The HTTP library flushes an answer's head and body before its trailers, and one answer before
-//! the next; each would be a TLS record, a system call and a wake-up of the other end. Here a flush does
-//! nothing yet: once the connection can do no more for now, its loop sends what has gathered.
+//! hyper flushes before the trailers of a response, and between responses. Each flush would cost a
+//! TLS record, a system call and a wake-up of the peer. So [`WriteCoalescer`] ignores flushes, and
+//! the connection's task calls the [`Flusher`] when hyper has no more work.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -11,12 +11,12 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// What gathers at most, bytes: the largest TLS record.
+/// The size of the largest TLS record.
 const BUFFER_BYTES_MAX: usize = 16 * 1024;
-/// What a connection with nothing to send may hold on to, bytes.
+/// The buffer capacity kept by an idle connection, in bytes.
 const IDLE_CAPACITY_MAX: usize = 4 * 1024;
 
-/// Splits a stream into two handles: one for the HTTP library, one that sends what the library has written.
+/// Splits a stream into a handle for hyper and a handle for flushing.
 pub(crate) fn coalesce_writes<S>(stream: S) -> (WriteCoalescer<S>, Flusher<S>) {
     let shared = Arc::new(Mutex::new(Shared { stream, buffer: Vec::new(), sent: 0 }));
     (WriteCoalescer(Arc::clone(&shared)), Flusher(shared))
@@ -30,7 +30,7 @@ pub(crate) struct Flusher<S>(Arc<Mutex<Shared<S>>>);
 struct Shared<S> {
     stream: S,
     buffer: Vec<u8>,
-    /// How much of `waiting` the stream has taken.
+    /// The number of bytes of `buffer` already written to the stream.
     sent: usize,
 }
 
@@ -76,7 +76,7 @@ impl<S: AsyncWrite + Unpin> Shared<S> {
 }
 
 impl<S: AsyncWrite + Unpin> Flusher<S> {
-    /// Sends what has gathered.
+    /// Writes and flushes the buffer.
     pub(crate) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         lock(&self.0).poll_flush(cx)
     }

@@ -337,7 +337,7 @@ fn a_request_from_before_a_removal_does_not_count_after_it() {
         cluster.wait_state(id, "open");
     }
     let written = try_to_write_records(&cluster, "n3", &memory, Vec::new());
-    assert!(written.unwrap_err().message().contains("root key that counts"));
+    assert!(written.unwrap_err().message().contains("valid root key"));
 }
 
 /// The attacker writes to the replicated records, as any open node can.

@@ -221,7 +221,7 @@ fn a_domain_is_founded_once_and_by_nodes_that_are_free() {
         wait_for("the founding to be applied", LONG, || {
             nodes.status(at).filter(|status| status["initialized"] == true)
         });
-        refused(&nodes.init(at, &THREE, "2-of-3").0, 1, "founding works once");
+        refused(&nodes.init(at, &THREE, "2-of-3").0, 1, "init works once");
     }
     refused(&nodes.init("n4", &["n4", "n1"], "2-of-3").0, 1, "n1 belongs to a domain already");
     assert_eq!(nodes.status("n4").unwrap()["initialized"], false);
@@ -467,14 +467,14 @@ fn a_founding_that_was_prepared_and_left_gives_way() {
     let left = prepare(&nodes, "n1");
     assert_eq!(left.operator_shares.len(), 3);
     let said = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
-    assert!(said.contains("no such founding is prepared here"), "{said}");
+    assert!(said.contains("no such init is prepared here"), "{said}");
     // A wrong id spends what was prepared: another try begins anew.
     let left = prepare(&nodes, "n1");
 
     nodes.found_and_open("n1", &THREE);
     nodes.wait_open(&THREE);
     let said = commit(&nodes, "n1", left.init_id).unwrap_err();
-    assert!(said.contains("founding works once"), "{said}");
+    assert!(said.contains("init works once"), "{said}");
 }
 
 #[test]
@@ -538,7 +538,7 @@ fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
         wait_for("what was acknowledged", LONG, || is_founded("n1").then_some(()));
     }
     let (mut output, mut again) = nodes.init("n1", &THREE, "2-of-3");
-    if String::from_utf8_lossy(&output.stderr).contains("Move their data folders aside") {
+    if String::from_utf8_lossy(&output.stderr).contains("Move their data directories aside") {
         for id in THREE {
             nodes.kill(id);
             std::fs::remove_dir_all(&nodes.node(id).data_dir).unwrap();
@@ -550,7 +550,7 @@ fn killed_before_the_first_txn_a_domain_is_founded_or_can_be_founded() {
         assert!(committed.is_err(), "founded twice");
         again
     } else {
-        refused(&output, 1, "founding works once");
+        refused(&output, 1, "init works once");
         shares
     };
     THREE.iter().for_each(|id| nodes.unseal(id, &shares));

@@ -196,7 +196,7 @@ fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
     let output = add(&cluster, &[&gone]).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("empty its data folder"), "{said}");
+    assert!(said.contains("empty its data directory"), "{said}");
     cluster.kill(&gone);
     std::fs::remove_dir_all(&cluster.node(&gone).data_dir).unwrap();
     // Enough log entries that it needs a snapshot, and fetches the audit history from the members.

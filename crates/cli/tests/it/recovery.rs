@@ -322,7 +322,7 @@ fn an_old_disk_is_refused(
     cluster.restart(other);
     let before = cluster.own_status(survivor).unwrap();
     let refused = json(&mut cluster.add_command_approved_by(&[other], shares)).unwrap_err();
-    assert!(refused.contains("empty its data folder"), "{refused}");
+    assert!(refused.contains("empty its data directory"), "{refused}");
     // It has had the time for several elections.
     std::thread::sleep(Duration::from_secs(5));
     let old = cluster.own_status(other).unwrap();

@@ -177,7 +177,7 @@ fn a_node_whose_addition_broke_off_can_be_removed() {
     cluster.restart("n4");
     let refused = cluster.add_command(&["n4"]).output().unwrap();
     let refused = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.contains("does not let itself be admitted"), "{refused}");
+    assert!(refused.contains("did not confirm its admission"), "{refused}");
 
     assert_eq!(cluster.remove_compromised("n4")["known_keys"], serde_json::json!([]));
     let refused = cluster.add_command(&["n4"]).output().unwrap();

@@ -89,7 +89,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
     let flood: Vec<_> = (0..4 * SHAKING_MAX).map(|_| tcp_from(12, &normal.api)).collect();
     let flood: Vec<TcpStream> = join_all(flood).await.into_iter().filter_map(Result::ok).collect();
     let flooded = normal.middle_requests().await;
-    let turned_away = normal.metrics().await.value("conclave_api_connections_turned_away_total");
+    let turned_away = normal.metrics().await.value("conclave_api_connections_rejected_total");
     assert!(turned_away as usize >= 2 * SHAKING_MAX, "{turned_away} turned away");
     drop(flood);
 
@@ -109,7 +109,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
         assert!(!is_hurt, "alone {alone:?}, {when} {took:?}");
     }
     let metrics = normal.metrics().await;
-    let counted = metrics.value("conclave_api_connections_cut_total");
+    let counted = metrics.value("conclave_api_connections_timed_out_total");
     assert!(counted >= 80, "{counted} cut by a deadline of ours");
 
     // Those who answered all along are still there, and are still answered.

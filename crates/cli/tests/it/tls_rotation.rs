@@ -50,7 +50,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     let old = TlsPaths::of(&first, "dev");
     load.use_tls(TlsPaths { ca: both.clone(), ..old }).await;
     load.wait_for_more(50).await;
-    assert_eq!(counted(&cluster.nodes[0], &first, "conclave_authorities_certificates").await, 2);
+    assert_eq!(counted(&cluster.nodes[0], &first, "conclave_trusted_ca_certificates").await, 2);
 
     issue_client(&second, "dev");
     issue_client(&second, "auditor");
@@ -81,7 +81,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
         refused(&node.api, Some(&stale), &new_ca, "the old authority's", HTTP_1).await;
         let forged = old_ca.issue("spiffe://dev/node/n1");
         refused(&node.peer, Some(&forged), &new_ca, "its node", HTTP_2).await;
-        until(node, &second, "conclave_peer_connections_outlived_total", 1).await;
+        until(node, &second, "conclave_peer_connections_certificate_expired_total", 1).await;
     }
     let (done, reconnected) = load.stop().await;
     println!("{done} requests, {reconnected} clients connected anew, none failed");

@@ -1,11 +1,13 @@
-//! Dealing a new root key. A change of members, a rotation of the root key and new operator shares have these steps in
-//! common.
+//! Dealing a new root key. Membership changes, root key rotations and new operator shares have
+//! these steps in common:
 //!
-//! 1. Reserve a number for the dealing.
-//! 2. Send all members their shares. Each member stores its share and acknowledges this.
-//! 3. Commit the change. The dealing is complete if all members have acknowledged, and pending if not.
+//! 1. Reserve a share epoch.
+//! 2. Send each member its share. The member stores and acknowledges the share.
+//! 3. Commit the change. The dealing is complete if all members have acknowledged, and otherwise
+//!    pending.
 //!
-//! If the command breaks off before step 3, only the number is lost. `tending` serves the members that were away.
+//! An interruption before step 3 loses only the epoch number. `reconcile::shares` later serves the
+//! absent members.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -34,15 +36,15 @@ use crate::unseal::effects::apply_effects_for_request;
 /// How long a member may take to store its share. A slow HSM may need most of this time. A member that takes longer gets the
 /// share again later.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
-/// How often a dealing begins anew, because another change of the same records came first. Such changes are rare, so a higher
-/// number shows a fault.
+/// The limit on attempts after conflicts. Conflicting changes are rare, so more attempts indicate
+/// an error.
 const DEALINGS_MAX: u32 = 3;
 
-/// The members that get shares of a new root key, and the changes that are committed with the dealing.
+/// The recipients of a new root key, and the changes to commit with the dealing.
 pub(crate) struct DealingChange {
-    /// The members that get shares.
+    /// The recipients of the shares.
     pub(crate) members: Members,
-    /// Digest of the members record that this change rests on. The change conflicts if the record changes.
+    /// The guard on the members record. A concurrent change of the record conflicts.
     pub(crate) members_guard: Option<GuardDigest>,
     /// Whether the voters change too.
     pub(crate) changes_voters: bool,
@@ -50,12 +52,12 @@ pub(crate) struct DealingChange {
     pub(crate) owes_rotation: bool,
     /// Whether the share threshold must not fall, although a member leaves.
     pub(crate) keeps_threshold: bool,
-    /// New members. Nothing is committed until they have stored their shares.
+    /// New members. The commit requires their acknowledgements.
     pub(crate) must_store: Vec<RaftId>,
     /// A new operator key.
     pub(crate) operators: Option<NewOperators>,
-    /// After a theft, only known processes get a share, and members without an acknowledgement get none later. They must be
-    /// replaced.
+    /// After a theft, only verified processes get a share. A member without an acknowledgement gets
+    /// no second delivery, and must be replaced.
     pub(crate) theft: Option<TheftDealing>,
 }
 
@@ -80,7 +82,8 @@ impl DealingChange {
         }
     }
 
-    /// A change of members. A majority of the next ones must store a share, so they must be open.
+    /// A dealing with a change of the voters. A majority of the next members must be open, to store
+    /// their shares.
     pub(crate) fn members_change(
         next: Members,
         members_guard: Option<GuardDigest>,
@@ -96,8 +99,8 @@ impl DealingChange {
 }
 
 impl AdminProcedure<'_> {
-    /// Deals a new root key, sends all members their shares, and commits the change. If another change of the same records
-    /// came first, the dealing begins anew. If the members changed, the order ends with an error.
+    /// Deals a new root key, delivers the shares, and commits the change. Starts over after a
+    /// conflict, but fails if the members have changed.
     pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, RequestError> {
         let mut attempt = 1;
         loop {
@@ -105,9 +108,10 @@ impl AdminProcedure<'_> {
                 Err(StepError::Conflict)
                     if attempt < DEALINGS_MAX && self.has_same_members(&change) =>
                 {
-                    info!(attempt, "what this dealing rests on has changed: it begins anew");
+                    info!(attempt, "the dealing conflicts with a concurrent change, starting over");
                     attempt += 1;
-                    // The keeper would do this soon. If this fails, the next dealing gives the reason.
+                    // Do not wait for the reconciler. After a failed reload, the next attempt
+                    // reports the reason.
                     let _ = self.hosted.refresh_keyring();
                 }
                 dealt => return Ok(dealt?),
@@ -143,7 +147,8 @@ impl AdminProcedure<'_> {
             recipient.enrolment_key = *start_key.unwrap_or(&recipient.enrolment_key);
         }
         if theft.is_some() {
-            // Who still has a share under the operator key before this one stores a new share now, or never.
+            // A member with a share under the previous operator key stores a new share now or
+            // never.
             inputs.operator.previous = None;
         }
         let operators = theft.map(|theft| &theft.operators).or(change.operators.as_ref());
@@ -201,7 +206,8 @@ impl AdminProcedure<'_> {
         guards.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
         let parameters = [("step", "deal".to_owned()), ("epoch", number.to_string())];
         let revision = self.commit_step(guards, vec![reserve], &parameters, names).await?;
-        // Once a later dealing has begun, this one must not be committed: nodes keep the root key of the last one only.
+        // Guard the counter: a later dealing must abort this dealing, because nodes keep only the
+        // last uncommitted root key.
         let replica = &self.hosted.replica;
         let applied = replica.wait_applied(revision.log_index.0, Instant::now() + STEP_TIMEOUT);
         applied.await.map_err(|error| unavailable(error.to_string()))?;
@@ -212,7 +218,7 @@ impl AdminProcedure<'_> {
         }
     }
 
-    /// Sends all members their shares. Returns the members that have stored theirs, with their kinds of seal.
+    /// Sends each member its share. Returns the acknowledging members with their kinds of seal.
     async fn deliver_shares(
         &self,
         dealt: &Dealing,
@@ -222,7 +228,8 @@ impl AdminProcedure<'_> {
         let sent = dealt.deliveries.iter().map(async |delivery| {
             let members = &change.members.members;
             let member = members.iter().find(|member| member.raft_id == delivery.to.0);
-            let member = member.ok_or_else(|| unavailable("a share was dealt to nobody"))?;
+            let member =
+                member.ok_or_else(|| unavailable("a share was dealt to an unknown member"))?;
             let theft = change.theft.as_ref();
             if theft.is_some_and(|theft| !theft.start_keys.contains_key(&delivery.to)) {
                 return Err(unavailable(format!(
@@ -250,7 +257,10 @@ impl AdminProcedure<'_> {
                     acknowledged.insert(delivery.to, seal);
                 }
                 Err(error) if change.must_store.contains(&delivery.to) => return Err(error),
-                Err(error) => warn!(reason = error.message, "a share was not stored yet"),
+                Err(error) => warn!(
+                    reason = error.message,
+                    "a member has not stored its new share: check `conclave status`"
+                ),
             }
         }
         Ok(acknowledged)
@@ -299,7 +309,8 @@ impl AdminProcedure<'_> {
         })
     }
 
-    /// This node made the root key, so it opens the new share epoch without the shares of others.
+    /// Installs the new root key after the commit at `index`. The dealer generated the key, and
+    /// needs no shares from other nodes.
     pub(crate) async fn adopt_root(&self, dealt: &Dealing, index: u64) {
         let hosted = self.hosted;
         let deadline = Instant::now() + STEP_TIMEOUT;
@@ -312,7 +323,8 @@ impl AdminProcedure<'_> {
         if is_member {
             hosted.adopt_root(dealt.epoch.number, dealt.root.duplicate());
         }
-        // After a loss of power, sealed nodes have only the records that their disks know to be committed.
+        // After a power loss, sealed nodes see only the records marked as committed on their own
+        // disks.
         if hosted.replica.settle(deadline).await.is_err() {
             warn!(
                 "the new root key is committed, but a majority may not know this after a loss of power"

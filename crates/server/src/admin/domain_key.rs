@@ -25,7 +25,7 @@ pub(crate) fn current_domain_key(hosted: &HostedDomain) -> Option<u32> {
     epochs.map(|epochs| epochs.current)
 }
 
-/// Makes new domain keys while `is_due` says so.
+/// Rotates the domain key until `is_due` returns false.
 pub(crate) async fn rotate_domain_key_while(
     hosted: &Arc<HostedDomain>,
     is_due: impl Fn(&HostedDomain) -> bool,
@@ -35,7 +35,8 @@ pub(crate) async fn rotate_domain_key_while(
         if !hosted.is_open() {
             return Err(unavailable("this node was sealed before there was a new domain key"));
         }
-        // Another node may be first, and this one may not have the newest root key yet.
+        // An attempt may fail: another node may be faster, or this node may still lack the newest
+        // root key.
         let rotated = rotate_domain_key(hosted).await;
         if Instant::now() >= deadline {
             rotated?;
@@ -46,7 +47,7 @@ pub(crate) async fn rotate_domain_key_while(
     Ok(())
 }
 
-/// A new domain key without anybody's order.
+/// Commits a new domain key as a system event, without a caller.
 pub(crate) async fn rotate_domain_key(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let Some(now_ms) = hosted.replica.now_ms() else { return Ok(()) };
     let change = hosted.with_keyring(|keyring| {
@@ -63,7 +64,10 @@ pub(crate) async fn rotate_domain_key(hosted: &Arc<HostedDomain>) -> Result<(), 
         ..SystemEvent::default()
     };
     commit_event_once(hosted, &event, &change.writes, change.guards).await?;
-    info!(epoch = change.epochs.current, "a new domain key, since others could reach the old one");
+    info!(
+        epoch = change.epochs.current,
+        "domain key rotated: a removed node or former operators may know the old key"
+    );
     Ok(())
 }
 

@@ -1,9 +1,10 @@
-//! Takes a node out of service without an effect on clients: the node accepts no new requests, finishes the open ones, and
-//! hands over the leadership.
+//! Takes a node out of service without disturbing clients: the node accepts no new requests,
+//! finishes the running requests, and transfers the leadership.
 //!
-//! A drained node still replicates and votes, and answers `status` and the operators. `conclave node undrain` or a restart
-//! puts the node back into service. The state is not stored: most nodes are drained for a restart, and should serve after it.
-//! A node also drains itself before it stops.
+//! A drained node still replicates and votes, and responds to `status` and to operators. `conclave
+//! node undrain` or a restart puts the node back into service. The state is not stored, because
+//! most nodes are drained for a restart and should serve afterwards. A node also drains itself at
+//! shutdown.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,14 +22,15 @@ use crate::node::gate::{DRAINED, STOPPING};
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
-/// How many log entries the next leader may lack when it is chosen. It gets them before its election.
+/// How many log entries the target of a leadership transfer may lack. The target receives the
+/// entries before its election.
 const TARGET_LAG_MAX: u64 = 64;
 /// How long open requests may take to end. Requests have a deadline of their own (8 s).
 pub(crate) const FINISH_TIMEOUT: Duration = Duration::from_secs(10);
-/// The same for a node that stops.
+/// Replaces [`FINISH_TIMEOUT`] at shutdown.
 const SHUTDOWN_FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Drains this node. When this returns, another node leads and no request is open.
+/// Drains this node. After success, another node is the leader and no request is running.
 pub(crate) async fn drain_this_node(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -38,29 +40,30 @@ pub(crate) async fn drain_this_node(
     transfer_leadership(node, hosted).await.map_err(unavailable)?;
     if !node.gate.wait_until_idle(FINISH_TIMEOUT).await {
         return Err(unavailable(
-            "drained, but requests are still open; repeat it to wait for them",
+            "the node is drained, but requests are still running; repeat the command to wait longer",
         ));
     }
-    info!("drained by order");
+    info!("drained by an operator");
     Ok(())
 }
 
-/// Drains a node that stops. The node stops even if this fails.
+/// Drains the node at shutdown. An error does not prevent the shutdown.
 pub(crate) async fn drain_for_shutdown(node: &Arc<Node>) {
     node.gate.close(STOPPING);
     let Some(hosted) = node.hosted() else { return };
     hosted.replica.set_reluctant(true);
     if let Err(reason) = transfer_leadership(node, &hosted).await {
-        warn!(reason, "stopping without handing leadership over: the others will elect");
+        warn!(
+            reason,
+            "leadership transfer failed at shutdown: the other nodes will elect a leader"
+        );
     }
     if !node.gate.wait_until_idle(SHUTDOWN_FINISH_TIMEOUT).await {
-        warn!(
-            "stopping while requests are open: their clients will be told that the outcome is unknown"
-        );
+        warn!("stopping with running requests: their clients get an unknown outcome");
     }
 }
 
-/// Hands the leadership to a voter that lacks only the last log entries. Does nothing if this node does not lead.
+/// Transfers the leadership to an almost up-to-date voter. Does nothing on a follower.
 pub(crate) async fn transfer_leadership(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -73,7 +76,7 @@ pub(crate) async fn transfer_leadership(
     for target in targets {
         match hosted.replica.transfer_leader(target).await {
             Ok(()) => {
-                info!(target, "leadership handed over");
+                info!(target, "leadership transferred");
                 return Ok(());
             }
             Err(_) if !is_leader(hosted) => return Ok(()),

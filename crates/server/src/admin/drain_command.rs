@@ -1,5 +1,5 @@
-//! `node drain` and `node undrain`: an operator's order, authorised and audited by the node that is
-//! asked, carried out by the node it is about.
+//! `conclave node drain` and `undrain`. The called node authorizes and audits the command, and
+//! forwards the command to the target node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +16,10 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
-/// Leadership moves, then open requests end.
+/// Covers the leadership transfer and the end of running requests.
 const DRAIN_TIMEOUT: Duration = FINISH_TIMEOUT.saturating_add(Duration::from_secs(10));
 
-/// Drains the node of that name, or puts it back into service.
+/// Drains or undrains the node `name`.
 pub(crate) async fn set_drained(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -53,13 +53,13 @@ pub(crate) async fn set_drained(
     }
 }
 
-/// Drains this node, or ends that.
+/// Drains or undrains this node.
 pub(crate) async fn apply_drain_request(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
     DrainRequest { drained, log_index }: DrainRequest,
 ) -> Result<(), RequestError> {
-    // The network may deliver an order after a newer order.
+    // The network may reorder commands.
     if !node.gate.accept_command(log_index) {
         return Err(precondition(
             "a newer drain or undrain has replaced this request; see `conclave status`",
@@ -69,7 +69,7 @@ pub(crate) async fn apply_drain_request(
         return drain_this_node(node, hosted).await;
     }
     node.gate.reopen();
-    tracing::info!("serving again by order");
+    tracing::info!("undrained by an operator: serving again");
     Ok(())
 }
 

@@ -22,21 +22,21 @@ use crate::node::Node;
 use crate::peer::client::PeerClient;
 use crate::peer::dialer::RequiredProof;
 
-/// How long one step may take.
+/// The time limit for each step of a procedure.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// An order of an operator, with the steps that carry it out.
+/// A running command of an operator. Each step is authorized and audited.
 pub(crate) struct AdminProcedure<'a> {
     pub(crate) node: &'a Arc<Node>,
     pub(crate) hosted: &'a Arc<HostedDomain>,
     pub(crate) caller: &'a Caller,
     pub(crate) action: AdminAction,
-    /// k operators signed it, so the caller needs no role.
+    /// Whether k operators signed the command. If so, the caller needs no role.
     pub(crate) is_approved: bool,
 }
 
 impl<'a> AdminProcedure<'a> {
-    /// The order of a caller whose role must allow it.
+    /// Starts a procedure with role-based authorization.
     pub(crate) fn new(
         node: &'a Arc<Node>,
         hosted: &'a Arc<HostedDomain>,
@@ -46,10 +46,10 @@ impl<'a> AdminProcedure<'a> {
         Self { node, hosted, caller, action, is_approved: false }
     }
 
-    /// Commits one step: authorised as the operator's, audited, with its writes.
+    /// Authorizes a step, and commits its writes with an audit entry.
     ///
     /// # Errors
-    /// [`StepError::Overtaken`] if a guard does not hold any more. An audit entry says so.
+    /// [`StepError::Conflict`] if a guard fails. The conflict is audited.
     pub(crate) async fn commit_step(
         &self,
         guards: Guards,
@@ -97,16 +97,16 @@ impl<'a> AdminProcedure<'a> {
         Ok(revision)
     }
 
-    /// Authorises the order and writes one audit entry, however often the client retries. Returns the log index at which
-    /// the first attempt began, so that a late attempt can leave newer changes alone.
+    /// Authorizes the procedure and writes a single audit entry across all retries. Returns the log
+    /// index of the first attempt, so a late retry can leave newer changes alone.
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<u64, RequestError> {
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
         let request = if self.is_approved { Request::approved(step) } else { Request::once(step) };
         Ok(self.commit(&request).await?.log_index.0)
     }
 
-    /// Waits until no other change of the members or of the root key is under way, and the records here are up to date. A
-    /// caller without the right to such a change does not wait.
+    /// Takes the node's admin lock, and brings the local records up to date. An unauthorized caller
+    /// is refused before waiting for the lock.
     pub(crate) async fn lock_and_refresh(&self) -> Result<MutexGuard<'_, ()>, RequestError> {
         self.authorize().await?;
         let lock = self.node.admin_lock.lock().await;
@@ -129,7 +129,8 @@ impl<'a> AdminProcedure<'a> {
         Ok(())
     }
 
-    /// The numbers of the operators who approved this at `since_ms` or later, for the audit log.
+    /// Checks the approvals for `action` signed at `since_ms` or later. Returns the operators'
+    /// numbers for the audit log.
     ///
     /// # Errors
     /// If fewer than k operators approved.
@@ -143,7 +144,7 @@ impl<'a> AdminProcedure<'a> {
             return Err(invalid(format!("at most {APPROVALS_MAX} approvals in one request")));
         }
         let record = dealing_inputs(self.hosted)?.0.operator;
-        // Not the time of the cluster, which a stolen member may have moved ahead.
+        // Use the local clock, because a stolen member may have advanced the cluster time.
         let now_ms = self.hosted.replica.own_clock_ms();
         let since_ms = since_ms.max(self.members()?.theft_ms);
         let domain = self.hosted.domain_id();
@@ -179,7 +180,8 @@ impl<'a> AdminProcedure<'a> {
 
 /// Why a step failed.
 pub(crate) enum StepError {
-    /// Another change of the same records came first. Nothing was written, and the order must begin anew.
+    /// A concurrent change of the same records came first. No record was written, and the procedure
+    /// must start over.
     Conflict,
     /// The error for the caller.
     Failed(RequestError),
@@ -194,7 +196,9 @@ impl From<RequestError> for StepError {
 impl From<StepError> for RequestError {
     fn from(error: StepError) -> Self {
         match error {
-            StepError::Conflict => unavailable("what this rests on has just changed; retry"),
+            StepError::Conflict => {
+                unavailable("a concurrent change conflicts with this command; retry")
+            }
             StepError::Failed(error) => error,
         }
     }

@@ -1,4 +1,4 @@
-//! A new root key by order, and going on without a member that does not store its share of one.
+//! Rotation of the root key, and exclusion of a member from a pending dealing.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
 use crate::status::member_names;
 
-/// Deals a new root key to the members there are.
+/// Deals a new root key to the current members.
 pub(crate) async fn rotate_root(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -28,14 +28,14 @@ pub(crate) async fn rotate_root(
     Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
 }
 
-/// The members whom a pending dealing waits for.
+/// The members without an acknowledgement in the pending dealing.
 pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
     let members = hosted.members().unwrap_or_default().members;
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
     pending.map(|pending| member_names(&members, pending.missing())).unwrap_or_default()
 }
 
-/// Leaves a member out of the pending dealing. It stays a member and votes, without a share.
+/// Excludes a member from the pending dealing. The node remains a voting member, without a share.
 pub(crate) async fn exclude_node(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,

@@ -10,10 +10,10 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What the system said.
+        /// The error of the operating system.
         source: std::io::Error,
     },
-    /// It is not TOML, or has a key that does not exist.
+    /// The file is not TOML, or has an unknown key.
     #[error("the configuration {path} is not valid: {source}")]
     Parse {
         /// The file.
@@ -26,9 +26,9 @@ pub enum ConfigError {
     Value {
         /// The key, as written in the file.
         key: &'static str,
-        /// What stood there.
+        /// The configured value.
         value: String,
-        /// What may stand there.
+        /// A description of the valid values.
         expected: &'static str,
     },
 }

@@ -1,10 +1,10 @@
-//! `[limits]`: what one host and one principal may take of a node, and what a domain may hold.
+//! `[limits]`: quotas for each host, for each principal and for the domain.
 
 use serde::Deserialize;
 
 use crate::config::error::{ConfigError, check_range};
 
-/// `[limits]` as it is written.
+/// `[limits]` before validation.
 #[derive(Debug, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawLimits {
@@ -15,19 +15,18 @@ pub(super) struct RawLimits {
     keys: Option<u64>,
 }
 
-/// Limits that suit some networks and not others. Those that suit all are constants where they
-/// are used.
+/// The limits with a deployment-specific value. All other limits are constants in the code.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections that have been let in, at once, on each listener.
+    /// Authenticated connections per listener.
     pub connections: usize,
-    /// Of these, from one address (IPv6: one /64).
+    /// Authenticated connections per IPv4 address or IPv6 /64.
     pub connections_per_address: usize,
-    /// Requests a second of one principal at this node, in the long run.
+    /// The sustained request rate per principal at this node.
     pub requests_per_second: u32,
-    /// Requests of one principal at once, after a pause.
+    /// The size of each principal's token bucket.
     pub burst: u32,
-    /// Keys of the domain, as far as this node makes them.
+    /// The quota of keys in the domain, enforced when this node creates a key.
     pub keys: u32,
 }
 

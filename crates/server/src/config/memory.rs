@@ -1,9 +1,9 @@
-//! `[memory]`: which pages secrets lie on.
+//! `[memory]`: the kind of memory page for secrets.
 
 use conclave_memory::PageKind;
 use serde::Deserialize;
 
-/// `[memory]` as it is written.
+/// `[memory]` before validation.
 #[derive(Debug, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawMemory {
@@ -21,7 +21,8 @@ enum SecretPages {
 }
 
 impl RawMemory {
-    /// The best pages that are to be used; worse ones where the system has none of these.
+    /// The preferred kind of page. The node falls back to a weaker kind if the system lacks
+    /// support.
     pub(super) fn best_pages(&self) -> PageKind {
         match self.secret_pages {
             SecretPages::MemfdSecret => PageKind::Secret,

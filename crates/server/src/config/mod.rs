@@ -1,7 +1,7 @@
-//! The configuration file: parsed as written ([`RawConfig`]), then checked whole ([`Config`]).
+//! The configuration file: parsed into [`RawConfig`], then checked into [`Config`].
 //!
-//! Unknown keys are refused, and nothing is opened or bound until all of it holds. The comments
-//! in `docs/conclave.toml` are its reference.
+//! Unknown keys are refused. No file is opened and no port is bound until the whole configuration
+//! is valid. The comments in `docs/conclave.toml` are the reference.
 
 mod error;
 mod limits;
@@ -27,7 +27,7 @@ use self::seal::{RawSeal, Seal};
 
 pub use error::ConfigError;
 
-/// The file as it is written.
+/// The configuration before validation.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawConfig {
@@ -88,7 +88,7 @@ struct RawRaft {
     snapshot_entries: Option<u64>,
 }
 
-/// How log lines look.
+/// The format of log lines.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum LogFormat {
@@ -102,37 +102,37 @@ pub enum LogFormat {
 /// The address that a listener binds to, and the address that others dial.
 #[derive(Clone, Debug)]
 pub struct ListenerAddresses {
-    /// The address bound.
+    /// The address to bind.
     pub listen: SocketAddr,
-    /// host:port told to others.
+    /// The host:port for clients or other nodes to dial.
     pub advertise: String,
 }
 
-/// Raft's times and the snapshot threshold.
+/// Raft's timeouts and the snapshot threshold.
 #[derive(Clone, Copy, Debug)]
 pub struct RaftTimes {
     /// Between heartbeats, milliseconds.
     pub heartbeat_ms: u64,
-    /// Shortest election time-out, milliseconds.
+    /// Shortest election timeout, milliseconds.
     pub election_ms_min: u64,
-    /// Longest election time-out, milliseconds.
+    /// Longest election timeout, milliseconds.
     pub election_ms_max: u64,
     /// Log entries between snapshots.
     pub snapshot_entries: u64,
 }
 
-/// What a node runs with: every value checked.
+/// The validated configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
-    /// The folder of the node's durable state.
+    /// The directory of the node's durable state.
     pub data_dir: PathBuf,
-    /// Where the node rebuilds its index at each start. Outside the data folder, because sled trusts its own files.
+    /// Where the node rebuilds its index at each start. Outside the data directory, because sled trusts its own files.
     pub cache_dir: PathBuf,
-    /// Where the node writes its start code. Operators trust this file, so it is outside the data folder.
+    /// Where the node writes its start code. Operators trust this file, so it is outside the data directory.
     pub start_code_file: PathBuf,
-    /// The only domain that the node enters, if the operator named one.
+    /// If set, the node enters no other domain.
     pub domain: Option<DomainId>,
-    /// The file with which a new node gets into a domain, if there is one.
+    /// The file with the join token of a new node.
     pub join_token: Option<PathBuf>,
     /// The region of the node. Empty: none.
     pub region: String,
@@ -144,34 +144,33 @@ pub struct Config {
     pub api: ListenerAddresses,
     /// For other nodes.
     pub peer: ListenerAddresses,
-    /// Its certificate, key and authority.
+    /// The node's certificate, key and CA bundle.
     pub tls: TlsFiles,
-    /// How it logs.
+    /// Text or JSON.
     pub log_format: LogFormat,
     /// A `tracing` filter.
     pub log_level: String,
-    /// Raft's times.
+    /// The `[raft]` section.
     pub raft: RaftTimes,
-    /// What one host and one principal may take.
+    /// Quotas for connections, requests and keys.
     pub limits: Limits,
-    /// The best pages that secrets are put on.
+    /// The preferred kind of memory page for secrets.
     pub secret_pages: PageKind,
-    /// A listener without TLS, if it is wanted.
+    /// The optional health listener without TLS.
     pub probe: Option<Probe>,
-    /// What this node wraps its share with.
+    /// The protection of this node's share on disk.
     pub seal: Seal,
 }
 
-/// Most threads that serve requests.
 const WORKER_THREADS_MAX: usize = 1_024;
 /// Longest region or zone name, bytes.
 const LOCATION_LEN_MAX: usize = 63;
 
 impl Config {
-    /// Reads and checks a file. Relative paths in it are relative to its folder.
+    /// Reads and checks a file. Relative paths start at the directory of the file.
     ///
     /// # Errors
-    /// If it cannot be read, parsed, or a value is out of range.
+    /// If the file cannot be read or parsed, or a value is out of range.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let text = std::fs::read_to_string(path)
             .map_err(|source| ConfigError::Read { path: path.to_owned(), source })?;
@@ -284,7 +283,7 @@ fn worker_threads(threads: Option<u64>) -> Result<usize, ConfigError> {
 }
 
 fn log_level(level: Option<String>) -> Result<String, ConfigError> {
-    // Raft's own chatter is for whoever looks for it.
+    // openraft is verbose, so only its errors are logged by default.
     let level = level.unwrap_or_else(|| "info,openraft=error".to_owned());
     match tracing_subscriber::EnvFilter::try_new(&level) {
         Ok(_) => Ok(level),
@@ -348,7 +347,7 @@ pub(crate) fn is_host_port(text: &str) -> bool {
     host_fits && port.parse::<u16>().is_ok_and(|p| p > 0)
 }
 
-/// `path` from the root, without links in the part that exists.
+/// Converts `path` to an absolute path, and resolves the links in the existing part.
 fn resolve_links(path: &Path) -> PathBuf {
     let path = Path::new(".").join(path);
     let from = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));

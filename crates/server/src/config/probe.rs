@@ -1,4 +1,4 @@
-//! `[probe]`: a listener without TLS for whoever asks whether the node lives. Off unless it is there.
+//! `[probe]`: a listener for health checks without TLS. Off unless the section exists.
 
 use std::net::SocketAddr;
 
@@ -6,7 +6,7 @@ use serde::Deserialize;
 
 use crate::config::error::ConfigError;
 
-/// `[probe]` as it is written.
+/// `[probe]` before validation.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawProbe {
@@ -20,9 +20,9 @@ pub(super) struct RawProbe {
 /// The probe listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Probe {
-    /// The address bound.
+    /// The address to bind.
     pub listen: SocketAddr,
-    /// Whether metrics are shown there too.
+    /// Whether the listener also serves `/metrics`.
     pub metrics: bool,
 }
 
@@ -39,7 +39,7 @@ impl Probe {
             return Err(ConfigError::Value {
                 key: "probe.listen",
                 value: raw.listen.clone(),
-                expected: "has no TLS, so anyone who reaches it may ask: listen on 127.0.0.1, or say probe.allow_remote = true",
+                expected: "has no TLS, so anyone on the network could query it: listen on 127.0.0.1, or set probe.allow_remote = true",
             });
         }
         Ok(Self { listen, metrics: raw.metrics })

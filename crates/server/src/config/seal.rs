@@ -1,7 +1,7 @@
-//! `[seal]`: what this node wraps its share with from now on, and the token for it.
+//! `[seal]`: the protection of this node's share, and the HSM settings.
 //!
-//! What is wrapped already names its own seal. So a node that moves back to operators' shares keeps
-//! `[seal.pkcs11]` until it has, and both may stand together.
+//! A stored share names its own seal. So `type = "operator"` may be combined with `[seal.pkcs11]`:
+//! a node on its way back to operator shares needs the HSM until the share is rewrapped.
 
 use std::path::{Path, PathBuf};
 
@@ -15,7 +15,7 @@ use crate::config::error::ConfigError;
 /// the rest is for modules that are not so strict.
 const NAME_LEN_MAX: usize = 64;
 
-/// `[seal]` as it is written.
+/// `[seal]` before validation.
 #[derive(Debug, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawSeal {
@@ -23,7 +23,7 @@ pub(super) struct RawSeal {
     pkcs11: Option<RawPkcs11>,
 }
 
-/// `[seal.pkcs11]` as it is written.
+/// `[seal.pkcs11]` before validation.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawPkcs11 {
@@ -54,9 +54,9 @@ enum RawKind {
 /// `[seal]`, checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// What wraps from now on.
+    /// The seal for new shares.
     pub kind: SealKind,
-    /// The token. Always there if `kind` is [`SealKind::Pkcs11`].
+    /// The HSM settings. Always set if `kind` is [`SealKind::Pkcs11`].
     pub pkcs11: Option<Settings>,
 }
 
@@ -80,7 +80,7 @@ impl Seal {
 
 fn check_pkcs11(raw: RawPkcs11, base_dir: &Path) -> Result<Settings, ConfigError> {
     if !raw.module.is_absolute() {
-        // The loader would look for a relative one in places of its own.
+        // The dynamic loader would resolve a relative path through its own search path.
         return Err(ConfigError::Value {
             key: "seal.pkcs11.module",
             value: raw.module.display().to_string(),
@@ -122,7 +122,7 @@ fn check_pkcs11(raw: RawPkcs11, base_dir: &Path) -> Result<Settings, ConfigError
     Ok(Settings { module: raw.module, token, pin, iv })
 }
 
-/// The one that is there.
+/// Returns the only configured choice.
 fn exactly_one<T>(
     key: &'static str,
     expected: &'static str,
@@ -140,7 +140,7 @@ fn exactly_one<T>(
 
 fn check_token_name(key: &'static str, text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len()) && !text.chars().any(char::is_control);
-    // Tokens pad both with blanks, so blanks at the end mean nothing.
+    // PKCS#11 pads labels and serial numbers with blanks, so trailing blanks are meaningless.
     if fits && text.trim_end() == text {
         return Ok(text);
     }
@@ -154,7 +154,7 @@ fn check_variable_name(text: String) -> Result<String, ConfigError> {
     if fits {
         return Ok(text);
     }
-    // Not shown: somebody may have written the PIN itself here.
+    // Hide the value, which may be the PIN itself by mistake.
     Err(ConfigError::Value {
         key: "seal.pkcs11.pin_env",
         value: "(not shown)".to_owned(),

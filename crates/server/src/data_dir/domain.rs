@@ -15,17 +15,18 @@ use crate::data_dir::files::{
     check_format, create_private_dir, decode_file, read_file, sync_dir, write_atomically,
 };
 
-/// The folder of one domain.
+/// The directory `domains/<hex id>`.
 #[derive(Clone, Debug)]
 pub(crate) struct DomainDir {
     pub(crate) path: PathBuf,
     pub(crate) domain_id: [u8; 16],
     pub(crate) raft_id: u64,
-    /// The origin of a recovered folder.
+    /// The origin of a recovered directory.
     pub(crate) recovered: Option<Recovered>,
 }
 
-/// The associated data of a recovered disk key. It covers the facts about the source, which later enter the audit log.
+/// The associated data of a recovered disk key. Authenticates the facts about the source, because
+/// these facts later enter the audit log.
 pub(crate) fn recovery_context(raft_id: u64, recovered: &Recovered) -> Vec<u8> {
     let facts = Recovered { disk_keys: Vec::new(), ..recovered.clone() };
     [&raft_id.to_be_bytes()[..], &facts.encode_to_vec()].concat()
@@ -40,7 +41,7 @@ pub(super) fn read_recovered(domain: &Path) -> Result<Option<Recovered>, DataDir
 }
 
 impl DomainDir {
-    /// Checks that a recovered folder belongs to this node.
+    /// Checks that a recovered directory belongs to this node.
     pub(crate) fn check_owner(&self, name: &str) -> Result<(), DataDirError> {
         match &self.recovered {
             Some(recovered) if recovered.node != name => {
@@ -51,8 +52,9 @@ impl DomainDir {
         }
     }
 
-    /// The keys of the codes on this disk, from the node's share of `epoch`. None: there is no such share, `root` is not the
-    /// root key of this epoch, or no open node signed the share for these operators.
+    /// The MAC keys of this disk, from the node's share of `epoch`. `None` if the share is missing,
+    /// `root` is not the root key of the epoch, or no open node signed the share for these
+    /// operators.
     pub(crate) fn disk_keys(
         &self,
         operator: &OperatorKey,
@@ -65,8 +67,8 @@ impl DomainDir {
         Ok(signed.and_then(|stored| stored.disk_keys_by_root(root, RaftId(self.raft_id))))
     }
 
-    /// The key of the codes on a recovered disk, which has no share yet. `root` must be a root key of the domain, because
-    /// everybody can make the key of a recovered folder under a key of their own.
+    /// The MAC key of a recovered disk, which has no share yet. `root` must be a genuine root key
+    /// of the domain, because an attacker can encrypt a disk key under a made-up root key.
     pub(crate) fn recovered_disk_key(&self, epoch: EpochNumber, root: &Key) -> Option<Key> {
         let recovered = self.recovered.as_ref()?;
         let under = (root, DomainId(self.domain_id), epoch);
@@ -84,17 +86,17 @@ impl DomainDir {
 
     /// The encrypted shares by share epoch.
     pub(crate) fn shares(&self) -> Result<Vec<(u64, Vec<u8>)>, DataDirError> {
-        let folder = self.path.join("shares");
-        let entries = match fs::read_dir(&folder) {
+        let dir = self.path.join("shares");
+        let entries = match fs::read_dir(&dir) {
             Ok(entries) => entries,
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-            Err(source) => return Err(DataDirError::Io { path: folder, source }),
+            Err(source) => return Err(DataDirError::Io { path: dir, source }),
         };
         let mut shares = Vec::new();
         for entry in entries {
-            let path = entry.map_err(io_at(&folder))?.path();
+            let path = entry.map_err(io_at(&dir))?.path();
             if path.extension().is_some() {
-                continue; // half-written: a rename is what makes it count
+                continue; // An interrupted write: only a renamed file is valid.
             }
             let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
             let epoch =
@@ -109,20 +111,20 @@ impl DomainDir {
 
     /// Stores an encrypted share durably.
     pub(crate) fn put_share(&self, epoch: u64, bytes: &[u8]) -> Result<(), DataDirError> {
-        let folder = self.path.join("shares");
-        create_private_dir(&folder)?;
+        let dir = self.path.join("shares");
+        create_private_dir(&dir)?;
         sync_dir(&self.path)?;
-        write_atomically(&folder.join(epoch.to_string()), bytes)
+        write_atomically(&dir.join(epoch.to_string()), bytes)
     }
 
     /// Deletes the share of `epoch`.
     pub(crate) fn delete_share(&self, epoch: u64) -> Result<(), DataDirError> {
-        let folder = self.path.join("shares");
-        let path = folder.join(epoch.to_string());
+        let dir = self.path.join("shares");
+        let path = dir.join(epoch.to_string());
         match fs::remove_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed.map_err(io_at(&path)),
         }?;
-        sync_dir(&folder)
+        sync_dir(&dir)
     }
 }

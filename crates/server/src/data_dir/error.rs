@@ -3,36 +3,37 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// Why a data folder cannot be used.
+/// Why a data directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DataDirError {
     /// The system returned an error.
     #[error("{path}: {source}")]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error.
         source: io::Error,
     },
-    /// Another process uses the folder.
+    /// Another process uses the directory.
     #[error(
-        "{path} is in use by another process; end that one, or give this node a folder of its own"
+        "{path} is in use by another process; stop that process, or set another data_dir for this node"
     )]
     InUse {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// Conclave makes no links, and files behind one would be deleted or overwritten for others.
+    /// A symbolic or hard link. Conclave creates no links, and following a link could delete or
+    /// overwrite unrelated files.
     #[error(
-        "{path} is a link, or has another name: somebody changed this disk, and the node must be replaced. If you copied the folder yourself, copy the files instead of linking them"
+        "{path} is a link, or has another name: somebody changed this disk, and the node must be replaced. If you copied the directory yourself, copy the files instead of linking them"
     )]
     Link {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
     },
     /// The content of a file is damaged.
     #[error(
-        "{path} is damaged ({reason}); restore the file, or remove the node from the cluster, empty its folder and add it anew"
+        "{path} is damaged ({reason}); restore the file, or remove the node from the cluster, empty its data directory and add it anew"
     )]
     Damaged {
         /// The file.
@@ -40,28 +41,28 @@ pub enum DataDirError {
         /// The damage.
         reason: &'static str,
     },
-    /// A recovery into this folder was not finished.
+    /// A recovery into this directory was not finished.
     #[error(
-        "{path} holds a recovery that was not finished: run `conclave recover begin` again, or empty the folder"
+        "{path} holds a recovery that was not finished: run `conclave recover begin` again, or empty the directory"
     )]
     Unfinished {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
-    /// The folder was recovered for another node.
+    /// The directory was recovered for another node.
     #[error(
-        "{path} was recovered for node {owner}, and this one is {name}: start it with that node's configuration, or recover again with this one's"
+        "{path} was recovered for node {owner}, but this node is {name}: start with the configuration of {owner}, or recover again with the configuration of {name}"
     )]
     OtherNode {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
-        /// The node that the folder belongs to.
+        /// The owner of the directory.
         owner: String,
-        /// The node that was started.
+        /// The name of this node.
         name: String,
     },
-    /// A path outside the data folder cannot be written.
-    #[error("{1}; create this folder for the node's user, or set `{0}` in the configuration")]
+    /// A path outside the data directory cannot be written.
+    #[error("{1}; create this directory for the node's user, or set `{0}` in the configuration")]
     Setting(&'static str, Box<DataDirError>),
 }
 

@@ -29,7 +29,7 @@ pub(crate) fn put_start_code(
         .map_err(|error| DataDirError::Setting("start_code_file", Box::new(error)))
 }
 
-/// Creates the node's private folder in `cache_dir`.
+/// Creates the node's private directory in `cache_dir`.
 pub(crate) fn create_cache_dir(path: &Path) -> Result<(), DataDirError> {
     create_private_dir(path).map_err(|error| DataDirError::Setting("cache_dir", Box::new(error)))
 }
@@ -60,7 +60,7 @@ pub(super) fn create_private_dir(path: &Path) -> Result<(), DataDirError> {
 
 pub(super) fn sync_dir(path: &Path) -> Result<(), DataDirError> {
     match File::open(path) {
-        Ok(folder) => folder.sync_all().map_err(io_at(path)),
+        Ok(dir) => dir.sync_all().map_err(io_at(path)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(source) => Err(DataDirError::Io { path: path.to_owned(), source }),
     }
@@ -81,7 +81,7 @@ pub(super) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, DataDirError> {
 /// Writes a whole file or nothing: under another name, then synced and renamed.
 pub(super) fn write_atomically(path: &Path, bytes: &[u8]) -> Result<(), DataDirError> {
     let temporary = path.with_extension("new");
-    // A new file, because whoever wrote to this folder while the node was stopped may have left a link there.
+    // Always create a new file: an attacker may have planted a link while the node was stopped.
     remove_if_present(&temporary)?;
     let mut file = OpenOptions::new()
         .create_new(true)

@@ -34,7 +34,7 @@ use self::files::{
     write_atomically,
 };
 
-/// A locked data folder.
+/// A locked data directory.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     path: PathBuf,
@@ -43,7 +43,7 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
-    /// Creates or opens the folder and locks it.
+    /// Creates or opens the directory, and takes the lock.
     pub(crate) fn open(path: &Path) -> Result<Self, DataDirError> {
         create_private_dir(path)?;
         let lock_path = path.join("lock");
@@ -61,7 +61,7 @@ impl DataDir {
         Ok(Self { path: path.to_owned(), _lock: lock })
     }
 
-    /// The node's enrolment key, made when the folder is new.
+    /// Returns the node's enrolment key. A new directory gets a new key.
     pub(crate) fn load_or_create_enrolment_key(&self) -> Result<HpkePrivateKey, DataDirError> {
         let path = self.path.join("enrolment");
         if let Some(bytes) = read_file(&path)? {
@@ -84,20 +84,21 @@ impl DataDir {
         write_atomically(&self.path.join("enrolment"), &bytes)
     }
 
-    /// The domain in this folder, if there is one.
+    /// Returns the directory of the domain, if the node has a domain.
     pub(crate) fn find_domain(&self) -> Result<Option<DomainDir>, DataDirError> {
         if self.has_unfinished()? {
             return Err(DataDirError::Unfinished { path: self.path.clone() });
         }
         let (found, without_identity) = scan_domains(&self.path.join("domains"))?;
         for path in without_identity {
-            // A founding or an admission broke off before its first file. The folder is empty.
+            // An init or admission was interrupted before its first file, so the directory is
+            // empty.
             fs::remove_dir_all(&path).map_err(io_at(&path))?;
         }
         Ok(found)
     }
 
-    /// Makes the folder of a new domain, or of a domain that admitted this node.
+    /// Creates the directory for a domain, during init or admission.
     pub(crate) fn create_domain(
         &self,
         domain_id: [u8; 16],
@@ -105,7 +106,7 @@ impl DataDir {
         name: &str,
     ) -> Result<DomainDir, DataDirError> {
         let path = self.path.join("domains").join(hex::encode(domain_id));
-        // An earlier attempt broke off. Its folder has nothing that counts.
+        // Remove the leftovers of an interrupted attempt.
         while let Some(left) = self.find_domain()? {
             self.remove_domain(&left)?;
         }
@@ -122,7 +123,7 @@ impl DataDir {
         Ok(DomainDir { path, domain_id, raft_id, recovered: None })
     }
 
-    /// Removes a domain that this node never became a member of.
+    /// Removes the directory of a domain after an unfinished init or admission.
     pub(crate) fn remove_domain(&self, domain: &DomainDir) -> Result<(), DataDirError> {
         // The identity file goes first. Without this file, the other files have no meaning.
         let identity = domain.path.join("identity");
@@ -132,7 +133,8 @@ impl DataDir {
     }
 }
 
-/// The domain in a data folder, read without any change, and the lock that keeps a node from starting meanwhile.
+/// Finds the domain in a data directory without writing. The returned lock prevents a node from
+/// starting meanwhile.
 pub(crate) fn open_read_only(
     path: &Path,
 ) -> Result<(Option<File>, Option<DomainDir>), DataDirError> {
@@ -151,7 +153,8 @@ pub(crate) fn open_read_only(
     Ok((lock, scan_domains(&path.join("domains"))?.0))
 }
 
-/// Finds the domain folder with an identity file. Also returns the folders without one.
+/// Finds the domain directory with an identity file. Also returns all directories without an
+/// identity file.
 fn scan_domains(domains: &Path) -> Result<(Option<DomainDir>, Vec<PathBuf>), DataDirError> {
     let (mut found, mut without_identity) = (None, Vec::new());
     let entries = match fs::read_dir(domains) {
@@ -176,7 +179,7 @@ fn scan_domains(domains: &Path) -> Result<(Option<DomainDir>, Vec<PathBuf>), Dat
             .try_into()
             .map_err(|_| damaged(&path, "its domain id is not 16 bytes"))?;
         if found.is_some() {
-            return Err(damaged(domains, "two domains in one folder"));
+            return Err(damaged(domains, "two domains in one directory"));
         }
         let recovered = read_recovered(&path)?;
         found = Some(DomainDir { path, domain_id, raft_id: identity.raft_id, recovered });
@@ -196,27 +199,27 @@ mod tests {
 
     #[test]
     fn a_data_directory_survives_a_restart() {
-        let dir = tempfile::tempdir().unwrap();
+        let temp = tempfile::tempdir().unwrap();
         let public = {
-            let folder = DataDir::open(dir.path()).unwrap();
-            assert!(matches!(DataDir::open(dir.path()), Err(DataDirError::InUse { .. })));
-            assert!(folder.find_domain().unwrap().is_none());
-            let domain = folder.create_domain([7; 16], 3, "n3").unwrap();
+            let dir = DataDir::open(temp.path()).unwrap();
+            assert!(matches!(DataDir::open(temp.path()), Err(DataDirError::InUse { .. })));
+            assert!(dir.find_domain().unwrap().is_none());
+            let domain = dir.create_domain([7; 16], 3, "n3").unwrap();
             for epoch in 1..=3 {
                 domain.put_share(epoch, b"wrapped").unwrap();
             }
             domain.delete_share(1).unwrap();
             domain.delete_share(1).unwrap();
-            *folder.load_or_create_enrolment_key().unwrap().public().as_bytes()
+            *dir.load_or_create_enrolment_key().unwrap().public().as_bytes()
         };
-        let folder = DataDir::open(dir.path()).unwrap();
-        assert_eq!(folder.load_or_create_enrolment_key().unwrap().public().as_bytes(), &public);
-        let domain = folder.find_domain().unwrap().unwrap();
+        let dir = DataDir::open(temp.path()).unwrap();
+        assert_eq!(dir.load_or_create_enrolment_key().unwrap().public().as_bytes(), &public);
+        let domain = dir.find_domain().unwrap().unwrap();
         assert_eq!((domain.domain_id, domain.raft_id), ([7; 16], 3));
         let epochs: Vec<u64> = domain.shares().unwrap().iter().map(|(epoch, _)| *epoch).collect();
         assert_eq!(epochs, [2, 3]);
-        folder.remove_domain(&domain).unwrap();
-        assert!(folder.find_domain().unwrap().is_none());
+        dir.remove_domain(&domain).unwrap();
+        assert!(dir.find_domain().unwrap().is_none());
     }
 
     #[test]
@@ -228,9 +231,8 @@ mod tests {
         let opens_with = |last_index| {
             let disk_keys = vec![RecoveredDiskKey { share_epoch: 1, encrypted: encrypted.clone() }];
             let recovered = Some(Recovered { last_index, disk_keys, ..facts.clone() });
-            let folder =
-                DomainDir { path: PathBuf::new(), domain_id: [7; 16], raft_id: 3, recovered };
-            folder.recovered_disk_key(epoch, &root).is_some()
+            let dir = DomainDir { path: PathBuf::new(), domain_id: [7; 16], raft_id: 3, recovered };
+            dir.recovered_disk_key(epoch, &root).is_some()
         };
         assert!(opens_with(7) && !opens_with(8));
     }

@@ -1,5 +1,5 @@
-//! A domain's folder that is being made from what is left of a lost quorum. It lies in
-//! `<data_dir>/recovering` until it is whole, and counts with one rename.
+//! The staging directory of a recovery. The domain is built in `<data_dir>/recovering`, and takes
+//! effect with a single rename.
 
 use std::fs;
 use std::io;
@@ -14,27 +14,27 @@ use crate::data_dir::files::{FORMAT, create_private_dir, sync_dir, write_atomica
 
 const UNFINISHED: &str = "recovering";
 const DOMAINS: &str = "domains";
-/// What a folder may hold that is otherwise empty.
+/// The lock file, which also exists in an empty data directory.
 const LOCK: &str = "lock";
-/// What a file system's own top folder holds.
+/// Exists if the data directory is the root of a file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// A folder that is being made.
+/// A domain directory under construction.
 #[derive(Debug)]
 pub(crate) struct UnfinishedRecovery<'a> {
-    folder: &'a DataDir,
+    data_dir: &'a DataDir,
     domain_id: [u8; 16],
     path: PathBuf,
 }
 
 impl DataDir {
-    /// Whether the making of a domain's folder was begun here and not finished.
+    /// Whether the making of a domain's directory was begun here and not finished.
     pub(super) fn has_unfinished(&self) -> Result<bool, DataDirError> {
         let domains = self.path.join(UNFINISHED).join(DOMAINS);
         domains.try_exists().map_err(io_at(&domains))
     }
 
-    /// Removes what an earlier attempt left.
+    /// Removes the leftovers of an earlier recovery.
     pub(crate) fn clear_unfinished(&self) -> Result<(), DataDirError> {
         let path = self.path.join(UNFINISHED);
         match fs::remove_dir_all(&path) {
@@ -43,7 +43,7 @@ impl DataDir {
         }
     }
 
-    /// Whether nothing is in it.
+    /// Whether the directory has no data.
     pub(crate) fn is_empty(&self) -> Result<bool, DataDirError> {
         for entry in fs::read_dir(&self.path).map_err(io_at(&self.path))? {
             let name = entry.map_err(io_at(&self.path))?.file_name();
@@ -54,24 +54,23 @@ impl DataDir {
         Ok(true)
     }
 
-    /// Begins to make the folder of this domain.
+    /// Creates the staging directory for a domain.
     pub(crate) fn begin_unfinished(
         &self,
         domain_id: [u8; 16],
     ) -> Result<UnfinishedRecovery<'_>, DataDirError> {
         let path = self.path.join(UNFINISHED).join(DOMAINS).join(hex::encode(domain_id));
         create_private_dir(&path)?;
-        Ok(UnfinishedRecovery { folder: self, domain_id, path })
+        Ok(UnfinishedRecovery { data_dir: self, domain_id, path })
     }
 }
 
 impl UnfinishedRecovery<'_> {
-    /// Where to make it.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Names it and makes it count.
+    /// Writes the identity file, and moves the directory into place.
     pub(crate) fn finish(self, raft_id: u64, recovered: &Recovered) -> Result<(), DataDirError> {
         write_atomically(&self.path.join("recovered"), &recovered.encode_to_vec())?;
         let identity = NodeIdentity {
@@ -81,11 +80,11 @@ impl UnfinishedRecovery<'_> {
             name: recovered.node.clone(),
         };
         write_atomically(&self.path.join("identity"), &identity.encode_to_vec())?;
-        let top = self.folder.path.join(UNFINISHED);
-        let (from, to) = (top.join(DOMAINS), self.folder.path.join(DOMAINS));
+        let top = self.data_dir.path.join(UNFINISHED);
+        let (from, to) = (top.join(DOMAINS), self.data_dir.path.join(DOMAINS));
         sync_dir(&from)?;
         fs::rename(&from, &to).map_err(io_at(&to))?;
-        sync_dir(&self.folder.path)?;
+        sync_dir(&self.data_dir.path)?;
         sync_dir(&top)?;
         fs::remove_dir(&top).map_err(io_at(&top))
     }

@@ -1,8 +1,9 @@
-//! The way into the log. A node makes each decision from the applied records. If a record changes before the decision is in the
-//! log, the node decides again.
+//! The single path into the Raft log. A node decides from the applied records, and decides again if
+//! a record changes before the commit.
 //!
-//! Clients' requests, a node's own events and the first txn of a domain come this way. A change of the voters is an entry
-//! of Raft itself, so only `ceremony::dealing` makes one, under the same rule.
+//! Client requests, system events and the first txn of a domain take this path. A change of the
+//! voters is a Raft membership entry, so `admin::dealing` proposes the change directly, with the
+//! same kind of guards.
 
 use std::time::{Duration, Instant};
 
@@ -17,13 +18,13 @@ use crate::hosted::HostedDomain;
 
 /// How long a decision may wait for the quorum. A client tries again elsewhere with the same request id.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(8);
-/// Decisions taken again because another txn came first. Beyond this, too many others write the same record.
+/// The limit on decisions for a single commit. More conflicts mean heavy contention on a record.
 const ATTEMPTS_MAX: u32 = 64;
-/// Between looks at the clock of a node that has only just started.
+/// How often a freshly started node checks for the cluster time.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of a decision.
-#[expect(clippy::large_enum_variant, reason = "it is taken apart at once")]
+#[expect(clippy::large_enum_variant, reason = "the value is matched immediately and never stored")]
 pub(crate) enum NextStep<T> {
     /// The txn to commit, and the value for the caller.
     Commit(TxnBody, T),
@@ -31,18 +32,20 @@ pub(crate) enum NextStep<T> {
     Compute(String, Computation),
 }
 
-/// A decision that took effect.
+/// A committed decision.
 pub(crate) struct Committed<T> {
     pub(crate) revision: Revision,
     pub(crate) value: T,
-    /// The encrypted answer to an earlier attempt, if that attempt took effect instead.
+    /// The encrypted response of an earlier attempt, if the earlier attempt took effect instead.
     pub(crate) first_response: Option<Vec<u8>>,
 }
 
-/// Commits what `decide` makes from the records and the cluster time, a Unix time in milliseconds.
+/// Calls `decide` with the cluster time (Unix milliseconds) and commits the txn. Repeats after a
+/// conflict.
 ///
 /// # Errors
-/// The errors of `decide`. Also if there is no quorum until `deadline`, or other txns keep changing the same records.
+/// The errors of `decide`. Also if no quorum responds before `deadline`, or other txns keep
+/// changing the same records.
 pub(crate) async fn commit_decision<T>(
     hosted: &HostedDomain,
     deadline: Instant,
@@ -61,7 +64,8 @@ pub(crate) async fn commit_decision<T>(
                 return Ok(Committed { revision, value, first_response: None });
             }
             Ok(Proposed::Known { revision, answer }) => {
-                // The answer is encrypted under a domain key that this node may not know yet.
+                // The response is encrypted under a domain key, and this node may not have applied
+                // the key yet.
                 wait_applied(hosted, revision.log_index.0, deadline).await?;
                 return Ok(Committed { revision, value, first_response: Some(answer) });
             }
@@ -74,13 +78,11 @@ pub(crate) async fn commit_decision<T>(
             Err(error) => return Err(unavailable(error.to_string())),
         }
     }
-    Err(unavailable(
-        "other requests kept changing what this one reads; retry with the same request id",
-    ))
+    Err(unavailable("too many conflicts with concurrent requests; retry with the same request id"))
 }
 
-/// Waits until this node has applied every change that was acknowledged before the call. An answer without guards needs this
-/// barrier, because a node that is cut off keeps old records.
+/// Waits until this node has applied every change acknowledged before the call (Raft's ReadIndex).
+/// A read without guards needs this barrier, because a partitioned node keeps stale records.
 pub(crate) async fn read_barrier(
     hosted: &HostedDomain,
     deadline: Instant,
@@ -89,8 +91,9 @@ pub(crate) async fn read_barrier(
         return Ok(());
     }
     let index = hosted.replica.read_index(deadline).await;
-    let index =
-        index.map_err(|error| unavailable(format!("no fresh reading of the domain: {error}")))?;
+    let index = index.map_err(|error| {
+        unavailable(format!("the leader did not confirm a consistent read: {error}"))
+    })?;
     wait_applied(hosted, index, deadline).await
 }
 
@@ -101,10 +104,10 @@ pub(crate) async fn wait_applied(
     deadline: Instant,
 ) -> Result<(), RequestError> {
     let applied = hosted.replica.wait_applied(index, deadline).await;
-    applied.map_err(|_| unavailable("this node lags behind the quorum; retry on another"))
+    applied.map_err(|_| unavailable("this node lags behind the quorum; retry on another node"))
 }
 
-/// A node that has only just started does not know the cluster time before it has applied an entry.
+/// Returns the cluster time. A freshly started node must first apply a log entry.
 async fn wait_for_cluster_time(
     hosted: &HostedDomain,
     deadline: Instant,

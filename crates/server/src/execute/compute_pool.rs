@@ -1,6 +1,5 @@
-//! What takes the processor for long, away from whoever else waits: making key pairs and using those
-//! of RSA. On threads of their own, outside the locks of a decision, and never more at once than the
-//! machine can use.
+//! Thread pools for slow computations: generating key pairs and using RSA keys. The work runs
+//! outside the locks of a decision, with bounded concurrency, so other requests do not wait.
 
 use std::collections::BTreeMap;
 use std::sync::{LazyLock, Mutex, PoisonError};
@@ -14,33 +13,35 @@ use tracing::warn;
 
 use crate::error::{RequestError, unavailable};
 
-/// One principal may use a quarter of the queue.
+/// A single principal may use a quarter of the queue.
 const PRINCIPAL_SHARE_DIVISOR: usize = 4;
 
-/// One kind of such work.
+/// The threads and the queue for a kind of computation.
 struct ComputePool {
-    /// What is done at once.
+    /// Limits the running computations.
     permits: Semaphore,
-    /// That and what waits for it, by principal.
+    /// The number of running and waiting computations, by principal.
     queue: Mutex<BTreeMap<String, usize>>,
     queue_max: usize,
-    /// As many as there are places, kept for a while: a thread for each computation of RSA cost a quarter of
-    /// the signatures.
+    /// A reusable thread for each permit. A new thread for each RSA computation cost a quarter of
+    /// the signing throughput.
     threads: Option<Runtime>,
 }
 
-/// Each may take seconds. A second at once would only take the processor from those who use keys. Not the
-/// lowest priority: where the processors are busy that would be a hundredth of one, and no key in time.
+/// Generating a key pair may take seconds, and a second thread would only slow down the users of
+/// keys. The priority is low but not the lowest: on a busy machine, the lowest priority gets 1 % of
+/// a processor, and requests time out.
 static KEY_GENERATION: LazyLock<ComputePool> =
     LazyLock::new(|| ComputePool::new("key-maker", 1, 64, 10));
-/// Milliseconds, so as many as there are processors. At everyone's priority: below it, on a busy machine,
-/// they trickle into the log one by one, and what each costs the quorum alone slows all others too.
+/// Using a key takes milliseconds, so the pool has a thread for each processor. The priority is
+/// normal: at a lower priority, results on a busy machine reach the Raft log unbatched, which slows
+/// down all other requests.
 static KEY_USE: LazyLock<ComputePool> = LazyLock::new(|| {
     let processors = available_parallelism().map_or(1, usize::from);
     ComputePool::new("key-user", processors, 1024, 0)
 });
 
-/// The request, with what takes long to make already made.
+/// Runs the slow preparation of a request, such as generating a key pair.
 pub(crate) async fn prepare_in_pool(
     principal: &str,
     request: Request,
@@ -52,7 +53,7 @@ pub(crate) async fn prepare_in_pool(
     KEY_GENERATION.run(principal, prepare).await
 }
 
-/// What a decision waits for.
+/// Runs a computation on behalf of a decision.
 pub(crate) async fn compute_in_pool(
     principal: &str,
     computation: Computation,
@@ -61,12 +62,12 @@ pub(crate) async fn compute_in_pool(
 }
 
 impl ComputePool {
-    /// `nice` is the priority of its threads: 0 is everyone's, 19 the lowest.
+    /// `nice` is the priority of the threads: 0 is normal, 19 is the lowest.
     fn new(name: &'static str, at_once: usize, waiting: usize, nice: i32) -> Self {
         let lower = move || {
-            // Of this thread alone.
+            // Affects only the calling thread.
             if let Err(error) = rustix::process::nice(nice) {
-                warn!(%error, "{name} works at the priority of everything else");
+                warn!(%error, "cannot lower the priority of the {name} threads");
             }
         };
         let threads = Builder::new_current_thread()
@@ -88,11 +89,11 @@ impl ComputePool {
         principal: &str,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, RequestError> {
-        let closed = |_| unavailable("this node is stopping; retry on another");
+        let closed = |_| unavailable("this node is stopping; retry on another node");
         let queued = self.enqueue(principal)?;
         let permit = self.permits.acquire().await.map_err(closed)?;
         let work = move || {
-            // Held until the work has ended, whether somebody still waits for it or not.
+            // Hold the slot and the permit until the work ends, even if the caller has given up.
             let _held = (queued, permit);
             work()
         };
@@ -102,21 +103,23 @@ impl ComputePool {
         done.map_err(|_| unavailable("computing failed; the node's log has the reason"))
     }
 
-    /// A place in the queue. No principal gets all places.
+    /// Reserves a slot in the queue. No principal can take all slots.
     fn enqueue(&'static self, principal: &str) -> Result<QueueSlot, RequestError> {
         let mut queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
         let own = queue.get(principal).copied().unwrap_or_default();
         if queue.values().sum::<usize>() >= self.queue_max
             || own >= self.queue_max.div_ceil(PRINCIPAL_SHARE_DIVISOR)
         {
-            return Err(unavailable("too much is waiting to be computed at this node; retry"));
+            return Err(unavailable(
+                "the queue for slow key operations at this node is full; retry",
+            ));
         }
         queue.insert(principal.to_owned(), own + 1);
         Ok(QueueSlot(self, principal.to_owned()))
     }
 }
 
-/// One computation of a principal that waits or is done.
+/// A waiting or running computation of a principal.
 struct QueueSlot(&'static ComputePool, String);
 
 impl Drop for QueueSlot {

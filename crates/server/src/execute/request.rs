@@ -1,5 +1,5 @@
-//! Clients' requests: decided from what is applied here, committed together with their audit entry, and only then
-//! answered, denials included.
+//! Client requests. A request is decided from the locally applied records and committed together
+//! with its audit entry. The response is sent only after the commit, even for a denial.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -24,19 +24,19 @@ use crate::node::Node;
 use crate::node::counters::RequestCounters;
 use crate::node::throttle::Throttle;
 
-/// The domain keys change a few times a year; that they do again while they are read is a marvel.
+/// A generous limit on keyring reloads for a decision. Domain keys change only a few times a year.
 const REFRESHES_MAX: u32 = 8;
 
-/// What a client says about its call.
+/// The identity and the age of a call, as sent by the client.
 #[derive(Clone, Debug)]
 pub(crate) struct CallMeta {
     pub(crate) request_id: RequestId,
-    /// Age of the first attempt; zero if this is it.
+    /// The time since the first attempt. Zero for the first attempt.
     pub(crate) age: Duration,
 }
 
 impl CallMeta {
-    /// The request id that this attempt repeats, or empty.
+    /// The request id, if this attempt is a retry.
     pub(crate) fn retry_of(&self) -> Option<RequestId> {
         (!self.age.is_zero()).then(|| self.request_id.clone())
     }
@@ -98,7 +98,7 @@ impl CommittedRequest {
     }
 }
 
-/// Refuses what is over the principal's rate, and counts it.
+/// Rejects and counts a request above the principal's rate.
 pub(crate) fn check_rate(
     node: &Node,
     throttle: &Throttle,
@@ -117,7 +117,7 @@ pub(crate) fn check_rate(
     Err(RequestError { retry_after_ms: Some(wait_ms), ..error })
 }
 
-/// Who calls, as decisions and audit entries name it.
+/// Describes the caller for decisions and audit entries.
 pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
     Caller {
         principal: connection.identity.name().to_owned(),
@@ -158,7 +158,7 @@ async fn decide_and_commit(
 ) -> Result<CommittedRequest, RequestError> {
     let deadline = Instant::now() + COMMIT_TIMEOUT;
     let standing = hosted.replica.standing();
-    // A sealed node says so itself, below.
+    // A sealed node is silent, and gives a more helpful error below.
     if !matches!(standing, Standing::Proven | Standing::Silent) {
         return Err(unavailable(format!("this node is {standing}; retry on another node")));
     }
@@ -190,7 +190,7 @@ async fn decide_and_commit(
     Ok(CommittedRequest { reply, revision })
 }
 
-/// Whether the request would be done, by what is applied here. Nothing is committed.
+/// Whether the request would succeed against the locally applied records. Commits nothing.
 pub(crate) fn would_succeed(
     hosted: &HostedDomain,
     caller: &Caller,
@@ -201,14 +201,14 @@ pub(crate) fn would_succeed(
     Ok(matches!(decided, Decision::Plan(Plan { reply: Ok(_), .. })))
 }
 
-/// Whether the caller may ask for this at all, by what is applied here.
+/// Whether the locally applied records authorize the caller for this request.
 pub(crate) fn is_authorized(hosted: &HostedDomain, caller: &Caller, request: &Request) -> bool {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
     let authorized = with_context(hosted, caller, now_ms, |_, ctx| may_ask(ctx, request));
     matches!(authorized, Some(Ok(true)))
 }
 
-/// What is to happen by a record of what is due, by what is applied here.
+/// Builds the request for a scheduled action, from the locally applied records.
 pub(crate) fn scheduled_request(
     hosted: &HostedDomain,
     caller: &Caller,
@@ -220,7 +220,7 @@ pub(crate) fn scheduled_request(
     found.transpose().map(Option::flatten).map_err(decision_failed)
 }
 
-/// Decides from one consistent reading. No lock outlives this.
+/// Decides from a consistent view of the records. Releases all locks before returning.
 fn decide_request(
     hosted: &HostedDomain,
     caller: &Caller,
@@ -230,7 +230,9 @@ fn decide_request(
 ) -> Result<Decision, RequestError> {
     let decided = with_context(hosted, caller, now_ms, |view, ctx| {
         if request.is_mutation() && !age.is_zero() && may_have_forgotten(view, now_ms, age) {
-            return Err(outcome_unknown("this retry is older than what the cluster remembers"));
+            return Err(outcome_unknown(
+                "the idempotency record of the first attempt may have expired",
+            ));
         }
         decide(ctx, request).map_err(decision_failed)
     });
@@ -241,10 +243,11 @@ fn decide_request(
     })
 }
 
-/// Lends what a decision works with, all from one reading, with a keyring that has the domain keys of
-/// that reading; `None` if the node is not open. The keeper would refresh the keyring soon; whoever
-/// needs it sooner does it. If it cannot be read anew, it still opens what it did, and what it seals
-/// conflicts.
+/// Calls `work` with a consistent view and a keyring with the domain keys of the view. `None` if
+/// the node is not open.
+///
+/// A stale keyring is reloaded here, without waiting for the reconciler. If the reload fails, the
+/// stale keyring is still safe: older records still decrypt, and writes conflict.
 fn with_context<T>(
     hosted: &HostedDomain,
     caller: &Caller,
@@ -292,7 +295,7 @@ enum KeyringAccess<T> {
     Stale,
 }
 
-/// Whether the first attempt's token may have fallen out of the table.
+/// Whether the idempotency key of the first attempt may have expired.
 fn may_have_forgotten(view: &AppliedView<'_>, now_ms: u64, age: Duration) -> bool {
     let began = now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
     view.state().token_horizon_ms().is_some_and(|horizon| horizon >= began)
@@ -307,16 +310,16 @@ fn replay_first_response(
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
     let replayed = |_: &AppliedView<'_>, ctx: &mut Ctx<'_>| match replay(ctx, request, encrypted) {
         Err(DecideError::Answer(AnswerError::UnknownEpoch { .. })) => Err(outcome_unknown(
-            "it was done before, but the domain key that its answer was kept under is retired",
+            "an earlier attempt took effect, but the domain key of its stored response is retired",
         )),
         replayed => replayed.map_err(decision_failed),
     };
     with_context(hosted, caller, now_ms, replayed).unwrap_or_else(|| {
-        Err(outcome_unknown("it was done before, but this node was sealed meanwhile"))
+        Err(outcome_unknown("an earlier attempt took effect, but this node was sealed meanwhile"))
     })
 }
 
-/// A decision failed for a reason that is ours: it goes to the log, not to the caller.
+/// Logs an internal error, and hides the details from the caller.
 fn decision_failed(error: impl std::fmt::Display) -> RequestError {
     error!(%error, "a decision failed");
     unavailable("internal error; the node's log has the reason")

@@ -1,6 +1,7 @@
-//! Audit entries of what a node does itself: unsealing, opening, sealing, init, releases of shares.
+//! Audit entries for a node's own actions: unsealing, opening, sealing, init and releases of
+//! shares.
 //!
-//! A sealed node writes nothing into the domain. Its entries wait in memory, and follow when the node is open.
+//! A sealed node cannot commit. The entries of a sealed node wait in memory until the node opens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,26 +20,26 @@ use crate::execute::commit::{COMMIT_TIMEOUT, NextStep, commit_decision};
 use crate::hosted::records::Guards;
 use crate::hosted::{DEFERRED_EVENTS_MAX, HostedDomain};
 
-/// Before an entry that was not taken is tried again.
+/// The pause after a failed commit of a deferred entry.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// How long a caller waits for an entry that may also follow later.
+/// How long a caller waits for a commit before the entry is deferred.
 const DEFER_AFTER: Duration = Duration::from_secs(1);
 
-/// What happened, before it is dated and encrypted.
+/// The contents of an audit entry, without the time.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SystemEvent {
-    /// Whose order it was. None: the node did it by itself.
+    /// `None` if the node acted by itself.
     pub(crate) caller: Option<Caller>,
     pub(crate) action: &'static str,
     pub(crate) resources: Vec<String>,
-    /// Sorted by name when the entry is made.
+    /// The audit entry sorts the parameters by name.
     pub(crate) parameters: Vec<(&'static str, String)>,
-    /// Empty: it succeeded.
+    /// The reason for a refusal. Empty on success.
     pub(crate) refused: String,
 }
 
 impl SystemEvent {
-    /// What a caller ordered, or was refused.
+    /// An event caused by `caller`.
     pub(crate) fn by(caller: &Caller, action: &'static str, resources: Vec<String>) -> Self {
         Self { caller: Some(caller.clone()), action, resources, ..Self::default() }
     }
@@ -63,7 +64,7 @@ impl SystemEvent {
         keyring.seal_entry(&entry, &mut SystemEntropy)
     }
 
-    /// The entry itself.
+    /// The plaintext audit entry.
     pub(crate) fn entry(&self, node: &str, region: &str, now_ms: u64) -> Entry {
         let caller = self.caller.clone().unwrap_or_else(|| Caller::node(node));
         let pair = |(name, value): &(&str, String)| Pair {
@@ -85,10 +86,10 @@ impl SystemEvent {
     }
 }
 
-/// Commits an entry, with the writes that go with it, under guards read afresh at each attempt.
+/// Commits an audit entry together with `writes`.
 ///
-/// `guards` is asked anew after a conflict, and may refuse. If sealed records are written, they must
-/// have the domain keys among them, as the keyring that sealed knew them.
+/// `guards` is called again after each conflict, and may abort. For writes of encrypted records,
+/// the guards must include the domain keys of the encrypting keyring.
 pub(crate) async fn commit_event(
     hosted: &HostedDomain,
     event: &SystemEvent,
@@ -117,8 +118,8 @@ async fn commit_entry(
     Ok(commit_decision(hosted, Instant::now() + COMMIT_TIMEOUT, txn).await?.revision)
 }
 
-/// Commits writes that were worked out from records as these guards have them. If one of those has
-/// changed nothing is committed, and the caller works it out anew or leaves it to whoever was first.
+/// Commits `writes` under fixed guards, without a retry. After a conflict, the caller either starts
+/// over or leaves the work to the faster node.
 pub(crate) async fn commit_event_once(
     hosted: &HostedDomain,
     event: &SystemEvent,
@@ -130,7 +131,7 @@ pub(crate) async fn commit_event_once(
     commit_event(hosted, event, writes, once).await
 }
 
-/// Commits an entry that rests on nothing.
+/// Commits an audit entry without guards or writes.
 pub(crate) async fn record_event(
     hosted: &HostedDomain,
     event: &SystemEvent,
@@ -138,7 +139,7 @@ pub(crate) async fn record_event(
     commit_event(hosted, event, &[], || Ok(BTreeMap::new())).await
 }
 
-/// Commits an entry of a node that is about to open, encrypted with its new keyring.
+/// Commits an audit entry during opening, before `keyring` is installed.
 pub(crate) async fn record_event_with(
     hosted: &HostedDomain,
     keyring: &Keyring,
@@ -148,8 +149,8 @@ pub(crate) async fn record_event_with(
     commit_entry(hosted, encrypt, &[], || Ok(BTreeMap::new())).await
 }
 
-/// Commits an entry of something that needs no quorum, such as an unsealing: at once if a majority takes the entry soon,
-/// else as soon as this node is open and a majority does.
+/// Audits an action that needs no quorum, such as unsealing. If the entry cannot be committed
+/// quickly, a background task commits the entry once this node is open and has a quorum.
 pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event: SystemEvent) {
     if hosted.is_open()
         && matches!(
@@ -159,7 +160,7 @@ pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event:
     {
         return;
     }
-    // Whoever may call can be refused often. That must not keep out what succeeded.
+    // Any caller can cause many refusals, so half of the queue is reserved for successes.
     let has_room = event.refused.is_empty()
         || hosted.deferred_events.available_permits() > DEFERRED_EVENTS_MAX / 2;
     let permit = Arc::clone(&hosted.deferred_events).try_acquire_owned();
@@ -168,7 +169,9 @@ pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event:
         let certificate_serial = caller.as_ref().map(|caller| &caller.certificate_serial);
         warn!(
             action,
-            certificate_serial, refused, "too many audit entries wait: only this line tells"
+            certificate_serial,
+            refused,
+            "audit entry dropped: too many entries are waiting for an open node with a quorum. This line is the only record"
         );
         return;
     };
@@ -176,7 +179,7 @@ pub(crate) async fn record_or_defer_event(hosted: &Arc<HostedDomain>, mut event:
     let hosted = Arc::downgrade(hosted);
     tokio::spawn(async move {
         while let Some(mut opened) = hosted.upgrade().map(|hosted| hosted.watch_open()) {
-            // Without the domain in hand: the node may give it up.
+            // Wait without a strong reference, because the node may abandon the domain.
             let _ = opened.wait_for(|is_open| *is_open).await;
             let Some(hosted) = hosted.upgrade() else { break };
             if record_event(&hosted, &event).await.is_ok() {

@@ -9,10 +9,11 @@ use tokio::sync::Semaphore;
 use crate::error::{RequestError, unavailable};
 use crate::hosted::HostedDomain;
 
-/// Every caller may read old hashes, and each reading takes up to a whole file of the audit log in memory.
+/// Limits concurrent reads. Every caller may request old hashes, and each read may load a whole
+/// segment file into memory.
 static READ_PERMITS: Semaphore = Semaphore::const_new(2);
 
-/// The chain's hash after `size` steps.
+/// The hash of the chain after `size` entries.
 pub(crate) async fn audit_hash_at(
     hosted: &Arc<HostedDomain>,
     size: u64,
@@ -28,7 +29,7 @@ pub(crate) async fn audit_hash_at(
         .ok_or_else(|| unavailable("that entry is not here"))
 }
 
-/// Reads steps off the disk, beside the async threads.
+/// Reads chain entries from disk on a blocking thread.
 pub(crate) async fn read_chain_entries(
     hosted: &Arc<HostedDomain>,
     first: u64,
@@ -37,7 +38,7 @@ pub(crate) async fn read_chain_entries(
     let hosted = Arc::clone(hosted);
     let permit = READ_PERMITS.acquire().await;
     let entries = move || {
-        // Held until the reading has ended, whether the caller still waits for it or not.
+        // Hold the permit until the read ends, even if the caller has given up.
         let _held = permit;
         hosted.replica.steps(first, end)
     };

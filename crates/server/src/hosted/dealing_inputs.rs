@@ -11,9 +11,11 @@ use crate::error::{RequestError, unavailable};
 use crate::hosted::HostedDomain;
 use crate::hosted::records::{Guards, read_with_guard};
 
-/// The records that a dealing rests on, and guards on exactly this reading of them. New root keys are encrypted to the
-/// operator key, so this node's share must confirm the record. If it does not, a member that was stolen has changed the
-/// record, and the next dealing brings the real one back.
+/// Reads the inputs of a dealing, with guards from the same view.
+///
+/// New root keys are encrypted to the operator key, so this node's share must confirm the operator
+/// key record. A mismatch means tampering by a stolen member, and the next dealing restores the
+/// genuine record.
 pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), RequestError> {
     read_inputs(hosted, |epochs, record| {
         let (seal, newest) = (hosted.seal(), epochs.newest().number);
@@ -35,14 +37,14 @@ pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), 
     })
 }
 
-/// The same for a node without a share, which believes the record.
+/// Like [`dealing_inputs`], for a node without a share. Trusts the operator key record.
 pub(crate) fn unconfirmed_dealing_inputs(
     hosted: &HostedDomain,
 ) -> Result<(Ground, Guards), RequestError> {
     read_inputs(hosted, |_, record| record.map_err(|error| unavailable(error.to_string())))
 }
 
-/// The records, with the operator key that `confirm` makes of its record.
+/// Reads the records. `confirm` chooses the operator key.
 fn read_inputs(
     hosted: &HostedDomain,
     confirm: impl FnOnce(
@@ -54,7 +56,8 @@ fn read_inputs(
     let (epochs, epochs_guard) = read_with_guard(&view, Kind::ShareEpoch)?;
     let (keys, keys_guard) = read_with_guard(&view, Kind::DomainKeys)?;
     let (operator, operator_guard) = read_with_guard(&view, Kind::OperatorKey)?;
-    // `confirm` locks the seal, and others read the records while they hold the seal.
+    // Avoid a deadlock: `confirm` locks the seal, and other tasks read records while holding the
+    // seal.
     drop(view);
     let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
     let domain_keys = DomainKeys::decode(keys.as_ref())

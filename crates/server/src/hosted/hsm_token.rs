@@ -1,18 +1,19 @@
-//! This node's token: wraps and unwraps its shares, each under a key of its own epoch.
+//! The node's HSM token, which wraps each share under a separate key for the share epoch.
 //!
-//! A key is called `conclave/<domain>/<Raft id>/<epoch>`, so several nodes can share a token.
+//! Key labels have the form `conclave/<domain>/<Raft id>/<epoch>`, so several nodes can share an
+//! HSM token.
 
 use conclave_crypto::Secret;
 use conclave_crypto::sharing::Share;
 use conclave_hsm::{Hsm, HsmError, KeyLabel, Settings};
 use conclave_seal::{DomainId, EpochNumber, RaftId, WrappedShare};
 
-/// The token of one node in one domain.
+/// The connection to the HSM for a node in a domain.
 pub(crate) struct HsmToken {
     hsm: Hsm,
     domain: DomainId,
     raft_id: RaftId,
-    /// The node's name, which the wrap is bound to.
+    /// The node's name, part of the associated data of a wrapped share.
     name: String,
 }
 
@@ -27,7 +28,7 @@ impl HsmToken {
         Self { hsm: Hsm::start(settings), domain, raft_id, name }
     }
 
-    /// Wraps a share of this node, under a key that is made for its epoch if there is none.
+    /// Wraps a share of this node. Generates the key for the epoch on first use.
     pub(crate) async fn wrap(
         &self,
         epoch: EpochNumber,
@@ -39,13 +40,13 @@ impl HsmToken {
         Ok(WrappedShare::by_token(self.domain, epoch, share.x, wrapped))
     }
 
-    /// What a wrapped share of this node holds.
+    /// Decrypts a wrapped share of this node.
     pub(crate) async fn unwrap(&self, share: &WrappedShare) -> Result<Secret, HsmError> {
         let aad = WrappedShare::token_aad(self.domain, share.epoch, share.x, &self.name);
         self.hsm.unwrap(self.label(share.epoch), aad, share.wrapped().to_vec()).await
     }
 
-    /// Destroys the keys of the epochs that `is_gone`; how many there were.
+    /// Destroys the keys of the epochs selected by `is_gone`. Returns the number of destroyed keys.
     pub(crate) async fn destroy_keys(
         &self,
         is_gone: impl Fn(EpochNumber) -> bool,
@@ -61,12 +62,12 @@ impl HsmToken {
         Ok(destroyed)
     }
 
-    /// Closes the session, before the process ends; whether no call is under way any more.
+    /// Closes the session at shutdown. Returns false if a call still hangs.
     pub(crate) async fn stop(&self) -> bool {
         self.hsm.stop().await
     }
 
-    /// How it is, for people.
+    /// The state of the connection, for `conclave status`.
     pub(crate) fn status(&self) -> String {
         self.hsm.status().to_string()
     }

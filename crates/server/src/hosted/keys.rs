@@ -10,16 +10,16 @@ use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpoc
 use crate::hosted::HostedDomain;
 
 impl HostedDomain {
-    /// Lends the keyring, if the node is open. Nobody can keep the keyring, so sealing wipes all keys.
+    /// Lends the keyring, if the node is open. Callers cannot keep the keyring, so a wipe reaches
+    /// all keys.
     pub(crate) fn with_keyring<T>(&self, work: impl FnOnce(Option<&Keyring>) -> T) -> T {
         work(self.keyring.read().unwrap_or_else(PoisonError::into_inner).as_ref())
     }
 
-    /// Reads the keyring anew if a record that it was read from has changed, and says whether that
-    /// made another one.
+    /// Reloads the keyring if its records have changed. Returns whether the keyring was replaced.
     ///
     /// # Errors
-    /// If those records cannot be read with the root key that this node holds.
+    /// If this node's root key does not decrypt the records.
     pub(crate) fn refresh_keyring(&self) -> Result<bool, KeyringError> {
         let next = self.with_keyring(|keyring| match keyring {
             Some(keyring) => keyring.refreshed(&self.replica.view()),
@@ -37,16 +37,17 @@ impl HostedDomain {
         }
     }
 
-    /// Whether the disk has something that this node cannot check, because the node has no share of this epoch.
+    /// Whether the disk has unverifiable contents, because the node has no share of `epoch`.
     pub(crate) fn has_foreign_disk(&self, epoch: EpochNumber) -> bool {
         self.replica.disk_key().is_none()
             && self.seal().kept_share(epoch).is_none()
             && !self.replica.was_blank()
     }
 
-    /// Checks, before this node takes part, that nobody else wrote to its disk while the node was stopped.
+    /// Checks for tampering with the disk of the stopped node, before the node takes part in Raft.
     ///
-    /// Only the share of this epoch can tell: an older share may be a copy from somebody who knows the older root key.
+    /// Only the share of `epoch` can authenticate the disk: an attacker with an older root key
+    /// could have forged an older share.
     fn check_disk(&self, seal: &NodeSeal, epoch: EpochNumber, root: &Key) -> Result<(), String> {
         const CHANGED: &str = "the Raft log or the snapshot was changed while this node was stopped; \
                                find out by whom, and replace the node";
@@ -57,10 +58,11 @@ impl HostedDomain {
             None => self.dir.recovered_disk_key(epoch, root).map(|key| vec![key]),
         };
         let key = match (self.replica.disk_key(), kept) {
-            // A share that came with another root key said who wrote the disk. This share must say the same.
+            // The share of another root key has authenticated the disk. Both shares must have the
+            // same disk key.
             (Some(key), Some(keys)) if keys.iter().all(|kept| !kept.ct_eq(&key)) => None,
-            // An open node gets root keys before its shares. On a node that is not open yet, an attacker's root key may have
-            // said who wrote the disk.
+            // An open node gets root keys before its shares. Before opening, however, the disk key
+            // may stem from an attacker's root key.
             (Some(_), None) if !self.is_open() => None,
             (Some(_), _) => return Ok(()),
             (None, Some(keys)) => self.replica.wrote_disk(keys),
@@ -73,7 +75,7 @@ impl HostedDomain {
         self.replica.set_disk_key(key).map_err(|error| error.to_string())
     }
 
-    /// Takes the root key of a new dealing, unless this node was sealed meanwhile.
+    /// Installs the root key of a new dealing, unless this node was sealed meanwhile.
     pub(crate) fn adopt_root(&self, epoch: EpochNumber, root: Key) {
         let mut seal = self.seal();
         if seal.state() == SealState::Open && seal.adopt(epoch, &root) {
@@ -82,7 +84,8 @@ impl HostedDomain {
         }
     }
 
-    /// Takes a root key that the seal knows of: this node can prove to be open, and takes part in Raft.
+    /// Installs a root key after the seal has accepted the key. The node can then prove to be open,
+    /// and takes part in Raft.
     pub(crate) fn install_root(&self, epoch: EpochNumber, root: Key) {
         let seal = self.seal();
         if seal.state() != SealState::Open
@@ -92,27 +95,28 @@ impl HostedDomain {
             return;
         }
         if let Err(reason) = self.check_disk(&seal, epoch, &root) {
-            // Without a share of this epoch, only another root key can tell who wrote the disk.
+            // Without a share of this epoch, only another root key can authenticate the disk.
             match seal.kept_share(epoch) {
                 Some(_) => self.replica.give_up(reason),
                 None => self.set_detail(
-                    "nothing shows who wrote the disk of this node; replace the node, or begin its recovery again",
+                    "cannot authenticate the disk of this node; replace the node, or begin its recovery again",
                 ),
             }
             return;
         }
-        // Before the new root key comes: there is room for three, and a member that was away may have only the oldest that
-        // counts. Of the dealings that are newer than the records, only the last one can still be committed.
+        // Free a slot first: only three root keys fit, and a returning member may have only the
+        // oldest valid key. Among the dealings newer than the records, only the last dealing can
+        // still be committed.
         if let Some(epochs) = self.share_epochs() {
             self.credentials.retain(|held| held >= epoch || epochs.get(held).is_some());
         }
         let is_new = self.credentials.insert(epoch, root);
-        // The last root key never goes, so an older one that was alone until now may still be here.
+        // `retain` never removes the last root key, so an obsolete key may have survived until now.
         if let Some(epochs) = self.share_epochs() {
             self.drop_old_roots(&epochs, &seal);
         }
         if is_new {
-            // Open connections were made without this proof.
+            // Existing connections lack the proof for the new key.
             self.replica.reconnect();
         }
         self.replica.take_part(true);
@@ -120,10 +124,11 @@ impl HostedDomain {
         self.root_received.notify_one();
     }
 
-    /// The keyring that `root` opens. It must have an identity key of the domain, so nobody can plant other records.
+    /// Decrypts the keyring with `root`. The keyring must contain an identity key of the domain, so
+    /// an attacker cannot plant other records.
     ///
     /// # Errors
-    /// If the records do not open with `root`.
+    /// If `root` does not decrypt the records.
     pub(crate) fn decrypt_keyring(&self, root: &Key) -> Result<Keyring, KeyringError> {
         let keyring = Keyring::open(root, &self.replica.view())?;
         let proof = keyring.identity_key().sign(&[]);
@@ -135,10 +140,11 @@ impl HostedDomain {
         }
     }
 
-    /// The keyring that a root key of this node opens, if that root key is newer than the present keyring.
+    /// Decrypts the keyring with the newest valid root key, if the current keyring has an older
+    /// root key or is missing.
     ///
     /// # Errors
-    /// If the records do not open with a root key that counts.
+    /// If a valid root key does not decrypt the records.
     pub(crate) fn next_keyring(&self) -> Result<Option<Keyring>, KeyringError> {
         let present = self.with_keyring(|keyring| keyring.map(Keyring::root_epoch));
         let roots = self.credentials.roots();
@@ -154,19 +160,18 @@ impl HostedDomain {
         }
     }
 
-    /// Whether this node has a root key.
     pub(crate) fn holds_root(&self) -> bool {
         !self.credentials.roots().is_empty()
     }
 
-    /// Puts the keyring in place: the node is open. Unless it was sealed while it opened.
+    /// Installs the keyring, which opens the node. Returns false if the node was sealed meanwhile.
     pub(crate) fn open(&self, keyring: Keyring) -> bool {
         let seal = self.seal();
         let may_open = seal.state() == SealState::Open && self.unseal_disabled.is_none();
         if may_open {
             let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
             self.credentials.set_identity_key(keyring.identity_key().duplicate());
-            // Two root keys may come at once, and the older one last.
+            // Two root keys may arrive concurrently and out of order.
             if held.as_ref().is_none_or(|held| held.root_epoch() <= keyring.root_epoch()) {
                 *held = Some(keyring);
             }
@@ -179,7 +184,8 @@ impl HostedDomain {
         may_open
     }
 
-    /// From now on, former members need the newest root key. New members need it too: a removed machine may have had the name.
+    /// Requires the newest root key from former members. The same applies to new members, because a
+    /// removed machine may have had the name.
     pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) {
         let Members { members, former, .. } = self.members().unwrap_or_default();
         let is_new = |member: &Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
@@ -189,8 +195,9 @@ impl HostedDomain {
         self.credentials.set_removed(removed.collect(), epochs.newest().number);
     }
 
-    /// Wipes the root keys of dealings that do not count any more. A root key that is newer than the records may come from a
-    /// stolen member, so the key stays only with its share. A new node has no share yet.
+    /// Wipes the root keys of obsolete dealings. A root key newer than the records may come from a
+    /// stolen member, so such a key stays only with its share. A new node has no share yet, and is
+    /// exempt.
     pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, seal: &NodeSeal) {
         let (newest, since_theft) = (epochs.newest().number, seal.since_theft());
         let has_share = |epoch| seal.kept_share(epoch).is_some() || seal.kept().is_empty();
@@ -198,7 +205,7 @@ impl HostedDomain {
         self.credentials.retain(|epoch| epoch >= since_theft && is_valid(epoch));
     }
 
-    /// Wipes the keyring and everything opened with it, and takes no part in Raft any more.
+    /// Wipes the keyring and all decrypted records, and stops taking part in Raft.
     pub(crate) fn drop_keyring(&self) {
         self.replica.take_part(false);
         *self.keyring.write().unwrap_or_else(PoisonError::into_inner) = None;
@@ -207,13 +214,13 @@ impl HostedDomain {
         self.credentials.wipe_and_disconnect();
     }
 
-    /// Wipes every key and the own share: the node is sealed.
+    /// Seals the node: wipes every key and the node's share from memory.
     pub(crate) fn wipe(&self) {
         self.seal().seal_now();
         self.drop_keyring();
     }
 
-    /// As [`Hosted::wipe`], until an operator ends it.
+    /// Like [`Self::wipe`], and the node stays sealed until an operator acts.
     pub(crate) fn wipe_by_operator(&self) {
         self.seal().seal_by_order();
         self.drop_keyring();

@@ -26,35 +26,36 @@ use crate::config::Config;
 use crate::data_dir::domain::DomainDir;
 use crate::peer::credentials::Credentials;
 
-/// Audit entries that wait until the node is open. What comes after is in the log of the node only.
+/// How many audit entries may wait for the node to open. Further events appear only in the node's
+/// log.
 pub(crate) const DEFERRED_EVENTS_MAX: usize = 1_000;
 
-/// One domain on this node.
+/// The state of the domain on this node.
 pub(crate) struct HostedDomain {
     pub(crate) dir: DomainDir,
     pub(crate) name: String,
     pub(crate) region: String,
-    /// How many keys the domain may have, as far as this node makes them.
+    /// The quota of keys in the domain, enforced when this node creates a key.
     pub(crate) keys_max: u32,
     pub(crate) replica: Replica,
-    /// The node's HSM, if it is configured with one.
+    /// The node's HSM, if configured.
     pub(crate) token: Option<HsmToken>,
     pub(crate) cache: Cache,
-    /// Wakes the task in `tending.rs`: a share, a root key or a share epoch has changed.
+    /// Wakes the share reconciler after a change of a share, a root key or a share epoch.
     pub(crate) shares_changed: Arc<Notify>,
-    /// How far this node, while it leads, is with sealing records again.
+    /// Counted only on the leader.
     pub(crate) reencryption: ReencryptionProgress,
     pub(crate) releaser: Giver,
     seal: Mutex<NodeSeal>,
     keyring: RwLock<Option<Keyring>>,
     info: RwLock<Option<Arc<DomainInfo>>>,
-    /// Why the node is not open, for people.
+    /// Why the node is not open, for `conclave status`.
     detail: Mutex<String>,
-    /// One permit for each audit entry that may wait until the node is open.
+    /// A permit for each deferred audit entry.
     pub(crate) deferred_events: Arc<Semaphore>,
     /// Held while the disk gets another key, and while a share is stored together with the key in use.
     pub(crate) changing_disk_key: tokio::sync::Mutex<()>,
-    /// A root key has come.
+    /// Wakes the opener after a new root key.
     pub(crate) root_received: Notify,
     opened: watch::Sender<bool>,
     pub(crate) credentials: Arc<Credentials>,
@@ -99,13 +100,14 @@ impl HostedDomain {
         }
     }
 
-    /// By which this node recognizes open nodes of the domain: the domain id in the configuration, which may be newer than
-    /// [`Hosted::domain_id`].
+    /// The domain id for recognizing open nodes. The id comes from the configuration and may be
+    /// newer than [`Self::domain_id`].
     pub(crate) fn known_id(&self) -> DomainId {
         self.known_id
     }
 
-    /// What the folder, the records and calls between nodes are bound to. It never changes.
+    /// The permanent domain id. The data directory, the records and calls between nodes are bound
+    /// to this id.
     pub(crate) fn domain_id(&self) -> DomainId {
         DomainId(self.dir.domain_id)
     }
@@ -114,12 +116,13 @@ impl HostedDomain {
         RaftId(self.dir.raft_id)
     }
 
-    /// The node's own share and its way to the root key.
+    /// Locks the seal: the state machine for the node's share and the reconstruction of the root
+    /// key.
     pub(crate) fn seal(&self) -> MutexGuard<'_, NodeSeal> {
         self.seal.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// sealed, share-ready or open. Open only once the keyring is in place.
+    /// Sealed, share-ready or open. The node counts as open only after the keyring is installed.
     pub(crate) fn state(&self) -> SealState {
         if self.is_open() {
             return SealState::Open;
@@ -134,18 +137,17 @@ impl HostedDomain {
         self.keyring.read().unwrap_or_else(PoisonError::into_inner).is_some()
     }
 
-    /// Why this node must stay sealed whatever it is given, if it must: a self-test failed. Whoever
-    /// unwraps a share or takes a key asks first.
+    /// The message of a failed self-test, after which the node must stay sealed. Check this before
+    /// unwrapping a share or accepting a key.
     pub(crate) fn unseal_disabled(&self) -> Option<&str> {
         self.unseal_disabled.as_deref()
     }
 
-    /// Whether this node is open, now and later.
+    /// Subscribes to changes of [`Self::is_open`].
     pub(crate) fn watch_open(&self) -> watch::Receiver<bool> {
         self.opened.subscribe()
     }
 
-    /// Waits until this node is open.
     pub(crate) async fn wait_until_open(&self) {
         // The sender lives as long as `self`.
         let _ = self.watch_open().wait_for(|is_open| *is_open).await;

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-/// How many records are still under older domain keys than one, as far as this node has counted.
+/// The number of records under older domain keys, as last counted by this node.
 #[derive(Debug, Default)]
 pub(crate) struct ReencryptionProgress(Mutex<Option<StaleCount>>);
 
@@ -13,8 +13,8 @@ struct StaleCount {
 }
 
 impl ReencryptionProgress {
-    /// How many are under older ones than `newest`. `None`: this node does not seal them again, or is
-    /// still counting.
+    /// The number of records under keys older than `newest`. `None` if this node is not
+    /// re-encrypting, or is still counting.
     pub(crate) fn left(&self, newest: u32) -> Option<u64> {
         self.lock().filter(|counted| counted.newest == newest).map(|counted| counted.left)
     }

@@ -13,7 +13,7 @@ use crate::error::{RequestError, permission_denied, unavailable};
 use crate::hosted::HostedDomain;
 use crate::peer::credentials::PeerProof;
 
-/// The records that say who is a member and holds a root key that counts.
+/// The records behind a membership check: the members and the valid root keys.
 const MEMBERSHIP_RECORDS: [Kind; 3] = [Kind::Members, Kind::Admissions, Kind::ShareEpoch];
 
 /// The guards of a txn, by record.
@@ -27,7 +27,7 @@ impl HostedDomain {
         M::decode(blob.as_ref()).ok()
     }
 
-    /// Whether the record is there, readable or not.
+    /// Whether the record exists, even if unreadable.
     fn has_record(&self, kind: Kind) -> bool {
         self.replica.view().digest(&RecordId::singleton(kind)).is_some()
     }
@@ -39,7 +39,7 @@ impl HostedDomain {
         ShareEpochs::parse(&blob).ok()
     }
 
-    /// What the records say about dealings, once the domain has any.
+    /// The share epochs together with the share counter. `None` before init.
     pub(crate) fn dealings(&self) -> Option<Dealings> {
         let view = self.replica.view();
         let blob = |kind| view.blob(&RecordId::singleton(kind)).ok()?;
@@ -56,7 +56,7 @@ impl HostedDomain {
         OperatorKeyRecord::parse(&blob).ok()
     }
 
-    /// The members as applied here; none before the domain is founded.
+    /// The members as applied here. `None` before init.
     pub(crate) fn members(&self) -> Option<Members> {
         self.public_record(Kind::Members)
     }
@@ -67,7 +67,7 @@ impl HostedDomain {
         members.iter().any(|member| member.raft_id == self.raft_id().0)
     }
 
-    /// Whether this node leads a recovered domain and has yet to become its only member.
+    /// Whether this node was recovered and has yet to become the only member.
     pub(crate) fn is_recovery_pending(&self) -> bool {
         self.dir.recovered.is_some() && self.members().is_some() && !self.is_member()
     }
@@ -77,7 +77,7 @@ impl HostedDomain {
         self.public_record(Kind::Admissions).unwrap_or_default()
     }
 
-    /// The domain's name and account, once it is founded.
+    /// The domain's name and account. `None` before init.
     pub(crate) fn info(&self) -> Option<Arc<DomainInfo>> {
         if let Some(info) = &*self.info.read().unwrap_or_else(PoisonError::into_inner) {
             return Some(Arc::clone(info));
@@ -88,19 +88,19 @@ impl HostedDomain {
         Some(info)
     }
 
-    /// The domain's name, or empty before it is founded.
+    /// The domain's name. Empty before init.
     pub(crate) fn domain_name(&self) -> String {
         self.info().map(|info| info.name.clone()).unwrap_or_default()
     }
 
-    /// Whether the replica has applied the txn that founds the domain.
+    /// Whether the replica has applied the first txn of the domain.
     pub(crate) fn is_initialized(&self) -> bool {
         self.has_record(Kind::Domain)
     }
 
-    /// Whether a node of that name is a member or admitted, as applied here. Before the first
-    /// members are known here every node of the cluster may call: founding needs it, and a learner
-    /// hears of the members from the leader.
+    /// Whether the node `name` is a member or admitted. True for every name until the members
+    /// record arrives: init needs calls between nodes, and a learner gets the record from the
+    /// leader.
     pub(crate) fn is_member_or_admitted(&self, name: &str) -> bool {
         let Some(members) = self.members() else { return !self.has_record(Kind::Members) };
         members.members.iter().any(|member| member.name == name)
@@ -109,8 +109,9 @@ impl HostedDomain {
             })
     }
 
-    /// Checks that the caller is a member, and holds a root key that counts by the records as applied here. This node may still
-    /// hold an older root key, which somebody who was removed has too.
+    /// Checks that the caller is a member and holds a valid root key according to the applied
+    /// records. A plain proof is not enough, because this node may still share an older root key
+    /// with a removed node.
     ///
     /// # Errors
     /// Permission denied.
@@ -119,7 +120,7 @@ impl HostedDomain {
         name: &str,
         proof: Option<&PeerProof>,
     ) -> Result<(), RequestError> {
-        // Each message of a node comes here, so the records are not read again before they change.
+        // Every message from a peer is checked, so the result is cached until the records change.
         let records = {
             let view = self.replica.view();
             MEMBERSHIP_RECORDS.map(|kind| view.digest(&RecordId::singleton(kind)))
@@ -138,19 +139,17 @@ impl HostedDomain {
                 proof.set_member_in(state);
                 Ok(())
             }
-            _ => Err(permission_denied(format!(
-                "{name} has not proved to hold a root key that counts"
-            ))),
+            _ => Err(permission_denied(format!("{name} has not proved to hold a valid root key"))),
         }
     }
 
-    /// Whether a node of that name was removed, as applied here.
+    /// Whether `name` is among the former members.
     pub(crate) fn has_removed(&self, name: &str) -> bool {
         self.members().is_some_and(|members| members.former.iter().any(|former| former == name))
     }
 }
 
-/// A public record and its guard, from one reading.
+/// Reads a public record and its guard from the same view.
 pub(crate) fn read_with_guard(
     view: &impl View,
     kind: Kind,

@@ -5,14 +5,14 @@ pub(crate) const NO_QUORUM: &str =
     "no quorum: this node reaches no leader with a majority of the voters";
 
 /// The status of a removed node.
-pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node list` at another node agrees, stop this node and empty its data folder";
+pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node list` at another node agrees, stop this node and empty its data directory";
 
-/// The status of a node that belongs to the group before a recovery.
-pub(crate) const LEFT_BEHIND: &str = "operators let another node go on with the domain alone, after a quorum was lost; if `conclave status` there agrees, stop this node and empty its data folder";
+/// The status of a node from the old group after a recovery.
+pub(crate) const LEFT_BEHIND: &str = "operators let another node go on with the domain alone, after a quorum was lost; if `conclave status` there agrees, stop this node and empty its data directory";
 
 /// The status of a member without a share of the newest dealing.
-pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave node replace` brings it back with an empty data folder";
+pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave node replace` brings it back with an empty data directory";
 
-/// What such a node says of itself.
+/// The status of a recovered node before `conclave operator recover`.
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave operator recover` with k operator shares \
      opens it and makes it the only member";

@@ -33,14 +33,14 @@ use crate::membership::verify::{check_nodes, member_record, verify_node};
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
-/// The most nodes that one change adds.
+/// The limit on new nodes in a single change.
 const ADDED_MAX: usize = 8;
-/// For so long, a command that replaces a node may be retried.
+/// How long a `conclave node replace` may be retried.
 const RETRY_WINDOW_MS: u64 = 15 * 60 * 1_000;
 /// How long a learner may take to copy the records and the audit log.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Admits nodes, waits until they have caught up, and makes them voters in one change.
+/// Admits nodes, waits for their catch-up, and promotes all new nodes to voters in a single change.
 pub(crate) async fn add_nodes(
     procedure: &AdminProcedure<'_>,
     request: &AddNodesRequest,
@@ -84,7 +84,7 @@ pub(crate) async fn add_nodes(
             }
             Some(_) if !description.domain_id.is_empty() => {
                 return Err(precondition(format!(
-                    "{} still has its disk; if it shall be replaced, stop it and empty its data folder first",
+                    "{} still has its disk; if it shall be replaced, stop it and empty its data directory first",
                     new.name
                 )));
             }
@@ -100,7 +100,7 @@ pub(crate) async fn add_nodes(
         }
         if !description.domain_id.is_empty() && description.domain_id != hosted.domain_id().0 {
             return Err(precondition(format!(
-                "{} belongs to another domain; stop it, empty its data folder, and add it again",
+                "{} belongs to another domain; stop it, empty its data directory, and add it again",
                 new.name
             )));
         }
@@ -114,10 +114,12 @@ pub(crate) async fn add_nodes(
     }
     let mut joiners = Vec::new();
     for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {
-        // Again, with guards: a second process may be using the same approvals at another member.
+        // Check again, with guards: a second process may be using the same approvals at another
+        // member.
         let guards = procedure.check_approvals_unused(new, &verified, approvals)?;
         let description = verified.description.clone();
-        // Not the start key: the start key of a node with a join token comes from the token, which somebody may find later.
+        // Do not use the start key: with a join token, the start key derives from the token, and
+        // the token may leak later.
         let admission_key = HpkePublicKey::from_bytes(&description.admission_key)
             .map_err(|_| precondition(format!("{} has no key for the root key", new.name)))?;
         let raft_id = match procedure.find_earlier_admission(new, &description) {
@@ -147,7 +149,7 @@ pub(crate) async fn add_nodes(
         let request = AdmitRequest { domain_id, raft_id, root_key };
         call(STEP_TIMEOUT, client.admit(request)).await.map_err(|error| {
             let message = format!(
-                "{} does not let itself be admitted, and may have the root key now; the unverified reason: {}",
+                "{} did not confirm its admission, and may have the root key now; the unverified reason: {}",
                 new.name,
                 error.message
             );
@@ -183,8 +185,8 @@ pub(crate) async fn add_nodes(
     procedure.deal(DealingChange::members_change(next, members_guard, must_store)).await.map(drop)
 }
 
-/// Adds the node `name`, which asks for this with a join token. k operators approved its start code in advance, so nobody
-/// else has to.
+/// Adds the node `name` at its own request. The join token carries the advance approvals of k
+/// operators for the start code.
 pub(crate) async fn add_node_with_token(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -198,13 +200,14 @@ pub(crate) async fn add_node_with_token(
     let start_code = start_code_of(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };
     if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
-        // Only here: a thief of the TLS key must not keep out the node that has the approvals.
+        // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
+        // approvals.
         check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
         let error = audit_refusal(hosted, &caller, name, error).await;
         return Err(permission_denied(error.message));
     }
-    // Whoever adds a node holds up all other changes of the members, so the new node must answer first. And a thief with
-    // approvals and a TLS key takes one place in the queue.
+    // An admission blocks all other membership changes, so the new node must respond first. The
+    // guard limits a thief with approvals and a TLS key to a single place in the queue.
     let _join_guard = JoinGuard::try_acquire(&node.joining, name)
         .ok_or_else(|| unavailable(format!("{name} is being added already")))?;
     verify_node(node, &new).await?;
@@ -212,7 +215,7 @@ pub(crate) async fn add_node_with_token(
     add_nodes(&AdminProcedure { is_approved: true, ..procedure }, &request).await
 }
 
-/// Writes an audit entry about approvals that do not count. Returns the reason.
+/// Audits a refused admission, and returns `reason`.
 async fn audit_refusal(
     hosted: &Arc<HostedDomain>,
     caller: &Caller,
@@ -225,13 +228,13 @@ async fn audit_refusal(
     reason
 }
 
-/// A lock for a name. One process at a time may add this node.
+/// A lock on a node name, against concurrent joins under the same name.
 struct JoinGuard<'a>(&'a Mutex<BTreeSet<String>>, &'a str);
 
 impl<'a> JoinGuard<'a> {
     fn try_acquire(names: &'a Mutex<BTreeSet<String>>, name: &'a str) -> Option<Self> {
         let is_new = names.lock().unwrap_or_else(PoisonError::into_inner).insert(name.to_owned());
-        // A guard that is dropped releases the name, so no guard is made for a refusal.
+        // Dropping a guard releases the name, so create the guard only on success.
         is_new.then(|| Self(names, name))
     }
 }

@@ -59,7 +59,8 @@ impl AdminProcedure<'_> {
         Ok(guards.into())
     }
 
-    /// Each admission has a transaction of its own, so no two nodes have the same log index and Raft id.
+    /// Commits an admission. Each admission has its own transaction, so the log index is a unique
+    /// Raft id.
     pub(super) async fn admit(
         &self,
         new: &InitMember,
@@ -78,7 +79,8 @@ impl AdminProcedure<'_> {
         let displaced =
             admissions.admissions.extract_if(.., is_displaced).filter_map(|it| it.member).last();
         if let Some(displaced) = displaced.filter(|it| it.enrolment_key != member.enrolment_key) {
-            // The join token of that admission stays used, whatever the dates of its approvals are.
+            // The join token of the displaced admission stays used, regardless of the dates of its
+            // approvals.
             let mut members = self.members()?;
             push_former(&mut members.former_keys, displaced.enrolment_key);
             writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
@@ -106,8 +108,9 @@ impl AdminProcedure<'_> {
         Ok(revision)
     }
 
-    /// The Raft id of an earlier admission of this node that broke off. The node continues as the same learner. Raft ids
-    /// grow, so an id above the one that the node had before its admission belongs to this admission.
+    /// The Raft id of an interrupted admission of this node, which continues as the same learner.
+    /// Raft ids increase, so an id above the node's id before the admission belongs to this
+    /// admission.
     pub(super) fn find_earlier_admission(
         &self,
         new: &InitMember,
@@ -135,14 +138,16 @@ pub(super) fn add_node_action(new: &InitMember) -> Action {
     Action::AddNode(AddNode { name, start_code })
 }
 
-/// A join token is good for one membership. The enrolment key derives from it.
+/// Refuses a reused join token. The enrolment key derives from the token, and so identifies the
+/// token.
 fn check_join_token(
     members: &Members,
     new: &InitMember,
     description: &NodeDescription,
     by_token: bool,
 ) -> Result<(), RequestError> {
-    // The Raft id in the answer proves nothing: a thief with the token may claim to be the member.
+    // The Raft id in the description proves nothing: a thief with the token may claim to be the
+    // member.
     let has_key = |member: &Member| member.enrolment_key == description.enrolment_key;
     if members.former_keys.contains(&description.enrolment_key)
         || members.members.iter().any(has_key)
@@ -157,11 +162,12 @@ fn check_join_token(
 
 fn used_before(name: &str) -> RequestError {
     precondition(format!(
-        "{name} was a member before: empty its data folder, and take the old join token out of its configuration"
+        "{name} was a member before: empty its data directory, and take the old join token out of its configuration"
     ))
 }
 
-/// When a node of this name last became a member, as Unix time in milliseconds. 0 for founders and new names.
+/// When a node of this name last became a member, in Unix milliseconds. 0 for initial members and
+/// new names.
 fn last_added_ms(members: &Members, name: &str) -> u64 {
     let present = members.members.iter().map(|it| (&it.name, it.added_ms));
     let former = members.former_members.iter().map(|it| (&it.name, it.added_ms));
@@ -187,7 +193,7 @@ fn push_former<T>(list: &mut Vec<T>, item: T) {
 mod tests {
     use super::*;
 
-    /// A thief has the token and the TLS key of n4, and says what it likes about itself.
+    /// A thief with the join token and the TLS key of n4 can send any description.
     #[test]
     fn a_join_token_is_refused_once_a_member_had_its_key() {
         let member = |key: u8| Member {

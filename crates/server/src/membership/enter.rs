@@ -14,7 +14,7 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::node::start_error::StartError;
 
-/// This node becomes a founder, open from the start.
+/// Enters a new domain during init. The node is open from the start.
 pub(crate) async fn enter_as_initial_member(
     node: &Arc<Node>,
     request: &FoundRequest,
@@ -37,8 +37,8 @@ pub(crate) async fn enter_as_initial_member(
     }
 }
 
-/// The root key that the caller sends to this process. Only a caller who knows the start code and has the identity
-/// key of the domain can send one.
+/// Decrypts and verifies a root key for this process. The sender must know the start code and have
+/// the identity key of the domain.
 fn receive_root_key(
     node: &Node,
     signed: &[u8],
@@ -69,7 +69,8 @@ fn receive_root_key(
     })
 }
 
-/// Opens this node. False: its disk has something that the node cannot check, because the node has no share yet.
+/// Opens this node. Returns false if the disk has contents and the node has no share to verify the
+/// contents.
 fn open_with(hosted: &HostedDomain, (epoch, root): &(EpochNumber, Key)) -> bool {
     if !hosted.seal().adopt(*epoch, root) {
         return true;
@@ -81,7 +82,7 @@ fn open_with(hosted: &HostedDomain, (epoch, root): &(EpochNumber, Key)) -> bool 
     is_checked
 }
 
-/// This node becomes a learner, open from the start.
+/// Enters an existing domain as a learner. The node is open from the start.
 pub(crate) async fn enter_as_learner(
     node: &Arc<Node>,
     caller: &str,
@@ -97,18 +98,18 @@ pub(crate) async fn enter_as_learner(
     let EpochNumber(epoch) = root.0;
     if has_old_id || epoch < node.last_admitted_epoch.fetch_max(epoch, Ordering::Relaxed) {
         return Err(unavailable(
-            "this node has had a later admission; retry, or restart the node with an empty data folder",
+            "this node has had a later admission; retry, or restart the node with an empty data directory",
         ));
     }
     if let Some(hosted) = node.hosted() {
         if !hosted.is_member_or_admitted(caller) {
             return Err(permission_denied(format!("{caller} is no member of this domain")));
         }
-        // An admission that broke off before this node became a member gives way to a new one, and
-        // so does a membership that ended: a Raft id is never used again.
+        // A new admission replaces an interrupted admission or an ended membership. A Raft id is
+        // never reused.
         let is_member = hosted.is_member() && !hosted.has_removed(&node.name);
-        // A member opens with its share only. For a node that is no member yet, only the root key of this call counts: an
-        // earlier one may come from somebody else.
+        // A member opens only with its share. A learner trusts only the root key of this call,
+        // because an earlier key may come from an attacker.
         if is_resumed {
             if is_member {
                 return Ok(());
@@ -125,14 +126,17 @@ pub(crate) async fn enter_as_learner(
         let may_vote = !is_resumed && !hosted.seal().kept().is_empty();
         if is_member || may_vote {
             return Err(precondition(
-                "this node still holds a membership; stop it, empty its data folder, and add it again",
+                "this node still holds a membership; stop it, empty its data directory, and add it again",
             ));
         }
         drop(hosted);
         node.abandon_domain().await.map_err(start_failed)?;
         if is_resumed {
-            // The others remember how far the disk had come under this Raft id.
-            return Err(unavailable("this node begins anew: add it again"));
+            // The other nodes remember the disk position of this Raft id, so the node needs a new
+            // id.
+            return Err(unavailable(
+                "this node has discarded its unfinished admission: add it again",
+            ));
         }
     }
     let hosted = node.enter_domain(domain_id, request.raft_id).await.map_err(start_failed)?;
@@ -145,6 +149,6 @@ fn parse_domain_id(bytes: &[u8]) -> Result<[u8; 16], RequestError> {
 }
 
 fn start_failed(error: StartError) -> RequestError {
-    tracing::error!(%error, "the domain cannot be taken up");
-    unavailable(format!("the domain cannot be taken up here: {error}"))
+    tracing::error!(%error, "cannot enter the domain");
+    unavailable(format!("this node cannot enter the domain: {error}"))
 }

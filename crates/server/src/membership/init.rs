@@ -1,9 +1,9 @@
-//! The beginning of a domain, in two calls.
+//! `conclave operator init`: creates a domain in two calls.
 //!
-//! *Prepare* deals everything in memory and hands the operators their shares; *commit* forms the
-//! Raft group, gives every founder its wrapped share, and commits all records in one txn. So the
-//! operators hold their shares before anything exists that needs them, and a founding that breaks
-//! off before that txn has founded nothing: the next one begins with empty nodes.
+//! *Prepare* deals all keys in memory and returns the operator shares. *Commit* forms the Raft
+//! group, delivers each member's share, and commits all records in a single txn. So the operators
+//! hold their shares before any data depends on the shares. An interruption before the txn creates
+//! no domain, and the next init starts with empty nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,11 +29,11 @@ use crate::node::Node;
 use crate::node::pending::{InitialMember, PendingInit};
 use crate::peer::dialer::RequiredProof;
 
-/// Founders at most; more nodes can be added later.
+/// More nodes can be added after init.
 const INITIAL_MEMBERS_MAX: usize = 9;
-/// A prepared founding is forgotten after this long.
+/// A prepared init is wiped after this time.
 const PREPARED_LIFETIME: Duration = Duration::from_secs(600);
-/// How long the founders may take to answer, elect a leader and commit.
+/// How long the members may take to respond, elect a leader and commit.
 const INIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Deals in memory and gives the operators their shares.
@@ -58,7 +58,7 @@ pub(crate) async fn prepare_init(
         let verified = verify_node(node, member).await?;
         if verified.description.founded {
             return Err(precondition(format!(
-                "{} belongs to a domain already; founding works once, on empty nodes",
+                "{} belongs to a domain already; init works once, on empty nodes",
                 member.name
             )));
         }
@@ -78,7 +78,7 @@ pub(crate) async fn prepare_init(
     }
     if !unfinished.is_empty() {
         return Err(precondition(format!(
-            "these nodes hold a domain whose initialization broke off: {}. Move their data folders aside, restart the nodes, and read the new start codes",
+            "these nodes hold a domain whose initialization was interrupted: {}. Move their data directories aside, restart the nodes, and read the new start codes",
             unfinished.join(", ")
         )));
     }
@@ -110,7 +110,7 @@ pub(crate) async fn prepare_init(
         creator: caller.principal.clone(),
     };
     *lock_pending(node) = Some(pending);
-    // What was dealt must not stay in memory if nobody commits it.
+    // Wipe the dealt keys if no commit follows.
     let node = Arc::downgrade(node);
     tokio::spawn(async move {
         tokio::time::sleep(PREPARED_LIFETIME).await;
@@ -137,7 +137,7 @@ pub(crate) async fn commit_init(
     });
     let Some(pending) = pending else {
         return Err(precondition(
-            "no such founding is prepared here; run `conclave operator init` again",
+            "no such init is prepared here; run `conclave operator init` again",
         ));
     };
     let keyring = &pending.founding.keyring;
@@ -163,7 +163,8 @@ pub(crate) async fn commit_init(
             .await
             .map_err(|error| member_failed(member, &error))?;
     }
-    // Not the node's own root keys: a thief of the start code may have given this empty node a root key.
+    // Do not use the node's own root keys: a thief of the start code may have given this empty node
+    // a root key.
     let dialer = node.dialer.with_root(keyring.root_epoch(), keyring.root().duplicate());
     for member in &pending.initial_members {
         let raft_id = RaftId(member.raft_id);
@@ -172,7 +173,7 @@ pub(crate) async fn commit_init(
             .deliveries
             .iter()
             .find(|delivery| delivery.to == raft_id)
-            .ok_or_else(|| unavailable("a founder was dealt no share"))?;
+            .ok_or_else(|| unavailable("a member was dealt no share"))?;
         let request: StoreShareRequest = delivery.to_request(&pending.founding.plan());
         // Only the process with the start code has the root key by now.
         let target = Some((domain_id, raft_id));
@@ -199,7 +200,7 @@ pub(crate) async fn commit_init(
     let event = SystemEvent::by(caller, "Init", initial_members);
     let mut records = Some((pending.founding.guards(), pending.founding.writes.clone()));
     let txn = |now_ms| {
-        let first = || precondition("another founding came first");
+        let first = || precondition("another init came first");
         let (guards, writes) = records.take().ok_or_else(first)?;
         let entry = event.entry(&node.name, &node.config.region, now_ms);
         let body = TxnBody::new(now_ms, keyring.seal_entry(&entry, &mut SystemEntropy));
@@ -207,13 +208,13 @@ pub(crate) async fn commit_init(
     };
     match commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {
         Ok(Committed { revision, .. }) => {
-            info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain founded");
+            info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain initialized");
             Ok((pending.founding.verifier_key.clone(), revision))
         }
         Err(error) if error.kind == ErrorKind::FailedPrecondition => Err(error),
         Err(error) => {
             let reason = error.message;
-            warn!(reason, "founding was not committed in time");
+            warn!(reason, "init was not committed in time: check `conclave operator status`");
             Err(outcome_unknown(format!(
                 "{reason}; look at `conclave operator status`: if the domain is not initialized, run `conclave operator init` again"
             )))
@@ -238,7 +239,7 @@ fn check_members<'a>(
 fn check_not_initialized(node: &Node) -> Result<(), RequestError> {
     if node.hosted().is_some_and(|hosted| hosted.is_initialized()) {
         return Err(precondition(
-            "this node belongs to a domain already; founding works once, on empty nodes",
+            "this node belongs to a domain already; init works once, on empty nodes",
         ));
     }
     Ok(())

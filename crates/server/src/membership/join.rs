@@ -1,4 +1,5 @@
-//! A new node with a join token asks the members to add the node, until one member has done so.
+//! The new node's side of a join: with a join token, the node requests admission from each member
+//! in turn.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,11 +15,11 @@ use crate::node::Node;
 use crate::node::join_token::JoinTokenFile;
 use crate::peer::dialer::RequiredProof;
 
-/// Between attempts, each at the next member.
+/// The pause before an attempt at the next member.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
-/// After a refusal, because each refusal is an audit entry.
+/// A longer pause, because each refusal writes an audit entry.
 const RETRY_INTERVAL_AFTER_REFUSAL: Duration = Duration::from_secs(10);
-/// Until the log says that this node is a member.
+/// The pause after success, until the Raft log shows the membership.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How long a member may take to add this node: the node first copies all records.
 const JOIN_TIMEOUT: Duration = Duration::from_secs(700);
@@ -28,8 +29,8 @@ pub(crate) fn start_joining(node: &Arc<Node>, file: JoinTokenFile, stop: watch::
 }
 
 impl JoinTokenFile {
-    /// Asks one member after the other until this node is a member. Then the process gets new start keys, because others may
-    /// have the token.
+    /// Calls the members in turn until this node is a member. Then generates new start keys,
+    /// because others may have a copy of the join token.
     async fn run(self, node: Weak<Node>, mut stop: watch::Receiver<bool>) {
         let mut last_error = String::new();
         let mut again = false;
@@ -40,11 +41,15 @@ impl JoinTokenFile {
                 return node.renew_start_keys();
             }
             let pause = match self.request_join(&node, member, again).await {
-                // The node learns from its log that it is a member.
+                // The membership arrives through the Raft log.
                 Ok(()) => POLL_INTERVAL,
                 Err(error) => {
                     if last_error != error.message {
-                        warn!(by = member.name, reason = error.message, "not added yet");
+                        warn!(
+                            by = member.name,
+                            reason = error.message,
+                            "cannot join the cluster yet, trying again"
+                        );
                         error.message.clone_into(&mut last_error);
                     }
                     if error.kind == ErrorKind::FailedPrecondition {

@@ -1,8 +1,9 @@
-//! New shares for the operators, and the way in with operator shares alone.
+//! `conclave operator deal`: replaces the operator shares.
 //!
-//! k holders of present shares must approve new shares and name the principal that gets them: an operator's certificate, or an
-//! approval made for somebody else, gives nobody the root key. The new shares are handed out first and count from the
-//! commit on. The commit deals a new root key to the nodes too, so no node's share stays under the old operator key.
+//! k holders of current shares must approve the dealing and name the receiving principal. So
+//! neither an operator's certificate alone nor an approval for another principal yields the root
+//! key. The new shares are handed out first, and become valid with the commit. The commit also
+//! deals a new root key, so no node's share stays under the old operator key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -71,7 +72,7 @@ pub(crate) async fn prepare_operator_shares(
     };
     let (prepared, creator) = (Instant::now(), caller.principal.clone());
     *lock_pending(node) = Some(PendingOperators { id, prepared, operators, stolen, creator });
-    // What was dealt must not stay in memory if nobody commits it.
+    // Wipe the dealt keys if no commit follows.
     let node = Arc::downgrade(node);
     tokio::spawn(async move {
         tokio::time::sleep(PREPARED_LIFETIME).await;
@@ -82,7 +83,7 @@ pub(crate) async fn prepare_operator_shares(
     Ok(response)
 }
 
-/// Makes the prepared shares count, and deals a new root key with them.
+/// Activates the prepared shares, together with a new root key.
 pub(crate) async fn commit_operator_shares(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -109,7 +110,8 @@ pub(crate) async fn commit_operator_shares(
     let operators = Some(operators);
     let change = DealingChange { operators, ..DealingChange::deal_to(members, members_guard) };
     let epoch = procedure.deal(change).await?;
-    // The operators before can open what is under the old domain key, also what is written from now on.
+    // The former operators can decrypt all records under the old domain key, including future
+    // writes.
     let deadline = Instant::now() + STEP_TIMEOUT;
     rotate_domain_key_while(hosted, owes_rotation, deadline).await?;
     let missing = members_without_share(hosted);

@@ -38,8 +38,8 @@ use crate::unseal::own_share::store_own_share;
 /// How long a node with the root key may take to open. Without a quorum, the node waits for other nodes to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Opens this node with the operators' key alone. The shares are the authority. A node that leads a
-/// recovered domain becomes its only member with that, under a new root key. Returns the encrypted answer.
+/// Opens this node with the operator key alone. The operator shares authorize the call. A recovered
+/// node also becomes the only member, under a new root key. Returns the encrypted response.
 pub(crate) async fn recover_with_shares(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -61,9 +61,11 @@ pub(crate) async fn recover_with_shares(
     };
     let number = *number;
     warn!(epoch = %number, "opening with operator shares alone");
-    // The newest first: its share tells who wrote the disk. Somebody may know older root keys.
+    // Start with the newest root key, whose share authenticates the disk. Older root keys may have
+    // leaked.
     for (epoch, root) in roots.unwrap_or_default().into_iter().rev() {
-        // Everybody can encrypt a root key to the operators, and write it to the disk of a stopped node.
+        // Any attacker can encrypt a root key to the operators and plant the key on a stopped
+        // node's disk.
         let (domain, known) = (hosted.domain_id(), operator.domain());
         let plan = hosted.seal().kept_share(epoch).map(|stored| stored.plan.clone());
         let is_genuine = plan.is_some_and(|plan| plan.check(domain, known).is_ok())
@@ -89,7 +91,7 @@ pub(crate) async fn recover_with_shares(
     let alone = hosted.is_recovery_pending();
     let is_open = tokio::time::timeout(OPEN_TIMEOUT, hosted.wait_until_open()).await.is_ok();
     if !is_open && alone {
-        return Err(unavailable(format!("it does not open: {}", hosted.detail())));
+        return Err(unavailable(format!("the recovered node does not open: {}", hosted.detail())));
     }
     let share_epoch = match alone {
         true => become_sole_member(node, hosted, caller, &operator, &shares).await?,
@@ -129,11 +131,13 @@ fn combine_operator_shares(
         }
     }
     let (held, threshold) = (pool.len(), record.split.threshold());
-    Err(invalid(format!("{held} distinct operator shares were given, it takes {threshold}")))
+    Err(invalid(format!(
+        "{held} distinct operator shares were given, but the threshold is {threshold}"
+    )))
 }
 
-/// Deals a new root key to this node alone and makes it the only member. This node is open. Nodes of the group before
-/// stop when they see that the holders of `shares` approved this.
+/// Deals a new root key to this open node alone, and removes all other members. Nodes of the old
+/// group stop on seeing the approvals signed with `shares`.
 pub(crate) async fn become_sole_member(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -145,7 +149,8 @@ pub(crate) async fn become_sole_member(
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
     let (before, members_guard) = procedure.members_with_guard()?;
     let (mut inputs, mut guards) = unconfirmed_dealing_inputs(hosted)?;
-    // The records may come from a copy that somebody changed. Only the operators who are here get the new root key.
+    // The records may come from a tampered copy. Only the operators with the submitted shares get
+    // the new root key.
     let is_theirs = |record: &&OperatorKeyRecord| record.is_key(hosted.domain_id(), operator);
     let theirs = inputs.operator.each().find(is_theirs).cloned();
     let theirs = theirs.ok_or_else(|| precondition("these records are of other operators"))?;
@@ -196,7 +201,7 @@ pub(crate) async fn become_sole_member(
     Ok(number)
 }
 
-/// What shows nodes of the old group that k operators let this node go on alone.
+/// Signs the approvals of the recovery, as evidence for the nodes of the old group.
 fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedApproval> {
     let action = Action::RecoverDomain(RecoverDomain { raft_id: hosted.raft_id().0 });
     let now_ms = hosted.replica.own_clock_ms();
@@ -211,7 +216,7 @@ fn with_sole_member(before: Members, member: Member) -> Members {
     next
 }
 
-/// What the folder was made from, for the audit log.
+/// Describes the source of the recovery for the audit log.
 fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'static str, String)> {
     let mut parameters = vec![("step", "commit".to_owned()), ("epoch", number.to_string())];
     if let Some(from) = &hosted.dir.recovered {

@@ -1,4 +1,5 @@
-//! Removing a node. The node hands over the leadership, and then the other members get a new root key.
+//! `conclave node remove`. The node transfers its leadership, and then the other members get a new
+//! root key.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,7 +23,7 @@ use crate::membership::admission::add_former_member;
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
-/// Removes a node. If the node leads, it first hands over the leadership.
+/// Removes a member, or revokes an unfinished admission.
 pub(crate) async fn remove_node(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -31,7 +32,7 @@ pub(crate) async fn remove_node(
 ) -> Result<(), RequestError> {
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RemoveNode);
     let _admin_lock = procedure.lock_and_refresh().await?;
-    // The caller is authorised, and an audit entry is written, before anything changes.
+    // The caller is authorized, and an audit entry is written, before anything changes.
     let began = procedure.begin(&[name]).await?;
     // A Raft id is the log index of the node's admission.
     if procedure
@@ -52,7 +53,7 @@ pub(crate) async fn remove_node(
 }
 
 impl AdminProcedure<'_> {
-    /// Takes a member out and deals a new root key to the others.
+    /// Removes a member and deals a new root key to the remaining members.
     pub(super) async fn remove_member(
         &self,
         name: &str,
@@ -82,14 +83,16 @@ impl AdminProcedure<'_> {
         let keeps_threshold = self.action == AdminAction::AddNodes;
         let epoch = self.deal(DealingChange { theft, keeps_threshold, ..change }).await?;
         if leaving.raft_id == self.hosted.raft_id().0 {
-            // The node may never get the log entry of its own removal, because the others send it nothing any more.
+            // Replication to a removed node stops, so the node may never get the log entry of its
+            // own removal.
             self.hosted.wipe();
             self.hosted.set_detail(REMOVED);
         }
         Ok(epoch)
     }
 
-    /// Removes a node whose addition broke off. It has the root key and the records already. Returns whether there was one.
+    /// Removes a node after an interrupted admission. Such a node already has the root key and the
+    /// records. Returns whether an admission existed.
     async fn revoke_admission(&self, name: &str) -> Result<bool, RequestError> {
         let replica = &self.hosted.replica;
         let admissions_id = RecordId::singleton(Kind::Admissions);
@@ -154,6 +157,6 @@ impl AdminProcedure<'_> {
             let _ = call(STEP_TIMEOUT, client.hand_over(request)).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        Err(unavailable("leadership does not move away from the node that leaves; retry"))
+        Err(unavailable("the leadership transfer away from the leaving node timed out; retry"))
     }
 }

@@ -28,7 +28,6 @@ use crate::membership::verify::{VerifiedNode, verify_node};
 use crate::node::pending::StolenNode;
 use crate::status::fetch_member_status;
 
-/// The pause between two questions to the members.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl AdminProcedure<'_> {
@@ -87,7 +86,7 @@ impl AdminProcedure<'_> {
         Ok(StolenNode { name: name.clone(), start_keys })
     }
 
-    /// Removes the stolen node, and waits until the stolen keys open no new records.
+    /// Removes the stolen node, and waits until the stolen keys can decrypt no new record.
     pub(crate) async fn remove_stolen_node(
         &self,
         stolen: StolenNode,

@@ -21,14 +21,14 @@ use crate::peer::dialer::RequiredProof;
 
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What a node says about itself, and the start key of its process.
+/// A node's authenticated description, and the start key of its process.
 pub(crate) struct VerifiedNode {
     pub(crate) description: NodeDescription,
     pub(crate) start_key: HpkePublicKey,
 }
 
-/// What a node says about itself before it belongs to a domain. The start code proves that the keys in the
-/// answer belong to the process that a person has looked at.
+/// Fetches the description of a node, which need not belong to a domain yet. The start code ties
+/// the keys in the response to the process inspected by an operator.
 pub(crate) async fn verify_node(
     node: &Arc<Node>,
     new: &InitMember,
@@ -50,7 +50,7 @@ pub(crate) async fn verify_node(
             "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in /run/conclave/start-code or the configured start_code_file. If it is the same, another machine answers in place of {name}"
         )));
     }
-    // The code vouches for the keys only, so the process itself must say the rest.
+    // The start code authenticates only the keys, so the description needs an encrypted call.
     let refused = |_| precondition(format!("another machine answers in place of {name}"));
     let (encrypted, reply_key) =
         encrypt_request(Method::Describe, &[], &start_key, &mut SystemEntropy).map_err(refused)?;
@@ -88,7 +88,7 @@ fn unverified_call_failed(
     unavailable(format!("{name} at {peer} does not answer: {reason}"))
 }
 
-/// The public record of a member, from what it said of itself.
+/// Builds the public record of a member from its description.
 pub(crate) fn member_record(peer: &str, raft_id: u64, description: NodeDescription) -> Member {
     Member {
         raft_id,
@@ -102,7 +102,7 @@ pub(crate) fn member_record(peer: &str, raft_id: u64, description: NodeDescripti
     }
 }
 
-/// Names and addresses that can be nodes', each once.
+/// Checks for valid and unique names and addresses.
 pub(crate) fn check_nodes(nodes: &[InitMember], max: usize) -> Result<(), RequestError> {
     if nodes.is_empty() || nodes.len() > max {
         return Err(invalid(format!("name 1 to {max} nodes, as NAME=HOST:PORT")));

@@ -11,7 +11,7 @@ use prometheus_client::registry::{Registry, Unit};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 
-/// Read at each scrape, so that nothing has to be kept up to date in between.
+/// Builds a new registry for each scrape, so no gauge needs updates in between.
 pub(super) fn collect_metrics(node: &Node) -> Registry {
     let mut registry = Registry::with_prefix("conclave");
     register_listener(&mut registry, "api", &node.api_counters);
@@ -24,12 +24,12 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
             "Operations that were denied or refused, and audited",
             &requests.refused,
         ),
+        ("operations_conflicted", "Decisions repeated because a guard failed", &requests.conflicts),
         (
-            "operations_conflicted",
-            "Decisions taken again because a guard failed",
-            &requests.conflicts,
+            "operations_unavailable",
+            "Requests that failed without a confirmed commit",
+            &requests.unavailable,
         ),
-        ("operations_unavailable", "Requests turned away before they began", &requests.unavailable),
         ("operations_throttled", "Requests over their principal's rate", &requests.throttled),
         (
             "operations_outcome_unknown",
@@ -82,7 +82,7 @@ fn register_replica(registry: &mut Registry, hosted: &HostedDomain, has_quorum: 
     }
 }
 
-/// Of the leader alone how many records are left: it counts them.
+/// Only the leader counts and reports the records to re-encrypt.
 fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     let epochs = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     let Some(epochs) = epochs else { return };
@@ -93,11 +93,11 @@ fn register_domain_keys(registry: &mut Registry, hosted: &HostedDomain) {
     if let Some(left) = hosted.reencryption.left(epochs.current) {
         let left = i64::try_from(left).unwrap_or(i64::MAX);
         let (help, unit) = ("Records under older domain keys", Unit::Other("records".to_owned()));
-        gauge(registry, "records_to_reseal", help, left, unit);
+        gauge(registry, "records_to_reencrypt", help, left, unit);
     }
 }
 
-/// Secrets on the heap are those that no more memory could be locked for.
+/// Secrets are unlocked if the limit on locked memory was reached.
 fn register_memory(registry: &mut Registry) {
     let usage = conclave_memory::usage();
     for (name, help, value, unit) in [
@@ -114,10 +114,10 @@ fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
     let active = certificates.active();
     let material = &active.material;
     for (name, help, value) in [
-        ("certificate_expiry", "When this node's certificate ends", material.not_after()),
+        ("certificate_expiry", "When this node's certificate expires", material.not_after()),
         (
-            "authority_expiry",
-            "When the authority that this node's certificate rests on ends",
+            "ca_expiry",
+            "When the CA of this node's certificate expires",
             material.authority_not_after(),
         ),
     ] {
@@ -125,28 +125,28 @@ fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
     }
     gauge(
         registry,
-        "authorities",
-        "Authorities trusted",
+        "trusted_ca",
+        "Trusted CA certificates",
         i64::try_from(material.authorities()).unwrap_or(i64::MAX),
         Unit::Other("certificates".to_owned()),
     );
     let (replaced, refused) = (certificates.replaced(), certificates.refused());
-    counter(registry, "tls_files_replaced", "TLS files taken while running", replaced);
+    counter(registry, "tls_files_replaced", "Successful reloads of the TLS files", replaced);
     counter(registry, "tls_files_refused", "TLS files refused while running", refused);
 }
 
 fn register_listener(registry: &mut Registry, name: &str, counters: &ListenerCounters) {
     for (metric, help, value) in [
         ("connections_accepted", "Connections accepted", &counters.accepted),
-        ("connections_turned_away", "Connections closed at once, over a quota", &counters.rejected),
+        ("connections_rejected", "Connections closed at once, over a quota", &counters.rejected),
         (
-            "connections_cut",
-            "Connections closed because they made this end wait",
+            "connections_timed_out",
+            "Connections closed because the peer was too slow",
             &counters.timed_out,
         ),
         (
-            "connections_outlived",
-            "Connections closed because their certificate is not good any more",
+            "connections_certificate_expired",
+            "Connections closed because their certificate expired or its CA was replaced",
             &counters.certificate_expired,
         ),
         ("handshake_failures", "TLS handshakes that failed", &counters.handshake_failures),
@@ -156,7 +156,7 @@ fn register_listener(registry: &mut Registry, name: &str, counters: &ListenerCou
     }
     let open = i64::try_from(counters.open.load(Ordering::Relaxed)).unwrap_or(i64::MAX);
     let unit = Unit::Other("connections".to_owned());
-    gauge(registry, &format!("{name}_open"), "Connections that have been let in", open, unit);
+    gauge(registry, &format!("{name}_open"), "Authenticated connections", open, unit);
 }
 
 fn counter(registry: &mut Registry, name: &str, help: &str, value: u64) {

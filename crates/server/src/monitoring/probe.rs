@@ -1,9 +1,9 @@
-//! The probe listener: whether the node lives and serves, without TLS, for load balancers and
-//! supervisors that hold no certificate.
+//! The probe listener: health checks without TLS, for load balancers and supervisors without a
+//! certificate.
 //!
-//! It is off by default and answers `GET /healthz`, `/readyz` and, if so configured, `/metrics`:
-//! nothing else, and nothing that a request says is looked at beyond that. Few connections, one
-//! short request each. It shares no limit with the other listeners.
+//! The listener is off by default. The only routes are `GET /healthz`, `/readyz` and optionally
+//! `/metrics`, and the rest of a request is ignored. A connection carries a single short request.
+//! The limits are separate from the other listeners' limits.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -20,11 +20,11 @@ use tokio::sync::{Semaphore, watch};
 use tower::ServiceExt;
 use tracing::{debug, warn};
 
-/// Connections at once; more are closed.
+/// Further concurrent connections are closed.
 const CONNECTIONS_MAX: usize = 64;
-/// A whole connection: request and answer.
+/// Covers both the request and the response.
 const CONNECTION_TIMEOUT: Duration = Duration::from_secs(5);
-/// Largest head of a request, bytes: the least that the HTTP library takes.
+/// The smallest buffer size accepted by hyper.
 const HEAD_BYTES_MAX: usize = 8 * 1024;
 const HEADERS_MAX: usize = 32;
 

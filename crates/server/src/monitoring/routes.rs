@@ -1,8 +1,10 @@
-//! `/healthz`, `/readyz` and `/metrics`: on the api port, behind the same mutual TLS as everything
-//! there, and on the probe listener if there is one.
+//! The HTTP routes for monitoring, on the API listener (mutual TLS) and on the optional probe
+//! listener.
 //!
-//! `/healthz`: the process answers. `/readyz`: 200 if this node is open and has a quorum, else
-//! 503, with the reason for those who hold a certificate. `/metrics`: Prometheus text.
+//! - `/healthz`: 200 while the process responds.
+//! - `/readyz`: 200 if the node is open and has a quorum, otherwise 503. Only callers with a
+//!   certificate see the reason.
+//! - `/metrics`: Prometheus text.
 
 use std::sync::Arc;
 
@@ -24,7 +26,7 @@ pub(crate) fn monitoring_router(node: Arc<Node>) -> Router {
         .with_state(node)
 }
 
-/// What the probe listener answers, to anyone.
+/// The routes for callers without a certificate.
 pub(crate) fn probe_router(node: Arc<Node>, with_metrics: bool) -> Router {
     let router = Router::new()
         .route("/healthz", get(healthy))
@@ -39,7 +41,7 @@ async fn healthy() -> &'static str {
     "ok\n"
 }
 
-/// Why a node is not ready names other nodes and operators' progress: not for anyone.
+/// Omits the reason, which may reveal node names and the progress of unsealing.
 async fn ready_without_reason(State(node): State<Arc<Node>>) -> (StatusCode, &'static str) {
     match node.not_ready_reason() {
         None => (StatusCode::OK, "ready\n"),

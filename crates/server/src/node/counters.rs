@@ -2,7 +2,7 @@
 
 use std::sync::atomic::AtomicU64;
 
-/// Counts of operations.
+/// The numbers of requests by outcome.
 #[derive(Debug, Default)]
 pub(crate) struct RequestCounters {
     pub(crate) committed: AtomicU64,
@@ -10,6 +10,6 @@ pub(crate) struct RequestCounters {
     pub(crate) conflicts: AtomicU64,
     pub(crate) unavailable: AtomicU64,
     pub(crate) outcome_unknown: AtomicU64,
-    /// Turned away because their principal is over its rate.
+    /// Rejected by the rate limit of the principal.
     pub(crate) throttled: AtomicU64,
 }

@@ -22,7 +22,8 @@ pub(crate) struct RequestGate {
 }
 
 impl RequestGate {
-    /// Accepts a request, as long as the returned token lives. Otherwise, the error tells clients to use another node.
+    /// Admits a request for the lifetime of the returned guard. The error tells clients to use
+    /// another node.
     pub(crate) fn enter(&self) -> Result<TaskTrackerToken, RequestError> {
         // The request is counted first, so a drain that begins now waits for this request.
         let token = self.requests.token();
@@ -32,7 +33,7 @@ impl RequestGate {
         }
     }
 
-    /// Why the node accepts no requests. None: it accepts them.
+    /// Why the node rejects requests. `None` while the node is serving.
     pub(crate) fn closed_reason(&self) -> Option<&'static str> {
         match self.state.load(Ordering::SeqCst) {
             SERVING => None,

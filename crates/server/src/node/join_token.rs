@@ -34,8 +34,8 @@ impl JoinTokenFile {
     }
 }
 
-/// Reads a file that is on no disk. With the node's TLS key, a join token is worth the root key, and a stolen disk or backup
-/// must be worth nothing.
+/// Reads a file from a tmpfs, ramfs or pipe. A join token together with the node's TLS key yields
+/// the root key, so the token must never be on a disk or in a backup.
 fn read_from_memory(path: &Path) -> io::Result<Zeroizing<String>> {
     let file = File::open(path)?;
     if !MEMORY_FILE_SYSTEMS.contains(&(rustix::fs::fstatfs(&file)?.f_type as u32)) {

@@ -1,4 +1,4 @@
-//! A node, and the domain that it hosts.
+//! The shared state of a server process, from startup to shutdown.
 
 pub(crate) mod counters;
 pub(crate) mod gate;
@@ -43,18 +43,19 @@ use crate::hosted::status_texts::NO_QUORUM;
 use crate::peer::credentials::Credentials;
 use crate::peer::dialer::Dialer;
 
-/// What a node sets going when it takes up a domain; given by whoever stands above both.
+/// Callbacks into the higher layers. The crate root supplies the functions, so this module imports
+/// no higher layer.
 #[derive(Clone, Copy)]
 pub(crate) struct NodeHooks {
     /// The routes of the peer listener, with and without a domain.
     pub(crate) peer_router: fn(&Arc<Node>, Option<&Arc<HostedDomain>>) -> Router,
-    /// Starts the loop that keeps a domain.
+    /// Starts the background loops of a domain.
     pub(crate) start_reconcilers: fn(&Arc<Node>, &Arc<HostedDomain>, watch::Receiver<bool>),
     /// Starts requesting admission with a join token.
     pub(crate) start_joining: fn(&Arc<Node>, JoinTokenFile, watch::Receiver<bool>),
 }
 
-/// The last answer about all members, and when this node began to ask them.
+/// The last cluster status, with the start time of its collection.
 type StatusCache = tokio::sync::Mutex<Option<(Instant, StatusResponse)>>;
 
 /// A node and everything its listeners share.
@@ -66,23 +67,22 @@ pub(crate) struct Node {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) enrolment: HpkePrivateKey,
     start_keys: RwLock<Arc<StartKeys>>,
-    /// The root key comes encrypted to this key when the node is added. Each process has a new one.
+    /// The root key is encrypted to this key during admission. Each process generates a new key.
     pub(crate) admission_key: HpkePrivateKey,
     pub(crate) api_counters: Arc<ListenerCounters>,
     pub(crate) peer_counters: Arc<ListenerCounters>,
     pub(crate) request_counters: RequestCounters,
-    /// Whether clients are served.
     pub(crate) gate: RequestGate,
     pub(crate) status_cache: StatusCache,
-    /// How fast each principal may go on.
+    /// The request rate limit for each principal.
     pub(crate) throttle: Throttle,
-    /// How often each may be refused an unsealing.
+    /// The rate limit for refused attempts to unseal.
     pub(crate) unseal_throttle: Throttle,
-    /// Shares dealt for a founding that the operators have not yet confirmed.
+    /// A prepared init, until the operators confirm.
     pub(crate) pending_init: Mutex<Option<PendingInit>>,
-    /// New operator shares that the operators have not yet confirmed.
+    /// New operator shares, until the operators confirm.
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
-    /// Taking up or giving up a domain, one at a time.
+    /// Serializes entering and abandoning a domain.
     pub(crate) domain_lock: tokio::sync::Mutex<()>,
     /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a thief's domain would otherwise
     /// survive into the real domain.
@@ -91,14 +91,14 @@ pub(crate) struct Node {
     pub(crate) last_raft_id: AtomicU64,
     /// The highest share epoch of an admission. A replayed admission must not bring an older root key back.
     pub(crate) last_admitted_epoch: AtomicU64,
-    /// The nodes that are being added with a join token.
+    /// The names of the nodes with a running admission by join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
-    /// Founding, admission and changes of members, one at a time.
+    /// Serializes init, admissions and membership changes.
     pub(crate) admin_lock: tokio::sync::Mutex<()>,
     pub(crate) certificates: Arc<Certificates>,
-    /// Why no key may come into this process, if none may.
+    /// The message of a failed self-test. If set, the process must accept no key.
     pub(crate) unseal_disabled: Option<String>,
-    folder: DataDir,
+    dir: DataDir,
     hosted: RwLock<Option<Arc<HostedDomain>>>,
     peer_router: RwLock<Router>,
     hooks: NodeHooks,
@@ -107,7 +107,7 @@ pub(crate) struct Node {
 }
 
 impl Node {
-    /// Opens the data folder and takes up the domain in it, if there is one.
+    /// Opens the data directory, and hosts the stored domain, if any.
     pub(crate) async fn start(
         mut config: Config,
         certificates: Arc<Certificates>,
@@ -119,29 +119,30 @@ impl Node {
         let identity = certificates.active().material.identity().clone();
         let name = identity.name().to_owned();
         let cluster = identity.cluster().clone();
-        let folder = DataDir::open(&config.data_dir)?;
+        let dir = DataDir::open(&config.data_dir)?;
         create_cache_dir(&config.cache_dir.join(&name))?;
-        let mut domain = folder.find_domain()?;
+        let mut domain = dir.find_domain()?;
         if let Some(begun) = &domain
             && !begun.was_member()?
         {
-            // A founding or an admission that broke off. The next one gives this node another Raft id: the others remember how
-            // far the disk had come under the former one.
-            folder.remove_domain(begun)?;
+            // An init or admission was interrupted. The next attempt assigns a new Raft id, because
+            // the other nodes remember the disk position of the old id.
+            dir.remove_domain(begun)?;
             domain = None;
         }
-        // Others may have the token of a node that was a member, and could answer for its start code.
+        // A member ignores its join token: an attacker with a copy could impersonate the token's
+        // start code.
         let token = config.join_token.as_deref().filter(|_| domain.is_none());
         let joining = token.map(|path| JoinTokenFile::read(path, &name)).transpose()?;
         let (enrolment, start_keys) = match &joining {
             Some(JoinTokenFile { token, .. }) => {
                 config.domain.get_or_insert(token.domain);
                 let (enrolment, start_keys) = token.keys();
-                folder.put_enrolment_key(&enrolment)?;
+                dir.put_enrolment_key(&enrolment)?;
                 (enrolment, start_keys)
             }
             None => {
-                let enrolment = folder.load_or_create_enrolment_key()?;
+                let enrolment = dir.load_or_create_enrolment_key()?;
                 let start_keys = StartKeys::generate(&enrolment.public(), &mut SystemEntropy);
                 (enrolment, start_keys)
             }
@@ -178,7 +179,7 @@ impl Node {
             admin_lock: tokio::sync::Mutex::default(),
             certificates,
             unseal_disabled: tested.err().map(|failed| failed.to_string()),
-            folder,
+            dir,
             hosted: RwLock::new(None),
             peer_router: RwLock::new(Router::new()),
             hooks,
@@ -202,17 +203,17 @@ impl Node {
         self.hosted.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The domain this node hosts, or a status that says what to do.
+    /// The hosted domain, or an error with the next step for the operator.
     pub(crate) fn require_hosted(&self) -> Result<Arc<HostedDomain>, RequestError> {
         self.hosted().ok_or_else(|| {
             unavailable(
-                "this node belongs to no domain yet: found one with `conclave operator init`, or admit the node with `conclave node add`",
+                "this node belongs to no domain yet. Lost its disk? Run `conclave node replace`. New node? Run `conclave node add`. New cluster? Run `conclave operator init`",
             )
         })
     }
 
-    /// The hosted domain, for a request that must be committed. A node without a quorum refuses at once, so that the client
-    /// tries another node. A sealed node gives its own reason later.
+    /// The hosted domain, for a request with a commit. A node without a quorum refuses immediately,
+    /// so the client tries another node. A sealed node gives its own reason later.
     pub(crate) fn require_quorum(&self) -> Result<Arc<HostedDomain>, RequestError> {
         let hosted = self.require_hosted()?;
         if !hosted.replica.has_quorum() && hosted.is_open() {
@@ -222,16 +223,16 @@ impl Node {
         Ok(hosted)
     }
 
-    /// Makes the folder of a domain this node was founded into or admitted to, and starts it. The caller must have proved to
-    /// belong to the domain in the configuration.
+    /// Creates the directory of a domain during init or admission, and starts the replica. The
+    /// calling node must have proved to belong to the configured domain.
     pub(crate) async fn enter_domain(
         self: &Arc<Self>,
         domain_id: [u8; 16],
         raft_id: u64,
     ) -> Result<Arc<HostedDomain>, StartError> {
         self.bind_to(domain_id)?;
-        let folder = self.folder.create_domain(domain_id, raft_id, &self.name)?;
-        self.host_domain(folder).await
+        let dir = self.dir.create_domain(domain_id, raft_id, &self.name)?;
+        self.host_domain(dir).await
     }
 
     /// Fails if this process has had another domain.
@@ -242,37 +243,37 @@ impl Node {
         }
     }
 
-    /// Stops and removes a domain that this node never became a member of.
+    /// Stops the replica and removes the domain after an unfinished admission.
     pub(crate) async fn abandon_domain(self: &Arc<Self>) -> Result<(), StartError> {
         let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
         self.set_peer_router(None);
         if let Some(hosted) = hosted {
             warn!(domain = %hex::encode(hosted.dir.domain_id), "giving up an unfinished admission");
-            // The seal comes first, so that a late share does not bring the root key back. The connections stay, because one
-            // of them brought the call that leads here.
+            // Wipe the seal first, so a late share cannot restore the root key. Keep the
+            // connections, because the current call still needs its connection.
             hosted.seal().seal_by_order();
             self.credentials.wipe_keys();
             hosted.replica.shutdown().await;
             if let Some(token) = &hosted.token {
                 token.stop().await;
             }
-            self.folder.remove_domain(&hosted.dir)?;
+            self.dir.remove_domain(&hosted.dir)?;
         }
         Ok(())
     }
 
     async fn host_domain(
         self: &Arc<Self>,
-        folder: DomainDir,
+        dir: DomainDir,
     ) -> Result<Arc<HostedDomain>, StartError> {
-        folder.check_owner(&self.name)?;
-        self.last_raft_id.fetch_max(folder.raft_id, Ordering::Relaxed);
+        dir.check_owner(&self.name)?;
+        self.last_raft_id.fetch_max(dir.raft_id, Ordering::Relaxed);
         let raft = self.config.raft;
         let mut config = ReplicaConfig::new(
-            &folder.path,
+            &dir.path,
             self.cluster.as_ref(),
-            folder.domain_id,
-            folder.raft_id,
+            dir.domain_id,
+            dir.raft_id,
             self.name.as_str(),
         );
         config.index_dir = self.config.cache_dir.join(&self.name).join("index");
@@ -282,15 +283,16 @@ impl Node {
         config.election_max_ms = raft.election_ms_max;
         config.starts_silent = true;
         let replica = Replica::start(config, Arc::new(self.dialer.clone())).await?;
-        let (domain, mut shares) = (DomainId(folder.domain_id), Vec::new());
-        for (epoch, bytes) in folder.shares()? {
+        let (domain, mut shares) = (DomainId(dir.domain_id), Vec::new());
+        for (epoch, bytes) in dir.shares()? {
             let stored = StoredShare::parse(&bytes)?;
             stored.plan.check(domain, domain).map_err(|_| StartError::ForeignShare { epoch })?;
             shares.push(stored);
         }
         let newest = shares.last().map(|stored| stored.plan.operator.identity.domain());
         match (self.config.domain, newest) {
-            // Somebody may have stolen the identity keys from before this domain id, and signed shares with them.
+            // An attacker may have signed shares with a stolen identity key from before this domain
+            // id.
             (Some(expected), Some(found)) => {
                 shares.retain(|stored| stored.plan.check(domain, expected).is_ok());
                 if shares.is_empty() {
@@ -303,14 +305,14 @@ impl Node {
                 info!(%domain, "add the domain id that `conclave operator init` printed to the configuration: the node then enters no other domain");
             }
         }
-        let raft_id = RaftId(folder.raft_id);
+        let raft_id = RaftId(dir.raft_id);
         let seal = NodeSeal::new(domain, raft_id, self.name.clone(), shares);
         info!(%domain, %raft_id, "hosting a domain, sealed");
         let token = self.config.seal.pkcs11.clone();
         let token =
             token.map(|settings| HsmToken::start(settings, domain, raft_id, self.name.clone()));
         let hosted = Arc::new(HostedDomain::new(
-            folder,
+            dir,
             &self.config,
             replica,
             seal,
@@ -330,17 +332,17 @@ impl Node {
         *self.peer_router.write().unwrap_or_else(PoisonError::into_inner) = router;
     }
 
-    /// The routes of the peer listener as they are now.
+    /// The current routes of the peer listener.
     pub(crate) fn peer_router(&self) -> Router {
         self.peer_router.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// What this node wraps shares with from now on.
+    /// The configured seal for new shares.
     pub(crate) fn seal_kind(&self) -> SealKind {
         self.config.seal.kind
     }
 
-    /// Why this node cannot serve clients, if it cannot.
+    /// Why this node cannot serve clients. `None` if the node is ready.
     pub(crate) fn not_ready_reason(&self) -> Option<String> {
         let Some(hosted) = self.hosted() else {
             return Some("not a member of any domain".to_owned());
@@ -361,7 +363,7 @@ impl Node {
         (!hosted.replica.has_quorum()).then(|| NO_QUORUM.to_owned())
     }
 
-    /// The keys of this process, until the node is sealed by order.
+    /// The current start keys. `conclave operator seal` replaces the keys.
     pub(crate) fn start_keys(&self) -> Arc<StartKeys> {
         self.start_keys.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
@@ -380,7 +382,7 @@ impl Node {
         put_start_code(file, &self.name, Some(&start_keys.code))
     }
 
-    /// This node as the records have it.
+    /// The entry of this node in the members record.
     pub(crate) fn member_record(&self, raft_id: u64) -> Member {
         Member {
             raft_id,
@@ -394,10 +396,11 @@ impl Node {
         }
     }
 
-    /// Wipes all keys of this node, until an operator ends it. Operator shares that somebody recorded on their way to this
-    /// process are worth nothing afterwards.
+    /// Wipes all keys, and keeps the node sealed until an operator acts. New start keys prevent a
+    /// replay of recorded operator shares.
     pub(crate) fn wipe_by_operator(&self, hosted: &HostedDomain) {
-        // First, so that a recovery that is under way sees the order. The disk comes last, because a write may hang.
+        // Replace the start keys first, so a running recovery notices the wipe. Write the file
+        // last, because the disk may hang.
         self.replace_start_keys();
         hosted.wipe_by_operator();
         *self.pending_init.lock().unwrap_or_else(PoisonError::into_inner) = None;
@@ -405,7 +408,7 @@ impl Node {
         self.write_new_start_code();
     }
 
-    /// What was encrypted to this process before is worth nothing afterwards.
+    /// Replaces the start keys, which invalidates all earlier messages to this process.
     pub(crate) fn renew_start_keys(&self) {
         self.replace_start_keys();
         self.write_new_start_code();
@@ -422,8 +425,8 @@ impl Node {
         }
     }
 
-    /// Ends the replica in order, then the connection to the HSM; gives whether no call to it is
-    /// under way any more.
+    /// Shuts down the replica, then the HSM session. Returns false if a call to the HSM still
+    /// hangs.
     pub(crate) async fn shutdown(&self) -> bool {
         let hosted = self.hosted.write().unwrap_or_else(PoisonError::into_inner).take();
         let mut hsm_stopped = true;
@@ -439,15 +442,15 @@ impl Node {
     }
 }
 
-/// A replica that stopped by itself, as on a disk that failed, ends the process: what went wrong
-/// must not be served over.
+/// Ends the process if the replica stops by itself, for example after a disk error. A node with a
+/// failed replica must not keep serving.
 async fn watch_replica(node: Weak<Node>, hosted: Arc<HostedDomain>) {
     let reason = hosted.replica.stopped().await;
     let Some(node) = node.upgrade() else { return };
     let is_current = node.hosted().is_some_and(|current| Arc::ptr_eq(&current, &hosted));
     if is_current && !*node.stop.borrow() {
         error!(reason, "the replica stopped");
-        // Somebody else's failure may have been reported first.
+        // The channel is full if another failure came first.
         let _ = node.failed.try_send(reason);
     }
 }

@@ -7,7 +7,7 @@ use conclave_crypto::HpkePublicKey;
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::{Founding, RaftId};
 
-/// Everything dealt, nothing committed. In memory only.
+/// A fully dealt, uncommitted domain.
 pub(crate) struct PendingInit {
     pub(crate) init_id: [u8; 16],
     pub(crate) prepared: Instant,
@@ -24,7 +24,7 @@ pub(crate) struct InitialMember {
     pub(crate) start_key: HpkePublicKey,
 }
 
-/// New operator shares that were handed out and do not count yet.
+/// New operator shares: handed out, but not valid before the commit.
 pub(crate) struct PendingOperators {
     pub(crate) id: [u8; 16],
     pub(crate) prepared: Instant,

@@ -1,26 +1,26 @@
-//! Why a node does not start, or ends.
+//! Fatal errors of a node.
 
 use crate::config::ConfigError;
 use crate::data_dir::error::DataDirError;
 
-/// Why a node did not start, or ended.
+/// Why a node failed to start, or stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// A process hosts one domain in its life.
+    /// A process hosts at most one domain in its lifetime.
     #[error(
         "this process has already entered a domain; restart the node, and read its new start code"
     )]
     SecondDomain,
-    /// The configuration.
+    /// The configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// The certificate, key or authority.
+    /// The certificate, key or CA bundle is invalid.
     #[error(transparent)]
     Material(#[from] conclave_pki::MaterialError),
-    /// They do not make a TLS configuration.
+    /// rustls refused the TLS material.
     #[error(transparent)]
     Tls(#[from] conclave_pki::ConfigError),
-    /// Clients would dial an address that the certificate is not for.
+    /// The certificate does not cover the advertised API address.
     #[error(
         "api.advertise is {advertised}, and the node's certificate is not for that host: issue the certificate with --host, or correct api.advertise"
     )]
@@ -28,47 +28,47 @@ pub enum StartError {
         /// As configured.
         advertised: String,
     },
-    /// Somebody wrote a share file, or changed it.
+    /// A share file is forged or modified.
     #[error(
-        "no node of this domain has made the file shares/{epoch}: somebody changed the disk of this node. Empty the data folder, and use `conclave node replace`"
+        "no node of this domain has made the file shares/{epoch}: somebody changed the disk of this node. Empty the data directory, and use `conclave node replace`"
     )]
     ForeignShare {
         /// The share epoch.
         epoch: u64,
     },
-    /// The data folder, or the call that makes this node a member, is of another domain than the configuration.
+    /// The data directory or an admission belongs to a different domain than the configuration.
     #[error(
-        "this is domain {found}, and the configuration has domain = \"{expected}\": use the data folder of that domain, or correct the line. If this node was away during `conclave operator deal`, set the domain id from before until the node has its new share"
+        "this is domain {found}, and the configuration has domain = \"{expected}\": use the data directory of that domain, or correct the line. If this node was away during `conclave operator deal`, set the domain id from before until the node has its new share"
     )]
     OtherDomain {
-        /// The domain that the node was to host.
+        /// The domain of the data directory or admission.
         found: conclave_pki::domain::DomainId,
         /// The domain in the configuration.
         expected: conclave_pki::domain::DomainId,
     },
-    /// The file that `join_token` names.
+    /// The `join_token` file is unusable.
     #[error("join_token {}: {reason}", path.display())]
     JoinToken {
         /// The file.
         path: std::path::PathBuf,
-        /// What is wrong with it.
+        /// The problem with the file.
         reason: String,
     },
-    /// The data folder.
+    /// The data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// The log, the snapshot, the audit segments or the index.
+    /// The Raft log, the snapshot, the audit segments or the index cannot be loaded.
     #[error(transparent)]
     Replica(#[from] conclave_replica::StartError),
-    /// A wrapped share.
-    #[error("a wrapped share in the data folder is damaged: {0}")]
+    /// A share file cannot be parsed.
+    #[error("a wrapped share in the data directory is damaged: {0}")]
     Share(#[from] conclave_seal::stored::StoredShareError),
-    /// A port.
+    /// A port cannot be bound.
     #[error("cannot listen on {address}: {source}")]
     Bind {
-        /// Which one.
+        /// The configured address.
         address: std::net::SocketAddr,
-        /// What the system said.
+        /// The error of the operating system.
         source: std::io::Error,
     },
     /// The system refused the worker threads.
@@ -76,18 +76,18 @@ pub enum StartError {
         "cannot start {threads} worker threads: {source}; set worker_threads lower or raise the limit on threads"
     )]
     Threads {
-        /// How many.
+        /// The requested number of threads.
         threads: usize,
-        /// What the system said.
+        /// The error of the operating system.
         source: std::io::Error,
     },
     /// The replica stopped by itself.
     #[error("the replica stopped: {reason}")]
     Stopped {
-        /// What it said.
+        /// The replica's error message.
         reason: String,
     },
-    /// The system refused signals.
+    /// The signal handlers cannot be installed.
     #[error("cannot wait for signals: {0}")]
     Signals(#[source] std::io::Error),
 }

@@ -1,18 +1,17 @@
-//! How fast one principal may go on at this node.
+//! Rate limits for each principal at this node.
 //!
-//! Each principal has a bucket of its own, kept as the one instant of the generic cell rate
-//! algorithm (ITU-T I.371): when the bucket is full again. What is turned away is counted by
-//! principal, and summed up in the audit log once a minute, so that nobody can fill the disks with
-//! denials.
+//! Each principal has a token bucket. As in the generic cell rate algorithm (ITU-T I.371), the only
+//! state is the time at which the bucket is full again. Rejections are counted and audited as a
+//! summary once a minute, so a caller cannot fill the disks with denials.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Principals whose rate is known at once; all beyond share one bucket. A bucket that is full again
-/// and has nothing to tell gives way.
+/// The limit on separate buckets. Further principals share a bucket. Full buckets without unaudited
+/// rejections are evicted.
 const PRINCIPALS_MAX: usize = 4_096;
-/// Attempts to unseal that may be refused at once, and a second after that: each is an audit entry.
+/// The limit on refused attempts to unseal, because each refusal writes an audit entry.
 const UNSEALS_BURST: u32 = 60;
 const UNSEALS_PER_SECOND: u32 = 1;
 /// The principal of the shared bucket: no principal can have this name.
@@ -20,9 +19,9 @@ const OTHERS: &str = "(others)";
 
 /// The buckets of a node.
 pub(crate) struct Throttle {
-    /// What one request takes of a bucket.
+    /// The refill time for a single request.
     per_request: Duration,
-    /// What a full bucket holds.
+    /// The refill time for the whole bucket.
     burst: Duration,
     buckets: Mutex<Buckets>,
 }
@@ -35,9 +34,9 @@ struct Buckets {
 
 #[derive(Clone, Copy, Default)]
 struct Bucket {
-    /// When the bucket is full again. None or a past time: now.
+    /// When the bucket is full again. `None` or a past time means full.
     full_at: Option<Instant>,
-    /// Turned away and not in the audit log yet.
+    /// The number of rejections since the last audit entry.
     unaudited: u64,
 }
 
@@ -47,15 +46,14 @@ impl Throttle {
         Self { per_request, burst: per_request * burst.max(1), buckets: Mutex::default() }
     }
 
-    /// For attempts to unseal.
     pub(crate) fn for_unsealing() -> Self {
         Self::new(UNSEALS_PER_SECOND, UNSEALS_BURST)
     }
 
-    /// Takes one request out of the principal's bucket.
+    /// Charges a request to the principal's bucket.
     ///
     /// # Errors
-    /// How long until there is one again.
+    /// The time to wait, if the bucket is empty.
     pub(crate) fn take(&self, principal: &str, now: Instant) -> Result<(), Duration> {
         let mut buckets = self.buckets();
         let bucket = buckets.get_or_insert(principal, now);
@@ -69,14 +67,14 @@ impl Throttle {
         Ok(())
     }
 
-    /// Returns one request to the bucket, because it succeeded.
+    /// Refunds a successful request.
     pub(crate) fn put_back(&self, principal: &str, now: Instant) {
         let mut buckets = self.buckets();
         let bucket = buckets.get_or_insert(principal, now);
         bucket.full_at = bucket.full_at.and_then(|at| at.checked_sub(self.per_request));
     }
 
-    /// Whom the audit log does not know to have been turned away yet, and how often.
+    /// The number of unaudited rejections, by principal.
     pub(crate) fn unaudited(&self) -> Vec<(String, u64)> {
         let buckets = self.buckets();
         let others = (OTHERS.to_owned(), buckets.others.unaudited);
@@ -85,7 +83,7 @@ impl Throttle {
         counts.chain([others]).filter(|(_, unaudited)| *unaudited > 0).collect()
     }
 
-    /// The audit log knows of that many now.
+    /// Subtracts `count` rejections after the commit of their audit entry.
     pub(crate) fn mark_audited(&self, principal: &str, count: u64) {
         let mut buckets = self.buckets();
         let bucket = match buckets.by_principal.get_mut(principal) {

@@ -1,4 +1,4 @@
-//! Calling another node: the channel to it, whom a call is meant for, and how long it may take.
+//! Calls to the `Members` service of other nodes.
 
 use std::time::Duration;
 
@@ -13,15 +13,16 @@ use tonic::transport::Channel;
 use crate::error::{RequestError, internal, permission_denied, precondition, unavailable};
 use crate::peer::dialer::{Dialer, RequiredProof};
 
-/// How long another node may take to tell its status. Each question opens a connection, so the answer takes four round trips,
-/// of up to 400 ms.
+/// The time limit for a status call. Each call opens a connection, and so takes four round trips of
+/// up to 400 ms.
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) type PeerClient =
     MembersClient<InterceptedService<Channel, OptionalInterceptor<Addressed>>>;
 
 impl Dialer {
-    /// Like [`client`], and `required` says whether the node must prove to be open.
+    /// A client for the node `name`. `target` is the expected domain and Raft id, or `None` for a node
+    /// without a domain.
     pub(crate) fn client(
         &self,
         name: &str,

@@ -24,14 +24,15 @@ pub(crate) struct Credentials {
     identity: RwLock<Option<IdentityKey>>,
     /// Counts the changes of `roots`.
     version: AtomicU64,
-    /// Cancelled when this node is sealed: the connections that rest on its proof end.
+    /// Cancelled when this node is sealed, to close all connections with its proof.
     open: Mutex<CancellationToken>,
-    /// Former members by name, and the share epoch from which on their root keys count. A node may come back under its name.
+    /// For each former member's name, the oldest share epoch with an acceptable root key. A new
+    /// node may reuse the name.
     removed: RwLock<BTreeMap<String, EpochNumber>>,
 }
 
 impl Credentials {
-    /// Makes the credentials of the sealed node `name`.
+    /// Creates the empty credentials of a sealed node.
     pub(crate) fn new(name: String) -> Self {
         Self {
             name,
@@ -56,7 +57,7 @@ impl Credentials {
         is_new
     }
 
-    /// Wipes the root keys of epochs that do not count any more.
+    /// Wipes the root keys of obsolete epochs.
     pub(crate) fn retain(&self, is_valid: impl Fn(EpochNumber) -> bool) {
         self.roots_mut().retain(is_valid);
     }
@@ -66,33 +67,31 @@ impl Credentials {
         self.roots_mut().remove(epoch);
     }
 
-    /// Takes the names of former members. Of these, only nodes with a root key of `newest` or later are heard: while a new root
-    /// key is pending, a removed node still has one that counts.
+    /// Sets the names of former members. A peer with such a name needs the root key of `newest` or
+    /// later, because a removed node's root key stays valid while the next dealing is pending.
     pub(crate) fn set_removed(&self, names: Vec<String>, newest: EpochNumber) {
         let removed = names.into_iter().map(|name| (name, newest)).collect();
         *self.removed.write().unwrap_or_else(PoisonError::into_inner) = removed;
         self.version.fetch_add(1, Ordering::SeqCst);
     }
 
-    /// Takes the identity key of the domain, with which removed nodes recognize this node.
+    /// Sets the identity key of the domain. Removed nodes recognize this node by the key.
     pub(crate) fn set_identity_key(&self, identity: IdentityKey) {
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = Some(identity);
     }
 
-    /// Wipes all keys.
     pub(crate) fn wipe_keys(&self) {
         *self.identity.write().unwrap_or_else(PoisonError::into_inner) = None;
         *self.roots_mut() = HeldRoots::default();
     }
 
-    /// Wipes all keys and ends the connections that rest on them: the node is sealed.
+    /// Wipes all keys and closes the peer connections. Called when the node is sealed.
     pub(crate) fn wipe_and_disconnect(&self) {
         self.wipe_keys();
         let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut *open).cancel();
     }
 
-    /// The root keys.
     pub(crate) fn roots(&self) -> RwLockReadGuard<'_, HeldRoots> {
         self.roots.read().unwrap_or_else(PoisonError::into_inner)
     }
@@ -103,7 +102,7 @@ impl Credentials {
         roots
     }
 
-    /// Grows with each change of what proofs are checked against.
+    /// Increases with each change of the root keys or of the former members.
     pub(crate) fn version(&self) -> u64 {
         self.version.load(Ordering::SeqCst)
     }
@@ -123,7 +122,7 @@ impl Credentials {
         accepts
     }
 
-    /// The same with a root key whose epoch counts.
+    /// Like [`Self::accepts`], but only with the root keys of the selected epochs.
     pub(crate) fn accepts_in_epochs(
         &self,
         proof: &PeerProof,
@@ -137,8 +136,8 @@ impl Credentials {
         self.roots().proves_open(frame, &binding, is_valid)
     }
 
-    /// Exchanges frames with the node called `peer`, before any other byte. The connection must end when the future
-    /// that comes back ends: this node is sealed then.
+    /// Exchanges proofs with the node `peer`, before any other byte. The returned future completes
+    /// when this node is sealed, and the caller must then close the connection.
     ///
     /// # Errors
     /// If the connection breaks.
@@ -157,7 +156,7 @@ impl Credentials {
             }
         };
         let exporter = exporter.map_err(io::Error::other)?;
-        // Before the frame: a sealing between the two must end this connection.
+        // Clone the token before building the frame, so a wipe in between closes this connection.
         let open = self.open.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let own = Binding { exporter: &exporter, from_client: dialled, name: &self.name };
         let proofs = {
@@ -182,8 +181,8 @@ impl Credentials {
     }
 }
 
-/// What came from the other end of a connection. Each call that needs a proof checks the frame again, because this
-/// node may open, or get a new root key, while the connection lasts.
+/// The proof from the other end of a connection. Each call checks the proof again, because this
+/// node may open or get a new root key during the connection.
 #[derive(Debug)]
 pub(crate) struct PeerProof {
     frame: [u8; FRAME_LEN],
@@ -200,25 +199,25 @@ pub(crate) struct PeerProof {
 type MembershipVersion = (u64, [Option<BlobDigest>; 3]);
 
 impl PeerProof {
-    /// The state in which the sender was found to be a member last.
+    /// The version at the sender's last successful membership check.
     pub(crate) fn member_in(&self) -> Option<MembershipVersion> {
         *self.member_in.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The sender is a member in this state.
+    /// Caches a successful membership check.
     pub(crate) fn set_member_in(&self, state: MembershipVersion) {
         *self.member_in.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
     }
 
-    /// Whether the sender has the identity key of `domain`, or a newer one. So has each open node, and each node that was open
-    /// before it was removed.
+    /// Whether the sender has the identity key of `domain`, or a newer key. All open nodes have the
+    /// key, and removed nodes may have kept a copy.
     pub(crate) fn proves_domain(&self, domain: DomainId) -> bool {
         let Self { domain_proof, exporter, from_client, name, .. } = self;
         let binding = Binding { exporter, from_client: *from_client, name };
         domain.check(domain_proof, &member_proof(&binding)).is_ok()
     }
 
-    /// Whether the sender says itself that it is sealed.
+    /// Whether the sender sent the empty proof of a sealed node.
     pub(crate) fn claims_sealed(&self) -> bool {
         self.domain_proof.is_empty() && self.frame.iter().all(|byte| *byte == 0)
     }

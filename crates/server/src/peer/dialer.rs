@@ -1,4 +1,4 @@
-//! Channels to other nodes: mutual TLS, and the certificate must name the node that was meant.
+//! Channels to other nodes, with an exchange of proofs after the TLS handshake.
 
 use std::io;
 use std::sync::Arc;
@@ -15,14 +15,15 @@ use tonic::transport::{Channel, Endpoint};
 use crate::peer::credentials::Credentials;
 use crate::peer::proven_stream::ProvenStream;
 
-/// Which nodes a connection is for.
+/// The proof required from the dialled node, in addition to its certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequiredProof {
-    /// Sealed nodes as well.
+    /// Sealed nodes are accepted too.
     None,
-    /// Only a node that proves to be open, on the connection itself.
+    /// The node must prove to be open, on the connection itself.
     Open,
-    /// Only a node that has the identity key of the domain. This node need not have a root key that counts.
+    /// The node must have the identity key of the domain. The dialling node needs no valid root
+    /// key.
     Domain(DomainId),
 }
 
@@ -43,15 +44,15 @@ impl Dialer {
         Self { certificates, cluster, credentials }
     }
 
-    /// A dialer that shows and accepts only this root key, whichever root keys the node holds.
+    /// Returns a dialer with `root` as its only root key, regardless of the node's own root keys.
     pub(crate) fn with_root(&self, epoch: EpochNumber, root: Key) -> Self {
         let credentials = Credentials::new(self.credentials.name().to_owned());
         credentials.insert(epoch, root);
         Self { credentials: Arc::new(credentials), ..self.clone() }
     }
 
-    /// A channel to the node of that name, connected when it is first used. Each of its connections
-    /// is made with the certificates in force then, and fails unless the node is in the state that `required` says.
+    /// Returns a lazy channel to the node `name`. Each connection uses the currently active
+    /// certificates, and fails without the required proof.
     pub(crate) fn channel(
         &self,
         name: &str,
@@ -83,7 +84,7 @@ impl Dialer {
             RequiredProof::Domain(domain) => proof.proves_domain(domain),
         };
         if !is_accepted {
-            // For Raft, a sealed node is as gone as a process that has ended.
+            // Raft treats a sealed node like a stopped process.
             let kind = match proof.claims_sealed() {
                 true => io::ErrorKind::ConnectionRefused,
                 false => io::ErrorKind::Other,
@@ -98,10 +99,10 @@ impl Dialer {
 
 impl PeerDialer for Dialer {
     fn dial(&self, name: &str, addr: &str) -> Channel {
-        // Names and addresses come from checked records; one that cannot be dialled is a node
-        // that cannot be reached.
+        // Names and addresses come from checked records. Treat an invalid address as an unreachable
+        // node.
         self.channel(name, addr, RequiredProof::Open).unwrap_or_else(|error| {
-            tracing::error!(name, addr, %error, "a member cannot be dialled");
+            tracing::error!(name, addr, %error, "cannot dial a member: its name or address is invalid");
             Endpoint::from_static("http://0.0.0.0:0").connect_lazy()
         })
     }

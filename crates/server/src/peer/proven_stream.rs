@@ -7,7 +7,8 @@ use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-/// A connection that ends when this node is sealed, or when the other end has no root key any more that this node accepts.
+/// A connection with a continuous check: reads fail once this node is sealed, or the peer's root
+/// key is no longer accepted.
 pub(crate) struct ProvenStream<S> {
     stream: S,
     sealed: Pin<Box<WaitForCancellationFutureOwned>>,
@@ -30,7 +31,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for ProvenStream<S> {
         cx: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        // HTTP/2 reads all the time, so the end of a connection is found here.
+        // HTTP/2 always has a pending read, so a check of reads is enough.
         match Pin::new(&mut self.stream).poll_read(cx, buffer) {
             Poll::Pending => {
                 ready!(self.sealed.as_mut().poll(cx));

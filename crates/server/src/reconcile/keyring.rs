@@ -1,6 +1,5 @@
-//! What a node does unasked: follows the share epoch, keeps its keyring fresh, adds audit keys ahead
-//! of need, and hands leadership on while it cannot serve. One loop over time and applied entries.
-//! What concerns shares has a loop of its own, in `ceremony::tending`.
+//! Applies changed records to the seal and the keyring, and creates audit keys in advance. The same
+//! loop starts the checks for leader health and for removal.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -26,9 +25,9 @@ use crate::reconcile::leader_health::LeaderHealth;
 use crate::reconcile::removal_check::{REMOVAL_CHECK_INTERVAL, seal_if_removed};
 use crate::unseal::effects::apply_effects;
 
-/// Between rounds while nothing is applied.
+/// The time between rounds while no entry is applied.
 const IDLE_INTERVAL: Duration = Duration::from_millis(250);
-/// Between rounds however much is applied: nothing here is urgent.
+/// The minimum time between rounds. No work of this loop is urgent.
 const INTERVAL_MIN: Duration = Duration::from_millis(20);
 
 pub(super) async fn reconcile_keyring(
@@ -55,7 +54,8 @@ pub(super) async fn reconcile_keyring(
         leader_health.check(&node, &hosted);
         if hosted.is_open() {
             refresh_keyring(&hosted);
-            // Whoever keeps this from being committed must not keep the node from following the records.
+            // A separate task: an attacker who blocks the commit must not stop the node from
+            // following the records.
             if adding_key.is_finished() {
                 let hosted = Arc::clone(&hosted);
                 adding_key = tokio::spawn(async move { add_audit_key(&hosted).await });
@@ -69,7 +69,7 @@ pub(super) async fn reconcile_keyring(
     }
 }
 
-/// Digests of the records last looked at.
+/// The digests of the records in the last round.
 #[derive(Default)]
 pub(super) struct ObservedRecords {
     epoch: Option<BlobDigest>,
@@ -82,7 +82,7 @@ pub(super) struct ObservedRecords {
 
 pub(super) fn follow_records_or_wipe(hosted: &Arc<HostedDomain>, observed: &mut ObservedRecords) {
     if let Err(error) = follow_records(hosted, observed) {
-        error!(%error, "the disk refused a share; sealing this node");
+        error!(%error, "sealing this node: its key share cannot be saved. Check the disk, then unseal");
         hosted.wipe();
     }
 }
@@ -144,7 +144,7 @@ fn follow_records(
 
 fn refresh_keyring(hosted: &HostedDomain) {
     if let Err(error) = hosted.refresh_keyring() {
-        error!(%error, "the keyring cannot be read anew");
+        error!(%error, "cannot reload the keyring, trying again");
     }
 }
 
@@ -154,7 +154,7 @@ async fn add_audit_key(hosted: &HostedDomain) {
     let newest = {
         let view = hosted.replica.view();
         let mut newest = 0;
-        // Numbered from 1 without gaps.
+        // Audit keys are numbered from 1 without gaps.
         while view.digest(&RecordId::numbered(Kind::AuditKey, newest + 1)).is_some() {
             newest += 1;
         }
@@ -176,7 +176,7 @@ async fn add_audit_key(hosted: &HostedDomain) {
         })
     });
     let Some((encrypted, keys_guard)) = encrypted else { return };
-    // A stolen member may have planted the key after it, which would become the newest one.
+    // A stolen member may have planted the following key, which would become the newest key.
     let planted = RecordId::numbered(Kind::AuditKey, number + 1);
     let writes = [Write::put(id, encrypted), Write::delete(planted)];
     let event = SystemEvent {

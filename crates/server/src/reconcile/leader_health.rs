@@ -9,12 +9,12 @@ use crate::admin::drain::{is_leader, transfer_leadership};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 
-/// How long a leader that cannot serve waits before it hands over. A node that is just opening keeps the leadership.
+/// How long an unhealthy leader waits before a leadership transfer. A node in the middle of opening
+/// should keep the leadership.
 const UNHEALTHY_GRACE: Duration = Duration::from_secs(1);
-/// The least time between two attempts to hand over.
 const TRANSFER_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Hands over the leadership if this node cannot serve. The keeper calls this in each round.
+/// Tracks how long this node has been a leader without being able to serve.
 #[derive(Default)]
 pub(crate) struct LeaderHealth {
     unhealthy_since: Option<Instant>,
@@ -22,7 +22,7 @@ pub(crate) struct LeaderHealth {
 }
 
 impl LeaderHealth {
-    /// Checks whether this node leads and cannot serve. If so, hands over in the background.
+    /// Starts a leadership transfer in the background if this node is an unhealthy leader.
     pub(crate) fn check(&mut self, node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
         let is_unhealthy = !hosted.is_open()
             || node.gate.closed_reason().is_some()
@@ -42,7 +42,10 @@ impl LeaderHealth {
         let (node, hosted) = (Arc::clone(node), Arc::clone(hosted));
         tokio::spawn(async move {
             if let Err(reason) = transfer_leadership(&node, &hosted).await {
-                tracing::debug!(reason, "this node leads though it cannot serve");
+                tracing::debug!(
+                    reason,
+                    "leadership transfer from this unhealthy leader failed, trying again"
+                );
             }
         });
     }

@@ -21,13 +21,14 @@ use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::unseal::open::run_opener;
 
-/// Starts the loop; it ends with the node, with the domain, or when told to stop.
+/// Starts all loops of a domain. The loops end at shutdown, or when the node or the domain is
+/// dropped.
 pub(crate) fn start_reconcilers(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
     stop: watch::Receiver<bool>,
 ) {
-    // Operators may come as soon as the node answers.
+    // The seal must know the records before the first request of an operator.
     let mut observed = ObservedRecords::default();
     follow_records_or_wipe(hosted, &mut observed);
     start_share_reconcilers(node, hosted, stop.clone());

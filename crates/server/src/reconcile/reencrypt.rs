@@ -1,18 +1,20 @@
-//! Sealing records again under the newest domain key, in the background, and retiring the old one.
+//! Re-encrypts records under the newest domain key, and retires the older keys.
 //!
-//! The leader does the work, one page of records at a time. Each record names its domain key, so a new leader starts again
-//! and finds fewer records.
+//! The leader does the work, a page of records at a time. Each record names its domain key, so a
+//! new leader starts again and finds fewer records.
 //!
 //! 1. Count the records under older keys.
-//! 2. Seal these records under the newest key.
-//! 3. Count again. When no record is left and all retries have expired, one txn retires the older keys.
+//! 2. Re-encrypt these records under the newest key.
+//! 3. Count again. When no record is left and all retries have expired, a txn retires the older
+//!    keys.
 //!
-//! `keyring/rotation.rs` of `conclave-seal` explains why no new record comes under an older key.
+//! `conclave_seal::keyring::rotation` explains why no new record uses an older key.
 //!
-//! Requests go first: after each page, the leader rests for several times the duration of the page. A request may meet a
-//! record that was just sealed again. The request then conflicts once, and the node decides again.
+//! Requests have priority: after each page, the leader pauses for several times the duration of the
+//! page. A request for a freshly re-encrypted record may conflict once, and the node decides again.
 //!
-//! After a key is retired, each node takes a snapshot and purges the older log. So no live state contains the key.
+//! After a key is retired, each node takes a snapshot and purges the older log, so no live state
+//! contains the key.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -30,19 +32,17 @@ use crate::error::{RequestError, internal, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_once};
 use crate::hosted::HostedDomain;
 
-/// Between looks while there is nothing to do.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
-/// After something did not work.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The pause after each step, as a multiple of the time that the step took.
+/// The pause after each step, as a multiple of the step's duration.
 const PAUSE_FACTOR: u32 = 8;
-/// Rests within these bounds: neither in a tight loop nor asleep after one slow commit.
+/// The bounds prevent a busy loop, and a long sleep after a single slow commit.
 const PAUSE_MIN: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
-/// Between two requests for the snapshot without which a retired key's wrap stays on this disk.
+/// How often a snapshot is requested. Without a new snapshot, a retired key stays on this disk in
+/// wrapped form.
 const SNAPSHOT_RETRY_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Starts the loop; it ends with the domain, or when told to stop.
 pub(crate) fn start_reencryption(hosted: &Arc<HostedDomain>, stop: watch::Receiver<bool>) {
     tokio::spawn(run(Arc::downgrade(hosted), stop));
 }
@@ -60,7 +60,7 @@ async fn run(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
                 }
                 Ok(Pause::Idle) => IDLE_INTERVAL,
                 Err(error) => {
-                    debug!(reason = error.message, "records are not sealed again now");
+                    debug!(reason = error.message, "re-encryption failed, trying again");
                     RETRY_INTERVAL
                 }
             }
@@ -72,15 +72,11 @@ async fn run(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
     }
 }
 
-/// Where the work stands.
 enum ReencryptionPhase {
-    /// Nothing to do here.
     Idle,
-    /// How many there are.
     Counting(Walk),
-    /// One page after another.
     Reencrypting(Walk),
-    /// Nothing is left; the old keys go when their time has come.
+    /// No stale record is left. The older keys are retired after their waiting period.
     Retiring(NothingOlder),
 }
 
@@ -118,7 +114,7 @@ async fn step(
     }
     match phase {
         ReencryptionPhase::Idle => {
-            info!(newest = epochs.current, older = ?epochs.older, "sealing records again");
+            info!(newest = epochs.current, older = ?epochs.older, "re-encrypting records under the newest domain key");
             *phase = ReencryptionPhase::counting(hosted)?;
             Ok(Pause::Proportional)
         }
@@ -174,12 +170,12 @@ fn start_scan(hosted: &HostedDomain) -> Result<Walk, RequestError> {
     scan.ok_or_else(|| unavailable("no domain keys here"))
 }
 
-/// One reading, let go of before anything is computed.
+/// Reads the next page, and releases the view before any cryptography.
 fn read_page(hosted: &HostedDomain, scan: &Walk) -> Result<Page, RequestError> {
     scan.look(&hosted.replica.view()).map_err(reencryption_failed)
 }
 
-/// One txn. If one of the records has changed since it was read, none is written.
+/// Re-encrypts records in a single txn. A concurrent change of any record aborts the whole txn.
 async fn reencrypt_records(
     hosted: &Arc<HostedDomain>,
     older: &[Older],
@@ -232,15 +228,15 @@ async fn retire_older_keys(
 }
 
 fn reencryption_failed(error: impl std::fmt::Display) -> RequestError {
-    error!(%error, "records cannot be sealed again");
-    internal("records cannot be sealed again; see the log")
+    error!(%error, "cannot re-encrypt records");
+    internal("cannot re-encrypt records; see the log")
 }
 
 /// Cleans the disk of this node after a key is retired. Sealed nodes can do this too.
 #[derive(Default)]
 struct RetiredKeyCleanup {
     known: Option<DomainKeyEpochs>,
-    /// The wrap is in no state from this log entry on.
+    /// The log index from which the state no longer contains the wrapped key.
     gone_at: Option<u64>,
     snapshot_requested: Option<Instant>,
 }
@@ -251,21 +247,21 @@ impl RetiredKeyCleanup {
         let mut missing = before.map(|before| before.older).unwrap_or_default();
         missing.retain(|epoch| *epoch != epochs.current && !epochs.older.contains(epoch));
         if !missing.is_empty() {
-            info!(retired = ?missing, "domain keys retired: their wraps are gone from the state");
+            info!(retired = ?missing, "domain keys retired: the wrapped keys are deleted from the state");
             self.gone_at = Some(hosted.replica.view().applied().0);
             self.snapshot_requested = None;
         }
         let Some(gone_at) = self.gone_at else { return };
         let status = hosted.replica.status();
         if status.purged_index >= Some(gone_at) {
-            info!("the wraps of retired domain keys are in neither snapshot nor log of this node");
+            info!("the retired domain keys are in neither snapshot nor log of this node");
             self.gone_at = None;
         } else if self
             .snapshot_requested
             .is_none_or(|asked| asked.elapsed() >= SNAPSHOT_RETRY_INTERVAL)
         {
             self.snapshot_requested = Some(Instant::now());
-            // Either is tried again if it comes to nothing.
+            // A later round repeats a failed snapshot or purge.
             let _ = hosted.replica.trigger_snapshot().await;
         } else if status.snapshot_index >= Some(gone_at) {
             let _ = hosted.replica.purge_log(gone_at).await;

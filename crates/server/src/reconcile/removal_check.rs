@@ -16,12 +16,11 @@ use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
-/// Between rounds of asking the others whether this node still belongs to them.
+/// How often the node checks its membership with the other nodes.
 pub(super) const REMOVAL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A node that was away during its removal, or during a recovery, gets no log entry about it, because nobody sends the
-/// node any. The node asks the members. Refusals must last, because a member that has just started may not know yet who
-/// belongs to the domain.
+/// Wipes all keys if the node is no longer a member. A refusal must repeat after a pause, because a
+/// freshly started member may not know the current members yet.
 pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
     let mut reason = find_removal_reason(node, hosted).await;
     if reason == Some(REMOVED) {
@@ -37,8 +36,8 @@ pub(super) async fn seal_if_removed(node: &Arc<Node>, hosted: &Arc<HostedDomain>
     }
 }
 
-/// Why this node does not belong to the domain any more, if most of the others refuse it or one of them was recovered.
-/// Only open nodes of the domain count: a thief with the TLS keys of the others must not make this node wipe its keys.
+/// Returns a status text if most other members refuse this node, or if a member was recovered. Only
+/// open nodes of the domain count: a thief of TLS keys must not be able to trigger a wipe.
 async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Option<&'static str> {
     let members = hosted.members().filter(|_| !hosted.is_recovery_pending())?;
     let operators = hosted.operator_key()?;

@@ -1,9 +1,9 @@
-//! What happens to keys at a time: rotation, the expiry of imported material, destruction.
+//! Scheduled actions on keys: rotation, expiry of imported material, and destruction.
 //!
-//! One loop on every node; the one that leads and is open does the work, since it alone hears every
-//! voter's clock. Each key that has such a date has one record of it, and these sort by time, so a look
-//! costs nothing while nothing is due. What is due is carried out like a request that nobody
-//! sent: its guards make it happen once, whoever else leads meanwhile.
+//! The loop runs on every node, but only an open leader acts, because only the leader knows every
+//! voter's clock. Each key with a due date has a record, and the records sort by time, so an idle
+//! poll is cheap. An action is committed like a request. The guards prevent a second execution,
+//! even across a change of leader.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -19,10 +19,9 @@ use crate::execute::request::{commit_request, scheduled_request};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 
-/// Between looks; dates are days away when they are set.
+/// Precise enough, because due dates are set days ahead.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Starts the loop; it ends with the node, with the domain, or when told to stop.
 pub(crate) fn start_scheduler(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -45,20 +44,20 @@ async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, mut stop: watch::Rece
     }
 }
 
-/// Handles one key after the other, until no key is due or this node is not an open leader any more.
+/// Runs the actions in order, until no action is due or this node is no longer an open leader.
 async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
     let mut after = None;
     while hosted.is_open()
         && let Some(passed_ms) = hosted.replica.passed_ms()
         && let Some(due) = first_due(hosted, after, passed_ms)
     {
-        // What does not work now is left for the next look, and nothing behind it waits for it.
+        // A failed action waits for the next poll, and does not block later actions.
         after = Some(due);
         match run_action(node, hosted, due, passed_ms).await {
-            Ok(Some(action)) => info!(action, "done, since it was due"),
-            Ok(None) => debug!(%due, "others were first"),
+            Ok(Some(action)) => info!(action, "scheduled action done"),
+            Ok(None) => debug!(%due, "scheduled action skipped: a concurrent change came first"),
             Err(error) => {
-                warn!(%due, reason = error.message, "what is due is not done yet");
+                warn!(%due, reason = error.message, "scheduled action failed, trying again");
             }
         }
     }
@@ -69,7 +68,7 @@ fn first_due(hosted: &HostedDomain, after: Option<RecordId>, passed_ms: u64) -> 
     first.due_at().filter(|at| at.0 <= passed_ms).map(|_| first)
 }
 
-/// The name of what was done, if it was.
+/// Returns the name of the action, if the action took effect.
 async fn run_action(
     node: &Node,
     hosted: &HostedDomain,

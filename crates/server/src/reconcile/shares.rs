@@ -1,6 +1,6 @@
-//! What nodes do after a dealing is committed, without an order. Members ask for root keys, and store and acknowledge
-//! the shares that they missed. When no share is missing any more, one node makes the pending dealing the complete one. All
-//! nodes try this at the same time, and guards let one of them succeed.
+//! Finishes committed dealings. Members reconstruct missing root keys, and store and acknowledge
+//! missed shares. After the last acknowledgement, all nodes try to complete the pending dealing,
+//! and the guards let a single node succeed.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -24,16 +24,14 @@ use crate::unseal::own_share::{
     change_disk_key, destroy_unused_hsm_keys, rewrap_own_share, unwrap_own_share,
 };
 
-/// The pause between two rounds.
 const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// How many rounds pass between two attempts to send missing shares.
 const ROUNDS_PER_DELIVERY: u32 = 4;
 /// How long a member may take to store its share.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Starts the rounds. They end when the node stops or gives up the domain.
-///
-/// The HSM has a loop of its own, so a slow HSM delays no other member.
+/// Starts the loops for shares and for the HSM. The loops are separate, so a slow HSM delays no
+/// other member.
 pub(crate) fn start_share_reconcilers(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -68,7 +66,10 @@ async fn reconcile_shares(
             continue;
         }
         if let Err(error) = change_disk_key(&hosted).await {
-            warn!(reason = error.message, "the disk does not get its new key yet");
+            warn!(
+                reason = error.message,
+                "cannot switch the disk to its new MAC key, trying again"
+            );
         }
         let done = async {
             acknowledge_share(&hosted).await?;
@@ -78,7 +79,10 @@ async fn reconcile_shares(
             complete_dealing(&hosted).await
         };
         if let Err(error) = done.await {
-            debug!(reason = error.message, "another node was first, or nobody leads");
+            debug!(
+                reason = error.message,
+                "cannot update the share epoch: another node was first, or there is no leader"
+            );
         }
         round = round.wrapping_add(1);
     }
@@ -107,7 +111,8 @@ async fn reconcile_hsm(
     }
 }
 
-/// Commits an acknowledgement that this node has stored its share, with the kind of seal, unless the records have it.
+/// Commits the acknowledgement of this node's share and its kind of seal, if missing from the
+/// records.
 async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let (inputs, guards) = dealing_inputs(hosted)?;
     for number in inputs.epochs.each().map(|epoch| epoch.number) {
@@ -125,7 +130,7 @@ async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestErro
     Ok(())
 }
 
-/// Sends the shares of the pending dealing to all members that have not acknowledged them.
+/// Sends the shares of the pending dealing to all members without an acknowledgement.
 async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
         return Ok(());
@@ -149,9 +154,9 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
             .with_keyring(|keyring| keyring?.deliver(&plan, &recipient, &mut SystemEntropy))?;
         let stored = client.store_share(delivery.to_request(&plan));
         match call(STORE_TIMEOUT, stored).await {
-            Ok(_) => info!(name = member.name, epoch = %pending.number, "has its share now"),
+            Ok(_) => info!(name = member.name, epoch = %pending.number, "a member has stored its missed share"),
             Err(error) => {
-                debug!(name = member.name, reason = error.message, "does not take its share");
+                debug!(name = member.name, reason = error.message, "cannot deliver a missed share, trying again");
             }
         }
         Some(())
@@ -160,7 +165,7 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     Ok(())
 }
 
-/// Completes the pending dealing if all members have acknowledged it.
+/// Completes the pending dealing after the last acknowledgement.
 async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let is_due = |epoch: &ShareEpoch| epoch.missing().next().is_none();
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
@@ -177,6 +182,6 @@ async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError
         ..SystemEvent::default()
     };
     commit_event_once(hosted, &event, &writes, guards).await?;
-    info!(epoch = %number, "the pending dealing is complete: older shares and root keys go");
+    info!(epoch = %number, "the pending dealing is complete: older shares and root keys will be deleted");
     Ok(())
 }

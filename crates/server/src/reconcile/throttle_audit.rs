@@ -12,11 +12,10 @@ use crate::execute::system_events::{SystemEvent, record_event};
 use crate::node::Node;
 use crate::node::throttle::Throttle;
 
-/// Between summaries in the audit log.
 pub(crate) const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Tells the audit log once a minute whom this node turned away, until told to stop. What the
-/// quorum does not take is told a minute later, with what came since.
+/// Writes the summaries until shutdown. After a failed commit, the counts carry over to the next
+/// summary.
 pub(crate) async fn audit_throttling(node: Weak<Node>, mut stop: watch::Receiver<bool>) {
     loop {
         tokio::select! {
@@ -50,6 +49,10 @@ async fn audit_principal(
     };
     match record_event(&hosted, &event).await {
         Ok(_) => throttle.mark_audited(&principal, count),
-        Err(error) => warn!(count, reason = error.message, "throttling is not audited yet"),
+        Err(error) => warn!(
+            count,
+            reason = error.message,
+            "cannot audit throttled requests, trying again in a minute"
+        ),
     }
 }

@@ -1,4 +1,4 @@
-//! The data folder of a node that leads a recovered domain alone.
+//! `conclave recover begin`: builds the data directory of the recovered node.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
@@ -20,22 +20,23 @@ use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
 use crate::recovery::source::{From, LockedSource, Statement, operator_record};
 
-/// A data folder that was made.
+/// The result of [`begin`].
 #[derive(Clone, Debug)]
 pub struct RecoveredDataDir {
-    /// The node for this folder, as its certificate names it.
+    /// The name in the certificate of the recovered node.
     pub node: String,
-    /// The folder.
+    /// The new data directory.
     pub data_dir: PathBuf,
-    /// Its Raft id in the new group.
+    /// The node's Raft id in the new group.
     pub raft_id: u64,
 }
 
-/// Makes the data folder of the node that `config` is the configuration of, from what `summary` says. With k operator
-/// shares, nobody can have the operators trust a disk that somebody else wrote, neither the source nor the new folder.
+/// Builds the data directory for the node configured in `config`. The source must still match
+/// `summary`. The k operator shares authenticate both the source and the new directory, so the
+/// operators never trust a forged disk.
 ///
 /// # Errors
-/// [`RecoverError`]; then nothing was made, and it can be begun again.
+/// After an error, no data directory was created, and the recovery can be repeated.
 pub async fn begin(
     from: &From,
     summary: &Statement,
@@ -53,9 +54,9 @@ pub async fn begin(
         return Err(RecoverError::OtherCluster { origin: summary.origin.clone(), cluster });
     }
     let locked = LockedSource::open(from)?;
-    let folder = DataDir::open(&config.data_dir)?;
-    folder.clear_unfinished()?;
-    if !folder.is_empty()? {
+    let dir = DataDir::open(&config.data_dir)?;
+    dir.clear_unfinished()?;
+    if !dir.is_empty()? {
         return Err(RecoverError::NotEmpty(config.data_dir));
     }
     let contents = recovery::read(&locked.source).await?;
@@ -64,8 +65,9 @@ pub async fn begin(
     }
     let domain = DomainId(contents.domain_id);
     let (operator, mut roots) = decrypt_roots(&contents, operator_shares)?;
-    if let Some(source) = &locked.folder {
-        // Everybody can encrypt a root key to the operators. A share shows which root keys are the domain's.
+    if let Some(source) = &locked.dir {
+        // Any attacker can encrypt a root key to the operators. Only a share proves a root key to
+        // be genuine.
         let (mut genuine, mut is_authentic) = (Vec::new(), false);
         for (epoch, root) in roots {
             if let Some(disk_keys) = source.disk_keys(&operator, (epoch, &root))? {
@@ -78,7 +80,7 @@ pub async fn begin(
         }
         roots = genuine;
     }
-    let unfinished = folder.begin_unfinished(contents.domain_id)?;
+    let unfinished = dir.begin_unfinished(contents.domain_id)?;
     let disk_key = Key::generate(&mut SystemEntropy);
     let node = PeerNode { name: name.clone(), peer: config.peer.advertise.clone() };
     let raft_id =
@@ -108,7 +110,7 @@ pub async fn begin(
     Ok(RecoveredDataDir { node: name, data_dir: config.data_dir, raft_id })
 }
 
-/// The operators' key, and the root keys that the operators have a right to.
+/// Combines the operator shares, and decrypts the root keys with the operator key.
 fn decrypt_roots(
     contents: &Holding,
     shares: &[Zeroizing<String>],

@@ -8,48 +8,46 @@ use conclave_seal::pool::PoolError;
 use crate::config::ConfigError;
 use crate::data_dir::error::DataDirError;
 
-/// Why nothing was said or made.
+/// Why an inspection or a recovery failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RecoverError {
-    /// The source's or the new folder.
+    /// The source directory or the new data directory is unusable.
     #[error(transparent)]
     DataDir(#[from] DataDirError),
-    /// What the source holds.
+    /// The contents of the source are unusable.
     #[error(transparent)]
     Source(#[from] RecoveryError),
-    /// The new node's configuration.
+    /// The new node's configuration is invalid.
     #[error(transparent)]
     Config(#[from] ConfigError),
-    /// Its certificate.
+    /// The new node's TLS files are invalid.
     #[error(transparent)]
     Material(#[from] conclave_pki::MaterialError),
-    /// The folder belongs to no domain.
+    /// The directory belongs to no domain.
     #[error("{path} belongs to no domain: nothing is to be recovered from it", path = .0.display())]
     NoDomain(PathBuf),
-    /// The domain's records are not all there.
-    #[error(
-        "the domain was never founded on this disk, or had not reached it: it lacks {0}; recover from another disk"
-    )]
+    /// A required record is missing or unreadable.
+    #[error("this disk has no fully initialized domain: it lacks {0}; recover from another disk")]
     NotInitialized(&'static str),
-    /// The new node is of another cluster than the domain's audit log.
+    /// The new node and the domain's audit log belong to different clusters.
     #[error(
-        "the domain's audit log is of {origin}, and the new node's certificate is of cluster {cluster}: use one of the same cluster's"
+        "the domain's audit log is of {origin}, and the new node's certificate is of cluster {cluster}: use a certificate of the domain's cluster"
     )]
     OtherCluster {
-        /// What the audit key is for.
+        /// The origin in the audit key.
         origin: String,
-        /// What the certificate says.
+        /// The cluster in the certificate.
         cluster: String,
     },
-    /// These operator shares do not open the source.
+    /// The operator shares do not match the source.
     #[error(transparent)]
     Shares(#[from] PoolError),
-    /// There are too few of them.
-    #[error("{given} distinct operator shares were given, it takes {threshold}")]
+    /// Fewer than k operator shares were given.
+    #[error("{given} distinct operator shares were given, but the threshold is {threshold}")]
     TooFewShares {
-        /// Distinct ones.
+        /// The number of distinct shares.
         given: u8,
-        /// How many it takes.
+        /// The number of required shares.
         threshold: u8,
     },
     /// The records have no root key for these operators.
@@ -60,9 +58,9 @@ pub enum RecoverError {
         "somebody may have changed this disk while its node was stopped: its message authentication codes are wrong or missing. Recover from another disk, or with --snapshot from a copy that nobody else could write to"
     )]
     Changed,
-    /// The new folder is not empty.
+    /// The new directory is not empty.
     #[error(
-        "{path} is not empty; let data_dir in the configuration name a folder that is",
+        "{path} is not empty; set data_dir in the configuration to an empty directory",
         path = .0.display()
     )]
     NotEmpty(PathBuf),

@@ -14,44 +14,46 @@ use crate::data_dir::domain::DomainDir;
 use crate::data_dir::open_read_only;
 use crate::recovery::error::RecoverError;
 
-/// Where to recover from.
+/// The source of a recovery.
 #[derive(Clone, Debug)]
+//> From RecoveryInput
 pub enum From {
-    /// The data folder of a node that is stopped.
+    /// The data directory of a stopped node.
     DataDir(PathBuf),
-    /// A snapshot file, and the folder with the audit history that it names.
+    /// A snapshot with its audit history.
     Snapshot {
-        /// The file.
+        /// The snapshot file.
         file: PathBuf,
-        /// The folder.
+        /// The directory of the audit segments.
         audit: PathBuf,
     },
 }
 
-/// The statement that operators see before they decide on a recovery.
+/// The contents of a source, shown to operators before a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
+//> Statement SourceSummary
 pub struct Statement {
     /// The domain's id.
     pub domain_id: [u8; 16],
-    /// The name of the domain. Empty: not founded.
+    /// The name of the domain. Empty before init.
     pub domain: String,
-    /// Its audit log's origin, which names cluster and domain.
+    /// The origin of the audit log, which names the cluster and the domain.
     pub origin: String,
-    /// The Raft id that the disk was used under; 0 for a snapshot.
+    /// The Raft id of the disk's node. 0 for a snapshot.
     pub raft_id: u64,
-    /// Log index of the snapshot, if there is one.
+    /// The log index of the snapshot, if any.
     pub snapshot_index: Option<u64>,
-    /// The last log entry and its term.
+    /// The index of the last log entry.
     pub last_index: u64,
-    /// Its term.
+    /// The term of the last log entry.
     pub last_term: u64,
-    /// The last log entry that this disk knew to be committed.
+    /// The commit index stored on the disk.
     pub committed_index: u64,
     /// Cluster time of the last batch, milliseconds since 1970.
     pub time_ms: u64,
     /// Entries of the audit log.
     pub audit_size: u64,
-    /// Its head after them.
+    /// The hash of the audit chain after `audit_size` entries.
     pub audit_head: [u8; 32],
     /// Records of all kinds.
     pub records: usize,
@@ -59,37 +61,38 @@ pub struct Statement {
     pub members: Vec<String>,
     /// The newest share epoch.
     pub share_epoch: u64,
-    /// The generation of the operator shares that open it.
+    /// The generation of the required operator shares.
     pub operator_generation: u64,
-    /// How many of them it takes.
+    /// The number of required operator shares (k).
     pub operator_threshold: u8,
-    /// How many there are.
+    /// The total number of operator shares (n).
     pub operator_shares: u8,
 }
 
 impl Statement {
-    /// Log entries taken over that this disk did not know to be committed.
+    /// The number of recovered log entries beyond the stored commit index.
+    //> uncertain uncertain_entries
     pub fn uncertain(&self) -> u64 {
         self.last_index.saturating_sub(self.committed_index)
     }
 }
 
-/// Says what there is to recover.
+/// Summarizes a source without changing any file.
 ///
 /// # Errors
-/// [`RecoverError`].
+/// If the source is in use, unreadable or incomplete.
 pub async fn inspect(from: &From) -> Result<Statement, RecoverError> {
     let locked = LockedSource::open(from)?;
     let contents = recovery::read(&locked.source).await?;
     locked.summarize(&contents)
 }
 
-/// A locked source folder. No other process uses it until this is dropped.
+/// A source, locked against other processes until the drop.
 pub(super) struct LockedSource {
     pub(super) source: Source,
     raft_id: u64,
-    /// None: a snapshot file alone.
-    pub(super) folder: Option<DomainDir>,
+    /// `None` for a snapshot.
+    pub(super) dir: Option<DomainDir>,
     _lock: Option<File>,
 }
 
@@ -101,11 +104,11 @@ impl LockedSource {
                 let domain = domain.ok_or_else(|| RecoverError::NoDomain(path.clone()))?;
                 let (domain_id, raft_id) = (domain.domain_id, domain.raft_id);
                 let source = Source::Disk { dir: domain.path.clone(), domain_id, raft_id };
-                Ok(Self { source, raft_id, folder: Some(domain), _lock: lock })
+                Ok(Self { source, raft_id, dir: Some(domain), _lock: lock })
             }
             From::Snapshot { file, audit } => {
                 let source = Source::Snapshot { file: file.clone(), audit: audit.clone() };
-                Ok(Self { source, raft_id: 0, folder: None, _lock: None })
+                Ok(Self { source, raft_id: 0, dir: None, _lock: None })
             }
         }
     }
@@ -161,7 +164,8 @@ pub(super) fn operator_record(contents: &Holding) -> Result<OperatorKeyRecord, R
         .map_err(|_| RecoverError::NotInitialized("a readable operator key"))
 }
 
-/// The audit history beside a snapshot, where a node keeps it.
+/// The default directory of the audit segments for a snapshot inside a data directory.
+//> audit_beside default_audit_dir
 pub fn audit_beside(snapshot: &Path) -> PathBuf {
     let domain = snapshot.parent().and_then(Path::parent).unwrap_or(Path::new("."));
     domain.join("audit")

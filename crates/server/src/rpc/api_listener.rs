@@ -1,4 +1,4 @@
-//! What the api listener offers: three gRPC services, the AWS KMS protocol and the web routes, on one
+//! The routes of the API listener: three gRPC services, the AWS API and monitoring, all on the same
 //! port.
 
 use std::sync::{Arc, Weak};
@@ -25,7 +25,6 @@ use crate::rpc::codec::REQUEST_BYTES_MAX;
 use crate::rpc::kms::KmsService;
 use crate::rpc::metadata::connection_of;
 
-/// Between looks at whether the node serves.
 const HEALTH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The application behind the API listener.
@@ -72,8 +71,7 @@ fn api_router(node: &Arc<Node>) -> Router {
         .merge(monitoring_router(Arc::clone(node)))
 }
 
-/// What stands before every service of the api listener: a client's request passes if its
-/// principal is within its rate.
+/// Rejects delayed requests and applies the rate limit, in front of the gRPC services.
 fn client_interceptor(
     node: &Arc<Node>,
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static + use<> {
@@ -81,7 +79,7 @@ fn client_interceptor(
     move |request| {
         let Some(node) = node.upgrade() else { return Ok(request) };
         let connection = connection_of(&request)?;
-        // Nodes are no principals: all they may call here is status.
+        // Nodes are not principals, and may only read the status here.
         if connection.identity.kind() == Kind::Client {
             if connection.close_if_delayed(request.metadata()) {
                 let message = "this request was under way for too long; nothing was done, retry";
@@ -93,8 +91,8 @@ fn client_interceptor(
     }
 }
 
-/// gRPC health: the whole ("") serves while the process answers, `conclave.v1.Kms` while it is open
-/// and has a quorum, as `/readyz` says.
+/// Updates the gRPC health service. The server ("") is always serving, and `conclave.v1.Kms`
+/// follows `/readyz`.
 async fn report_health(node: Weak<Node>, reporter: HealthReporter) {
     while let Some(node) = node.upgrade() {
         match node.not_ready_reason() {

@@ -1,7 +1,7 @@
 //! The `Audit` service: listing, exporting, and the public head.
 //!
-//! Listing and exporting are operations: authorised, and themselves audited before the first entry
-//! leaves. The head is public to every client of the cluster, and a sealed node gives it too.
+//! A listing or export is authorized and audited before the first entry is sent. Every client of
+//! the cluster may read the head, even at a sealed node.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -29,18 +29,17 @@ use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 use crate::node::Node;
 use crate::rpc::metadata::{connection_of, put_revision, require_client};
 
-/// Steps read from disk at a time.
+/// The number of chain entries per disk read.
 const PAGE_ENTRIES: u64 = 256;
-/// Answers that wait for a slow reader.
+/// The buffer for a slow reader.
 const BUFFERED_RESPONSES_MAX: usize = 256;
 
-/// Answers the `Audit` service.
 pub(crate) struct AuditApi(pub(crate) Arc<Node>);
 
 type ResponseStream<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
 
 impl AuditApi {
-    /// Authorises and audits a reading; what it may show is what was committed up to now.
+    /// Authorizes and audits a read, then waits until all earlier commits are applied here.
     async fn authorize_read<T>(
         &self,
         request: &Request<T>,
@@ -186,14 +185,16 @@ async fn stream_export(
     Ok(())
 }
 
-/// False: the reader has gone.
+/// Returns false if the reader has disconnected.
 async fn send_item(send: &mpsc::Sender<Result<ExportAuditResponse, Status>>, item: Item) -> bool {
     send.send(Ok(ExportAuditResponse { item: Some(item) })).await.is_ok()
 }
 
 fn export_entry(hosted: &HostedDomain, chain_entry: &Step) -> Result<ExportedStep, Status> {
-    let encrypted =
-        chain_entry.entry.as_ref().ok_or_else(|| audit_read_failed("a step without an entry"))?;
+    let encrypted = chain_entry
+        .entry
+        .as_ref()
+        .ok_or_else(|| audit_read_failed("a chain entry has no audit entry"))?;
     let decrypted = decrypt_entry(hosted, encrypted)?;
     Ok(ExportedStep {
         index: chain_entry.index,
@@ -245,7 +246,7 @@ async fn stream_list(
             let encrypted = chain_entry
                 .entry
                 .as_ref()
-                .ok_or_else(|| audit_read_failed("a step without an entry"))?;
+                .ok_or_else(|| audit_read_failed("a chain entry has no audit entry"))?;
             let entry = decrypt_entry(hosted, encrypted)?.entry;
             if !filter.matches(chain_entry.time_ms, &entry) {
                 continue;
@@ -269,7 +270,7 @@ async fn stream_list(
     Ok(())
 }
 
-/// What a listing asks for, checked.
+/// The validated parameters of a listing.
 struct Filter {
     first: u64,
     limit: u64,
@@ -337,7 +338,7 @@ impl Filter {
     }
 }
 
-/// Whether a listing can be made.
+/// For the fuzzer.
 pub(crate) fn is_valid_audit_filter(request: &ListAuditRequest) -> bool {
     Filter::parse(request).is_ok()
 }

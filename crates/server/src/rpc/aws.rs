@@ -1,7 +1,8 @@
-//! The AWS KMS protocol (JSON 1.1): a codec over the same messages and the same executor as gRPC.
+//! The AWS API (JSON 1.1), with the same messages and the same executor as the gRPC API.
 //!
-//! `POST /` with the operation in `X-Amz-Target`. Who asks is who the client certificate names;
-//! signatures are not looked at, but the region that they are scoped to names the domain.
+//! A request is `POST /` with the operation in `X-Amz-Target`. The client certificate identifies
+//! the caller. SigV4 signatures are not verified, but the region in the credential scope must be
+//! the name of the domain.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,9 +28,9 @@ const TARGET: &str = "x-amz-target";
 const SERVICE: &str = "TrentService.";
 const MEDIA_TYPE: &str = "application/x-amz-json-1.1";
 const AWS_REQUEST_ID: HeaderName = HeaderName::from_static("x-amzn-requestid");
-/// The SDKs send the same in each attempt of a call.
+/// The AWS SDKs keep this header constant across retries.
 const INVOCATION_ID: &str = "amz-sdk-invocation-id";
-/// How much of a body that is too large is read before the connection is given up.
+/// How much of an oversized body is read before giving up.
 const UNREAD_BYTES_MAX: usize = 1 << 20;
 /// `attempt=2; max=3`
 const ATTEMPT: &str = "amz-sdk-request";
@@ -69,15 +70,15 @@ struct JsonResponse {
     body: Vec<u8>,
 }
 
-/// The request id: from the client, if the client keeps it in retries.
+/// Uses the SDK's invocation id, which survives retries, or else a random id.
 fn request_id(headers: &HeaderMap) -> String {
     let sent = headers.get(INVOCATION_ID).and_then(|id| id.to_str().ok());
     let is_uuid = |id: &&str| uuid::Uuid::try_parse(id).is_ok();
     sent.filter(is_uuid).map_or_else(|| uuid::Uuid::new_v4().to_string(), str::to_owned)
 }
 
-/// How old the first attempt may be: the SDKs only count them, so it is taken to be as old as it
-/// can be.
+/// The age of the first attempt. The SDKs send only an attempt number, so a retry gets the maximum
+/// age.
 fn attempt_age(headers: &HeaderMap) -> Duration {
     let sent = headers.get(ATTEMPT).and_then(|attempt| attempt.to_str().ok()).unwrap_or_default();
     let number = sent.split(';').find_map(|part| part.trim().strip_prefix("attempt="));
@@ -141,8 +142,8 @@ async fn execute_operation(
     Ok(JsonResponse { revision, body: encode(executed.response)? })
 }
 
-/// The body, if it is not too large. One that is a little too large is read to its end all the same: a
-/// connection that is closed over unread bytes can take the answer with it.
+/// Reads the body. `None` if the body is too large. A slightly oversized body is still read to the
+/// end, because closing a connection with unread bytes can discard the response.
 async fn read_body(mut body: Body) -> Option<Vec<u8>> {
     let mut bytes = Vec::new();
     let mut seen = 0;
@@ -159,7 +160,7 @@ async fn read_body(mut body: Body) -> Option<Vec<u8>> {
     (seen <= REQUEST_BYTES_MAX).then_some(bytes)
 }
 
-/// The SDKs retry what is 500 or more, and what is throttled.
+/// The SDKs retry after a status of 500 or above, and after throttling.
 fn http_status(error: &RequestError) -> StatusCode {
     match error.kind {
         ErrorKind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,

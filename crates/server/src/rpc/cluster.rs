@@ -1,4 +1,4 @@
-//! The `Cluster` service: a codec over the ceremonies.
+//! The `Cluster` service: the operators' entry point to init, unsealing and membership changes.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -37,7 +37,6 @@ use crate::rpc::metadata::{connection_of, put_revision, require_client};
 use crate::status::cluster_status;
 use crate::unseal::operator::{seal_node, unseal_node};
 
-/// Answers the `Cluster` service.
 pub(crate) struct ClusterApi(pub(crate) Arc<Node>);
 
 impl ClusterApi {
@@ -53,7 +52,8 @@ impl ClusterApi {
     }
 }
 
-/// Who calls: a client. A node's certificate is good for looking, not for ceremonies.
+/// Identifies the caller, who must be a client. A node's certificate allows only reading the
+/// status.
 fn client_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let meta = CallMeta::of_any_age(request.metadata())?;
     Ok(caller_of(&require_client(connection_of(request)?)?, &meta))
@@ -104,7 +104,7 @@ impl Cluster for ClusterApi {
         let start_keys = self.0.start_keys();
         if start_keys.is_of_token {
             return Err(precondition(
-                "this node waits for its place with a join token; to use a start code instead, take `join_token` out of its configuration and start it again",
+                "this node is waiting to join with a join token; to use a start code instead, take `join_token` out of its configuration and start it again",
             ).into());
         }
         Ok(Response::new(GetStartKeysResponse {
@@ -247,7 +247,7 @@ impl Cluster for ClusterApi {
         request: Request<DrainNodeRequest>,
     ) -> Result<Response<DrainNodeResponse>, Status> {
         let caller = client_caller(&request)?;
-        // No request to be let in: a drained node takes the order to serve again.
+        // Bypass the request gate, because a drained node must accept an undrain.
         let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
         let DrainNodeRequest { name, drained } = request.into_inner();
         let done = async move { set_drained(&node, &hosted, &caller, &name, drained).await };
@@ -270,11 +270,12 @@ impl Cluster for ClusterApi {
     }
 }
 
-/// What a ceremony comes to. It goes on if the caller hangs up: half of one helps nobody.
+/// Runs a procedure in its own task, so a disconnect of the caller cannot stop the procedure
+/// halfway.
 async fn run_to_completion<T: Send + 'static>(
     ceremony: impl Future<Output = Result<T, RequestError>> + Send + 'static,
 ) -> Result<T, RequestError> {
     tokio::spawn(ceremony)
         .await
-        .unwrap_or_else(|_| Err(internal("the ceremony ended unexpectedly; see the node's log")))
+        .unwrap_or_else(|_| Err(internal("the procedure ended unexpectedly; see the node's log")))
 }

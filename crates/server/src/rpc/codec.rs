@@ -196,7 +196,7 @@ fn parse_json<Q: DeserializeOwned>(body: &[u8]) -> Result<Q, RequestError> {
     let mut json = serde_json::Deserializer::from_slice(body);
     let read = Q::deserialize(conclave_proto::json::Object(&mut json))
         .and_then(|message| json.end().map(|()| message));
-    // The error names the place and not the text, which may be a secret.
+    // Report only the position, because the text may contain a secret.
     read.map_err(|error| {
         RequestError::named(
             ErrorKind::InvalidArgument,

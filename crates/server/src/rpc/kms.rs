@@ -19,7 +19,6 @@ use crate::node::Node;
 use crate::rpc::codec::{Codec, Codecs, REQUEST_BYTES_MAX, find_codecs};
 use crate::rpc::metadata::{connection_of, put_revision, require_client};
 
-/// What stands before the name of a method.
 const PATH_PREFIX: &str = "/conclave.v1.Kms/";
 
 #[derive(Clone)]

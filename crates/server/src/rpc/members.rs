@@ -1,4 +1,8 @@
-//! The `Members` service: a codec over the ceremonies.
+//! The `Members` service: calls between nodes for init, admission, shares and status.
+//!
+//! The certificate identifies each caller as a node of this cluster, and removed nodes are refused.
+//! Calls about a domain name the cluster, the domain and the target's Raft id, and fail at any
+//! other node.
 
 use std::sync::{Arc, Weak};
 
@@ -29,7 +33,7 @@ use crate::status::local_status;
 use crate::unseal::exchange::{issue_challenge, release_own_share};
 use crate::unseal::own_share::store_own_share;
 
-/// Answers the `Members` service. The node owns the routes this sits in, hence the weak reference.
+/// The handler of the service. The reference is weak, because the node owns the routes.
 pub(crate) struct MembersApi(Weak<Node>);
 
 impl MembersApi {
@@ -41,8 +45,8 @@ impl MembersApi {
         self.0.upgrade().ok_or_else(|| unavailable("stopping"))
     }
 
-    /// The domain the call is about, once it is sure that it is meant for this node and comes from
-    /// one that may call. Gives the caller's name too.
+    /// Checks that the call is addressed to this node and comes from an allowed caller. Returns the
+    /// node, the domain and the caller's name.
     fn check_target_and_caller<T>(
         &self,
         request: &Request<T>,
@@ -51,10 +55,10 @@ impl MembersApi {
         let hosted = node.require_hosted()?;
         Identity::new(node.cluster.as_ref(), hosted.domain_id().0)
             .check(hosted.raft_id().0, request.metadata())?;
-        // The message may come long after the headers.
+        // Check the proof again, because the message may arrive long after the headers.
         request.extensions().get::<PeerCaller>().map_or(Ok(()), PeerCaller::check)?;
         let caller = connection_of(request)?.identity.name().to_owned();
-        // A node that was away may not know the newest members.
+        // Refuse only removed nodes: after an absence, this node may not know the newest members.
         if hosted.has_removed(&caller) && !hosted.is_member_or_admitted(&caller) {
             return Err(Status::permission_denied(format!("{caller} is no member of this domain")));
         }
@@ -83,7 +87,8 @@ impl Members for MembersApi {
         let node = self.node()?;
         let decrypted =
             decrypt_request(Method::Describe, &request.get_ref().encrypted, &node.start_keys().key);
-        // A request with content was meant for another method, whose caller must not get this answer.
+        // A request with content was meant for another method, whose caller must not get this
+        // response.
         let (_, reply_key) = decrypted
             .ok()
             .filter(|(content, _)| content.expose().is_empty())
@@ -114,7 +119,7 @@ impl Members for MembersApi {
     ) -> Result<Response<FoundResponse>, Status> {
         let node = self.node()?;
         let request = request.into_inner();
-        // It goes on if the caller hangs up: a folder half made is nothing.
+        // Use a task, so a disconnect of the caller leaves no half-created directory.
         task_result(
             tokio::spawn(async move { enter_as_initial_member(&node, &request).await }).await,
         )?;
@@ -167,8 +172,8 @@ impl Members for MembersApi {
         let (connection, domain) = (connection_of(&request)?, hosted.clone());
         let proof = request.extensions().get::<Arc<PeerProof>>().cloned();
         let dealer = move || domain.check_member(connection.identity.name(), proof.as_deref());
-        // On its own, so that it ends even if the caller does not wait for it: a slow HSM wraps for
-        // half a minute. The node then says by itself that it has its share.
+        // Use a task, because a slow HSM may need half a minute and outlast the caller. The
+        // reconciler then acknowledges the share.
         let here = Arc::clone(&hosted);
         let store =
             async move { store_own_share(&node, &hosted, share, plan, after_theft, &dealer).await };
@@ -239,5 +244,5 @@ impl Members for MembersApi {
 fn task_result<T>(
     result: Result<Result<T, RequestError>, tokio::task::JoinError>,
 ) -> Result<T, RequestError> {
-    result.unwrap_or_else(|_| Err(internal("it ended unexpectedly; see the node's log")))
+    result.unwrap_or_else(|_| Err(internal("the procedure ended unexpectedly; see the node's log")))
 }

@@ -14,20 +14,20 @@ use crate::error::{
 };
 use crate::execute::request::CallMeta;
 
-/// Header: the request id, chosen by the client; a retry keeps it.
+/// Header: the request id, chosen by the client and constant across retries.
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";
 /// Header: how long ago the first attempt was sent, by the client's monotonic clock.
 pub(crate) const ATTEMPT_AGE_MS: &str = "conclave-attempt-age-ms";
 /// Header: the revision at which the operation took effect.
 pub(crate) const REVISION: &str = "conclave-revision";
 
-/// Oldest attempt that is still served: clients give up at 30 s.
+/// The oldest retry to serve. Clients give up after 30 s.
 pub(crate) const ATTEMPT_AGE_MAX: Duration = Duration::from_secs(30);
 
 impl CallMeta {
-    /// Reads and checks the headers; a call without a request id gets a fresh one.
+    /// Parses the headers. A call without a request id gets a random id.
     ///
-    /// What the cluster remembers of an attempt it forgets after a while, so a late retry is refused.
+    /// A late retry is refused, because idempotency records expire.
     pub(crate) fn parse(metadata: &MetadataMap) -> Result<Self, RequestError> {
         let meta = Self::of_any_age(metadata)?;
         if meta.age > ATTEMPT_AGE_MAX {
@@ -36,8 +36,8 @@ impl CallMeta {
         Ok(meta)
     }
 
-    /// The same for a ceremony, however long ago it was begun: it finds out from the records what is
-    /// done already, and a node that joins may take minutes to catch up.
+    /// Parses the headers of an admin procedure, which may be retried at any age. A procedure reads
+    /// its progress from the records, and a new node may take minutes to catch up.
     pub(crate) fn of_any_age(metadata: &MetadataMap) -> Result<Self, RequestError> {
         let request_id = match metadata.get(REQUEST_ID) {
             None => RequestId::random(),
@@ -69,14 +69,14 @@ pub(crate) fn require_client(connection: Connection) -> Result<Connection, Reque
     }
 }
 
-/// Puts the revision among the headers of a response or an error.
+/// Adds the revision to the headers of a response or an error.
 pub(crate) fn put_revision(metadata: &mut MetadataMap, domain: &str, revision: Revision) {
     put_revision_text(metadata, revision_text(domain, revision));
 }
 
 pub(crate) fn put_revision_text(metadata: &mut MetadataMap, revision: String) {
     if let Ok(mut value) = MetadataValue::try_from(revision) {
-        // Never the same twice, so it would only fill the table of known headers at either end.
+        // Revisions never repeat, so keep the value out of the HPACK tables.
         value.set_sensitive(true);
         metadata.insert(REVISION, value);
     }

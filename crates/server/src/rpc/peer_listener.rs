@@ -1,7 +1,7 @@
-//! The services of the peer listener, and who may call them.
+//! The routes of the peer listener, and their access control.
 //!
-//! Only open nodes take part in Raft, so every method needs a proof that the caller is open. The exceptions are the
-//! methods with which a node opens or becomes a member.
+//! Only open nodes take part in Raft, so every method requires the caller's proof of being open.
+//! The exceptions are the methods for unsealing and for becoming a member.
 
 use std::io;
 use std::sync::{Arc, Weak};
@@ -24,8 +24,9 @@ use crate::node::Node;
 use crate::peer::credentials::{Credentials, PeerProof};
 use crate::rpc::members::MembersApi;
 
-/// The methods that a node may call without proof of being open. `Found` and `Admit` take a start code, `Join` approvals of
-/// k operators, `ReleaseShare` a signature by the share of the caller, and the others tell public facts.
+/// The methods without a proof of being open. `Initialize` and `Admit` require a start code, `Join`
+/// requires the approvals of k operators, and `ReleaseShare` requires a signature by the caller's
+/// share. The other methods return public facts.
 const WITHOUT_PROOF: [&str; 8] = [
     "/conclave.peer.v1.Members/Hello",
     "/conclave.peer.v1.Members/Describe",
@@ -36,7 +37,8 @@ const WITHOUT_PROOF: [&str; 8] = [
     "/conclave.peer.v1.Members/ReleaseShare",
     "/conclave.peer.v1.Members/NodeStatus",
 ];
-/// Requests to the leader. A removed node may still have a root key that counts, and gets no answer all the same.
+/// Requests to the leader, which also require membership. A removed node may still have a valid
+/// root key.
 const FOR_MEMBERS: [&str; 4] = [
     "/conclave.peer.v1.Replication/Propose",
     "/conclave.peer.v1.Replication/ReadIndex",
@@ -67,7 +69,7 @@ impl App for PeerApp {
     }
 }
 
-/// The routes of the peer listener. The service of the replica is there once the node has a domain.
+/// Builds the routes. The replication service exists only while the node hosts a domain.
 pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) -> Router {
     let mut routes = Routes::new(MembersServer::new(MembersApi::new(node)));
     if let Some(hosted) = hosted {
@@ -119,7 +121,8 @@ fn check_proof(
         }
     };
     check(needs_membership)?;
-    // A stream may last longer than the root key that its proof rests on, and a request may wait while its sender is removed.
+    // Handlers repeat the check: a stream may outlive the root key of its proof, and the sender of
+    // a waiting request may be removed.
     let caller = PeerCaller::new(name, move || check(needs_membership));
     request.extensions_mut().insert(caller);
     Ok(())

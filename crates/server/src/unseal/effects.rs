@@ -1,4 +1,4 @@
-//! Carrying out what the seal's state machine asks for.
+//! The I/O for the effects of the seal's state machine.
 
 use std::sync::Arc;
 
@@ -9,10 +9,10 @@ use crate::data_dir::error::DataDirError;
 use crate::error::{RequestError, unavailable};
 use crate::hosted::HostedDomain;
 
-/// Carries out effects in order. Files are durable when this returns.
+/// Applies effects in order. Files are durable on return.
 ///
 /// # Errors
-/// If the disk refused: nothing may be acknowledged then.
+/// If a disk write fails. The caller must then not acknowledge the share.
 pub(crate) fn apply_effects(
     hosted: &Arc<HostedDomain>,
     effects: Vec<Effect>,
@@ -21,7 +21,7 @@ pub(crate) fn apply_effects(
         match effect {
             Effect::PersistShare { epoch, bytes } => hosted.dir.put_share(epoch.0, &bytes)?,
             Effect::DeleteShare { epoch } => {
-                // The root key of an older dealing stays until this node has the next one.
+                // The root key of an older dealing stays until this node has the next root key.
                 if hosted.share_epochs().is_some_and(|epochs| epoch > epochs.newest().number) {
                     hosted.credentials.remove(epoch);
                 }
@@ -29,7 +29,7 @@ pub(crate) fn apply_effects(
             }
             Effect::DropKeyring => hosted.drop_keyring(),
             Effect::Opened { epoch, root } => {
-                // The caller may hold the seal.
+                // Use a task, because the caller may hold the lock on the seal.
                 let hosted = Arc::clone(hosted);
                 tokio::spawn(async move { hosted.install_root(epoch, root) });
             }
@@ -38,13 +38,13 @@ pub(crate) fn apply_effects(
     Ok(())
 }
 
-/// As [`carry_out`], for a caller that answers a call.
+/// Like [`apply_effects`], but logs a disk error and returns a generic error for the caller.
 pub(crate) fn apply_effects_for_request(
     hosted: &Arc<HostedDomain>,
     effects: Vec<Effect>,
 ) -> Result<(), RequestError> {
     apply_effects(hosted, effects).map_err(|error| {
-        error!(%error, "a share cannot be kept");
-        unavailable("this node's disk refused; its log has the reason")
+        error!(%error, "cannot save this node's key share: check the disk");
+        unavailable("this node cannot save its key share; see the node's log, and check the disk")
     })
 }

@@ -1,7 +1,7 @@
-//! Shares between members: asking for them, and releasing one's own.
+//! The exchange of shares between members, as requester and as releaser.
 //!
-//! A release needs no quorum: after a restart of all nodes there is none. Each node gives its own share only, to a
-//! holder of the newest dealing that the node knows.
+//! A release needs no quorum, because no quorum exists after a restart of all nodes. Each node
+//! releases only its own share, and only to a holder of the newest known dealing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,15 +32,15 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this wait, the next holder is asked too, so that an unreachable holder does not delay the opening.
 const NEXT_HOLDER_AFTER: Duration = Duration::from_millis(250);
 
-/// Asks the other holders of each dealing whose root key is wanted, once. What comes back goes to the
-/// state machine, which opens the node when it has enough.
+/// Requests shares for each missing root key, once from each other holder. The seal reconstructs
+/// the root key as soon as enough shares have arrived.
 pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
-    // Raft's configuration is on the disk before the records that it belongs to are applied.
+    // Use Raft's membership, which reaches the disk before the matching records are applied.
     let nodes = hosted.replica.status().nodes;
-    // A single node needs nobody else's.
+    // A single node needs no other share.
     let effects = hosted.seal().reopen();
     if let Err(error) = apply_effects(hosted, effects) {
-        tracing::error!(%error, "the disk refused");
+        tracing::error!(%error, "cannot save this node's key share: check the disk");
     }
     let wanted: Vec<ShareEpoch> = hosted.seal().wanted().into_iter().cloned().collect();
     let mut missing = Vec::new();
@@ -61,7 +61,7 @@ pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>)
             match effects {
                 Ok(Ok(effects)) => {
                     if let Err(error) = apply_effects(hosted, effects) {
-                        tracing::error!(%error, "the disk refused");
+                        tracing::error!(%error, "cannot save this node's key share: check the disk");
                     }
                 }
                 Ok(Err(reason)) => missing.push(format!("{name}: {reason}")),
@@ -70,7 +70,7 @@ pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>)
         }
     }
     let waits = hosted.seal().waits_for();
-    // A node that was sealed meanwhile says why it was.
+    // If the node was sealed meanwhile, keep the reason for the sealing in the status.
     let is_opening = hosted.seal().state() == SealState::ShareReady;
     if is_opening && !waits.is_empty() {
         debug!(waits, ?missing, "not enough shares yet");
@@ -117,7 +117,7 @@ async fn request_share(
     pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
 }
 
-/// A member asks for a nonce.
+/// Issues a nonce for a share request.
 pub(crate) fn issue_challenge(
     hosted: &HostedDomain,
     caller: &str,
@@ -137,7 +137,7 @@ pub(crate) fn issue_challenge(
     Ok(ShareChallengeResponse { nonce: nonce.to_vec() })
 }
 
-/// Gives this node's share to a member that has proved to have its own share.
+/// Releases this node's share to a requester with proof of its own share.
 pub(crate) async fn release_own_share(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -155,8 +155,9 @@ pub(crate) async fn release_own_share(
         })
     };
     if released.is_err() {
-        // Every refusal is an audit entry, so nobody gets them without end. A good request has no limit: a thief with the
-        // TLS key of a node could use the limit up, and the node could not open.
+        // Refusals are rate-limited, because each refusal writes an audit entry. Valid requests are
+        // exempt: a thief of the requester's TLS key could otherwise exhaust the limit and keep the
+        // requester sealed.
         check_rate(node, &node.unseal_throttle, &format!("node/{caller}"))?;
     }
     let event = SystemEvent {
@@ -170,7 +171,7 @@ pub(crate) async fn release_own_share(
     released.map_err(|refusal| permission_denied(refusal.to_string()))
 }
 
-/// The certificate must name the member that asks, if that member is known here.
+/// Checks the name in the certificate against the requester's Raft id, if the id is known here.
 fn check_name(hosted: &HostedDomain, caller: &str, requester: RaftId) -> Result<(), RequestError> {
     let members = hosted.members().unwrap_or_default().members;
     if members.iter().all(|member| member.raft_id != requester.0 || member.name == caller) {

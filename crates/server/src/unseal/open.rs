@@ -1,7 +1,7 @@
-//! From the root key to an open node.
+//! The last step of unsealing: from the root key to an open node.
 //!
-//! With a root key, a node takes part in Raft and catches up. Once the records are here that the root key opens, the
-//! opening is audited, and the node serves.
+//! With a root key, a node takes part in Raft and catches up. Once the matching records have
+//! arrived, the node audits its opening and starts to serve.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -13,10 +13,10 @@ use tracing::{error, info};
 use crate::execute::system_events::{SystemEvent, record_event_with};
 use crate::hosted::HostedDomain;
 
-/// Between looks at the records while a root key waits for them.
+/// How often a node with a root key checks for the matching records.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Opens the node whenever a root key has come, and goes on with each newer root key.
+/// Opens the node when a root key arrives, and switches the keyring to each newer root key.
 pub(crate) async fn run_opener(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
     let mut failed = String::new();
     loop {
@@ -45,7 +45,7 @@ async fn try_open(hosted: &Arc<HostedDomain>) -> Result<(), String> {
     let epoch = keyring.root_epoch();
     if hosted.is_open() {
         hosted.open(keyring);
-        info!(%epoch, "goes on with the root key of a later share epoch");
+        info!(%epoch, "switched to the root key of a later share epoch");
         return Ok(());
     }
     let event = SystemEvent {

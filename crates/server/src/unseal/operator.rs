@@ -1,4 +1,4 @@
-//! Takes operator shares at this node, and seals the node on request.
+//! `conclave operator unseal` and `conclave operator seal`.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ impl SubmittedShares {
     }
 }
 
-/// The answer to a refused operator share.
+/// The error for a refused operator share.
 pub(crate) fn share_refused(reason: impl Into<UnsealError>) -> RequestError {
     match reason.into() {
         reason @ (UnsealError::NotCaughtUp | UnsealError::NoShare) => {
@@ -61,7 +61,8 @@ pub(crate) fn share_refused(reason: impl Into<UnsealError>) -> RequestError {
     }
 }
 
-/// Takes operator shares, which stay in memory for ten minutes. The shares are the authority. Returns the encrypted answer.
+/// Accepts operator shares, which stay in memory for ten minutes. The shares themselves authorize
+/// the call. Returns the encrypted response.
 pub(crate) async fn unseal_node(
     node: &Node,
     hosted: &Arc<HostedDomain>,
@@ -158,6 +159,6 @@ pub(crate) async fn seal_node(
         .await;
     node.wipe_by_operator(hosted);
     // The audit entry names the caller. The node's log has more readers, so the log names only the certificate.
-    warn!(certificate_serial = caller.certificate_serial, "sealed by order: all keys wiped");
+    warn!(certificate_serial = caller.certificate_serial, "sealed by an operator: all keys wiped");
     Ok(())
 }

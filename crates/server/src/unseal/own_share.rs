@@ -19,11 +19,11 @@ use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
 use crate::unseal::effects::{apply_effects, apply_effects_for_request};
 
-/// How far behind the leader a node may be that gets a share.
+/// How long the recipient of a share may lag behind the leader.
 const LAG_MAX: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Refuses a node that may not deal.
+/// Fails if the sender of a share is not allowed to deal.
 type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);
 
 /// Writes a new share to the disk. Returns the kind of seal that encrypts the share. `dealer` refuses a dealer that is no
@@ -75,8 +75,9 @@ pub(crate) async fn store_own_share(
     kept.ok_or_else(|| unavailable("the share epoch has just changed"))
 }
 
-/// Refuses a share epoch that is not reserved, and a dealer without a root key that counts. So the next dealing has a higher
-/// number, and removes a share that a thief of the root key stored here. Returns the dealings, if the domain has any.
+/// Refuses an unreserved share epoch, and a dealer without a valid root key. So the next dealing
+/// always has a higher number, and displaces any share planted by a thief of the root key. Returns
+/// the dealings, if the domain is initialized.
 fn check_dealer(
     hosted: &HostedDomain,
     number: EpochNumber,
@@ -97,13 +98,13 @@ fn check_dealer(
     Ok(dealings)
 }
 
-/// Puts the disk under the key that came with the newest share, when no older share is left. An older root key and an older
-/// copy of this disk then give no key of this disk.
+/// Switches to the disk key of the newest share, once no older share is left. An older root key and
+/// an older copy of the disk then reveal no current disk key.
 pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let _lock = hosted.changing_disk_key.lock().await;
     let Some((epoch, key)) = hosted.seal().next_disk_key() else { return Ok(()) };
     let refused = |error: &dyn std::fmt::Display| unavailable(error.to_string());
-    // The share has both keys until the whole disk is under the new one.
+    // The share file keeps both keys until the whole disk is under the new key.
     hosted.replica.set_disk_key(key.duplicate()).map_err(|error| refused(&error))?;
     hosted.replica.write_code().await.map_err(|error| refused(&error))?;
     update_share(hosted, epoch, |seal| Ok(seal.disk_key_changed(epoch, &key, &mut SystemEntropy)))?;
@@ -129,7 +130,7 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
         Ok(unwrapped) => unwrapped,
         Err(reason) => {
             if is_wanted() {
-                hosted.set_detail(format!("its HSM does not give its share: {reason}"));
+                hosted.set_detail(format!("its HSM cannot unwrap its share: {reason}"));
             }
             return;
         }
@@ -143,9 +144,9 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
             info!(epoch = %share.epoch, "the HSM has unwrapped this node's share");
             hosted.set_detail("");
             if let Err(error) = apply_effects(hosted, effects) {
-                error!(%error, "the disk refused");
+                error!(%error, "cannot save this node's key share: check the disk");
             }
-            // The others' shares are wanted next.
+            // Wake the reconciler, which requests the other members' shares.
             hosted.shares_changed.notify_one();
         }
         Err(reason) => hosted.set_detail(reason.to_string()),
@@ -187,8 +188,9 @@ pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain
     }
 }
 
-/// Changes a share in memory and on the disk, under one lock. A share that is not on the disk must not be acknowledged, and
-/// the HSM must keep the key of a share that is on the disk. If the disk refuses, the old share stays.
+/// Changes a share in memory and on disk under the same lock. Only a persisted share may be
+/// acknowledged, and the HSM must keep the key of every persisted share. After a disk error, the
+/// old share stays.
 fn update_share(
     hosted: &Arc<HostedDomain>,
     epoch: EpochNumber,
@@ -203,7 +205,7 @@ fn update_share(
 /// Destroys the keys in the HSM that encrypt no share any more. Returns false if the HSM refuses.
 pub(crate) async fn destroy_unused_hsm_keys(hosted: &Arc<HostedDomain>) -> bool {
     let Some(token) = &hosted.token else { return true };
-    // Before, nothing shows who wrote the files that say which keys are in use.
+    // The share files name the keys in use, and are authenticated only once the node is open.
     if !hosted.is_open() {
         return false;
     }
