@@ -14,6 +14,7 @@ pub(crate) enum ErrorKind {
     PermissionDenied,
     ResourceExhausted,
     FailedPrecondition,
+    Aborted,
     /// The request had no effect, and may succeed later or at another node.
     Unavailable,
     /// The request may have taken effect. A retry must keep the request id.

@@ -274,7 +274,8 @@ enum ConnectionEvent {
     Tick,
 }
 
-/// Gives `future` a waker of its own. Otherwise each request of a connection would poll the timers and locks in `future`.
+/// Gives `future` a waker of its own. Otherwise each request of a connection would poll the timers
+/// and locks in `future`.
 async fn poll_when_woken<T>(future: impl Future<Output = T>) -> T {
     FuturesUnordered::from_iter([future]).next().await.expect("the set has one future")
 }

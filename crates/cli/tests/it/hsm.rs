@@ -85,7 +85,7 @@ fn a_node_with_a_token_that_is_sealed_by_order_stays_sealed_until_the_operators_
     let cluster = Cluster::start_with_tokens(3);
     let id = cluster.follower();
     run(cluster.cli_at(&id).args(["operator", "seal"]));
-    wait_detail(&cluster, &id, "sealed by an operator");
+    wait_detail(&cluster, &id, "sealed by order");
     // It has time to do otherwise: ten of its rounds.
     std::thread::sleep(Duration::from_secs(5));
     assert_eq!(cluster.own_status(&id).unwrap()["state"], "sealed");

@@ -16,8 +16,9 @@ use conclave_crypto::SystemEntropy;
 use conclave_proto::record::{Admissions, Members, ShareCounter};
 use conclave_replica::MembersError;
 use conclave_seal::dealing::{self, NewOperators, PlanError};
+use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
-use conclave_seal::{Dealing, EpochNumber, Ground, RaftId, SealKind};
+use conclave_seal::{Dealing, EpochNumber, Ground, Plan, RaftId, SealKind};
 use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
 use conclave_transport::call;
 use futures::future::join_all;
@@ -33,8 +34,8 @@ use crate::node::pending::StartKeysByMember;
 use crate::peer::dialer::RequiredProof;
 use crate::unseal::effects::apply_effects_for_request;
 
-/// How long a member may take to store its share. A slow HSM may need most of this time. A member that takes longer gets the
-/// share again later.
+/// How long a member may take to store its share. A slow HSM may need most of this time. A member
+/// that takes longer gets the share again later.
 const STORE_TIMEOUT: Duration = Duration::from_secs(20);
 /// The limit on attempts after conflicts. Conflicting changes are rare, so more attempts indicate
 /// an error.
@@ -48,7 +49,8 @@ pub(crate) struct DealingChange {
     pub(crate) members_guard: Option<GuardDigest>,
     /// Whether the voters change too.
     pub(crate) changes_voters: bool,
-    /// Whether a new domain key must follow. A removed node or the process of an abandoned admission knows the present key.
+    /// Whether a new domain key must follow. A removed node or the process of an abandoned
+    /// admission knows the present key.
     pub(crate) owes_rotation: bool,
     /// Whether the share threshold must not fall, although a member leaves.
     pub(crate) keeps_threshold: bool,
@@ -225,31 +227,8 @@ impl AdminProcedure<'_> {
         change: &DealingChange,
     ) -> Result<BTreeMap<RaftId, SealKind>, RequestError> {
         let plan = dealt.plan();
-        let sent = dealt.deliveries.iter().map(async |delivery| {
-            let members = &change.members.members;
-            let member = members.iter().find(|member| member.raft_id == delivery.to.0);
-            let member =
-                member.ok_or_else(|| unavailable("a share was dealt to an unknown member"))?;
-            let theft = change.theft.as_ref();
-            if theft.is_some_and(|theft| !theft.start_keys.contains_key(&delivery.to)) {
-                return Err(unavailable(format!(
-                    "the start code of {} was not given",
-                    member.name
-                )));
-            }
-            let mut client = self.client(member, RequiredProof::Open)?;
-            let stored = client.store_share(delivery.to_request(&plan));
-            let stored = call(STORE_TIMEOUT, stored).await.map_err(|error| {
-                let (name, reason) = (&member.name, error.message);
-                unavailable(format!("{name} did not store its share: {reason}"))
-            })?;
-            let (domain, dealing) = (self.hosted.domain_id(), &plan.dealing);
-            let has_stored =
-                |seal: &SealKind| dealing.has_stored(domain, delivery.to, *seal, &stored.signature);
-            SealKind::parse(&stored.seal).filter(has_stored).ok_or_else(|| {
-                unavailable(format!("{} does not show that it stored its share", member.name))
-            })
-        });
+        let sent =
+            dealt.deliveries.iter().map(|delivery| self.deliver_share(delivery, &plan, change));
         let mut acknowledged = BTreeMap::new();
         for (delivery, stored) in dealt.deliveries.iter().zip(join_all(sent).await) {
             match stored {
@@ -264,6 +243,34 @@ impl AdminProcedure<'_> {
             }
         }
         Ok(acknowledged)
+    }
+
+    /// Sends a share, and verifies the member's signed acknowledgement.
+    async fn deliver_share(
+        &self,
+        delivery: &Delivery,
+        plan: &Plan,
+        change: &DealingChange,
+    ) -> Result<SealKind, RequestError> {
+        let members = &change.members.members;
+        let member = members.iter().find(|member| member.raft_id == delivery.to.0);
+        let member = member.ok_or_else(|| unavailable("a share was dealt to an unknown member"))?;
+        let theft = change.theft.as_ref();
+        if theft.is_some_and(|theft| !theft.start_keys.contains_key(&delivery.to)) {
+            return Err(unavailable(format!("the start code of {} was not given", member.name)));
+        }
+        let mut client = self.client(member, RequiredProof::Open)?;
+        let stored = client.store_share(delivery.to_request(plan));
+        let stored = call(STORE_TIMEOUT, stored).await.map_err(|error| {
+            let (name, reason) = (&member.name, error.message);
+            unavailable(format!("{name} did not store its share: {reason}"))
+        })?;
+        let (domain, dealing) = (self.hosted.domain_id(), &plan.dealing);
+        let has_stored =
+            |seal: &SealKind| dealing.has_stored(domain, delivery.to, *seal, &stored.signature);
+        SealKind::parse(&stored.seal).filter(has_stored).ok_or_else(|| {
+            unavailable(format!("{} does not show that it stored its share", member.name))
+        })
     }
 
     async fn change_voters(

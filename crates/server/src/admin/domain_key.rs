@@ -7,13 +7,14 @@ use conclave_crypto::SystemEntropy;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use tracing::info;
 
-use crate::error::{RequestError, unavailable};
+use crate::error::{ErrorKind, RequestError, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_once};
 use crate::hosted::HostedDomain;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Whether a removed node or former operators may know the domain key, and no share epoch is pending.
+/// Whether a removed node or former operators may know the domain key, and no share epoch is
+/// pending.
 pub(crate) fn owes_rotation(hosted: &HostedDomain) -> bool {
     let epochs = hosted.share_epochs();
     epochs.is_some_and(|epochs| epochs.owes_rotation && epochs.pending.is_none())
@@ -56,7 +57,8 @@ pub(crate) async fn rotate_domain_key(hosted: &Arc<HostedDomain>) -> Result<(), 
     });
     let change = match change {
         None => return Ok(()),
-        Some(change) => change.map_err(|error| unavailable(error.to_string()))?,
+        Some(Ok(change)) => change,
+        Some(Err(error)) => return Err(RequestError::new(ErrorKind::Aborted, error.to_string())),
     };
     let event = SystemEvent {
         action: "RotateDomainKey",

@@ -88,12 +88,12 @@ impl<'a> AdminProcedure<'a> {
 
     async fn commit(&self, request: &Request) -> Result<Revision, StepError> {
         let counters = &self.node.request_counters;
-        let committed_request =
+        let outcome =
             commit_request(self.hosted, counters, self.caller, Duration::ZERO, request).await?;
-        if matches!(committed_request.reply, Err(Refusal::Overtaken)) {
+        if matches!(outcome.reply, Err(Refusal::Overtaken)) {
             return Err(StepError::Conflict);
         }
-        let (_, revision) = committed_request.into_response(&self.hosted.domain_name())?;
+        let (_, revision) = outcome.into_response(&self.hosted.domain_name())?;
         Ok(revision)
     }
 

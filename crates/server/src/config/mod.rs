@@ -126,9 +126,11 @@ pub struct RaftTimes {
 pub struct Config {
     /// The directory of the node's durable state.
     pub data_dir: PathBuf,
-    /// Where the node rebuilds its index at each start. Outside the data directory, because sled trusts its own files.
+    /// Where the node rebuilds its index at each start. Outside the data directory, because sled
+    /// trusts its own files.
     pub cache_dir: PathBuf,
-    /// Where the node writes its start code. Operators trust this file, so it is outside the data directory.
+    /// Where the node writes its start code. Operators trust this file, so it is outside the data
+    /// directory.
     pub start_code_file: PathBuf,
     /// If set, the node enters no other domain.
     pub domain: Option<DomainId>,

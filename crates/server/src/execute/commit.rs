@@ -16,7 +16,8 @@ use crate::error::{RequestError, outcome_unknown, unavailable};
 use crate::execute::compute_pool::compute_in_pool;
 use crate::hosted::HostedDomain;
 
-/// How long a decision may wait for the quorum. A client tries again elsewhere with the same request id.
+/// How long a decision may wait for the quorum. A client tries again elsewhere with the same
+/// request id.
 pub(crate) const COMMIT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The limit on decisions for a single commit. More conflicts mean heavy contention on a record.
 const ATTEMPTS_MAX: u32 = 64;

@@ -59,23 +59,23 @@ pub(crate) async fn execute_request(
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
     let caller = caller_of(connection, meta);
-    // Only a caller who may have a key pair gets one generated.
+    // Generating a key pair is expensive, so check the authorization first.
     let request = if request.is_slow() && is_authorized(&hosted, &caller, &request) {
         prepare_in_pool(&caller.principal, request).await?
     } else {
         request
     };
     let counters = &node.request_counters;
-    let committed_request = tokio::select! {
+    let outcome = tokio::select! {
         biased;
-        committed_request = commit_request(&hosted, counters, &caller, meta.age, &request) => committed_request?,
+        outcome = commit_request(&hosted, counters, &caller, meta.age, &request) => outcome?,
         () = hosted.replica.quorum_lost(), if hosted.is_open() => {
             counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
             return Err(outcome_unknown("this node lost its quorum during the request"));
         }
     };
     let domain = hosted.domain_name();
-    let (response, revision) = committed_request.into_response(&domain)?;
+    let (response, revision) = outcome.into_response(&domain)?;
     Ok(ExecutedRequest { response, domain, revision })
 }
 
@@ -136,17 +136,17 @@ pub(crate) async fn commit_request(
     age: Duration,
     request: &Request,
 ) -> Result<CommittedRequest, RequestError> {
-    let committed_request = decide_and_commit(hosted, counters, caller, age, request).await;
+    let outcome = decide_and_commit(hosted, counters, caller, age, request).await;
     let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
-    match &committed_request {
+    match &outcome {
         Ok(CommittedRequest { reply: Ok(_), .. }) => count(&counters.committed),
         Ok(CommittedRequest { reply: Err(_), .. }) => count(&counters.refused),
         Err(_) => count(&counters.unavailable),
     };
-    if committed_request.as_ref().is_err_and(|error| error.kind == ErrorKind::OutcomeUnknown) {
+    if outcome.as_ref().is_err_and(|error| error.kind == ErrorKind::OutcomeUnknown) {
         count(&counters.outcome_unknown);
     }
-    committed_request
+    outcome
 }
 
 async fn decide_and_commit(

@@ -53,7 +53,8 @@ pub(crate) struct HostedDomain {
     detail: Mutex<String>,
     /// A permit for each deferred audit entry.
     pub(crate) deferred_events: Arc<Semaphore>,
-    /// Held while the disk gets another key, and while a share is stored together with the key in use.
+    /// Held while the disk gets another key, and while a share is stored together with the key in
+    /// use.
     pub(crate) changing_disk_key: tokio::sync::Mutex<()>,
     /// Wakes the opener after a new root key.
     pub(crate) root_received: Notify,

@@ -49,7 +49,8 @@ pub(crate) async fn add_nodes(
     let AddNodesRequest { nodes: new_nodes, approvals, replace } = request;
     check_nodes(new_nodes, ADDED_MAX)?;
     let _admin_lock = procedure.lock_and_refresh().await?;
-    // An audit entry is written before any node is called. A node with a join token retries under new request ids.
+    // An audit entry is written before any node is called. A node with a join token retries under
+    // new request ids.
     let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
     if !procedure.is_approved || caller.retry_of.is_none() {
         procedure.begin(&names).await?;
@@ -164,6 +165,15 @@ pub(crate) async fn add_nodes(
         let added_ms = hosted.replica.own_clock_ms();
         joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, description) });
     }
+    promote_to_voters(procedure, joiners).await
+}
+
+/// Replicates to the admitted nodes as learners, then deals a root key to the enlarged group.
+async fn promote_to_voters(
+    procedure: &AdminProcedure<'_>,
+    joiners: Vec<Member>,
+) -> Result<(), RequestError> {
+    let hosted = procedure.hosted;
     let deadline = Instant::now() + CATCH_UP_TIMEOUT;
     let catch_up = async |joiner: &Member| {
         let node = PeerNode { name: joiner.name.clone(), peer: joiner.peer.clone() };

@@ -20,8 +20,8 @@ use crate::membership::verify::{VerifiedNode, member_record};
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
-/// How many names of removed nodes are kept. The oldest are dropped first. With the longest names, the record stays below
-/// its limit of 64 KiB.
+/// How many names of removed nodes are kept. The oldest are dropped first. With the longest names,
+/// the record stays below its limit of 64 KiB.
 const FORMER_MAX: usize = 256;
 
 impl AdminProcedure<'_> {
@@ -31,8 +31,8 @@ impl AdminProcedure<'_> {
         call(STATUS_TIMEOUT, client.hello(HelloRequest {})).await.is_ok()
     }
 
-    /// Checks that no other process got the root key with these approvals, or with newer approvals for the same name.
-    /// Returns guards for the records that show this.
+    /// Checks that no other process got the root key with these approvals, or with newer approvals
+    /// for the same name. Returns guards for the records that show this.
     pub(super) fn check_approvals_unused(
         &self,
         new: &InitMember,

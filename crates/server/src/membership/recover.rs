@@ -35,7 +35,8 @@ use crate::node::Node;
 use crate::unseal::operator::{SubmittedShares, share_refused};
 use crate::unseal::own_share::store_own_share;
 
-/// How long a node with the root key may take to open. Without a quorum, the node waits for other nodes to open.
+/// How long a node with the root key may take to open. Without a quorum, the node waits for other
+/// nodes to open.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens this node with the operator key alone. The operator shares authorize the call. A recovered

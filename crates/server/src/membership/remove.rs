@@ -79,7 +79,8 @@ impl AdminProcedure<'_> {
         add_former_member(&mut next, leaving.clone());
         self.transfer_leadership_from(&leaving, &next.members).await?;
         let change = DealingChange::members_change(next, members_guard, Vec::new());
-        // An attacker can stop a replacement after this step, and no operator has asked for a lower threshold.
+        // An attacker can stop a replacement after this step, and no operator has asked for a lower
+        // threshold.
         let keeps_threshold = self.action == AdminAction::AddNodes;
         let epoch = self.deal(DealingChange { theft, keeps_threshold, ..change }).await?;
         if leaving.raft_id == self.hosted.raft_id().0 {
@@ -104,7 +105,8 @@ impl AdminProcedure<'_> {
             return Ok(false);
         }
         let (mut members, members_guard) = self.members_with_guard()?;
-        // This admission may have displaced an admission with another join token, so all approvals for the name end now.
+        // This admission may have displaced an admission with another join token, so all approvals
+        // for the name end now.
         let added_ms = replica.own_clock_ms();
         for member in removed.into_iter().filter_map(|it| it.member) {
             add_former_member(&mut members, Member { added_ms, ..member });

@@ -1,10 +1,13 @@
 //! The remedy after the theft of an open node.
 //!
-//! The thief has all keys of the stolen node, and can pose as every node with a stolen TLS key. The thief can also hide the
-//! removal from members. So one change removes the node and replaces all keys:
+//! The thief has all keys of the stolen node, and can pose as every node with a stolen TLS key. The
+//! thief can also hide the removal from members. So one change removes the node and replaces all
+//! keys:
 //!
-//! - The operators get new shares. The thief may have read the old shares when operators unsealed the stolen node.
-//! - Each share of the new root key is encrypted to one process. An operator has read the start code of this process.
+//! - The operators get new shares. The thief may have read the old shares when operators unsealed
+//!   the stolen node.
+//! - Each share of the new root key is encrypted to one process. An operator has read the start
+//!   code of this process.
 //! - A member that does not store the new share at once must be replaced.
 
 use std::collections::BTreeMap;
@@ -94,7 +97,8 @@ impl AdminProcedure<'_> {
     ) -> Result<DealtOperatorShares, RequestError> {
         let StolenNode { name, start_keys } = stolen;
         let hosted = self.hosted;
-        // The stolen node may have an unused join token, or may have changed the date in the record.
+        // The stolen node may have an unused join token, or may have changed the date in the
+        // record.
         let (mut members, members_guard) = self.members_with_guard()?;
         members.theft_ms = hosted.replica.own_clock_ms();
         let id = RecordId::singleton(Kind::Members);
@@ -111,7 +115,8 @@ impl AdminProcedure<'_> {
                 "this node has not applied the removal, or somebody changed the records meanwhile; run the command again",
             ));
         }
-        // The thief can read every record under the present domain key, also from later copies of disks.
+        // The thief can read every record under the present domain key, also from later copies of
+        // disks.
         let deadline = Instant::now() + STEP_TIMEOUT;
         let known = current_domain_key(hosted);
         rotate_domain_key_while(hosted, |hosted| current_domain_key(hosted) == known, deadline)
@@ -122,8 +127,8 @@ impl AdminProcedure<'_> {
         Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys })
     }
 
-    /// Whether the records contain the dealing of this node and no other dealing. The thief may have led the domain during the
-    /// commit, and may have written other records.
+    /// Whether the records contain the dealing of this node and no other dealing. The thief may
+    /// have led the domain during the commit, and may have written other records.
     fn records_match_dealing(&self, epoch: EpochNumber) -> bool {
         let hosted = self.hosted;
         let (Some(dealings), Some(operators)) = (hosted.dealings(), hosted.operator_key()) else {
@@ -139,8 +144,9 @@ impl AdminProcedure<'_> {
         is_alone && holds_root && is_dealt && seal.confirms(epoch, &operators) == Some(true)
     }
 
-    /// Waits until a majority has proved to hold the new root key, and all members that answer have the audit history of this
-    /// node. Returns the silent members. The thief may lead these members.
+    /// Waits until a majority has proved to hold the new root key, and all members that answer have
+    /// the audit history of this node. Returns the silent members. The thief may lead these
+    /// members.
     async fn wait_for_proofs(&self, deadline: Instant) -> Result<Vec<String>, RequestError> {
         let AdminProcedure { node, hosted, .. } = *self;
         let rotated_at = hosted.replica.view().state().head().size;

@@ -84,12 +84,14 @@ pub(crate) struct Node {
     pub(crate) pending_operators: Mutex<Option<PendingOperators>>,
     /// Serializes entering and abandoning a domain.
     pub(crate) domain_lock: tokio::sync::Mutex<()>,
-    /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a thief's domain would otherwise
-    /// survive into the real domain.
+    /// The only domain that this process ever hosts. Root keys, tasks and prepared shares of a
+    /// thief's domain would otherwise survive into the real domain.
     bound_domain: OnceLock<[u8; 16]>,
-    /// The highest Raft id that this process has had. A replayed admission must not bring an id back with an empty log.
+    /// The highest Raft id that this process has had. A replayed admission must not bring an id
+    /// back with an empty log.
     pub(crate) last_raft_id: AtomicU64,
-    /// The highest share epoch of an admission. A replayed admission must not bring an older root key back.
+    /// The highest share epoch of an admission. A replayed admission must not bring an older root
+    /// key back.
     pub(crate) last_admitted_epoch: AtomicU64,
     /// The names of the nodes with a running admission by join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,

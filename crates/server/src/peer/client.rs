@@ -21,8 +21,8 @@ pub(crate) type PeerClient =
     MembersClient<InterceptedService<Channel, OptionalInterceptor<Addressed>>>;
 
 impl Dialer {
-    /// A client for the node `name`. `target` is the expected domain and Raft id, or `None` for a node
-    /// without a domain.
+    /// A client for the node `name`. `target` is the expected domain and Raft id, or `None` for a
+    /// node without a domain.
     pub(crate) fn client(
         &self,
         name: &str,
@@ -45,7 +45,8 @@ impl Dialer {
     }
 }
 
-/// Keeps the two kinds of deliberate refusal. After any other error, the peer counts as unavailable.
+/// Keeps the two kinds of deliberate refusal. After any other error, the peer counts as
+/// unavailable.
 impl From<CallError> for RequestError {
     fn from(error: CallError) -> Self {
         match error.code {

@@ -107,7 +107,8 @@ impl Credentials {
         self.version.load(Ordering::SeqCst)
     }
 
-    /// Whether the sender of `proof` holds a root key of this node. A sealed node accepts no sender.
+    /// Whether the sender of `proof` holds a root key of this node. A sealed node accepts no
+    /// sender.
     pub(crate) fn accepts(&self, proof: &PeerProof) -> bool {
         let version = self.version();
         if proof.accepted_in.load(Ordering::Relaxed) == version

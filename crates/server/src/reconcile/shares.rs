@@ -88,7 +88,8 @@ async fn reconcile_shares(
     }
 }
 
-/// Decrypts this node's share, encrypts the share again under the configured seal, and destroys older keys in the HSM.
+/// Decrypts this node's share, encrypts the share again under the configured seal, and destroys
+/// older keys in the HSM.
 async fn reconcile_hsm(
     node: Weak<Node>,
     hosted: Weak<HostedDomain>,

@@ -52,9 +52,9 @@ impl AuditApi {
         let _request_guard = self.0.gate.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });
         let caller = caller_of(&connection, &meta);
-        let committed_request =
+        let outcome =
             commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading).await?;
-        let (_, revision) = committed_request.into_response(&hosted.domain_name())?;
+        let (_, revision) = outcome.into_response(&hosted.domain_name())?;
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(8);
         hosted
             .replica

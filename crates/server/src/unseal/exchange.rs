@@ -29,7 +29,8 @@ use crate::unseal::effects::apply_effects;
 
 /// How long one member may take to release its share.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
-/// After this wait, the next holder is asked too, so that an unreachable holder does not delay the opening.
+/// After this wait, the next holder is asked too, so that an unreachable holder does not delay the
+/// opening.
 const NEXT_HOLDER_AFTER: Duration = Duration::from_millis(250);
 
 /// Requests shares for each missing root key, once from each other holder. The seal reconstructs

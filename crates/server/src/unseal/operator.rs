@@ -118,9 +118,9 @@ fn enter_shares(
     Ok(reply_key)
 }
 
-/// Wipes every key of this node. The applied records of this node decide who may seal the node. A sealed node writes
-/// nothing into the domain, so the audit entry comes first; without a quorum, the entry follows when the node is open
-/// again.
+/// Wipes every key of this node. The applied records of this node decide who may seal the node. A
+/// sealed node writes nothing into the domain, so the audit entry comes first; without a quorum,
+/// the entry follows when the node is open again.
 pub(crate) async fn seal_node(
     node: &Node,
     hosted: &Arc<HostedDomain>,
@@ -133,7 +133,8 @@ pub(crate) async fn seal_node(
             ));
         }
         SealState::Sealed => return Ok(()),
-        // A sealed node cannot read the roles. Operator shares are in memory only: a stop of the process wipes them.
+        // A sealed node cannot read the roles. Operator shares are in memory only: a stop of the
+        // process wipes them.
         SealState::ShareReady => {
             return Err(precondition(
                 "this node is share-ready, so it cannot tell who is an operator; stop its process to seal it",
@@ -149,16 +150,17 @@ pub(crate) async fn seal_node(
         writes: Vec::new(),
     });
     if !would_succeed(hosted, caller, &request)? {
-        // A denial is audited like every operation. The roles may change before the audit entry is committed.
+        // A denial is audited like every operation. The roles may change before the audit entry is
+        // committed.
         let age = std::time::Duration::ZERO;
-        let committed_request =
-            commit_request(hosted, &node.request_counters, caller, age, &request).await?;
-        committed_request.into_response(&hosted.domain_name())?;
+        let outcome = commit_request(hosted, &node.request_counters, caller, age, &request).await?;
+        outcome.into_response(&hosted.domain_name())?;
     }
     record_or_defer_event(hosted, SystemEvent::by(caller, "SealNode", vec![hosted.name.clone()]))
         .await;
     node.wipe_by_operator(hosted);
-    // The audit entry names the caller. The node's log has more readers, so the log names only the certificate.
+    // The audit entry names the caller. The node's log has more readers, so the log names only the
+    // certificate.
     warn!(certificate_serial = caller.certificate_serial, "sealed by an operator: all keys wiped");
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! This node's own share. The node encrypts a new share with the seal in the configuration, and encrypts the share again when
-//! the configuration names another seal. A node with an HSM decrypts the share at each start.
+//! This node's own share. The node encrypts a new share with the seal in the configuration, and
+//! encrypts the share again when the configuration names another seal. A node with an HSM decrypts
+//! the share at each start.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,8 +27,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Fails if the sender of a share is not allowed to deal.
 type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);
 
-/// Writes a new share to the disk. Returns the kind of seal that encrypts the share. `dealer` refuses a dealer that is no
-/// member any more. `after_theft`: see [`StoredShare`].
+/// Writes a new share to the disk. Returns the kind of seal that encrypts the share. `dealer`
+/// refuses a dealer that is no member any more. `after_theft`: see [`StoredShare`].
 pub(crate) async fn store_own_share(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -68,7 +69,8 @@ pub(crate) async fn store_own_share(
         effects.extend(dealings.iter().flat_map(|dealings| seal.drop_given_up(dealings)));
         Ok(effects)
     })?;
-    // Before the acknowledgement: after the commit, only the new root key proves that this node is open.
+    // Before the acknowledgement: after the commit, only the new root key proves that this node is
+    // open.
     hosted.adopt_root(number, root);
     hosted.shares_changed.notify_one();
     let kept = hosted.seal().sealed_with(number);
@@ -112,8 +114,8 @@ pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), Re
     Ok(())
 }
 
-/// Decrypts this node's share with the HSM, if the HSM has the key and the node needs the share. While the HSM refuses, the
-/// status of the node shows the reason.
+/// Decrypts this node's share with the HSM, if the HSM has the key and the node needs the share.
+/// While the HSM refuses, the status of the node shows the reason.
 pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
     if hosted.unseal_disabled().is_some() {
         return;
