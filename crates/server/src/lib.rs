@@ -1,44 +1,41 @@
-//! The node: listeners, identity, codecs, ceremonies. A thin shell around the pure crates.
+//! A Conclave node: the I/O shell around the pure crates `kms`, `seal` and `store`.
 //!
-//! Read [`requests`] and [`executor`] for the way of a request, [`hosted`] for what a node holds, [`ceremony`]
-//! for founding, unsealing, sharing and changing members, [`keeper`] for what a node does unasked.
+//! To follow a request such as Encrypt, read `rpc/kms.rs`, `execute/request.rs` and
+//! `execute/commit.rs`.
+//!
+//! Each module imports only modules further down in this table:
+//!
+//! | module | job |
+//! |---|---|
+//! | `rpc`, `monitoring` | the gRPC API, the AWS API, the peer services, health and metrics |
+//! | `reconcile` | background loops |
+//! | `membership` | init, adding and removing nodes, replacing operator shares |
+//! | `admin` | audited procedures, dealing root keys, draining |
+//! | `unseal` | from the stored share to an open node |
+//! | `execute`, `status` | committing requests and system events; the cluster status |
+//! | `node` | the state of the process |
+//! | `hosted` | the state of the domain: replica, seal and keyring |
+//! | [`recovery`] | offline recovery from a single disk |
+//! | `peer`, `data_dir`, `config`, `memory`, `error` | the foundations |
 
-mod api;
-mod ceremony;
-mod certificates;
+mod admin;
 mod config;
-mod counters;
-mod credentials;
-mod descriptors;
-mod dialer;
-mod drain;
-mod echo;
+mod data_dir;
 mod error;
-mod executor;
-mod folder;
+mod execute;
 #[doc(hidden)]
 pub mod fuzzing;
 mod hosted;
-mod joining;
-mod keeper;
-mod listener;
+mod membership;
 mod memory;
-mod meta;
+mod monitoring;
 mod node;
-mod offload;
 mod peer;
-mod pending;
-mod probe;
+mod reconcile;
 pub mod recovery;
-mod refusals;
-mod requests;
-mod resealing;
-mod scheduler;
+mod rpc;
 mod status;
-mod system_events;
-mod throttle;
-mod token;
-mod web;
+mod unseal;
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -46,37 +43,47 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_crypto::self_test::{self, KnownAnswer, known_answers};
+use conclave_transport::{
+    API_PROFILE, Certificates, Listener, PEER_PROFILE, Quota, TlsLoadError, reserve_descriptors,
+};
 use rustix::process::{Signal, getpid, kill_process};
-use tokio::net::{TcpListener, TcpSocket};
+use tokio::net::TcpListener;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{mpsc, watch};
 use tracing::{error, info, warn};
 
+use crate::admin::drain::drain_for_shutdown;
+use crate::membership::join::start_joining;
+use crate::memory::{protect_memory, warn_of_unlocked_secrets};
+use crate::monitoring::probe::serve_probes;
+use crate::monitoring::routes::probe_router;
+use crate::node::{Node, NodeHooks};
+use crate::reconcile::start_reconcilers;
+use crate::reconcile::throttle_audit::audit_throttling;
+use crate::rpc::api_listener::ApiApp;
+use crate::rpc::peer_listener::{PeerApp, peer_router};
+
 pub use config::{Config, ConfigError, LogFormat};
-pub use echo::echo;
-pub use error::StartError;
-pub use folder::FolderError;
+pub use data_dir::error::DataDirError;
+pub use node::start_error::StartError;
 
-use crate::certificates::{Certificates, LoadError};
-use crate::listener::{API, Listener, PEER, Quota};
-use crate::node::{ApiApp, Attachments, Node, PeerApp};
-
-/// Runs a node until SIGTERM or SIGINT, on a runtime of its own. The first signal drains the node before
-/// the stop, a second signal stops the node at once.
+/// Runs a node on its own runtime until SIGTERM or SIGINT. The first signal drains the node before
+/// the shutdown. A second signal stops the node immediately.
 ///
 /// # Errors
-/// If the configuration, the certificates, the data folder or a port cannot be used. Nothing is
-/// bound before all of the configuration holds.
+/// If the configuration, the certificates, the data directory or a port is unusable. No port is
+/// bound before the whole configuration is checked.
 pub fn run(path: &Path) -> Result<(), StartError> {
     run_tested(path, &known_answers())
 }
 
-/// [`run`], with self-tests of the caller's choice: for tests of what a failing one leads to.
+/// Like [`run`], with the given self-tests. Lets tests inject a failing self-test.
 ///
 /// # Errors
-/// As [`run`]. A self-test that fails is none: the node runs, sealed.
+/// See [`run`]. A failed self-test is not an error: the node runs and stays sealed.
 #[doc(hidden)]
+//> run_tested run_with_self_tests
 pub fn run_tested(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     let config = Config::load(path)?;
     let threads = config.worker_threads;
@@ -91,18 +98,18 @@ pub fn run_tested(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartEr
 
 async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     start_logging(&config);
-    memory::protect(config.secret_pages);
+    protect_memory(config.secret_pages);
     let tested = self_test::check(self_tests);
     if let Err(failed) = &tested {
         error!(%failed, "this node stays sealed");
     }
     let certificates = Arc::new(Certificates::load(&config.tls).map_err(|error| match error {
-        LoadError::Material(error) => StartError::Material(error),
-        LoadError::Config(error) => StartError::Tls(error),
+        TlsLoadError::Material(error) => StartError::Material(error),
+        TlsLoadError::Config(error) => StartError::Tls(error),
     })?);
     let advertised = &config.api.advertise;
     let host = advertised.rsplit_once(':').map_or("", |(host, _)| host);
-    if !certificates.in_force().material.is_for_host(host.trim_matches(['[', ']'])) {
+    if !certificates.active().material.is_for_host(host.trim_matches(['[', ']'])) {
         return Err(StartError::AdvertisedHost { advertised: advertised.clone() });
     }
     let api_listener = bind(config.api.listen)?;
@@ -116,46 +123,40 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
 
     let hangup = signal(SignalKind::hangup()).map_err(StartError::Signals)?;
     let quota = Quota {
-        connections: descriptors::connections(config.limits.connections),
+        connections: reserve_descriptors(config.limits.connections),
         per_source: config.limits.connections_per_address,
     };
 
-    let attachments = Attachments { peer_router: peer::router, keeper: keeper::start };
+    let hooks = NodeHooks { peer_router, start_reconcilers, start_joining };
     let (stop, stopped) = watch::channel(false);
     let (failed, mut failure) = mpsc::channel(1);
-    let node = Node::start(
-        config,
-        Arc::clone(&certificates),
-        tested,
-        attachments,
-        stopped.clone(),
-        failed,
-    )
-    .await?;
+    let node =
+        Node::start(config, Arc::clone(&certificates), tested, hooks, stopped.clone(), failed)
+            .await?;
     info!(name = node.name, api = %node.config.api.listen, peer = %node.config.peer.listen, "serving");
-    tokio::spawn(Arc::clone(&certificates).keep(hangup));
-    tokio::spawn(throttle::tell(Arc::downgrade(&node), stopped.clone()));
-    tokio::spawn(memory::tell(stopped.clone()));
+    tokio::spawn(Arc::clone(&certificates).run_reloader(hangup));
+    tokio::spawn(audit_throttling(Arc::downgrade(&node), stopped.clone()));
+    tokio::spawn(warn_of_unlocked_secrets(stopped.clone()));
     if let Some((listener, metrics)) = probe_listener {
-        let router = web::probe_router(Arc::clone(&node), metrics);
-        tokio::spawn(probe::serve(listener, router, stopped.clone()));
+        let router = probe_router(Arc::clone(&node), metrics);
+        tokio::spawn(serve_probes(listener, router, stopped.clone()));
     }
     let api = Listener {
-        side: API,
+        profile: API_PROFILE,
         quota,
         tls: certificates.watch(),
-        app: Arc::new(ApiApp { router: api::router(&node), node: Some(Arc::clone(&node)) }),
+        app: Arc::new(ApiApp::new(&node)),
         counters: Arc::clone(&node.api_counters),
     };
     let peers = Listener {
-        side: PEER,
+        profile: PEER_PROFILE,
         quota,
         tls: certificates.watch(),
         app: Arc::new(PeerApp(Arc::clone(&node))),
         counters: Arc::clone(&node.peer_counters),
     };
-    let api = tokio::spawn(listener::serve(api_listener, api, stopped.clone()));
-    let peers = tokio::spawn(listener::serve(peer_listener, peers, stopped));
+    let api = tokio::spawn(conclave_transport::serve(api_listener, api, stopped.clone()));
+    let peers = tokio::spawn(conclave_transport::serve(peer_listener, peers, stopped));
     let ended = tokio::select! {
         _ = terminate.recv() => Ok(()),
         _ = interrupt.recv() => Ok(()),
@@ -164,53 +165,42 @@ async fn serve(config: Config, self_tests: &[KnownAnswer]) -> Result<(), StartEr
     info!("stopping");
     if ended.is_ok() {
         tokio::select! {
-            () = drain::before_stop(&node) => {}
-            _ = terminate.recv() => info!("told to stop again: stopping at once"),
-            _ = interrupt.recv() => info!("told to stop again: stopping at once"),
+            () = drain_for_shutdown(&node) => {}
+            _ = terminate.recv() => info!("second signal: stopping without a drain"),
+            _ = interrupt.recv() => info!("second signal: stopping without a drain"),
         }
     }
     stop.send_replace(true);
-    let hsm_let_go = node.shutdown().await;
+    let hsm_stopped = node.shutdown().await;
     let _ = api.await;
-    // Other nodes keep their streams to this node open until the streams break, so only answers that are
-    // on their way are waited for.
-    let _ = tokio::time::timeout(LAST_ANSWERS, peers).await;
-    if !hsm_let_go {
-        end_at_once();
+    // Other nodes never close their streams to this node, so wait only briefly for responses in
+    // flight.
+    let _ = tokio::time::timeout(LAST_RESPONSES_TIMEOUT, peers).await;
+    if !hsm_stopped {
+        kill_own_process();
     }
     ended
 }
 
-/// How long other nodes may take to read their last answers.
-const LAST_ANSWERS: Duration = Duration::from_millis(100);
+/// How long other nodes may take to read their last responses.
+const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// Ends this process without tearing down its libraries. One of them is the HSM's module with a
-/// call under way: it may hold a lock that its own end waits for. Everything of ours is closed.
-fn end_at_once() {
+/// Ends the process without running the destructors of libraries. The PKCS#11 module has a hanging
+/// call, and its destructor could deadlock. The node's own resources are already closed.
+fn kill_own_process() {
     warn!("the HSM does not answer; ending without it, by SIGKILL");
     let _ = kill_process(getpid(), Signal::KILL);
 }
 
-/// Connections that the kernel keeps for us until they are accepted; it may keep fewer
-/// (`net.core.somaxconn`). The default, 128, is less than a crowd that comes back after a failure,
-/// and what does not fit then is lost without a word.
-const BACKLOG: u32 = 4_096;
-
 fn bind(address: SocketAddr) -> Result<TcpListener, StartError> {
-    let listen = || {
-        let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
-        socket.set_reuseaddr(true)?;
-        socket.bind(address)?;
-        socket.listen(BACKLOG)
-    };
-    listen().map_err(|source| StartError::Bind { address, source })
+    conclave_transport::bind(address).map_err(|source| StartError::Bind { address, source })
 }
 
 fn start_logging(config: &Config) {
     use tracing_subscriber::EnvFilter;
     let filter = EnvFilter::try_new(&config.log_level).unwrap_or_else(|_| EnvFilter::new("info"));
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // A subscriber that is already there (a test's) stays.
+    // Keep an existing subscriber, as installed by tests.
     let _ = match config.log_format {
         LogFormat::Text => builder.with_ansi(false).try_init(),
         LogFormat::Json => builder.json().try_init(),

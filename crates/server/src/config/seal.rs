@@ -1,7 +1,7 @@
-//! `[seal]`: what this node wraps its share with from now on, and the token for it.
+//! `[seal]`: the protection of this node's share, and the HSM settings.
 //!
-//! What is wrapped already names its own seal. So a node that moves back to operators' shares keeps
-//! `[seal.pkcs11]` until it has, and both may stand together.
+//! A stored share names its own seal. So `type = "operator"` may be combined with `[seal.pkcs11]`:
+//! a node on its way back to operator shares needs the HSM until the share is rewrapped.
 
 use std::path::{Path, PathBuf};
 
@@ -9,13 +9,13 @@ use conclave_hsm::{IvSource, PinSource, Settings, TokenSelector};
 use conclave_seal::SealKind;
 use serde::Deserialize;
 
-use super::ConfigError;
+use crate::config::error::ConfigError;
 
 /// Longest token label, serial number and variable name, bytes. PKCS#11 has room for 32 and 16;
 /// the rest is for modules that are not so strict.
 const NAME_LEN_MAX: usize = 64;
 
-/// `[seal]` as it is written.
+/// `[seal]` before validation.
 #[derive(Debug, Deserialize, Default)]
 #[serde(deny_unknown_fields)]
 pub(super) struct RawSeal {
@@ -23,7 +23,7 @@ pub(super) struct RawSeal {
     pkcs11: Option<RawPkcs11>,
 }
 
-/// `[seal.pkcs11]` as it is written.
+/// `[seal.pkcs11]` before validation.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct RawPkcs11 {
@@ -54,19 +54,19 @@ enum RawKind {
 /// `[seal]`, checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Seal {
-    /// What wraps from now on.
+    /// The seal for new shares.
     pub kind: SealKind,
-    /// The token. Always there if `kind` is [`SealKind::Pkcs11`].
+    /// The HSM settings. Always set if `kind` is [`SealKind::Pkcs11`].
     pub pkcs11: Option<Settings>,
 }
 
 impl Seal {
-    pub(super) fn check(raw: RawSeal, folder: &Path) -> Result<Self, ConfigError> {
+    pub(super) fn check(raw: RawSeal, base_dir: &Path) -> Result<Self, ConfigError> {
         let kind = match raw.r#type {
             None | Some(RawKind::Operator) => SealKind::Operator,
             Some(RawKind::Pkcs11) => SealKind::Pkcs11,
         };
-        let pkcs11 = raw.pkcs11.map(|raw| settings(raw, folder)).transpose()?;
+        let pkcs11 = raw.pkcs11.map(|raw| check_pkcs11(raw, base_dir)).transpose()?;
         if kind == SealKind::Pkcs11 && pkcs11.is_none() {
             return Err(ConfigError::Value {
                 key: "seal.type",
@@ -78,18 +78,24 @@ impl Seal {
     }
 }
 
-fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
+fn check_pkcs11(raw: RawPkcs11, base_dir: &Path) -> Result<Settings, ConfigError> {
     if !raw.module.is_absolute() {
-        // The loader would look for a relative one in places of its own.
+        // The dynamic loader would resolve a relative path through its own search path.
         return Err(ConfigError::Value {
             key: "seal.pkcs11.module",
             value: raw.module.display().to_string(),
             expected: "takes the absolute path of the vendor's PKCS#11 library, such as /usr/lib/softhsm/libsofthsm2.so",
         });
     }
-    let label = raw.token_label.map(|text| name("seal.pkcs11.token_label", text)).transpose()?;
-    let serial = raw.token_serial.map(|text| name("seal.pkcs11.token_serial", text)).transpose()?;
-    let token = one_of(
+    let label = raw
+        .token_label
+        .map(|text| check_token_name("seal.pkcs11.token_label", text))
+        .transpose()?;
+    let serial = raw
+        .token_serial
+        .map(|text| check_token_name("seal.pkcs11.token_serial", text))
+        .transpose()?;
+    let token = exactly_one(
         "seal.pkcs11",
         "needs exactly one of token_label, token_serial and slot",
         [
@@ -98,13 +104,13 @@ fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
             raw.slot.map(TokenSelector::Slot),
         ],
     )?;
-    let env = raw.pin_env.map(variable).transpose()?;
-    let credential = raw.pin_credential.map(credential).transpose()?;
-    let pin = one_of(
+    let env = raw.pin_env.map(check_variable_name).transpose()?;
+    let credential = raw.pin_credential.map(check_credential_name).transpose()?;
+    let pin = exactly_one(
         "seal.pkcs11",
         "needs exactly one of pin_file, pin_env and pin_credential",
         [
-            raw.pin_file.map(|path| PinSource::File(folder.join(path))),
+            raw.pin_file.map(|path| PinSource::File(base_dir.join(path))),
             env.map(PinSource::Env),
             credential.map(PinSource::Credential),
         ],
@@ -116,8 +122,8 @@ fn settings(raw: RawPkcs11, folder: &Path) -> Result<Settings, ConfigError> {
     Ok(Settings { module: raw.module, token, pin, iv })
 }
 
-/// The one that is there.
-fn one_of<T>(
+/// Returns the only configured choice.
+fn exactly_one<T>(
     key: &'static str,
     expected: &'static str,
     choices: [Option<T>; 3],
@@ -132,9 +138,9 @@ fn one_of<T>(
     }
 }
 
-fn name(key: &'static str, text: String) -> Result<String, ConfigError> {
+fn check_token_name(key: &'static str, text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len()) && !text.chars().any(char::is_control);
-    // Tokens pad both with blanks, so blanks at the end mean nothing.
+    // PKCS#11 pads labels and serial numbers with blanks, so trailing blanks are meaningless.
     if fits && text.trim_end() == text {
         return Ok(text);
     }
@@ -142,13 +148,13 @@ fn name(key: &'static str, text: String) -> Result<String, ConfigError> {
     Err(ConfigError::Value { key, value: text, expected })
 }
 
-fn variable(text: String) -> Result<String, ConfigError> {
+fn check_variable_name(text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if fits {
         return Ok(text);
     }
-    // Not shown: somebody may have written the PIN itself here.
+    // Hide the value, which may be the PIN itself by mistake.
     Err(ConfigError::Value {
         key: "seal.pkcs11.pin_env",
         value: "(not shown)".to_owned(),
@@ -156,7 +162,7 @@ fn variable(text: String) -> Result<String, ConfigError> {
     })
 }
 
-fn credential(text: String) -> Result<String, ConfigError> {
+fn check_credential_name(text: String) -> Result<String, ConfigError> {
     let fits = (1..=NAME_LEN_MAX).contains(&text.len())
         && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
         && !text.starts_with('.');
@@ -215,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_hold_is_refused_with_the_key_named() {
+    fn an_invalid_value_is_refused_with_its_key() {
         for (from, to, names) in [
             ("/usr/lib/softhsm/", "", "seal.pkcs11.module"),
             ("token_label = \"n1\"", "", "token_label, token_serial and slot"),

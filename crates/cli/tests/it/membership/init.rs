@@ -63,7 +63,7 @@ fn init_works_once_and_only_on_empty_nodes() {
         wait_for("the founding to be applied", LONG, || {
             nodes.status(at).filter(|status| status["initialized"] == true)
         });
-        refused(&nodes.init(at, &THREE, "2-of-3").0, 1, "founding works once");
+        refused(&nodes.init(at, &THREE, "2-of-3").0, 1, "init works once");
     }
     refused(&nodes.init("n4", &["n4", "n1"], "2-of-3").0, 1, "n1 belongs to a domain already");
     assert_eq!(nodes.status("n4").unwrap()["initialized"], false);
@@ -310,14 +310,14 @@ fn a_new_init_replaces_an_abandoned_init() {
     let left = prepare(&nodes, "n1");
     assert_eq!(left.operator_shares.len(), 3);
     let said = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
-    assert!(said.contains("no such founding is prepared here"), "{said}");
+    assert!(said.contains("no such init is prepared here"), "{said}");
     // A wrong id discards the prepared init, so prepare again.
     let left = prepare(&nodes, "n1");
 
     nodes.init_and_unseal("n1", &THREE);
     nodes.wait_open(&THREE);
     let said = commit(&nodes, "n1", left.init_id).unwrap_err();
-    assert!(said.contains("founding works once"), "{said}");
+    assert!(said.contains("init works once"), "{said}");
 }
 
 #[test]
@@ -381,7 +381,7 @@ fn after_a_crash_before_the_first_txn_init_is_complete_or_repeatable() {
         wait_for("what was acknowledged", LONG, || is_initialized("n1").then_some(()));
     }
     let (mut output, mut again) = nodes.init("n1", &THREE, "2-of-3");
-    if String::from_utf8_lossy(&output.stderr).contains("Move their data folders aside") {
+    if String::from_utf8_lossy(&output.stderr).contains("Move their data directories aside") {
         for id in THREE {
             nodes.kill(id);
             std::fs::remove_dir_all(&nodes.node(id).data_dir).unwrap();
@@ -393,7 +393,7 @@ fn after_a_crash_before_the_first_txn_init_is_complete_or_repeatable() {
         assert!(committed.is_err(), "founded twice");
         again
     } else {
-        refused(&output, 1, "founding works once");
+        refused(&output, 1, "init works once");
         shares
     };
     THREE.iter().for_each(|id| nodes.unseal(id, &shares));

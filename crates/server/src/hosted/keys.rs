@@ -1,0 +1,228 @@
+//! The root keys and the keyring of a domain: installing, refreshing and wiping.
+
+use std::sync::PoisonError;
+
+use conclave_crypto::{Key, SystemEntropy};
+use conclave_proto::record::{Member, Members};
+use conclave_seal::keyring::KeyringError;
+use conclave_seal::{EpochNumber, Keyring, NodeSeal, RaftId, SealState, ShareEpochs};
+
+use crate::hosted::HostedDomain;
+
+impl HostedDomain {
+    /// Lends the keyring, if the node is open. Callers cannot keep the keyring, so a wipe reaches
+    /// all keys.
+    pub(crate) fn with_keyring<T>(&self, work: impl FnOnce(Option<&Keyring>) -> T) -> T {
+        work(self.keyring.read().unwrap_or_else(PoisonError::into_inner).as_ref())
+    }
+
+    /// Reloads the keyring if its records have changed. Returns whether the keyring was replaced.
+    ///
+    /// # Errors
+    /// If this node's root key does not decrypt the records.
+    pub(crate) fn refresh_keyring(&self) -> Result<bool, KeyringError> {
+        let next = self.with_keyring(|keyring| match keyring {
+            Some(keyring) => keyring.refreshed(&self.replica.view()),
+            None => Ok(None),
+        })?;
+        let Some(next) = next else { return Ok(false) };
+        let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
+        // A newer root key may have come meanwhile.
+        match held.as_mut() {
+            Some(held) if held.root_epoch() == next.root_epoch() => {
+                *held = next;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
+    }
+
+    /// Whether the disk has unverifiable contents, because the node has no share of `epoch`.
+    pub(crate) fn has_foreign_disk(&self, epoch: EpochNumber) -> bool {
+        self.replica.disk_key().is_none()
+            && self.seal().kept_share(epoch).is_none()
+            && !self.replica.was_blank()
+    }
+
+    /// Checks for tampering with the disk of the stopped node, before the node takes part in Raft.
+    ///
+    /// Only the share of `epoch` can authenticate the disk: an attacker with an older root key
+    /// could have forged an older share.
+    fn check_disk(&self, seal: &NodeSeal, epoch: EpochNumber, root: &Key) -> Result<(), String> {
+        const CHANGED: &str = "the Raft log or the snapshot was changed while this node was stopped; \
+                               find out by whom, and replace the node";
+        let kept = match seal.kept_share(epoch) {
+            Some(stored) => {
+                Some(stored.disk_keys_by_root(root, self.raft_id()).unwrap_or_default())
+            }
+            None => self.dir.recovered_disk_key(epoch, root).map(|key| vec![key]),
+        };
+        let key = match (self.replica.disk_key(), kept) {
+            // The share of another root key has authenticated the disk. Both shares must have the
+            // same disk key.
+            (Some(key), Some(keys)) if keys.iter().all(|kept| !kept.ct_eq(&key)) => None,
+            // An open node gets root keys before its shares. Before opening, however, the disk key
+            // may stem from an attacker's root key.
+            (Some(_), None) if !self.is_open() => None,
+            (Some(_), _) => return Ok(()),
+            (None, Some(keys)) => self.replica.wrote_disk(keys),
+            (None, None) => {
+                let is_new = self.replica.was_blank() && seal.kept().is_empty();
+                is_new.then(|| Key::generate(&mut SystemEntropy))
+            }
+        };
+        let key = key.ok_or(CHANGED)?;
+        self.replica.set_disk_key(key).map_err(|error| error.to_string())
+    }
+
+    /// Installs the root key of a new dealing, unless this node was sealed meanwhile.
+    pub(crate) fn adopt_root(&self, epoch: EpochNumber, root: Key) {
+        let mut seal = self.seal();
+        if seal.state() == SealState::Open && seal.adopt(epoch, &root) {
+            drop(seal);
+            self.install_root(epoch, root);
+        }
+    }
+
+    /// Installs a root key after the seal has accepted the key. The node can then prove to be open,
+    /// and takes part in Raft.
+    pub(crate) fn install_root(&self, epoch: EpochNumber, root: Key) {
+        let seal = self.seal();
+        if seal.state() != SealState::Open
+            || self.unseal_disabled.is_some()
+            || epoch < seal.since_theft()
+        {
+            return;
+        }
+        if let Err(reason) = self.check_disk(&seal, epoch, &root) {
+            // Without a share of this epoch, only another root key can authenticate the disk.
+            match seal.kept_share(epoch) {
+                Some(_) => self.replica.give_up(reason),
+                None => self.set_detail(
+                    "cannot authenticate the disk of this node; replace the node, or begin its recovery again",
+                ),
+            }
+            return;
+        }
+        // Free a slot first: only three root keys fit, and a returning member may have only the
+        // oldest valid key. Among the dealings newer than the records, only the last dealing can
+        // still be committed.
+        if let Some(epochs) = self.share_epochs() {
+            self.credentials.retain(|held| held >= epoch || epochs.get(held).is_some());
+        }
+        let is_new = self.credentials.insert(epoch, root);
+        // `retain` never removes the last root key, so an obsolete key may have survived until now.
+        if let Some(epochs) = self.share_epochs() {
+            self.drop_old_roots(&epochs, &seal);
+        }
+        if is_new {
+            // Existing connections lack the proof for the new key.
+            self.replica.reconnect();
+        }
+        self.replica.take_part(true);
+        drop(seal);
+        self.root_received.notify_one();
+    }
+
+    /// Decrypts the keyring with `root`. The keyring must contain an identity key of the domain, so
+    /// an attacker cannot plant other records.
+    ///
+    /// # Errors
+    /// If `root` does not decrypt the records.
+    pub(crate) fn decrypt_keyring(&self, root: &Key) -> Result<Keyring, KeyringError> {
+        let keyring = Keyring::open(root, &self.replica.view())?;
+        let proof = keyring.identity_key().sign(&[]);
+        let is_of_domain =
+            [self.domain_id(), self.known_id].map(|id| id.check(&proof, &[]).is_ok());
+        match is_of_domain {
+            [true, true] => Ok(keyring),
+            _ => Err(KeyringError::OtherRoot),
+        }
+    }
+
+    /// Decrypts the keyring with the newest valid root key, if the current keyring has an older
+    /// root key or is missing.
+    ///
+    /// # Errors
+    /// If a valid root key does not decrypt the records.
+    pub(crate) fn next_keyring(&self) -> Result<Option<Keyring>, KeyringError> {
+        let present = self.with_keyring(|keyring| keyring.map(Keyring::root_epoch));
+        let roots = self.credentials.roots();
+        let mut newer = roots.newest_first().filter(|(epoch, _)| Some(*epoch) > present).peekable();
+        if newer.peek().is_none() {
+            return Ok(None);
+        }
+        let epochs = self.share_epochs();
+        let is_valid = |epoch| epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
+        match newer.find(|(epoch, _)| is_valid(*epoch)) {
+            Some((_, root)) => self.decrypt_keyring(root).map(Some),
+            None => Ok(None),
+        }
+    }
+
+    pub(crate) fn holds_root(&self) -> bool {
+        !self.credentials.roots().is_empty()
+    }
+
+    /// Installs the keyring, which opens the node. Returns false if the node was sealed meanwhile.
+    pub(crate) fn open(&self, keyring: Keyring) -> bool {
+        let seal = self.seal();
+        let may_open = seal.state() == SealState::Open && self.unseal_disabled.is_none();
+        if may_open {
+            let mut held = self.keyring.write().unwrap_or_else(PoisonError::into_inner);
+            self.credentials.set_identity_key(keyring.identity_key().duplicate());
+            // Two root keys may arrive concurrently and out of order.
+            if held.as_ref().is_none_or(|held| held.root_epoch() <= keyring.root_epoch()) {
+                *held = Some(keyring);
+            }
+            self.opened.send_replace(true);
+        }
+        drop(seal);
+        if may_open {
+            self.set_detail("");
+        }
+        may_open
+    }
+
+    /// Requires the newest root key from former members. The same applies to new members, because a
+    /// removed machine may have had the name.
+    pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) {
+        let Members { members, former, .. } = self.members().unwrap_or_default();
+        let is_new = |member: &Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();
+        let new = members.into_iter().filter(is_new).map(|member| member.name);
+        let removed =
+            former.into_iter().filter(|name| !self.is_member_or_admitted(name)).chain(new);
+        self.credentials.set_removed(removed.collect(), epochs.newest().number);
+    }
+
+    /// Wipes the root keys of obsolete dealings. A root key newer than the records may come from a
+    /// stolen member, so such a key stays only with its share. A new node has no share yet, and is
+    /// exempt.
+    pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, seal: &NodeSeal) {
+        let (newest, since_theft) = (epochs.newest().number, seal.since_theft());
+        let has_share = |epoch| seal.kept_share(epoch).is_some() || seal.kept().is_empty();
+        let is_valid = |epoch| epoch > newest && has_share(epoch) || epochs.get(epoch).is_some();
+        self.credentials.retain(|epoch| epoch >= since_theft && is_valid(epoch));
+    }
+
+    /// Wipes the keyring and all decrypted records, and stops taking part in Raft.
+    pub(crate) fn drop_keyring(&self) {
+        self.replica.take_part(false);
+        *self.keyring.write().unwrap_or_else(PoisonError::into_inner) = None;
+        self.opened.send_replace(false);
+        self.cache.clear();
+        self.credentials.wipe_and_disconnect();
+    }
+
+    /// Seals the node: wipes every key and the node's share from memory.
+    pub(crate) fn wipe(&self) {
+        self.seal().seal_now();
+        self.drop_keyring();
+    }
+
+    /// Like [`Self::wipe`], and the node stays sealed until an operator acts.
+    pub(crate) fn wipe_by_operator(&self) {
+        self.seal().seal_by_order();
+        self.drop_keyring();
+    }
+}

@@ -1,0 +1,167 @@
+//! The domain hosted by a node: the replica, the seal, and the keyring while the node is open.
+//!
+//! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring) and in `records`
+//! (reads of public records).
+
+pub(crate) mod audit_log;
+pub(crate) mod dealing_inputs;
+pub(crate) mod hsm_token;
+mod keys;
+mod progress;
+pub(crate) mod records;
+pub(crate) mod status_texts;
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
+
+use conclave_crypto::{Key, SystemEntropy};
+use conclave_kms::{Cache, DomainInfo};
+use conclave_replica::Replica;
+use conclave_seal::exchange::Giver;
+use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
+use tokio::sync::{Notify, Semaphore, watch};
+
+use self::hsm_token::HsmToken;
+use self::progress::ReencryptionProgress;
+use crate::config::Config;
+use crate::data_dir::domain::DomainDir;
+use crate::peer::credentials::Credentials;
+
+/// How many audit entries may wait for the node to open. Further events appear only in the node's
+/// log.
+pub(crate) const DEFERRED_EVENTS_MAX: usize = 1_000;
+
+/// The state of the domain on this node.
+pub(crate) struct HostedDomain {
+    pub(crate) dir: DomainDir,
+    pub(crate) name: String,
+    pub(crate) region: String,
+    /// The quota of keys in the domain, enforced when this node creates a key.
+    pub(crate) keys_max: u32,
+    pub(crate) replica: Replica,
+    /// The node's HSM, if configured.
+    pub(crate) token: Option<HsmToken>,
+    pub(crate) cache: Cache,
+    /// Wakes the share reconciler after a change of a share, a root key or a share epoch.
+    pub(crate) shares_changed: Arc<Notify>,
+    /// Counted only on the leader.
+    pub(crate) reencryption: ReencryptionProgress,
+    pub(crate) releaser: Giver,
+    seal: Mutex<NodeSeal>,
+    keyring: RwLock<Option<Keyring>>,
+    info: RwLock<Option<Arc<DomainInfo>>>,
+    /// Why the node is not open, for `conclave status`.
+    detail: Mutex<String>,
+    /// A permit for each deferred audit entry.
+    pub(crate) deferred_events: Arc<Semaphore>,
+    /// Held while the disk gets another key, and while a share is stored together with the key in
+    /// use.
+    pub(crate) changing_disk_key: tokio::sync::Mutex<()>,
+    /// Wakes the opener after a new root key.
+    pub(crate) root_received: Notify,
+    opened: watch::Sender<bool>,
+    pub(crate) credentials: Arc<Credentials>,
+    unseal_disabled: Option<String>,
+    known_id: DomainId,
+}
+
+impl HostedDomain {
+    pub(crate) fn new(
+        dir: DomainDir,
+        config: &Config,
+        replica: Replica,
+        seal: NodeSeal,
+        token: Option<HsmToken>,
+        credentials: Arc<Credentials>,
+        unseal_disabled: Option<String>,
+    ) -> Self {
+        let (domain, me) = (DomainId(dir.domain_id), RaftId(dir.raft_id));
+        let releaser = Giver::new(domain, me, Key::generate(&mut SystemEntropy));
+        Self {
+            dir,
+            name: credentials.name().to_owned(),
+            region: config.region.clone(),
+            keys_max: config.limits.keys,
+            replica,
+            token,
+            cache: Cache::default(),
+            shares_changed: Arc::default(),
+            reencryption: ReencryptionProgress::default(),
+            releaser,
+            seal: Mutex::new(seal),
+            keyring: RwLock::new(None),
+            info: RwLock::new(None),
+            detail: Mutex::default(),
+            deferred_events: Arc::new(Semaphore::new(DEFERRED_EVENTS_MAX)),
+            changing_disk_key: tokio::sync::Mutex::default(),
+            root_received: Notify::new(),
+            opened: watch::Sender::new(false),
+            credentials,
+            unseal_disabled,
+            known_id: config.domain.unwrap_or(domain),
+        }
+    }
+
+    /// The domain id for recognizing open nodes. The id comes from the configuration and may be
+    /// newer than [`Self::domain_id`].
+    pub(crate) fn known_id(&self) -> DomainId {
+        self.known_id
+    }
+
+    /// The permanent domain id. The data directory, the records and calls between nodes are bound
+    /// to this id.
+    pub(crate) fn domain_id(&self) -> DomainId {
+        DomainId(self.dir.domain_id)
+    }
+
+    pub(crate) fn raft_id(&self) -> RaftId {
+        RaftId(self.dir.raft_id)
+    }
+
+    /// Locks the seal: the state machine for the node's share and the reconstruction of the root
+    /// key.
+    pub(crate) fn seal(&self) -> MutexGuard<'_, NodeSeal> {
+        self.seal.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Sealed, share-ready or open. The node counts as open only after the keyring is installed.
+    pub(crate) fn state(&self) -> SealState {
+        if self.is_open() {
+            return SealState::Open;
+        }
+        match self.seal().state() {
+            SealState::Open => SealState::ShareReady,
+            state => state,
+        }
+    }
+
+    pub(crate) fn is_open(&self) -> bool {
+        self.keyring.read().unwrap_or_else(PoisonError::into_inner).is_some()
+    }
+
+    /// The message of a failed self-test, after which the node must stay sealed. Check this before
+    /// unwrapping a share or accepting a key.
+    pub(crate) fn unseal_disabled(&self) -> Option<&str> {
+        self.unseal_disabled.as_deref()
+    }
+
+    /// Subscribes to changes of [`Self::is_open`].
+    pub(crate) fn watch_open(&self) -> watch::Receiver<bool> {
+        self.opened.subscribe()
+    }
+
+    pub(crate) async fn wait_until_open(&self) {
+        // The sender lives as long as `self`.
+        let _ = self.watch_open().wait_for(|is_open| *is_open).await;
+    }
+
+    pub(crate) fn set_detail(&self, detail: impl Into<String>) {
+        *self.detail.lock().unwrap_or_else(PoisonError::into_inner) = detail.into();
+    }
+
+    pub(crate) fn detail(&self) -> String {
+        if let Some(reason) = &self.unseal_disabled {
+            return reason.clone();
+        }
+        self.detail.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+}

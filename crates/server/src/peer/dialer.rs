@@ -1,0 +1,109 @@
+//! Channels to other nodes, with an exchange of proofs after the TLS handshake.
+
+use std::io;
+use std::sync::Arc;
+
+use conclave_crypto::Key;
+use conclave_pki::{ClusterName, NodeName};
+use conclave_replica::PeerDialer;
+use conclave_seal::{DomainId, EpochNumber};
+use conclave_transport::{Certificates, connect_tls, lazy_channel};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsStream;
+use tonic::transport::{Channel, Endpoint};
+
+use crate::peer::credentials::Credentials;
+use crate::peer::proven_stream::ProvenStream;
+
+/// The proof required from the dialled node, in addition to its certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequiredProof {
+    /// Sealed nodes are accepted too.
+    None,
+    /// The node must prove to be open, on the connection itself.
+    Open,
+    /// The node must have the identity key of the domain. The dialling node needs no valid root
+    /// key.
+    Domain(DomainId),
+}
+
+/// Dials the peer listeners of other nodes.
+#[derive(Clone)]
+pub(crate) struct Dialer {
+    certificates: Arc<Certificates>,
+    pub(crate) cluster: ClusterName,
+    credentials: Arc<Credentials>,
+}
+
+impl Dialer {
+    pub(crate) fn new(
+        certificates: Arc<Certificates>,
+        cluster: ClusterName,
+        credentials: Arc<Credentials>,
+    ) -> Self {
+        Self { certificates, cluster, credentials }
+    }
+
+    /// Returns a dialer with `root` as its only root key, regardless of the node's own root keys.
+    pub(crate) fn with_root(&self, epoch: EpochNumber, root: Key) -> Self {
+        let credentials = Credentials::new(self.credentials.name().to_owned());
+        credentials.insert(epoch, root);
+        Self { credentials: Arc::new(credentials), ..self.clone() }
+    }
+
+    /// Returns a lazy channel to the node `name`. Each connection uses the currently active
+    /// certificates, and fails without the required proof.
+    pub(crate) fn channel(
+        &self,
+        name: &str,
+        addr: &str,
+        required: RequiredProof,
+    ) -> io::Result<Channel> {
+        let name = name
+            .parse::<NodeName>()
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let (dialer, target) = (self.clone(), addr.to_owned());
+        lazy_channel(addr, move || dialer.clone().connect(name.clone(), target.clone(), required))
+    }
+
+    async fn connect(
+        self,
+        name: NodeName,
+        addr: String,
+        required: RequiredProof,
+    ) -> io::Result<ProvenStream<TlsStream<TcpStream>>> {
+        let Self { certificates, credentials, .. } = self;
+        if required == RequiredProof::Open && credentials.roots().is_empty() {
+            return Err(io::Error::other("this node is sealed"));
+        }
+        let mut stream = connect_tls(&certificates, &name, &addr).await?;
+        let (proof, sealed) = credentials.exchange_proofs(&mut stream, name.as_ref()).await?;
+        let is_accepted = match required {
+            RequiredProof::None => true,
+            RequiredProof::Open => credentials.accepts(&proof),
+            RequiredProof::Domain(domain) => proof.proves_domain(domain),
+        };
+        if !is_accepted {
+            // Raft treats a sealed node like a stopped process.
+            let kind = match proof.claims_sealed() {
+                true => io::ErrorKind::ConnectionRefused,
+                false => io::ErrorKind::Other,
+            };
+            return Err(io::Error::new(kind, format!("{name} has not proved to be open")));
+        }
+        // A node that was removed keeps its old root key, and must not answer in place of a member.
+        let is_proven = move || required != RequiredProof::Open || credentials.accepts(&proof);
+        Ok(ProvenStream::new(stream, sealed, is_proven))
+    }
+}
+
+impl PeerDialer for Dialer {
+    fn dial(&self, name: &str, addr: &str) -> Channel {
+        // Names and addresses come from checked records. Treat an invalid address as an unreachable
+        // node.
+        self.channel(name, addr, RequiredProof::Open).unwrap_or_else(|error| {
+            tracing::error!(name, addr, %error, "cannot dial a member: its name or address is invalid");
+            Endpoint::from_static("http://0.0.0.0:0").connect_lazy()
+        })
+    }
+}

@@ -1,0 +1,85 @@
+//! Scheduled actions on keys: rotation, expiry of imported material, and destruction.
+//!
+//! The loop runs on every node, but only an open leader acts, because only the leader knows every
+//! voter's clock. Each key with a due date has a record, and the records sort by time, so an idle
+//! poll is cheap. An action is committed like a request. The guards prevent a second execution,
+//! even across a change of leader.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use conclave_kms::Caller;
+use conclave_store::{Kind, RecordId, View};
+use conclave_transport::shutdown_requested;
+use tokio::sync::watch;
+use tracing::{debug, info, warn};
+
+use crate::error::RequestError;
+use crate::execute::request::{commit_request, scheduled_request};
+use crate::hosted::HostedDomain;
+use crate::node::Node;
+
+/// Precise enough, because due dates are set days ahead.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(crate) fn start_scheduler(
+    node: &Arc<Node>,
+    hosted: &Arc<HostedDomain>,
+    stop: watch::Receiver<bool>,
+) {
+    tokio::spawn(run(Arc::downgrade(node), Arc::downgrade(hosted), stop));
+}
+
+async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
+    loop {
+        tokio::select! {
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+        let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
+        tokio::select! {
+            () = run_due_actions(&node, &hosted) => {}
+            () = shutdown_requested(&mut stop) => return,
+        }
+    }
+}
+
+/// Runs the actions in order, until no action is due or this node is no longer an open leader.
+async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
+    let mut after = None;
+    while hosted.is_open()
+        && let Some(passed_ms) = hosted.replica.passed_ms()
+        && let Some(due) = first_due(hosted, after, passed_ms)
+    {
+        // A failed action waits for the next poll, and does not block later actions.
+        after = Some(due);
+        match run_action(node, hosted, due, passed_ms).await {
+            Ok(Some(action)) => info!(action, "scheduled action done"),
+            Ok(None) => debug!(%due, "scheduled action skipped: a concurrent change came first"),
+            Err(error) => {
+                warn!(%due, reason = error.message, "scheduled action failed, trying again");
+            }
+        }
+    }
+}
+
+fn first_due(hosted: &HostedDomain, after: Option<RecordId>, passed_ms: u64) -> Option<RecordId> {
+    let first = hosted.replica.view().list(Kind::Due, after.as_ref(), 1).into_iter().next()?;
+    first.due_at().filter(|at| at.0 <= passed_ms).map(|_| first)
+}
+
+/// Returns the name of the action, if the action took effect.
+async fn run_action(
+    node: &Node,
+    hosted: &HostedDomain,
+    due: RecordId,
+    passed_ms: u64,
+) -> Result<Option<&'static str>, RequestError> {
+    let caller = Caller::node(&hosted.name);
+    let Some(request) = scheduled_request(hosted, &caller, due, passed_ms)? else {
+        return Ok(None);
+    };
+    let counters = &node.request_counters;
+    let done = commit_request(hosted, counters, &caller, Duration::ZERO, &request).await?;
+    Ok(done.reply.is_ok().then(|| request.action().name()))
+}

@@ -1,0 +1,319 @@
+//! The active TLS certificate, key and CA bundle, and their reload at run time.
+//!
+//! The files are read every few seconds, and immediately on SIGHUP. Changed files are fully checked
+//! (key, chain, kind, name, dates) before use. Invalid files are logged and counted, and the old
+//! files stay active. A reload applies to new connections. Open connections continue as long as the
+//! peer's certificate is still trusted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use conclave_pki::{
+    ClusterName, ConfigError, Kind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
+    api_server_config, peer_server_config,
+};
+use tokio::signal::unix::Signal;
+use tokio::sync::watch;
+use tokio_rustls::rustls::ServerConfig;
+use tracing::{error, info, warn};
+
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// How often refused files are checked again, because a certificate may not have been valid yet.
+const RETRY_INTERVAL: Duration = Duration::from_secs(60);
+/// The log warns once at each of these numbers of days before an expiry.
+const WARN_DAYS: [i64; 3] = [30, 7, 1];
+const DAY_SECS: i64 = 86_400;
+
+/// Checked TLS material, with the server configuration for each listener.
+pub struct ActiveTls {
+    /// The certificate, the key and the CA bundle.
+    pub material: TlsMaterial,
+    pub(crate) api: Arc<ServerConfig>,
+    pub(crate) peer: Arc<ServerConfig>,
+}
+
+impl ActiveTls {
+    pub(crate) fn new(material: TlsMaterial, cluster: &ClusterName) -> Result<Self, ConfigError> {
+        let api = api_server_config(&material, cluster)?;
+        let peer = peer_server_config(&material, cluster)?;
+        Ok(Self { material, api, peer })
+    }
+}
+
+/// The source of the active TLS material for listeners and dialers.
+pub struct Certificates {
+    files: TlsFiles,
+    pub(crate) cluster: ClusterName,
+    active: watch::Sender<Arc<ActiveTls>>,
+    /// SHA-256 of the files at startup.
+    first_digest: [u8; 32],
+    replaced: AtomicU64,
+    refused: AtomicU64,
+}
+
+impl Certificates {
+    /// Reads and checks the files.
+    pub fn load(files: &TlsFiles) -> Result<Self, TlsLoadError> {
+        let pem = TlsPem::read(files).map_err(MaterialError::from)?;
+        let material = pem.check(&[Kind::Node], SystemTime::now())?;
+        let cluster = material.identity().cluster().clone();
+        let active = ActiveTls::new(material, &cluster)?;
+        Ok(Self {
+            files: files.clone(),
+            cluster,
+            active: watch::Sender::new(Arc::new(active)),
+            first_digest: pem.digest(),
+            replaced: AtomicU64::new(0),
+            refused: AtomicU64::new(0),
+        })
+    }
+
+    /// The material for new connections.
+    pub fn active(&self) -> Arc<ActiveTls> {
+        Arc::clone(&self.active.borrow())
+    }
+
+    /// Subscribes to reloads.
+    pub fn watch(&self) -> watch::Receiver<Arc<ActiveTls>> {
+        self.active.subscribe()
+    }
+
+    /// The number of successful reloads since startup.
+    pub fn replaced(&self) -> u64 {
+        self.replaced.load(Ordering::Relaxed)
+    }
+
+    /// The number of refused reloads since startup.
+    pub fn refused(&self) -> u64 {
+        self.refused.load(Ordering::Relaxed)
+    }
+
+    /// Reloads changed files and warns of expiry, until the task is dropped.
+    pub async fn run_reloader(self: Arc<Self>, mut hangup: Signal) {
+        let mut schedule = ReloadSchedule::new(self.first_digest);
+        let mut warnings = ExpiryWarnings::default();
+        loop {
+            warnings.check(&self.active().material, unix_now());
+            let forced = tokio::select! {
+                () = tokio::time::sleep(POLL_INTERVAL) => false,
+                _ = hangup.recv() => true,
+            };
+            let files = self.files.clone();
+            let read = tokio::task::spawn_blocking(move || {
+                TlsPem::read(&files).map_err(|error| error.to_string())
+            });
+            let Ok(read) = read.await else { continue };
+            let digest = read.as_ref().map(TlsPem::digest).map_err(Clone::clone);
+            match schedule.next_action(digest.clone(), forced, Instant::now()) {
+                ReloadAction::Skip => {}
+                ReloadAction::Try { report } => {
+                    self.try_reload(read, digest, report, &mut schedule)
+                }
+            }
+        }
+    }
+
+    fn try_reload(
+        &self,
+        read: Result<TlsPem, String>,
+        digest: FilesDigest,
+        report: bool,
+        schedule: &mut ReloadSchedule,
+    ) {
+        let loaded = read.and_then(|pem| self.activate(&pem).map_err(|error| error.to_string()));
+        match loaded {
+            Ok(active) => {
+                schedule.record_loaded(digest);
+                self.replaced.fetch_add(1, Ordering::Relaxed);
+                let material = &active.material;
+                info!(
+                    serial = material.identity().serial(),
+                    not_after = material.not_after(),
+                    authorities = material.authorities(),
+                    "TLS files replaced"
+                );
+            }
+            Err(reason) => {
+                schedule.record_refused(digest, Instant::now());
+                if report {
+                    self.refused.fetch_add(1, Ordering::Relaxed);
+                    warn!(
+                        reason,
+                        "new TLS files refused, still using the old files: correct the certificate, key or CA bundle"
+                    );
+                }
+            }
+        }
+    }
+
+    fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, TlsLoadError> {
+        let material = pem.check(&[Kind::Node], SystemTime::now())?;
+        material.check_replaces(&self.active.borrow().material)?;
+        let active = Arc::new(ActiveTls::new(material, &self.cluster)?);
+        self.active.send_replace(Arc::clone(&active));
+        Ok(active)
+    }
+}
+
+/// Why TLS files cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsLoadError {
+    /// The files are unreadable or invalid.
+    #[error(transparent)]
+    Material(#[from] MaterialError),
+    /// rustls refused the material.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+}
+
+/// The Unix time of this machine in seconds, for comparison with the dates of certificates.
+fn unix_now() -> i64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// The digest of the TLS files, or the read error.
+type FilesDigest = Result<[u8; 32], String>;
+
+/// Decides when to load the files on disk.
+struct ReloadSchedule {
+    active: FilesDigest,
+    /// A digest from a single poll. The next poll must confirm the digest, because operators
+    /// replace the files one by one.
+    settling: Option<FilesDigest>,
+    refused: Option<(FilesDigest, Instant)>,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum ReloadAction {
+    Skip,
+    Try { report: bool },
+}
+
+impl ReloadSchedule {
+    fn new(active: [u8; 32]) -> Self {
+        Self { active: Ok(active), settling: None, refused: None }
+    }
+
+    fn next_action(&mut self, digest: FilesDigest, forced: bool, now: Instant) -> ReloadAction {
+        if digest == self.active {
+            self.settling = None;
+            self.refused = None;
+            return ReloadAction::Skip;
+        }
+        if forced {
+            return ReloadAction::Try { report: true };
+        }
+        if let Some((refused, at)) = &self.refused
+            && *refused == digest
+        {
+            let again = now.saturating_duration_since(*at) >= RETRY_INTERVAL;
+            return if again { ReloadAction::Try { report: false } } else { ReloadAction::Skip };
+        }
+        if self.settling.as_ref() == Some(&digest) {
+            return ReloadAction::Try { report: true };
+        }
+        self.settling = Some(digest);
+        ReloadAction::Skip
+    }
+
+    fn record_loaded(&mut self, digest: FilesDigest) {
+        *self = Self { active: digest, settling: None, refused: None };
+    }
+
+    fn record_refused(&mut self, digest: FilesDigest, now: Instant) {
+        self.settling = None;
+        self.refused = Some((digest, now));
+    }
+}
+
+/// The last warnings in the log, each as (expiry time, threshold in days).
+#[derive(Default)]
+struct ExpiryWarnings {
+    certificate: Option<(i64, i64)>,
+    ca: Option<(i64, i64)>,
+}
+
+impl ExpiryWarnings {
+    fn check(&mut self, material: &TlsMaterial, now: i64) {
+        Self::warn_once(
+            &mut self.certificate,
+            "this node's certificate",
+            material.not_after(),
+            now,
+        );
+        Self::warn_once(&mut self.ca, "the CA certificate", material.authority_not_after(), now);
+    }
+
+    fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, not_after: i64, now: i64) {
+        let Some(days) = warning_threshold_days(not_after, now) else { return };
+        if *last == Some((not_after, days)) {
+            return;
+        }
+        *last = Some((not_after, days));
+        if days == 0 {
+            error!(not_after, "{subject} has expired: replace the files");
+        } else {
+            warn!(not_after, "{subject} expires in less than {days} days: replace the files");
+        }
+    }
+}
+
+/// The smallest threshold of [`WARN_DAYS`] above the remaining lifetime, or 0 after the expiry.
+fn warning_threshold_days(not_after: i64, now: i64) -> Option<i64> {
+    if not_after < now {
+        return Some(0);
+    }
+    WARN_DAYS.into_iter().rev().find(|days| not_after - now < days * DAY_SECS)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn changed_files_are_loaded_once_they_have_settled() {
+        let now = Instant::now();
+        let mut schedule = ReloadSchedule::new([0; 32]);
+        let (one, two) = (|| Ok([1; 32]), || Ok([2; 32]));
+        assert_eq!(schedule.next_action(Ok([0; 32]), false, now), ReloadAction::Skip);
+        assert_eq!(
+            schedule.next_action(one(), false, now),
+            ReloadAction::Skip,
+            "half of it may be written"
+        );
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "it changed again");
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Try { report: true });
+        schedule.record_refused(two(), now);
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip, "reported once");
+        let later = now + RETRY_INTERVAL;
+        assert_eq!(
+            schedule.next_action(two(), false, later),
+            ReloadAction::Try { report: false },
+            "the certificate may be valid by now"
+        );
+        assert_eq!(
+            schedule.next_action(two(), true, now),
+            ReloadAction::Try { report: true },
+            "after SIGHUP"
+        );
+        schedule.record_loaded(two());
+        assert_eq!(schedule.next_action(two(), false, now), ReloadAction::Skip);
+        assert_eq!(schedule.next_action(one(), true, now), ReloadAction::Try { report: true });
+        let unreadable = || Err("no such file".to_owned());
+        assert_eq!(schedule.next_action(unreadable(), false, now), ReloadAction::Skip);
+        assert_eq!(
+            schedule.next_action(unreadable(), false, now),
+            ReloadAction::Try { report: true }
+        );
+    }
+
+    #[test]
+    fn warnings_come_at_30_7_and_1_days_and_at_the_end() {
+        let days = |days: i64| warning_threshold_days(days * DAY_SECS, 0);
+        assert_eq!([days(31), days(30), days(29), days(7)], [None, None, Some(30), Some(30)]);
+        assert_eq!([days(6), days(1), days(0)], [Some(7), Some(7), Some(1)]);
+        assert_eq!(warning_threshold_days(-1, 0), Some(0));
+    }
+}
