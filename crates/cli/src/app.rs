@@ -1,4 +1,4 @@
-//! What every command needs: a client when it calls the cluster, and a place to print.
+//! The services that all commands share: clients for the cluster, and output.
 
 use std::{
     future::Future,
@@ -15,10 +15,10 @@ use serde::Serialize;
 
 use crate::{error::CliError, global::Global, output::Format};
 
-/// A wait shorter than this needs no words.
+/// Shorter waits show no spinner.
 const SPINNER_AFTER: Duration = Duration::from_millis(400);
 
-/// The global flags at work.
+/// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
     global: Global,
 }
@@ -41,12 +41,12 @@ impl App {
         })
     }
 
-    /// The global `--request-id`, where it says what to look for; else empty.
+    /// The value of `--request-id` as a search filter. Empty if the option is absent.
     pub(crate) fn filtered_request_id(&self) -> String {
         self.global.request_id.as_ref().map(ToString::to_string).unwrap_or_default()
     }
 
-    /// [`App::client`], but each of its calls takes a new id.
+    /// Like [`App::client`], but ignores `--request-id`: each call gets a new id.
     pub(crate) fn client_without_request_id(&self) -> Result<Client, CliError> {
         self.client_of(self.endpoints()?)
     }
@@ -80,12 +80,12 @@ impl App {
         Ok(Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?)
     }
 
-    /// The domain whose open nodes get requests, and no others, if the caller named one.
+    /// The domain id from `--domain-id`. If set, only open nodes of the domain get requests.
     pub(crate) fn domain(&self) -> Option<DomainId> {
         self.global.domain_id
     }
 
-    /// The audit key that the caller keeps.
+    /// The audit verifier key from `--audit-key`.
     pub(crate) fn audit_key(&self) -> Result<VerifierKey, CliError> {
         let text = self.global.audit_key.as_deref().unwrap_or_default().trim();
         if text.is_empty() {
@@ -98,7 +98,7 @@ impl App {
         text.parse().map_err(|error| CliError::Usage(format!("the audit key is unusable: {error}")))
     }
 
-    /// Prints a result: `json` for scripts, or what `table` writes for people.
+    /// Prints a result as `json` or with `table`, depending on `--output`.
     pub(crate) fn show(
         &self,
         json: &impl Serialize,
@@ -111,14 +111,14 @@ impl App {
                 .and_then(|()| out.write_all(b"\n")),
             Format::Table => table(&mut out),
         };
-        // Whoever stopped reading has what they wanted.
+        // A broken pipe is not an error: a reader such as `head` has read enough.
         match written.and_then(|()| out.flush()) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(CliError::Stdout(error)),
             _ => Ok(()),
         }
     }
 
-    /// Awaits, with a spinner on a terminal's stderr if it takes a while.
+    /// Awaits `work`, and shows a spinner if the wait is noticeable.
     pub(crate) async fn wait<T>(&self, what: &'static str, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
         if let Ok(done) = tokio::time::timeout(SPINNER_AFTER, &mut work).await {
@@ -130,20 +130,20 @@ impl App {
         done
     }
 
-    /// A spinner on stderr; indicatif hides it where that is no terminal.
+    /// Starts a spinner on stderr. The spinner is hidden unless stderr is a terminal.
     pub(crate) fn spinner(&self, what: &'static str) -> ProgressBar {
         let spinner = ProgressBar::new_spinner().with_message(what);
         spinner.enable_steady_tick(Duration::from_millis(100));
         spinner
     }
 
-    /// Says something beside the result, on stderr.
+    /// Prints a note on stderr, so that stdout contains only the result.
     pub(crate) fn say(&self, text: &str) {
-        // Where stderr is gone, nobody listens.
+        // A failure of stderr cannot be reported anywhere.
         let _ = writeln!(io::stderr(), "{text}");
     }
 
-    /// The configured certificate.
+    /// Loads the CA certificate, the client certificate and the client key.
     pub(crate) fn tls(&self) -> Result<TlsMaterial, CliError> {
         let given = |path: &Option<PathBuf>, variable: &str, flag: &str| {
             let missing = || CliError::Usage(format!("no {flag}; set {variable} or --{flag}"));

@@ -1,4 +1,4 @@
-//! The command line's top: all commands, and beside them the flags of `global`.
+//! The top level of the command line: the commands and their help texts.
 
 use clap::{Parser, Subcommand};
 
@@ -35,50 +35,50 @@ With --output json, results are one JSON object on stdout and errors one on stde
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a whole cluster on this machine, to try things out.
+    /// Run a throw-away cluster on this machine.
     Dev(DevArgs),
     /// Run one node.
     Server(ServerArgs),
-    /// Make a certificate authority and issue certificates.
+    /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
     Pki(commands::pki::PkiCommand),
-    /// Found, unseal and seal: what operators do.
+    /// Initialize the cluster, unseal and seal nodes, and replace shares.
     #[command(subcommand)]
     Operator(commands::operator::OperatorCommand),
-    /// Admit, remove and list nodes.
+    /// Add, remove, drain and list nodes.
     #[command(subcommand)]
     Node(commands::node::NodeCommand),
-    /// Take a domain out of one disk or a snapshot, when its quorum is lost for good.
+    /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),
-    /// Show how the cluster stands.
+    /// Show the health of the cluster and its nodes.
     Status,
-    /// Make and manage keys.
+    /// Create and manage keys; sign and verify.
     #[command(subcommand)]
     Key(commands::key::KeyCommand),
-    /// Say who may use a key, besides what follows from roles.
+    /// Manage grants (stored, but not enforced yet).
     #[command(subcommand)]
     Grant(commands::grant::GrantCommand),
-    /// Give keys names, and move the names from key to key.
+    /// Manage the aliases of keys.
     #[command(subcommand)]
     Alias(commands::alias::AliasCommand),
     /// Encrypt up to 4096 bytes.
     Encrypt(commands::encrypt::EncryptArgs),
-    /// Decrypt what `encrypt`, `re-encrypt` or `data-key` made.
+    /// Decrypt a ciphertext from `encrypt`, `re-encrypt` or `data-key`.
     Decrypt(commands::decrypt::DecryptArgs),
     /// Encrypt a ciphertext under another key or context, inside the cluster.
     ReEncrypt(commands::re_encrypt::ReEncryptArgs),
-    /// Make a data key: encrypt any amount of data with it, keep its ciphertext.
+    /// Generate a data key, to encrypt any amount of data locally.
     DataKey(commands::data_key::DataKeyArgs),
-    /// Random bytes from the cluster.
+    /// Generate random bytes.
     Random(commands::random::RandomArgs),
-    /// Say who may call, and in which roles.
+    /// Manage principals and their roles.
     #[command(subcommand)]
     Principal(commands::principal::PrincipalCommand),
     /// Read, export and verify the audit log.
     #[command(subcommand)]
     Audit(commands::audit::AuditCommand),
-    /// Measure the cluster.
+    /// Measure the throughput and latency of the cluster.
     Bench(BenchArgs),
     /// The echo that `bench --compare` measures against.
     #[command(hide = true)]

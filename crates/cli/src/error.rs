@@ -1,4 +1,4 @@
-//! Every way a command ends badly, and the exit code that says which.
+//! The errors of all commands, with their exit codes and hints.
 
 use std::{
     io::{self, Write},
@@ -14,13 +14,11 @@ use thiserror::Error;
 
 use crate::output::Format;
 
-/// Why a command failed.
 #[derive(Debug, Error)]
 pub(crate) enum CliError {
-    /// A call failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Flags that do not fit together, or something needed that was not given.
+    /// Conflicting or missing options.
     #[error("{0}")]
     Usage(String),
     #[error(transparent)]
@@ -37,10 +35,9 @@ pub(crate) enum CliError {
     Bundle(#[from] BundleError),
     #[error("{}: {source}", path.display())]
     Inspect { path: PathBuf, source: InspectError },
-    /// A local file or standard input.
+    /// An I/O error on a local file or standard input.
     #[error("cannot {verb} {}: {source}; check the path and its permissions", path.display())]
     File { verb: &'static str, path: PathBuf, source: io::Error },
-    /// An input that is larger than anything valid.
     #[error("the input is larger than {bytes_max} bytes; {hint}")]
     InputTooLarge { bytes_max: usize, hint: &'static str },
     #[error("cannot write the result to standard output: {0}; give it somewhere to go")]
@@ -50,28 +47,28 @@ pub(crate) enum CliError {
     /// The node could not run.
     #[error("{0}")]
     Server(String),
-    /// The log is not what it should be.
+    /// The audit log is invalid.
     #[error("{0}")]
     Verification(#[from] Finding),
-    /// Nodes say different things.
+    /// Nodes have different audit logs.
     #[error("{0}")]
     Disagreement(String),
-    /// Too few nodes say anything: nothing wrong was found, but not enough was seen.
+    /// Too few nodes confirmed the audit log, although no mismatch was found.
     #[error("{0}")]
     NoMajority(String),
     /// `status` found no node that can commit.
     #[error("no quorum: {0}")]
     NoQuorum(String),
-    /// The service broke its own protocol.
+    /// The service sent an invalid response.
     #[error("the service's answer makes no sense ({0}); check that its version is this command's")]
     Protocol(&'static str),
-    /// A result that is not what was asked for.
+    /// The command stopped for another reason, such as a wrong start code.
     #[error("{0}")]
     NotDone(String),
 }
 
 impl CliError {
-    /// Prints to stderr, in the form asked for.
+    /// Prints the error to stderr and returns the exit code.
     pub(crate) fn report(&self, format: Format) -> ExitCode {
         let line = match format {
             Format::Table => match self.hint() {
@@ -85,12 +82,12 @@ impl CliError {
             }})
             .to_string(),
         };
-        // Where stderr is gone, the exit code still speaks.
+        // If stderr fails, the exit code still reports the error.
         let _ = writeln!(io::stderr(), "{line}");
         ExitCode::from(self.exit_code())
     }
 
-    /// As documented in `--help`.
+    /// The exit code, as documented in `--help`.
     fn exit_code(&self) -> u8 {
         match self {
             Self::Client(ClientError::Refused(_) | ClientError::PlaintextTooLarge { .. })
@@ -119,7 +116,7 @@ impl CliError {
         }
     }
 
-    /// The words without the name, which stands beside them.
+    /// The message without the error name, which has its own JSON field.
     fn message(&self) -> String {
         match self {
             Self::Client(ClientError::Refused(refusal)) => refusal.message.clone(),
@@ -127,7 +124,7 @@ impl CliError {
         }
     }
 
-    /// What to do about a refusal whose words are AWS's.
+    /// The next step for the user. AWS error texts cannot mention our commands.
     fn hint(&self) -> Option<&'static str> {
         match self.name() {
             "AccessDeniedException" => Some(

@@ -1,4 +1,4 @@
-//! Input with a limit, output all at once: a reader never sees half a file.
+//! Size-limited input and atomic output. A reader never sees a partial file.
 
 use std::{
     fs::{self, File, OpenOptions},
@@ -13,10 +13,10 @@ use crate::error::CliError;
 
 /// Mode of files that hold a secret.
 pub(crate) const SECRET: u32 = 0o600;
-/// Mode of files that do not, less the umask.
+/// Mode of other files, before the umask is applied.
 pub(crate) const PUBLIC: u32 = 0o644;
 
-/// Reads a file, or standard input, of at most `bytes_max`; `hint` says what to do with more.
+/// Reads a file or standard input. Input above `bytes_max` is an error that includes `hint`.
 pub(crate) fn read_input(
     path: Option<&Path>,
     bytes_max: usize,
@@ -28,7 +28,7 @@ pub(crate) fn read_input(
         Some(path) => Box::new(File::open(path).map_err(failed)?),
         None => Box::new(io::stdin().lock()),
     };
-    // Room from the start: a buffer that grows leaves copies of a secret behind.
+    // Allocate once: a growing buffer leaves copies of a secret behind.
     let mut bytes = Zeroizing::new(Vec::with_capacity(bytes_max + 1));
     source.take(bytes_max as u64 + 1).read_to_end(&mut bytes).map_err(failed)?;
     if bytes.len() > bytes_max {
@@ -37,7 +37,7 @@ pub(crate) fn read_input(
     Ok(bytes)
 }
 
-/// Writes raw bytes to a file, all or nothing, or to standard output.
+/// Writes raw bytes atomically to a file, or to standard output.
 pub(crate) fn write_output(path: Option<&Path>, bytes: &[u8], mode: u32) -> Result<(), CliError> {
     match path {
         Some(path) => {
@@ -52,8 +52,8 @@ pub(crate) fn write_output(path: Option<&Path>, bytes: &[u8], mode: u32) -> Resu
     }
 }
 
-/// A file that takes its name only once it is whole and durable. Dropped before, it is removed. A device or a pipe, such as
-/// /dev/null, stays what it is, and is written to directly.
+/// A temporary file that `commit` syncs and renames into place. Dropping an uncommitted file
+/// removes the file. A device or pipe, such as /dev/null, is written directly and never replaced.
 pub(crate) struct AtomicFile {
     path: PathBuf,
     temporary: Option<PathBuf>,
@@ -102,7 +102,7 @@ impl AtomicFile {
         })
     }
 
-    /// What is unfinished is of no use, and that it could not be removed adds nothing to the error.
+    /// Removes the temporary file. A failure is ignored, because the original error matters more.
     fn remove(&self) {
         if let Some(temporary) = &self.temporary {
             let _ = fs::remove_file(temporary);
@@ -118,7 +118,7 @@ impl Drop for AtomicFile {
     }
 }
 
-/// Makes a folder for secrets, for its owner alone, if it is not there.
+/// Creates a directory with mode 700, unless the directory exists.
 pub(crate) fn make_private_folder(path: &Path) -> Result<(), CliError> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new()
@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn a_device_stays_a_device() {
         use std::os::unix::fs::FileTypeExt;
-        // By its own file, because a test as root could replace the real one.
+        // Use a new pipe, because a failing test run by root could replace /dev/null.
         let folder = tempfile::tempdir().unwrap();
         let pipe = folder.path().join("pipe");
         rustix::fs::mkfifoat(

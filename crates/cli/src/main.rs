@@ -1,8 +1,8 @@
-//! The `conclave` command: parse, connect, do one thing, say what happened in the exit code.
+//! The `conclave` command.
 //!
-//! Each command is a module under `commands` with its arguments and a `run`. What they share is in
-//! `app` (whom to call, by the flags of `global`), `error` (exit codes), `output`, `files` and `values`
-//! (what flags hold).
+//! Each command is a module with its arguments and a `run` function. The commands share `app`
+//! (clients and printing), `error` (exit codes and hints), `output`, `files` and `values` (parsers
+//! for option values).
 
 mod app;
 mod args;
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
     let cli = Cli::parse();
     let app = App::new(cli.global);
     let done = match cli.command {
-        // Both have a runtime of their own, and `dev` ends with the exit code of its command.
+        // Both commands build their own runtime. `dev` returns the exit code of `--exec`.
         Command::Dev(args) => dev::run(&args),
         Command::Server(args) => server::run(&args).map(|()| ExitCode::SUCCESS),
         command => tokio::runtime::Builder::new_multi_thread()
@@ -59,7 +59,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         }
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Operator(command) => {
-            // Operators' shares pass through it.
+            // Protect the process memory, which will hold operator shares.
             let _ = Confinement::enter();
             commands::operator::run(app, command).await
         }

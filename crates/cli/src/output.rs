@@ -1,11 +1,10 @@
-//! The two forms of output, and what all results have in common.
+//! Helpers for table and JSON output.
 
 use clap::ValueEnum;
 use comfy_table::{Cell, Table, presets};
 use conclave_client::Reply;
 use serde_json::{Value, json};
 
-/// How results are printed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
     /// For people.
@@ -14,7 +13,7 @@ pub(crate) enum Format {
     Json,
 }
 
-/// Adds what every answer carries: the request's id and its revision.
+/// Adds the request id and the revision of `reply` to a JSON result.
 pub(crate) fn with_meta<T>(mut json: Value, reply: &Reply<T>) -> Value {
     json["request_id"] = json!(reply.request_id.as_str());
     json["revision"] = json!(revision(reply));
@@ -26,7 +25,7 @@ pub(crate) fn revision<T>(reply: &Reply<T>) -> Option<String> {
     reply.revision.as_ref().map(ToString::to_string)
 }
 
-/// A plain table: no lines, so that it can be cut and copied.
+/// Builds a table without borders, which is easy to copy and to process with shell tools.
 pub(crate) fn table<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
@@ -40,7 +39,7 @@ pub(crate) fn table<const N: usize>(
     table
 }
 
-/// One `name: value` line for each pair, the values aligned.
+/// Formats each pair as a `name: value` line, with aligned values.
 pub(crate) fn lines<const N: usize>(pairs: [(&str, String); N]) -> String {
     let width = pairs.iter().map(|(name, _)| name.len() + 1).max().unwrap_or_default();
     pairs
@@ -48,12 +47,12 @@ pub(crate) fn lines<const N: usize>(pairs: [(&str, String); N]) -> String {
         .concat()
 }
 
-/// Text from elsewhere must not drive the reader's terminal.
+/// Replaces control characters, so that untrusted text cannot control the terminal.
 pub(crate) fn printable(text: &str) -> String {
     text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c }).collect()
 }
 
-/// An empty text as nothing.
+/// Replaces an empty text with a dash.
 pub(crate) fn or_dash(text: &str) -> String {
     if text.is_empty() { "-".to_owned() } else { text.to_owned() }
 }

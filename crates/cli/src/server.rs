@@ -1,4 +1,4 @@
-//! `conclave server`: hands over to the server crate.
+//! `conclave server`: runs a node, implemented in `conclave-server`.
 
 use std::path::PathBuf;
 
@@ -12,7 +12,7 @@ pub(crate) struct ServerArgs {
     /// The node's configuration.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// End when the parent process does, however it ends (`conclave dev` sets this).
+    /// Exit when the parent process exits or crashes. Used by `conclave dev`.
     #[arg(long, value_name = "PID", hide = true)]
     die_with_parent: Option<i32>,
 }
@@ -22,7 +22,7 @@ pub(crate) fn run(args: &ServerArgs) -> Result<(), CliError> {
         set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| {
             CliError::Server(format!("cannot follow the parent process: {error}"))
         })?;
-        // It may have ended before the signal was asked for.
+        // The parent may have exited before the death signal was set.
         if getppid().map(|pid| pid.as_raw_nonzero().get()) != Some(parent) {
             return Err(CliError::Server("the parent process has ended already".to_owned()));
         }

@@ -1,7 +1,7 @@
-//! Start codes: how a person makes sure that a command reaches the right process.
+//! Start codes prove that a command reaches the intended node process.
 //!
-//! On the machine of a node, the command reads the code in the file that the node writes. For other nodes, the person reads
-//! the code on that machine and gives it with `--start-code`.
+//! On the machine of a node, the command reads the code from the node's file. For a remote node,
+//! the operator reads the file there and passes `--start-code`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -24,7 +24,7 @@ use zeroize::Zeroizing;
 
 use crate::error::CliError;
 
-/// Where the codes are.
+/// The options that supply start codes.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StartCodes {
     /// A node's start code, from the file start-code on its machine; repeat for each node. Never use a code from a log or a
@@ -43,7 +43,7 @@ pub(crate) struct StartCodes {
     files: Vec<PathBuf>,
 }
 
-/// `NAME=CODE`, or `NAME CODE` as a node writes it.
+/// `NAME=CODE` from the command line, or `NAME CODE` from a node's file.
 #[derive(Clone, Debug)]
 struct NamedCode {
     name: NodeName,
@@ -66,15 +66,14 @@ impl FromStr for NamedCode {
 }
 
 impl StartCodes {
-    /// The codes in these files.
     pub(crate) fn in_files(files: Vec<PathBuf>) -> Self {
         Self { given: Vec::new(), files }
     }
 
-    /// All codes that the flags and the files have, by the names of the nodes.
+    /// Returns all start codes by node name. `--start-code` overrides the files.
     pub(crate) fn all(&self) -> BTreeMap<NodeName, StartCode> {
         let mut codes = BTreeMap::new();
-        // A file that cannot be read belongs to a node of another machine, or to nobody yet.
+        // Unreadable files are normal: the node runs on another machine, or has not started yet.
         for text in self.files.iter().filter_map(|file| fs::read_to_string(file).ok()) {
             let lines = text.lines().filter_map(|line| line.trim().parse().ok());
             codes.extend(lines.map(|NamedCode { name, code }| (name, code)));
@@ -83,10 +82,10 @@ impl StartCodes {
         codes
     }
 
-    /// The code of the node with that name.
+    /// Returns the start code of the node `name`.
     ///
     /// # Errors
-    /// If neither the flags nor the files have it.
+    /// If neither the options nor the files contain the code.
     pub(crate) fn of(&self, name: &str) -> Result<StartCode, CliError> {
         let found = self.all().into_iter().find(|(known, _)| known.as_ref() == name);
         found.map(|(_, code)| code).ok_or_else(|| {
@@ -96,13 +95,14 @@ impl StartCodes {
         })
     }
 
-    /// Proves that the node which `client` calls is the process with the known start code. Gives the key that
-    /// reaches this process only.
+    /// Checks the node that `client` calls against its start code, and returns the node's start
+    /// key.
     ///
     /// # Errors
-    /// If the node does not have the keys behind the code.
+    /// If the node's public keys do not match the start code.
     pub(crate) async fn check(&self, client: &Client) -> Result<StartKey, CliError> {
-        // Not the name that the node tells: a false node would tell the name of a node whose start key it knows.
+        // Take the name from the certificate. In a response, an impostor could claim the name of
+        // another node whose start key was stolen.
         let name = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
         let code = self.of(&name)?;
         let keys = client.get_start_keys(GetStartKeysRequest {}).await?.value;
@@ -121,11 +121,11 @@ impl StartCodes {
     }
 }
 
-/// The start key of a node, compared with its start code.
+/// The verified public start key of a node process. The methods encrypt their requests to this key.
 pub(crate) struct StartKey(HpkePublicKey);
 
 impl StartKey {
-    /// Asks this process to prepare a new domain.
+    /// Prepares a new domain and returns its operator shares.
     pub(crate) async fn prepare_init(
         &self,
         client: &Client,
@@ -137,7 +137,7 @@ impl StartKey {
         Ok(self.ask(Method::PrepareInit, &plan.encode_to_vec(), call).await?.value)
     }
 
-    /// Asks this process to make new operator shares.
+    /// Generates new operator shares, which are not valid until the commit.
     pub(crate) async fn prepare_operator_shares(
         &self,
         client: &Client,
@@ -150,7 +150,7 @@ impl StartKey {
         Ok(self.ask(Method::PrepareOperatorShares, &plan.encode_to_vec(), call).await?.value)
     }
 
-    /// Tells this process that the new operator shares with this id are kept, and count from now on.
+    /// Activates the prepared operator shares `id`. The caller must have saved the shares.
     pub(crate) async fn commit_operator_shares(
         &self,
         client: &Client,
@@ -163,7 +163,7 @@ impl StartKey {
         Ok(self.ask(Method::CommitOperatorShares, id, call).await?.value)
     }
 
-    /// Gives operator shares to this process, so that it can decrypt its own share.
+    /// Submits operator shares, so that the node can decrypt its own share.
     pub(crate) async fn unseal(
         &self,
         client: &Client,
@@ -175,7 +175,7 @@ impl StartKey {
         self.ask(Method::Unseal, join(shares).as_bytes(), call).await
     }
 
-    /// Opens this process with operator shares alone.
+    /// Opens the node with operator shares alone.
     pub(crate) async fn recover(
         &self,
         client: &Client,
@@ -187,7 +187,8 @@ impl StartKey {
         self.ask(Method::Recover, join(shares).as_bytes(), call).await
     }
 
-    /// Makes a call that this process alone can read and answer.
+    /// Encrypts a request and decrypts the response. Only the owner of the start key can read the
+    /// request or produce a valid response.
     async fn ask<A: Message + Default>(
         &self,
         method: Method,

@@ -1,4 +1,4 @@
-//! Times in UTC: how they are shown, and how `--since` and `--until` are written.
+//! Formats and parses times, always in UTC.
 
 use std::{str::FromStr, time::SystemTime};
 
@@ -22,7 +22,7 @@ pub(crate) fn utc_secs(secs: i64) -> String {
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
 }
 
-/// A moment on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `15m` ago.
+/// A past time on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `15m` ago.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum When {
     /// Milliseconds since the Unix epoch.
@@ -50,7 +50,7 @@ impl FromStr for When {
     }
 }
 
-/// A moment to come, on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `30d` from now.
+/// A future time on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `30d` from now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Until {
     /// Milliseconds since the Unix epoch.

@@ -1,4 +1,4 @@
-//! What flags hold, each parsed once: `NAME=VALUE` pairs, members, `3-of-5`.
+//! Parsers for option values, such as `NAME=VALUE`, `NAME=HOST:PORT` and `3-of-5`.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -90,7 +90,7 @@ pub(crate) enum MemberError {
     Peer,
 }
 
-/// Operator shares of one domain at most, as the service has it.
+/// The same limit as in the service.
 const OPERATOR_SHARES_MAX: u32 = 16;
 
 /// `K-of-M` operator shares.
@@ -114,12 +114,12 @@ impl FromStr for Shares {
     }
 }
 
-/// Whom an operator share is encrypted to: an age recipient, age1….
+/// The age public key (`age1…`) of an operator who receives a share.
 #[derive(Clone)]
 pub(crate) struct Recipient(age::x25519::Recipient);
 
 impl Recipient {
-    /// An age file with this in it.
+    /// Encrypts `secret` into the age file format.
     pub(crate) fn encrypt(&self, secret: &[u8]) -> Result<Vec<u8>, RecipientError> {
         age::encrypt(&self.0, secret).map_err(|_| RecipientError)
     }

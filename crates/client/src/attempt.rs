@@ -1,4 +1,4 @@
-//! Reading one failed attempt: is it final, and can the request have been done all the same?
+//! Runs one attempt and classifies its failure: final or retryable, possibly applied or not.
 
 use std::{error::Error, time::Duration};
 
@@ -18,29 +18,29 @@ pub(crate) const ATTEMPT_AGE_MS: &str = "conclave-attempt-age-ms";
 pub(crate) const REVISION: &str = "conclave-revision";
 pub(crate) const ERROR: &str = "conclave-error";
 
-/// The name a node gives when it cannot say whether its own proposal will be committed.
+/// The error name from a node that cannot tell whether its proposal will be committed.
 const OUTCOME_UNKNOWN: &str = "OutcomeUnknownException";
 
-/// What a failed attempt means for the request.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The server decided: no retry.
+    /// The service refused the request, so the call ends.
     Final(Refusal),
-    /// Worth another try.
+    /// Another attempt may succeed.
     Retry(Setback),
 }
 
-/// An attempt that decided nothing.
+/// An attempt that ended without a decision of the service.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Setback {
     pub(crate) failure: Failure,
-    /// Whether the request may have reached somebody who does it.
+    /// Whether a node may have executed the request.
     pub(crate) maybe_done: bool,
-    /// Whether trying again at this endpoint cannot help: the certificates do not fit.
+    /// Whether a retry at the same endpoint is useless, because a certificate was rejected.
     pub(crate) hopeless: bool,
 }
 
-/// Waits up to `limit` for the answer to one attempt. A request that never passed `gate` leaves no doubt.
+/// Waits up to `limit` for the response. A request that never passed `gate` is certainly not
+/// applied.
 pub(crate) async fn attempt<T>(
     answer: impl Future<Output = Result<T, Status>>,
     gate: &SendGate,
@@ -75,7 +75,7 @@ pub(crate) fn judge(status: &Status, endpoint: &Endpoint, request_id: &RequestId
         return setback(error.to_string(), false, hopeless);
     }
     match text(status.metadata(), ERROR) {
-        // Sent again under the same id, the request is done once, and then its outcome is known.
+        // A retry with the same request id is applied at most once, and reveals the outcome.
         Some(name) if name == OUTCOME_UNKNOWN => setback(message_of(status), true, false),
         Some(_) if status.code() == Code::Unavailable => setback(message_of(status), false, false),
         Some(name) => Verdict::Final(refusal(status, name, endpoint, request_id)),
@@ -93,7 +93,8 @@ pub(crate) fn revision(metadata: &MetadataMap) -> Option<Revision> {
     text(metadata, REVISION)?.parse().ok()
 }
 
-/// Our servers name every error, so one of these without a name was made on the way.
+/// Whether a status without an error name comes from the transport. Conclave nodes name every
+/// error.
 fn broken(code: Code) -> bool {
     matches!(
         code,
@@ -116,7 +117,7 @@ fn refusal(status: &Status, name: String, endpoint: &Endpoint, request_id: &Requ
     }
 }
 
-/// What the other side says. A false node must not write control sequences to a terminal.
+/// The status message without control characters, so that an impostor cannot control a terminal.
 fn message_of(status: &Status) -> String {
     status.message().replace(char::is_control, "\u{fffd}")
 }
@@ -125,7 +126,7 @@ fn text(metadata: &MetadataMap, name: &str) -> Option<String> {
     metadata.get(name)?.to_str().ok().map(str::to_owned)
 }
 
-/// The outer errors only say that there is an inner one.
+/// The message of the innermost error. The outer errors add no information.
 fn innermost(status: &Status) -> String {
     let mut next = status.source();
     let mut message = message_of(status);

@@ -1,12 +1,12 @@
-//! The one loop behind every call: which endpoint, which id, how often, how long.
+//! The client and the retry loop that all calls share.
 //!
-//! Endpoints are tried in turn, the last good one first. After each round there is a pause of
-//! 50 ms, doubling to 250 ms. All attempts of a request carry its id, and those after the first say
-//! how long ago that was, so the cluster can tell a retry from a new request and a late one from
-//! one that it has forgotten.
+//! Endpoints are tried in turn, starting with the last endpoint that responded. The backoff between
+//! rounds starts at 50 ms and doubles up to 250 ms. Every attempt carries the request id, so the
+//! cluster can tell a retry from a new request. Retries also carry the age of the first attempt, so
+//! the cluster can detect a retry of a request that is too old to be remembered.
 //!
-//! If a node stops responding, the next attempt begins while the earlier attempt stays open, and the first answer counts
-//! (hedged requests: Dean and Barroso, "The Tail at Scale", 2013).
+//! If a node stops responding, the next attempt begins while the earlier attempt stays open, and
+//! the first response wins (hedged requests: Dean and Barroso, "The Tail at Scale", 2013).
 
 use std::{
     future::Future,
@@ -32,31 +32,32 @@ use crate::{
     whole::{SendGate, Whole},
 };
 
-/// How long a call may take, all attempts together, unless it is configured.
+/// The default timeout of a call, including retries.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
 const PAUSE_MIN: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_millis(250);
 
-/// A node that hangs must leave time for the others; a slow one, time to answer.
+/// An attempt gets a fraction of the call's timeout, so that a hanging node leaves time for other
+/// nodes. The minimum gives a slow node time to respond.
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPTS_PER_CALL: u32 = 3;
 
-/// No attempt begins with less time than this, or than this part of the call's, left: it would hardly be
-/// answered, and leave a doubt where there was none.
+/// The time that must remain to start an attempt; for short calls, a fraction of the timeout. A
+/// later attempt would probably time out and turn a clean failure into an unknown outcome.
 const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
 const LAST_ATTEMPT_PART: u32 = 20;
 
-/// Whom a client speaks to, and as whom.
+/// The endpoints, credentials and timeout of a [`Client`].
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
     /// The API addresses of the nodes, at least one.
     pub endpoints: Vec<Endpoint>,
     /// The domain that the nodes must prove to belong to. Without it, a thief with the TLS key of any node can answer.
     pub domain: Option<DomainId>,
-    /// The cluster's authority and this client's own certificate.
+    /// The cluster's CA and the client certificate.
     pub tls: TlsMaterial,
-    /// How long one call may take, all its attempts together.
+    /// The timeout of a call, including retries.
     pub timeout: Duration,
 }
 
@@ -74,43 +75,43 @@ pub struct Client {
 struct Node {
     endpoint: Endpoint,
     link: Link,
-    /// For calls that a sealed node answers too.
+    /// The link for calls that sealed nodes also serve.
     link_or_sealed: Link,
 }
 
 struct Nodes {
     list: Vec<Node>,
     tls: Tls,
-    /// Where to begin: the endpoint that answered last.
+    /// The index of the node that responded last. The next call starts there.
     good: AtomicUsize,
 }
 
-/// Whether an attempt that was not answered leaves a doubt behind.
+/// Determines how a call is retried, and whether a lost response leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// The request only looks: unanswered, it is as if never sent.
+    /// The request only reads, so a lost response has no consequences.
     Reads,
-    /// The request changes or uses something.
+    /// The request changes state or uses a key.
     Acts,
     /// The request starts a procedure of many steps. Two nodes would both run the procedure, so the request is never hedged.
     Administers,
 }
 
-/// An answer, and where it came from.
+/// A successful response with its metadata.
 #[derive(Clone, Debug)]
 pub struct Reply<T> {
-    /// The answer itself.
+    /// The response message.
     pub value: T,
-    /// Where in the domain's log the request took effect, if it did.
+    /// The position in the domain's log at which the request took effect, if any.
     pub revision: Option<Revision>,
-    /// The request's id.
+    /// The id that all attempts carried.
     pub request_id: RequestId,
-    /// Who answered.
+    /// The endpoint that responded.
     pub endpoint: Endpoint,
 }
 
 impl<T> Reply<T> {
-    /// The same reply with another value.
+    /// Transforms the value and keeps the metadata.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Reply<U> {
         Reply {
             value: change(self.value),
@@ -122,10 +123,10 @@ impl<T> Reply<T> {
 }
 
 impl Client {
-    /// A client that connects when it is first used.
+    /// Creates a client. Connections are opened on first use.
     ///
     /// # Errors
-    /// If there are no endpoints, or one cannot be dialled, or the TLS material is unusable.
+    /// If there are no endpoints, an endpoint is invalid, or the TLS material is unusable.
     pub fn new(config: ClientConfig) -> Result<Self, ClientError> {
         if config.endpoints.is_empty() {
             return Err(ClientError::NoEndpoints);
@@ -154,21 +155,21 @@ impl Client {
         })
     }
 
-    /// Replaces certificate and authorities, here and in every clone: what connects from now on uses
-    /// the new ones, connections that are open go on.
+    /// Replaces the certificate and the CAs in this client and all clones. Open connections
+    /// continue with the old material.
     ///
     /// # Errors
-    /// If the material is unusable; the old one then stays.
+    /// If the new material is unusable. The old material then stays in use.
     pub fn replace_tls(&self, tls: &TlsMaterial) -> Result<(), ClientError> {
         self.nodes.tls.replace(api_client_config(tls)?);
         Ok(())
     }
 
-    /// The name in the certificate of the node at the endpoint of [`Client::at`], or else at the first one. The node may call
-    /// itself something else.
+    /// Returns the name in the certificate of the pinned node, or else of the first node. The node
+    /// may claim another name in its responses.
     ///
     /// # Errors
-    /// If there is no connection.
+    /// If the connection fails.
     pub async fn node_name(&self) -> Result<String, ConnectError> {
         node_name(&self.nodes.list[self.pinned.unwrap_or(0)].endpoint, &self.nodes.tls).await
     }
@@ -178,53 +179,52 @@ impl Client {
         self.nodes.list.iter().map(|node| &node.endpoint)
     }
 
-    /// The same client, but each call is one attempt at one endpoint.
+    /// Returns a client pinned to `endpoint`. A pinned client makes a single attempt per call.
     ///
     /// # Errors
-    /// If this client has no such endpoint.
+    /// If `endpoint` is not among the configured endpoints.
     pub fn at(&self, endpoint: &Endpoint) -> Result<Self, ClientError> {
         let found = self.endpoints().position(|known| known == endpoint);
         let pinned = Some(found.ok_or_else(|| ClientError::Endpoint(endpoint.clone()))?);
         Ok(Self { pinned, ..self.clone() })
     }
 
-    /// [`Client::at`] the first endpoint.
+    /// Returns a client pinned to the first endpoint; see [`Client::at`].
     pub fn at_first(&self) -> Self {
         Self { pinned: Some(0), ..self.clone() }
     }
 
-    /// The same client, but its calls carry this id instead of a new one each.
+    /// Returns a client that sends `request_id` with every call, instead of a random id.
     pub fn with_request_id(&self, request_id: RequestId) -> Self {
         Self { request_id: Some(request_id), ..self.clone() }
     }
 
-    /// The same client, but each node must prove to be open, if the client knows its domain. Otherwise some calls also accept
-    /// the answer of a sealed node, which proves nothing.
+    /// Returns a client that requires every node to prove to be open, if the domain id is
+    /// configured. By default, some calls also accept a sealed node, which proves nothing.
     pub fn only_open(&self) -> Self {
         Self { only_open: true, ..self.clone() }
     }
 
-    /// The same client, for calls that a sealed node answers too.
+    /// Returns a client that also accepts sealed nodes.
     pub(crate) fn or_sealed(&self) -> Self {
         Self { or_sealed: true, ..self.clone() }
     }
 
-    /// The same client with another limit on each call.
+    /// Returns a client with a different timeout.
     pub fn with_timeout(&self, timeout: Duration) -> Self {
         Self { timeout, ..self.clone() }
     }
 
-    /// How long one call may take.
+    /// The timeout of a call, including retries.
     pub fn timeout(&self) -> Duration {
         self.timeout
     }
 
-    /// Sends one request until somebody decides it or the time is up. The typed methods are this
-    /// with `send` filled in.
+    /// Repeats a request with `send` until a node decides or the timeout expires.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] if the cluster said no, [`ClientError::OutcomeUnknown`] if it may
-    /// have been done, [`ClientError::Unreachable`] if it was not.
+    /// [`ClientError::Refused`] if the service refused the request, [`ClientError::OutcomeUnknown`]
+    /// if the request may have been applied, and [`ClientError::Unreachable`] otherwise.
     pub(crate) async fn call<Req, Res, Send, Sent>(
         &self,
         effect: Effect,
@@ -294,19 +294,19 @@ impl Client {
     }
 }
 
-/// Where one call stands between its attempts.
+/// The state of one call across its attempts.
 struct Progress {
     request_id: RequestId,
     effect: Effect,
     started: Instant,
     limit: Duration,
-    /// The endpoints of a round, the last good one first.
+    /// The node indexes in the order of one round.
     order: Vec<usize>,
     attempts: usize,
     /// The endpoints whose attempts have not ended yet.
     open: Vec<usize>,
     pause_next: Duration,
-    /// When the first attempt began that may have reached a server.
+    /// The start of the first attempt that may have reached a node.
     first_sent: Option<Instant>,
     attempt_began: Instant,
     maybe_done: bool,
@@ -357,11 +357,11 @@ impl Progress {
         let metadata = request.metadata_mut();
         let mut id: AsciiMetadataValue =
             self.request_id.as_str().parse().expect("a request id is printable ASCII");
-        // Seldom the same twice, so it would only fill the table of known headers at either end.
+        // Ids rarely repeat, so keep them out of the HPACK table.
         id.set_sensitive(true);
         metadata.insert(REQUEST_ID, id);
         if let Some(first) = self.first_sent {
-            // 0 would say that this is the first attempt.
+            // An age of 0 would mean the first attempt.
             let age_ms = u64::try_from(first.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
             metadata.insert(ATTEMPT_AGE_MS, age_ms.into());
         }
@@ -418,7 +418,7 @@ impl Progress {
         self.failures.push(setback.failure);
     }
 
-    /// How long to wait before the next attempt; `None` if there is none.
+    /// Returns the delay before the next attempt, or `None` to give up.
     fn pause(&mut self) -> Option<Duration> {
         let latest = self.limit - LAST_ATTEMPT_MIN.min(self.limit / LAST_ATTEMPT_PART);
         if self.single || self.started.elapsed() >= latest {

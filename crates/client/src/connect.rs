@@ -1,7 +1,7 @@
-//! Reaching one node: TCP without delay, then mutual TLS, all within one time limit.
+//! Connects to one node: TCP, mutual TLS and the domain proof, within a single timeout.
 //!
-//! Whatever fails here failed before a byte of a request was sent, which is why these errors have
-//! a type of their own: the retry loop looks for it.
+//! A [`ConnectError`] means that no byte of a request was sent. The retry loop relies on this type
+//! to rule out an unknown outcome.
 
 use std::{
     io,
@@ -37,23 +37,22 @@ use crate::{
     whole::{SendGate, Whole},
 };
 
-/// TCP and TLS together.
+/// Covers TCP, TLS and the domain proof together.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection that says nothing for this long while an answer is due is asked whether it still
-/// lives ...
+/// The silence after which a connection with a pending request gets an HTTP/2 ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// ... and is given up after this long without an answer. A node that is merely slow answers this
-/// at once; one that hangs does not, and its requests go elsewhere.
+/// The timeout of a ping. A slow node acknowledges pings at once; a hanging node does not, so its
+/// requests move to other nodes.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// While an answer is due, the node gets a health check after each such wait.
+/// The interval between health checks while a response is pending.
 const HEALTH_CHECK_AFTER: Duration = Duration::from_millis(200);
 /// Longer than a round trip between continents.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(450);
 
-/// What new connections are made with. It can be replaced; connections that are open go on.
+/// The replaceable TLS configuration for new connections.
 #[derive(Clone)]
 pub(crate) struct Tls(Arc<RwLock<Arc<ClientConfig>>>);
 
@@ -71,26 +70,26 @@ impl Tls {
     }
 }
 
-/// Nodes then prove that they belong to their domain, before HTTP/2 begins.
+/// Adds the ALPN protocol that makes a node send its domain proof before HTTP/2 begins.
 fn asking_for_proof(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
     let mut config = Arc::unwrap_or_clone(config);
     config.alpn_protocols.insert(0, domain::ALPN.to_vec());
     Arc::new(config)
 }
 
-/// Which nodes a channel is for.
+/// The conditions that a node must meet before receiving requests.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Wanted {
-    /// The domain, if the client knows it.
+    /// The domain that the node must prove to belong to.
     pub(crate) domain: Option<DomainId>,
-    /// Whether a sealed node will do, which cannot prove that it belongs to the domain.
+    /// Whether to accept a sealed node, which cannot send a proof.
     pub(crate) or_sealed: bool,
 }
 
-/// A channel that connects when it is first used, and again after it was cut.
+/// A channel to one node that connects on first use and reconnects after a failure.
 pub(crate) struct Link {
     pub(crate) channel: Channel,
-    /// Of the newest connection.
+    /// The clock of the newest connection.
     clock: Arc<RwLock<Option<ConnectionClock>>>,
 }
 
@@ -120,10 +119,10 @@ impl Link {
     }
 }
 
-/// The link to a node.
+/// Creates the link to a node, without connecting.
 pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Link, ClientError> {
     let unusable = || ClientError::Endpoint(endpoint.clone());
-    // TLS is ours, so tonic is not told of it; requests name https all the same.
+    // The connector handles TLS, so tonic dials plain http. Requests still use the https scheme.
     let dialled = endpoint.uri("http").map_err(|_| unusable())?;
     let origin = endpoint.uri("https").map_err(|_| unusable())?;
     let target = Target::new(dialled)
@@ -148,13 +147,13 @@ pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Lin
     Ok(Link { channel, clock })
 }
 
-/// Why a node could not be reached; no request was sent.
+/// A failure to connect to a node. No request was sent.
 #[derive(Debug, Error)]
 pub enum ConnectError {
-    /// No TCP connection.
+    /// The TCP connection failed.
     #[error("cannot connect ({0}); check that the node runs and that its address is right")]
     Tcp(#[source] io::Error),
-    /// The two sides do not accept one another.
+    /// The TLS handshake failed.
     #[error("TLS was refused: {0}")]
     Tls(String),
     /// The node does not accept the certificate of this client.
@@ -200,7 +199,8 @@ pub(crate) async fn node_name(endpoint: &Endpoint, tls: &Tls) -> Result<String, 
     Ok(identity.name().to_owned())
 }
 
-/// Reads the proof that comes before HTTP/2, and checks the proof if the client knows its domain. The connection begins then.
+/// Reads the proof that precedes HTTP/2, verifies the proof if a domain is required, and starts the
+/// connection clock.
 async fn check_domain(
     stream: &mut TlsStream<TcpStream>,
     Wanted { domain, or_sealed }: Wanted,
@@ -225,7 +225,7 @@ async fn check_domain(
     }
 }
 
-/// A handshake that breaks off is the network's doing; one that fails is the certificates'.
+/// Separates TLS errors, such as a rejected certificate, from network errors during the handshake.
 fn tls_error(error: io::Error) -> ConnectError {
     let refused = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match refused {

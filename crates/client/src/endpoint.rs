@@ -1,4 +1,4 @@
-//! Where a node's API listens: `https://host:port`, and nothing more.
+//! API addresses of the form `https://host:port`.
 
 use std::{fmt, net::Ipv6Addr, str::FromStr};
 
@@ -13,12 +13,12 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// The host, as it stands in the node's certificate; an IPv6 address without brackets.
+    /// The host as written in the node's certificate. An IPv6 address has no brackets.
     pub fn host(&self) -> &str {
         self.authority.host().trim_start_matches('[').trim_end_matches(']')
     }
 
-    /// The port.
+    /// The TCP port, never 0.
     pub fn port(&self) -> u16 {
         self.port
     }
@@ -31,7 +31,7 @@ impl Endpoint {
 impl FromStr for Endpoint {
     type Err = EndpointError;
 
-    /// Reads `https://host:port`, or `host:port` as nodes list themselves.
+    /// Parses `https://host:port`, or `host:port` as in status responses.
     fn from_str(text: &str) -> Result<Self, EndpointError> {
         let refused = || EndpointError { found: text.chars().take(128).collect() };
         let bare = text.trim();
@@ -57,7 +57,7 @@ impl fmt::Display for Endpoint {
     }
 }
 
-/// A text that is no endpoint.
+/// The error for an invalid endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("{found:?} is no endpoint; write https://HOST:PORT, the API address of a node")]
 pub struct EndpointError {

@@ -1,4 +1,4 @@
-//! How a call can fail, and whose fault it is.
+//! The errors of a call.
 
 use std::{fmt, time::Duration};
 
@@ -10,46 +10,46 @@ use crate::{
     endpoint::Endpoint, limits::PLAINTEXT_BYTES_MAX, request_id::RequestId, revision::Revision,
 };
 
-/// Why a call gave no answer.
+/// The reason why a call failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
-    /// The cluster decided, and said no.
+    /// The service refused the request.
     #[error("{0}")]
     Refused(Box<Refusal>),
-    /// The request was sent, and nobody said what became of it.
+    /// The request was sent, but no node reported the outcome.
     #[error(
         "nobody answered within {:.1} s whether request {request_id} was done ({}); it may be done \
          yet: look at the state it would have changed, or send it again with the same request id",
         after.as_secs_f64(), list(failures)
     )]
     OutcomeUnknown {
-        /// The request that may have been done.
+        /// The id with which the request can be repeated.
         request_id: RequestId,
         /// Time since the first attempt.
         after: Duration,
         /// The last failure at each endpoint.
         failures: Vec<Failure>,
     },
-    /// No node took the request; nothing was done.
+    /// No node accepted the request, so nothing was changed.
     #[error(
         "no node took the request within {:.1} s: {}; see `conclave status`",
         after.as_secs_f64(), list(failures)
     )]
     Unreachable {
-        /// The request that was not done.
+        /// The id that all attempts carried.
         request_id: RequestId,
         /// Time since the first attempt.
         after: Duration,
         /// The last failure at each endpoint.
         failures: Vec<Failure>,
     },
-    /// A plaintext that is meant for a data key.
+    /// The plaintext is too large for Encrypt and needs a data key.
     #[error(
         "the plaintext has {bytes} bytes, Encrypt takes at most {PLAINTEXT_BYTES_MAX}; use envelope \
          encryption: ask for a data key (`conclave data-key`), encrypt with it, keep its ciphertext"
     )]
     PlaintextTooLarge {
-        /// Its size.
+        /// The size of the plaintext.
         bytes: usize,
     },
     /// No endpoints were given.
@@ -57,7 +57,7 @@ pub enum ClientError {
         "no endpoints; set CONCLAVE_ENDPOINTS or --endpoints to the API addresses of the nodes"
     )]
     NoEndpoints,
-    /// An endpoint whose host TLS cannot name.
+    /// The endpoint is unusable, for example because the host is not a valid TLS server name.
     #[error("{0} cannot be dialled; give a DNS name or an IP address and a port")]
     Endpoint(Endpoint),
     /// The TLS material cannot be used.
@@ -66,7 +66,7 @@ pub enum ClientError {
 }
 
 impl ClientError {
-    /// A name for scripts: the server's own where it gave one.
+    /// A stable error name for scripts. A service error keeps the name from the service.
     pub fn name(&self) -> &str {
         match self {
             Self::Refused(refusal) => &refusal.name,
@@ -77,7 +77,7 @@ impl ClientError {
         }
     }
 
-    /// The request that failed, if one was made.
+    /// The id of the failed request, if a request was attempted.
     pub fn request_id(&self) -> Option<&RequestId> {
         match self {
             Self::Refused(refusal) => Some(&refusal.request_id),
@@ -89,39 +89,39 @@ impl ClientError {
     }
 }
 
-/// What the server said when it said no.
+/// A final error response from the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// The error's name, as AWS KMS has it: `NotFoundException` ...
+    /// The AWS KMS error name, such as `NotFoundException`.
     pub name: String,
     /// The gRPC status code.
     pub code: Code,
-    /// The server's words.
+    /// The message from the service; may be empty.
     pub message: String,
-    /// Where the decision stands in the log, if it was logged.
+    /// The position of the refusal in the log, if the refusal was logged.
     pub revision: Option<Revision>,
-    /// The request that was refused.
+    /// The id of the refused request.
     pub request_id: RequestId,
-    /// Who refused it.
+    /// The endpoint that responded.
     pub endpoint: Endpoint,
 }
 
 impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
-        // AWS says nothing more of a bad ciphertext, and neither do we.
+        // As in AWS KMS, `InvalidCiphertextException` has no message.
         if self.message.is_empty() { Ok(()) } else { write!(f, ": {}", self.message) }
     }
 }
 
-/// An attempt at one endpoint that decided nothing.
+/// The failure of one attempt, without a decision of the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
-    /// Where.
+    /// The endpoint that was tried.
     pub endpoint: Endpoint,
-    /// The error's name, if a server gave one.
+    /// The error name, if the node responded.
     pub name: Option<String>,
-    /// What happened.
+    /// A description for people.
     pub message: String,
 }
 

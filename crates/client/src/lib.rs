@@ -1,11 +1,10 @@
-//! The client of a Conclave cluster: it tries every endpoint and keeps its request id.
+//! The client library for a Conclave cluster.
 //!
-//! [`Client`] has a method for each call of the native face. Every method goes through one loop
-//! that retries what may be retried, under the *same* request id, so that the
-//! cluster does a request once however often it is sent. What is never known to have been done or
-//! not is said so: [`ClientError::OutcomeUnknown`].
+//! [`Client`] has a method for each call of the gRPC API. All methods share one retry loop, which
+//! tries every endpoint with the *same* request id, so that the cluster applies a request only
+//! once. If the outcome cannot be determined, the call returns [`ClientError::OutcomeUnknown`].
 //!
-//! What it does not do: it keeps no cache, holds no keys, and follows no redirects between domains.
+//! The client has no cache, holds no keys, and follows no redirects between domains.
 
 mod attempt;
 mod call;

@@ -1,4 +1,4 @@
-//! How large a request may be, as the servers bound it too.
+//! Size limits, equal to the limits of the service.
 
 /// The largest plaintext that Encrypt takes.
 pub const PLAINTEXT_BYTES_MAX: usize = 4096;

@@ -39,49 +39,49 @@ macro_rules! unary {
 }
 
 unary! { kms_server::SERVICE_NAME:
-    /// Makes a key.
+    /// Creates a key.
     Acts CreateKey create_key(CreateKeyRequest) -> CreateKeyResponse;
     /// Describes a key.
     Reads DescribeKey describe_key(DescribeKeyRequest) -> DescribeKeyResponse;
     /// Lists keys, a page at a time.
     Reads ListKeys list_keys(ListKeysRequest) -> ListKeysResponse;
-    /// Lets a key be used again.
+    /// Enables a disabled key.
     Acts EnableKey enable_key(EnableKeyRequest) -> EnableKeyResponse;
-    /// Forbids every use of a key.
+    /// Disables a key on all nodes.
     Acts DisableKey disable_key(DisableKeyRequest) -> DisableKeyResponse;
-    /// Gives a key a new version.
+    /// Rotates a key now.
     Acts RotateKeyOnDemand rotate_key_on_demand(RotateKeyOnDemandRequest) -> RotateKeyOnDemandResponse;
-    /// Gives a key a new version every so many days.
+    /// Enables automatic rotation.
     Acts EnableKeyRotation enable_key_rotation(EnableKeyRotationRequest) -> EnableKeyRotationResponse;
-    /// No more.
+    /// Disables automatic rotation.
     Acts DisableKeyRotation disable_key_rotation(DisableKeyRotationRequest) -> DisableKeyRotationResponse;
-    /// Whether and when a key is rotated.
+    /// Returns the rotation schedule of a key.
     Reads GetKeyRotationStatus get_key_rotation_status(GetKeyRotationStatusRequest) -> GetKeyRotationStatusResponse;
-    /// The versions of a key, a page at a time.
+    /// Lists the versions of a key, a page at a time.
     Reads ListKeyRotations list_key_rotations(ListKeyRotationsRequest) -> ListKeyRotationsResponse;
-    /// What became of a key that was destroyed.
+    /// Returns the record of a destroyed key.
     Reads GetKeyTombstone get_key_tombstone(GetKeyTombstoneRequest) -> GetKeyTombstoneResponse;
-    /// Plans a key's deletion.
+    /// Schedules the deletion of a key.
     Acts ScheduleKeyDeletion schedule_key_deletion(ScheduleKeyDeletionRequest) -> ScheduleKeyDeletionResponse;
-    /// Takes a planned deletion back.
+    /// Cancels a scheduled deletion.
     Acts CancelKeyDeletion cancel_key_deletion(CancelKeyDeletionRequest) -> CancelKeyDeletionResponse;
-    /// A key's policy.
+    /// Returns a key's policy.
     Reads GetKeyPolicy get_key_policy(GetKeyPolicyRequest) -> GetKeyPolicyResponse;
     /// Replaces a key's policy.
     Acts PutKeyPolicy put_key_policy(PutKeyPolicyRequest) -> PutKeyPolicyResponse;
-    /// Grants somebody the use of a key.
+    /// Creates a grant for a key.
     Acts CreateGrant create_grant(CreateGrantRequest) -> CreateGrantResponse;
     /// Lists the grants of a key, a page at a time.
     Reads ListGrants list_grants(ListGrantsRequest) -> ListGrantsResponse;
-    /// Lists the grants that somebody may retire, a page at a time.
+    /// Lists the grants that a principal may retire, a page at a time.
     Reads ListRetirableGrants list_retirable_grants(ListRetirableGrantsRequest) -> ListRetirableGrantsResponse;
-    /// Ends a grant.
+    /// Retires a grant.
     Acts RetireGrant retire_grant(RetireGrantRequest) -> RetireGrantResponse;
-    /// Ends a grant of a key that the caller administers.
+    /// Revokes a grant, as a key administrator.
     Acts RevokeGrant revoke_grant(RevokeGrantRequest) -> RevokeGrantResponse;
-    /// What to wrap key material with that is to be imported.
+    /// Returns a wrapping key and an import token.
     Acts GetParametersForImport get_parameters_for_import(GetParametersForImportRequest) -> GetParametersForImportResponse;
-    /// Imports key material, wrapped as its parameters say.
+    /// Imports wrapped key material.
     Acts ImportKeyMaterial import_key_material(ImportKeyMaterialRequest) -> ImportKeyMaterialResponse;
     /// Deletes imported key material.
     Acts DeleteImportedKeyMaterial delete_imported_key_material(DeleteImportedKeyMaterialRequest) -> DeleteImportedKeyMaterialResponse;
@@ -89,95 +89,95 @@ unary! { kms_server::SERVICE_NAME:
     Acts Decrypt decrypt(DecryptRequest) -> DecryptResponse;
     /// Encrypts a ciphertext under another key or context, inside the cluster.
     Acts ReEncrypt re_encrypt(ReEncryptRequest) -> ReEncryptResponse;
-    /// Makes a data key, in clear and encrypted.
+    /// Generates a data key, and returns its plaintext and ciphertext.
     Acts GenerateDataKey generate_data_key(GenerateDataKeyRequest) -> GenerateDataKeyResponse;
-    /// Makes a data key, encrypted alone.
+    /// Generates a data key, and returns only its ciphertext.
     Acts GenerateDataKeyWithoutPlaintext generate_data_key_without_plaintext(GenerateDataKeyWithoutPlaintextRequest)
         -> GenerateDataKeyWithoutPlaintextResponse;
-    /// Makes a data key pair, its private key in clear and encrypted.
+    /// Generates a data key pair, with the private key as plaintext and ciphertext.
     Acts GenerateDataKeyPair generate_data_key_pair(GenerateDataKeyPairRequest) -> GenerateDataKeyPairResponse;
-    /// Makes a data key pair, its private key encrypted alone.
+    /// Generates a data key pair, with the private key as ciphertext only.
     Acts GenerateDataKeyPairWithoutPlaintext generate_data_key_pair_without_plaintext(GenerateDataKeyPairWithoutPlaintextRequest)
         -> GenerateDataKeyPairWithoutPlaintextResponse;
-    /// The public half of a key pair.
+    /// Returns the public key of a key pair.
     Reads GetPublicKey get_public_key(GetPublicKeyRequest) -> GetPublicKeyResponse;
-    /// When a key was last used, and for what.
+    /// Returns the time and the operation of a key's last use.
     Reads GetKeyLastUsage get_key_last_usage(GetKeyLastUsageRequest) -> GetKeyLastUsageResponse;
-    /// Signs.
+    /// Signs a message or a digest.
     Acts Sign sign(SignRequest) -> SignResponse;
     /// Verifies a signature.
     Acts Verify verify(VerifyRequest) -> VerifyResponse;
-    /// Makes a MAC.
+    /// Generates a MAC.
     Acts GenerateMac generate_mac(GenerateMacRequest) -> GenerateMacResponse;
     /// Verifies a MAC.
     Acts VerifyMac verify_mac(VerifyMacRequest) -> VerifyMacResponse;
-    /// The secret shared with the owner of another key pair.
+    /// Derives a shared secret from a key and a peer's public key.
     Acts DeriveSharedSecret derive_shared_secret(DeriveSharedSecretRequest) -> DeriveSharedSecretResponse;
-    /// Makes a shared secret, in clear and encapsulated.
+    /// Generates a shared secret and its encapsulation.
     Acts Encapsulate encapsulate(EncapsulateRequest) -> EncapsulateResponse;
-    /// Opens an encapsulated secret.
+    /// Recovers an encapsulated secret.
     Acts Decapsulate decapsulate(DecapsulateRequest) -> DecapsulateResponse;
-    /// Random bytes.
+    /// Generates random bytes.
     Acts GenerateRandom generate_random(GenerateRandomRequest) -> GenerateRandomResponse;
-    /// Gives a key a name.
+    /// Creates an alias for a key.
     Acts CreateAlias create_alias(CreateAliasRequest) -> CreateAliasResponse;
-    /// Gives a name to another key.
+    /// Points an alias to another key.
     Acts UpdateAlias update_alias(UpdateAliasRequest) -> UpdateAliasResponse;
-    /// Takes a name away.
+    /// Deletes an alias.
     Acts DeleteAlias delete_alias(DeleteAliasRequest) -> DeleteAliasResponse;
-    /// Lists names, a page at a time.
+    /// Lists aliases, a page at a time.
     Reads ListAliases list_aliases(ListAliasesRequest) -> ListAliasesResponse;
-    /// Puts tags on a key.
+    /// Adds tags to a key.
     Acts TagResource tag_resource(TagResourceRequest) -> TagResourceResponse;
-    /// Takes tags off a key.
+    /// Removes tags from a key.
     Acts UntagResource untag_resource(UntagResourceRequest) -> UntagResourceResponse;
-    /// A key's tags, a page at a time.
+    /// Lists a key's tags, a page at a time.
     Reads ListResourceTags list_resource_tags(ListResourceTagsRequest) -> ListResourceTagsResponse;
-    /// Describes a key anew.
+    /// Replaces the description of a key.
     Acts UpdateKeyDescription update_key_description(UpdateKeyDescriptionRequest) -> UpdateKeyDescriptionResponse;
-    /// Lets a client certificate's name in, with roles.
+    /// Creates a principal for the name in a client certificate.
     Acts CreatePrincipal create_principal(CreatePrincipalRequest) -> CreatePrincipalResponse;
     /// Lists principals, a page at a time.
     Reads ListPrincipals list_principals(ListPrincipalsRequest) -> ListPrincipalsResponse;
-    /// Shuts a principal out.
+    /// Deletes a principal.
     Acts DeletePrincipal delete_principal(DeletePrincipalRequest) -> DeletePrincipalResponse;
 }
 
 unary! { cluster_server::SERVICE_NAME:
-    /// Prepares the founding of a cluster: makes the operators' shares, commits nothing.
+    /// Generates the operator shares for a new cluster, without committing anything.
     Administers PrepareInit prepare_init(PrepareInitRequest) -> PrepareInitResponse;
-    /// Founds the prepared cluster.
+    /// Initializes the prepared cluster.
     Administers CommitInit commit_init(CommitInitRequest) -> CommitInitResponse;
-    /// The public keys behind the start code of the node that is called.
+    /// Returns the public keys behind the start code of the called node.
     Reads GetStartKeys get_start_keys(GetStartKeysRequest) -> GetStartKeysResponse;
-    /// Gives operator shares to the node that is called.
+    /// Submits operator shares to the called node.
     Administers Unseal unseal(UnsealRequest) -> UnsealResponse;
-    /// Seals the node that is called.
+    /// Seals the called node.
     Administers Seal seal(SealRequest) -> SealResponse;
-    /// How the cluster, or one node, stands.
+    /// Returns the health of the cluster or of one node.
     Reads Status status(StatusRequest) -> StatusResponse;
-    /// Admits nodes.
+    /// Adds nodes to the cluster.
     Administers AddNodes add_nodes(AddNodesRequest) -> AddNodesResponse;
     /// Removes a node.
     Administers RemoveNode remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     /// Deals a new root key.
     Administers RotateRoot rotate_root(RotateRootRequest) -> RotateRootResponse;
-    /// Prepares new operator shares: they count once they are committed.
+    /// Generates new operator shares, which are not valid until the commit.
     Administers PrepareOperatorShares prepare_operator_shares(PrepareOperatorSharesRequest) -> PrepareOperatorSharesResponse;
-    /// Makes the prepared operator shares count.
+    /// Activates the prepared operator shares.
     Administers CommitOperatorShares commit_operator_shares(CommitOperatorSharesRequest) -> CommitOperatorSharesResponse;
-    /// Opens the node that is called with operator shares alone.
+    /// Opens the called node with operator shares alone.
     Administers Recover recover(RecoverRequest) -> RecoverResponse;
-    /// Leaves a node out of a pending dealing.
+    /// Excludes a node from a pending dealing.
     Administers ExcludeNode exclude_node(ExcludeNodeRequest) -> ExcludeNodeResponse;
-    /// Takes a node out of service, or puts it back.
+    /// Drains or undrains a node.
     Administers DrainNode drain_node(DrainNodeRequest) -> DrainNodeResponse;
-    /// Puts a new domain key to use.
+    /// Rotates the domain key.
     Acts RotateDomainKey rotate_domain_key(RotateDomainKeyRequest) -> RotateDomainKeyResponse;
 }
 
 unary! { audit_server::SERVICE_NAME:
-    /// The chain's size and hash on the node that answers.
+    /// Returns the size and hash of the audit chain on the responding node.
     Reads Head head(AuditHeadRequest) -> AuditHeadResponse;
 }
 
@@ -246,7 +246,7 @@ impl Client {
         .boxed()
     }
 
-    /// The audit entries that match. The start is retried, a stream that broke is not.
+    /// Streams the matching audit entries. Only the start of the stream is retried.
     ///
     /// # Errors
     /// See [`ClientError`].
@@ -260,7 +260,7 @@ impl Client {
         Ok(ItemStream::of(reply.await?, self.timeout()))
     }
 
-    /// The whole audit log with what opens it. The start is retried, a stream that broke is not.
+    /// Streams the whole audit log in verifiable form. Only the start of the stream is retried.
     ///
     /// # Errors
     /// See [`ClientError`].

@@ -1,11 +1,11 @@
-//! What makes a retry a retry: the id that all attempts of one request carry.
+//! Request ids, by which the cluster recognizes retries.
 
 use std::{fmt, str::FromStr};
 
 use thiserror::Error;
 use uuid::Uuid;
 
-/// As the server has it.
+/// The same limit as in the service.
 const BYTES_MAX: usize = 64;
 
 /// The id of one request, the same in all its attempts.
@@ -18,7 +18,7 @@ impl RequestId {
         Self(Uuid::new_v4().to_string())
     }
 
-    /// The id as it stands in metadata and in the audit log.
+    /// The id as written in gRPC metadata and in the audit log.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -42,7 +42,7 @@ impl fmt::Display for RequestId {
     }
 }
 
-/// A text that is no request id.
+/// The error for an invalid request id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("a request id is 1 to {BYTES_MAX} of A-Z, a-z, 0-9, '-', '_' and '.'; use a UUID")]
 pub struct RequestIdError;

@@ -1,4 +1,4 @@
-//! Where in a domain's log a request took effect: clients order what they saw by it.
+//! Revisions: positions in a domain's log, by which clients can order responses.
 
 use std::{fmt, str::FromStr};
 
@@ -33,7 +33,7 @@ impl fmt::Display for Revision {
     }
 }
 
-/// A text that is no revision.
+/// The error for an invalid revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("a revision is written DOMAIN:INDEX:POSITION; give one as a response carried it")]
 pub struct RevisionError;

@@ -1,4 +1,5 @@
-//! A long answer, item by item. One that breaks is reported, never resumed: its reader must know.
+//! Streamed responses. A broken stream is never resumed, because the reader must know about the
+//! gap.
 
 use std::time::Duration;
 
@@ -13,14 +14,14 @@ use crate::{
     request_id::RequestId,
 };
 
-/// The items of a streamed answer.
+/// The items of a streamed response.
 #[derive(Debug)]
 pub struct ItemStream<T> {
     items: Streaming<T>,
     request_id: RequestId,
     endpoint: Endpoint,
     started: Instant,
-    /// How long to wait for one item.
+    /// The timeout for each item.
     item_limit: Duration,
 }
 
@@ -31,11 +32,11 @@ impl<T> ItemStream<T> {
         reply.map(|items| Self { items, request_id, endpoint, started, item_limit })
     }
 
-    /// The next item, or `None` after the last.
+    /// Returns the next item, or `None` at the end.
     ///
     /// # Errors
-    /// [`ClientError::Refused`] if the server ended the stream with an error,
-    /// [`ClientError::Unreachable`] if it broke or stood still.
+    /// [`ClientError::Refused`] if the service ended the stream with an error,
+    /// [`ClientError::Unreachable`] if the stream broke or stalled.
     pub async fn next(&mut self) -> Result<Option<T>, ClientError> {
         match timeout(self.item_limit, self.items.message()).await {
             Ok(Ok(item)) => Ok(item),

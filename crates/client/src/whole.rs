@@ -1,7 +1,8 @@
-//! Requests that say with their last byte that it was the last.
+//! The channel of one attempt: withdraws unsent requests, and ends each request with its last data
+//! frame.
 //!
-//! gRPC asks a message's body for more before it knows that there is none, and says so in a frame
-//! of its own: one more TLS record, system call and wake-up at either end for each request.
+//! By default, tonic detects the end of a body only on the next poll, and sends END_STREAM in a
+//! separate frame. The extra frame costs a TLS record, a system call and a wake-up on both sides.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -16,7 +17,7 @@ use tower::Service;
 
 use crate::limits::MESSAGE_BYTES_MAX;
 
-/// The channel of one attempt.
+/// A channel whose requests must pass a [`SendGate`].
 #[derive(Clone)]
 pub(crate) struct Whole(pub(crate) Channel, pub(crate) SendGate);
 
@@ -69,11 +70,11 @@ impl Whole {
     }
 }
 
-/// A body that is asked for the next frame as soon as it has given one.
+/// A body that polls one frame ahead, so that the last frame can carry END_STREAM.
 struct Ahead<B: HttpBody> {
     inner: B,
     gate: SendGate,
-    /// What it answered, if it did at once.
+    /// The result of polling ahead, if the result was ready.
     next: Option<Polled<B>>,
 }
 

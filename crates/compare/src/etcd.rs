@@ -1,4 +1,4 @@
-//! etcd's `KV.Put` over gRPC, written down by hand: two messages of its v3 API are all it takes.
+//! A client for etcd's `KV.Put`. The two gRPC messages of the v3 API are written by hand.
 
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ struct PutResponse {}
 
 pub(crate) struct Client {
     reach: Arc<Reach>,
-    /// Which endpoint it is at.
+    /// The index of the current endpoint, modulo the number of endpoints.
     at: usize,
     connection: Option<tonic::client::Grpc<Channel>>,
 }
@@ -41,7 +41,7 @@ impl Client {
         let outcome = tokio::time::timeout(self.reach.attempt(), self.put()).await;
         let outcome = outcome.map_err(Failure::from).and_then(|outcome| outcome);
         if outcome.is_err() {
-            // On to the next node, with a new connection.
+            // The next call connects to the next node.
             self.connection = None;
             self.at += 1;
         }
@@ -53,7 +53,8 @@ impl Client {
             Some(connection) => connection,
             none => {
                 let (reach, at) = (Arc::clone(&self.reach), self.at);
-                // TLS is ours, so tonic is not told of it; requests name https all the same.
+                // The connector handles TLS, so tonic dials plain http. Requests still use the
+                // https scheme.
                 let target =
                     Endpoint::from_static("http://etcd").origin(Uri::from_static("https://etcd"));
                 let dial = service_fn(move |_: Uri| {

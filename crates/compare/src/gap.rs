@@ -1,8 +1,8 @@
-//! How long nobody can write after the leader was killed.
+//! Measures the write outage after the leader is killed.
 //!
-//! Clients write all the time, each after its last write was answered or failed, and go on to the
-//! next node after a failure. The gap ends with the first success of a write that began after the
-//! kill, so that none that was already decided counts.
+//! Clients write in a closed loop and move to the next node after a failure. The outage ends with
+//! the first successful write that began after the kill, because earlier writes may already have
+//! been committed.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,11 +15,11 @@ use tokio::task::JoinSet;
 use crate::Failure;
 use crate::system::{AnyClient, Op, Reach};
 
-/// Load before the kill.
+/// The duration of the load before the kill.
 const BEFORE: Duration = Duration::from_secs(3);
-/// After this long without a success there is nothing to wait for.
+/// The measurement fails after an outage of this length.
 const GIVE_UP: Duration = Duration::from_secs(60);
-/// Between a failure and the next attempt.
+/// The delay between a failure and the next attempt.
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) async fn run(reach: Reach, kill: i32, clients: usize) -> Result<Value, Failure> {

@@ -1,7 +1,7 @@
-//! The clients of `scripts/compare`: the same loop, the same TLS and one connection a client for
-//! Conclave, OpenBao and etcd. What it measures goes to standard output as one line of JSON.
+//! The load program of `scripts/compare`. Users measure a cluster with `conclave bench` instead.
 //!
-//! Not a tool for users, who have `conclave bench`.
+//! Conclave, OpenBao and etcd get the same load generator, the same TLS and one connection per
+//! client. The result is one line of JSON on standard output.
 
 mod etcd;
 mod gap;
@@ -20,13 +20,13 @@ use crate::system::{ATTEMPT_AFTER_KILL, ATTEMPT_OF_LOAD, Op, Reach, System};
 
 #[derive(Parser)]
 struct Args {
-    /// Which system.
+    /// The system to measure.
     #[arg(long, value_enum)]
     system: System,
-    /// host:port of its nodes, the leader first; clients begin at different ones.
+    /// The host:port of each node, the leader first. Clients start at different nodes.
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
-    /// A folder with ca.pem, client.pem and client.key.
+    /// A directory with ca.pem, client.pem and client.key.
     #[arg(long)]
     tls: PathBuf,
     /// OpenBao's token.
@@ -38,7 +38,7 @@ struct Args {
 
 #[derive(Subcommand)]
 enum What {
-    /// Throughput and latency.
+    /// Measure throughput and latency.
     Load {
         #[arg(long, value_enum)]
         op: Op,
@@ -47,7 +47,7 @@ enum What {
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
         seconds: u64,
     },
-    /// Kills a process with `kill -9` under load: how long until a write succeeds again.
+    /// Kill a process under load with SIGKILL, and measure the time until a write succeeds.
     Gap {
         #[arg(long)]
         kill: i32,
@@ -56,7 +56,6 @@ enum What {
     },
 }
 
-/// Anything that ends the measurement; the script shows it.
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]

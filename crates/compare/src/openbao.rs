@@ -1,4 +1,4 @@
-//! OpenBao's transit engine, JSON over HTTP/1.1, one connection kept open.
+//! A client for OpenBao's transit engine: JSON over one persistent HTTP/1.1 connection.
 
 use std::sync::Arc;
 
@@ -12,12 +12,12 @@ use hyper_util::rt::TokioIo;
 use crate::Failure;
 use crate::system::{Op, PAYLOAD_BYTES, Reach};
 
-/// The key that `scripts/compare` makes to encrypt with.
+/// The encryption key that `scripts/compare` creates.
 const KEY: &str = "compare";
 
 pub(crate) struct Client {
     reach: Arc<Reach>,
-    /// Which endpoint it is at.
+    /// The index of the current endpoint, modulo the number of endpoints.
     at: usize,
     connection: Option<SendRequest<Full<Bytes>>>,
     encrypt: Bytes,
@@ -34,7 +34,7 @@ impl Client {
         let outcome = tokio::time::timeout(self.reach.attempt(), self.attempt(op)).await;
         let outcome = outcome.map_err(Failure::from).and_then(|outcome| outcome);
         if outcome.is_err() {
-            // On to the next node, with a new connection.
+            // The next call connects to the next node.
             self.connection = None;
             self.at += 1;
         }

@@ -1,4 +1,4 @@
-//! What each system's client does, behind one face.
+//! The system under test, and the settings that all its clients share.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -19,9 +19,9 @@ use crate::{Failure, etcd, openbao};
 
 /// Bytes of plaintext, and of etcd's values.
 pub(crate) const PAYLOAD_BYTES: usize = 1024;
-/// One attempt under load, connecting included: nobody is cut short for being slow.
+/// The timeout of an attempt under load, including the connection. Long enough for slow responses.
 pub(crate) const ATTEMPT_OF_LOAD: Duration = Duration::from_secs(10);
-/// One attempt after a kill. As long as our own client library gives a node that hangs.
+/// The timeout of an attempt after a kill. Conclave's client gives a hanging node the same time.
 pub(crate) const ATTEMPT_AFTER_KILL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -31,16 +31,16 @@ pub(crate) enum System {
     Etcd,
 }
 
-/// What a client does over and over.
+/// The operation that each client repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Op {
     /// Encrypt 1 KiB under one key. Not for etcd.
     Encrypt,
-    /// A write that the quorum makes durable: a new key; for etcd a value of 1 KiB under a new name.
+    /// Write durably to a quorum: create a key, or put 1 KiB under a new name in etcd.
     Write,
 }
 
-/// How the system is reached.
+/// The addresses and credentials of the system under test.
 pub(crate) struct Reach {
     system: System,
     endpoints: Vec<String>,
@@ -48,9 +48,9 @@ pub(crate) struct Reach {
     tls: Arc<TlsConfig>,
     token: String,
     attempt: Duration,
-    /// Conclave's key to encrypt with, once made.
+    /// The id of Conclave's encryption key, created by the first client.
     key: tokio::sync::OnceCell<String>,
-    /// So that no two writes of a run have one name.
+    /// A counter that gives each write a unique name.
     names: AtomicU64,
 }
 
@@ -74,7 +74,7 @@ impl Reach {
             System::Conclave | System::Etcd => vec![b"h2".to_vec()],
         };
         let (tls, key) = (Arc::new(tls), tokio::sync::OnceCell::new());
-        // Runs follow one another on one cluster.
+        // Start from the clock, because successive runs use the same cluster.
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let names = AtomicU64::new(u64::try_from(since.as_micros())? << 8);
         Ok(Self { system, endpoints, material, tls, token, attempt, key, names })
@@ -92,7 +92,7 @@ impl Reach {
         &self.token
     }
 
-    /// TCP and TLS to the endpoint that `attempt` comes to.
+    /// Opens a TLS connection to the endpoint `index`, modulo the number of endpoints.
     pub(crate) async fn connect(&self, attempt: usize) -> Result<TlsStream<TcpStream>, Failure> {
         let (address, host) = self.address(attempt)?;
         let stream = TcpStream::connect(address).await?;
@@ -107,7 +107,7 @@ impl Reach {
         Ok((address, host))
     }
 
-    /// The `number`-th client, which begins at another node than its neighbours.
+    /// Creates the client with the given `number`. Successive clients start at different nodes.
     pub(crate) async fn client(self: &Arc<Self>, number: usize) -> Result<AnyClient, Failure> {
         Ok(match self.system {
             System::Conclave => {
@@ -140,7 +140,7 @@ pub(crate) enum AnyClient {
 }
 
 impl AnyClient {
-    /// One operation, answered or failed.
+    /// Performs the operation once.
     pub(crate) async fn once(&mut self, op: Op) -> Result<(), Failure> {
         match self {
             Self::Conclave(client, key) => match op {

@@ -1,6 +1,8 @@
-//! What the cluster is measured against, on the same machine in the same run: a gRPC echo with the
-//! same TLS, payload, connections and client code, whose server is a process of its own; and
-//! appends of 4 KiB with fdatasync.
+//! The baselines of `--compare`, measured on the same machine in the same run.
+//!
+//! - A gRPC echo server in a separate process, with the same TLS, payload, connections and client
+//!   code as the cluster.
+//! - Appends of 4 KiB to a file, each followed by fdatasync.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Read, Write};
@@ -19,12 +21,10 @@ use super::BenchArgs;
 use super::load::{Load, Measured};
 use crate::error::CliError;
 
-/// Appends measured on the disk.
+/// The number of samples of the disk latency.
 const APPENDS: usize = 500;
-/// Bytes of each.
 const APPEND_BYTES: usize = 4096;
 
-/// What was measured beside the cluster.
 pub(super) struct Compared {
     pub(super) echo: Measured,
     pub(super) fdatasync_p50_us: u32,
@@ -38,7 +38,7 @@ pub(crate) struct EchoArgs {
     dir: PathBuf,
 }
 
-/// Measures the echo and the disk.
+/// Measures the disk and the echo server.
 pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Compared, CliError> {
     let fdatasync_p50_us = fdatasync_p50_us(&args.dir)?;
     let keys = tempfile::tempdir().map_err(CliError::Runtime)?;
@@ -72,7 +72,7 @@ pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Compared
         })?);
     }
     let echo = Load::of_clients(clients, usize::from(args.size)).run(duration).await;
-    // Its standard input closes, and it ends.
+    // The echo server exits when its standard input closes.
     drop(server.stdin.take());
     let _ = server.wait();
     Ok(Compared { echo, fdatasync_p50_us })

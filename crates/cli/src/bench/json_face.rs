@@ -1,4 +1,5 @@
-//! The AWS KMS protocol as its clients speak it: HTTP/1.1, one connection each, one request at a time.
+//! A minimal client of the AWS API. Like the AWS SDKs, the client uses HTTP/1.1 with one request at
+//! a time.
 
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use tokio_rustls::rustls::pki_types::ServerName;
 
 use crate::error::CliError;
 
-/// A client of one endpoint.
+/// Repeats a fixed request at one endpoint.
 pub(super) struct JsonFace {
     connector: TlsConnector,
     endpoint: Endpoint,
@@ -43,7 +44,7 @@ impl JsonFace {
         })
     }
 
-    /// The request, once; over a new connection where the last has failed.
+    /// Sends the request once. Reconnects if the previous connection has failed.
     pub(super) async fn call(&mut self) -> Result<(), String> {
         let mut sender = match self.open.take() {
             Some(sender) => sender,
@@ -74,7 +75,7 @@ impl JsonFace {
         let stream = self.connector.connect(name, stream).await.map_err(|e| e.to_string())?;
         let opened = handshake(TokioIo::new(stream)).await;
         let (sender, connection) = opened.map_err(|error| error.to_string())?;
-        // Its errors are those of the request under way.
+        // Connection errors also fail the request in flight, which reports them.
         tokio::spawn(async move { drop(connection.await) });
         Ok(sender)
     }

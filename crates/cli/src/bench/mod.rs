@@ -1,5 +1,4 @@
-//! `conclave bench`: a closed loop of clients against the cluster, and, to compare, against a bare
-//! echo over the same TLS and gRPC, and a bare disk.
+//! `conclave bench`: measures the throughput and latency of a cluster.
 
 mod compare;
 mod json_face;
@@ -18,45 +17,42 @@ use self::work::Op;
 use crate::app::App;
 use crate::error::CliError;
 
-/// Flags of `conclave bench`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArgs {
-    /// Clients, each with its own connection and one request at a time.
+    /// The number of clients. Each has its own connection and sends one request at a time.
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) clients: u16,
-    /// What they do.
+    /// The operation to measure.
     #[arg(long, value_enum, default_value_t = Op::Encrypt)]
     pub(crate) op: Op,
-    /// Over which of the two protocols.
+    /// The API to call.
     #[arg(long, value_enum, default_value_t = Face::Grpc)]
     pub(crate) face: Face,
-    /// For how long, after one second of warming up.
+    /// The duration of the measurement, after one second of warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) seconds: u64,
     /// Bytes of plaintext.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u16).range(0..=4096))]
     pub(crate) size: u16,
-    /// Use this key; by default one is made, and its deletion scheduled at the end.
     #[arg(long)]
     pub(crate) key: Option<String>,
-    /// Measure a bare echo and a bare disk in the same run.
+    /// Also measure the disk and an echo server. PROGRAM is the path of `conclave-echo`.
     #[arg(long)]
     pub(crate) compare: bool,
-    /// Where the disk is measured: a folder beside the nodes' data.
+    /// The directory for the disk measurement. Choose the file system of the nodes' data.
     #[arg(long, value_name = "DIR", default_value = ".")]
     pub(crate) dir: PathBuf,
 }
 
-/// How the clients speak to the service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Face {
-    /// gRPC over HTTP/2, as `conclave` itself does.
+    /// The gRPC API, which the other commands use.
     Grpc,
-    /// The AWS KMS protocol: JSON over HTTP/1.1.
+    /// The AWS API: JSON over HTTP/1.1.
     Aws,
 }
 
-/// Runs the load and prints what it measured.
+/// Runs the measurements and prints the report.
 pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     let duration = Duration::from_secs(args.seconds);
     let mut load = Load::prepare(app, args).await?;
@@ -67,5 +63,4 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     Report::new(args, &measured, compared, primitive).print(app)
 }
 
-/// Runs the echo server of `--compare` until its standard input closes.
 pub(crate) use compare::{EchoArgs, serve_echo};

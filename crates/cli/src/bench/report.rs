@@ -1,4 +1,4 @@
-//! What a run measured, for people and for scripts.
+//! The output of `conclave bench`.
 
 use serde::Serialize;
 
@@ -8,7 +8,7 @@ use super::load::Measured;
 use crate::app::App;
 use crate::error::CliError;
 
-/// One run. The names are what scripts rely on.
+/// The results of one run. Scripts rely on the field names.
 #[derive(Serialize)]
 pub(super) struct Report {
     op: String,

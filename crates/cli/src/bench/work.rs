@@ -1,4 +1,4 @@
-//! What a client does over and over: one request, made once, over either face.
+//! The operations that `conclave bench` can measure, and their requests.
 
 use std::hint::black_box;
 use std::sync::Arc;
@@ -15,14 +15,13 @@ use conclave_proto::v1;
 use super::json_face::JsonFace;
 use crate::error::CliError;
 
-/// What a client does over and over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Op {
     /// Encrypt the plaintext.
     Encrypt,
     /// Decrypt one ciphertext.
     Decrypt,
-    /// Make a data key.
+    /// Generate a data key.
     DataKey,
     /// Sign the plaintext with an ECDSA key on P-256.
     #[value(name = "sign-p256")]
@@ -34,16 +33,15 @@ pub(crate) enum Op {
     /// Sign the plaintext with an ML-DSA-65 key.
     #[value(name = "sign-ml-dsa-65")]
     SignMlDsa65,
-    /// Make a MAC of the plaintext with an HMAC key of 256 bits.
+    /// Generate a MAC of the plaintext with an HMAC key of 256 bits.
     Mac,
-    /// Make a key for symmetric encryption.
+    /// Create a symmetric key.
     CreateKey,
-    /// Make an RSA key of 4096 bits.
+    /// Create an RSA key of 4096 bits.
     CreateRsa4096,
 }
 
 impl Op {
-    /// The spec and usage of the key that it uses.
     fn of_key(self) -> (&'static str, &'static str) {
         match self {
             Self::Encrypt | Self::Decrypt | Self::DataKey | Self::CreateKey => {
@@ -67,7 +65,7 @@ impl Op {
         }
     }
 
-    /// A key for it.
+    /// The request that creates a suitable key.
     pub(super) fn key(self) -> v1::CreateKeyRequest {
         let (spec, usage) = self.of_key();
         v1::CreateKeyRequest {
@@ -78,8 +76,8 @@ impl Op {
         }
     }
 
-    /// How often a second one processor does what is the heart of it, without a service around it.
-    /// `None`: it is next to nothing.
+    /// Measures the cryptographic primitive alone, on one processor. Returns `None` except for
+    /// signatures and MACs.
     pub(super) fn primitive_per_second(self, message: &[u8]) -> Result<Option<f64>, CliError> {
         let unusable = |_| CliError::Protocol("a key could not be made to compare with");
         let over = ToSign::Message(message);
@@ -128,7 +126,7 @@ fn per_second(mut once: impl FnMut()) -> f64 {
     f64::from(done) / began.elapsed().as_secs_f64()
 }
 
-/// The same request for everyone, made once.
+/// The request that all clients repeat.
 pub(super) enum Work {
     Encrypt(v1::EncryptRequest),
     Decrypt(v1::DecryptRequest),
@@ -139,7 +137,7 @@ pub(super) enum Work {
 }
 
 impl Work {
-    /// `ciphertext` is one of the plaintext under the key, where that is what is worked on.
+    /// Only `Decrypt` uses `ciphertext`, which must be encrypted with `key_id`.
     pub(super) fn new(op: Op, key_id: String, plaintext: Vec<u8>, ciphertext: Vec<u8>) -> Self {
         match op {
             Op::Encrypt => {
@@ -198,14 +196,13 @@ impl Work {
     }
 }
 
-/// One client, with its way to the service.
+/// A client of either API, with its request.
 pub(super) enum Caller {
     Grpc(Client, Arc<Work>),
     Json(JsonFace),
 }
 
 impl Caller {
-    /// The request, once.
     pub(super) async fn once(&mut self) -> Result<(), String> {
         match self {
             Self::Grpc(client, work) => work.call(client).await.map_err(|error| error.to_string()),

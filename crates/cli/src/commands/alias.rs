@@ -1,4 +1,4 @@
-//! `conclave alias`: names for keys, and which key each is for.
+//! `conclave alias`: manages the aliases of keys.
 
 use clap::{Args, Subcommand};
 use conclave_client::Client;
@@ -15,20 +15,19 @@ use crate::{
     time::utc,
 };
 
-/// The largest page that the service gives.
+/// The largest page size that the service accepts.
 const PAGE_MAX: i32 = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AliasCommand {
-    /// Give a key a name to call it by.
+    /// Create an alias for a key.
     Create(NamingArgs),
-    /// Make a name stand for another key of the same kind, at once and everywhere.
+    /// Point an alias to another key of the same type. Takes effect on all nodes at once.
     Update(NamingArgs),
-    /// Take a name away; its key stays as it is.
+    /// Delete an alias. The key does not change.
     Delete(AliasArg),
-    /// List names.
+    /// List all aliases, or the aliases of one key.
     List {
-        /// Of this key alone.
         #[arg(long)]
         key: Option<String>,
     },
@@ -38,14 +37,13 @@ pub(crate) enum AliasCommand {
 pub(crate) struct NamingArgs {
     #[command(flatten)]
     alias: AliasArg,
-    /// The key: its id, ARN or another alias.
     #[arg(long)]
     key: String,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct AliasArg {
-    /// The name.
+    /// The alias, with or without `alias/`.
     #[arg(value_name = "alias/NAME")]
     alias: String,
 }
@@ -99,7 +97,7 @@ async fn list(app: &App, client: &Client, key: Option<String>) -> Result<(), Cli
             None => break page.read_index,
         }
     };
-    // The service has them in the order of what they are found by, which tells nobody anything.
+    // The service returns aliases in storage order, which looks random.
     aliases.sort_by(|a, b| a.alias_name.cmp(&b.alias_name));
     let listed: Vec<Value> = aliases.iter().map(to_json).collect();
     app.show(&json!({ "aliases": listed, "read_index": read_index }), |out| {

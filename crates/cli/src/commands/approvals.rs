@@ -1,4 +1,5 @@
-//! Approvals of operators: signatures with keys that derive from their shares. The shares stay here.
+//! Operator approvals. An approval is signed with a key derived from an operator share, so the
+//! share never leaves the operator's machine.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
@@ -22,19 +23,19 @@ use crate::values::Shares;
 const APPROVAL_BYTES_MAX: usize = 4096;
 const HINT: &str = "give a file that `conclave operator approve` wrote";
 
-/// The operators who approve.
+/// The options that supply approvals to a command.
 #[derive(Debug, Args)]
 pub(crate) struct Approvals {
-    /// A file with an operator share, which approves this and is not sent anywhere; repeat for k of them.
+    /// Approve with the operator share in this file; repeat for k shares. Shares are not sent.
     #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
-    /// The approval of an operator who ran `conclave operator approve`; repeat for several.
+    /// A file with the output of `conclave operator approve`; repeat for several.
     #[arg(long = "approval", value_name = "FILE")]
     approvals: Vec<PathBuf>,
 }
 
 impl Approvals {
-    /// The approvals of these actions.
+    /// Signs `actions` with each share file, and appends the approvals from the approval files.
     pub(crate) fn of(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
         let mut approvals = Vec::new();
         for file in &self.share_files {
@@ -51,7 +52,7 @@ impl Approvals {
 
 const HOUR_MS: u64 = 60 * 60 * 1000;
 
-/// How long an approval counts.
+/// The validity period of an approval.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Hours(u64);
 
@@ -69,14 +70,13 @@ impl FromStr for Hours {
     }
 }
 
-/// What one operator approves.
 #[derive(Debug, Args)]
 pub(crate) struct ApproveArgs {
-    /// The node with this name may become a member. Read its start code on the machine itself, not from a
-    /// colleague: a wrong code is a wrong machine.
+    /// Approve adding this node. Read the start code on the machine itself, not from a colleague: a
+    /// wrong code admits a wrong machine.
     #[arg(long, value_name = "NAME", required_unless_present = "deal")]
     add_node: Option<String>,
-    /// New operator shares may replace the present shares.
+    /// Approve replacing the operator shares.
     #[arg(long, value_name = "K-of-M", conflicts_with = "add_node")]
     deal: Option<Shares>,
     /// The principal that will run `conclave operator deal`, and gets all new shares.
@@ -84,7 +84,7 @@ pub(crate) struct ApproveArgs {
     principal: Option<String>,
     #[command(flatten)]
     start_codes: StartCodes,
-    /// How long the approval counts, 1 to 168 hours.
+    /// The validity period of the approval, 1 to 168 hours.
     #[arg(long, value_name = "HOURS", default_value = "1")]
     valid_hours: Hours,
     /// The file with your operator share. The share stays on this machine.
@@ -106,18 +106,18 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
     app.show(&json!({ "approval": text }), |out| writeln!(out, "{text}"))
 }
 
-/// The node with that name becomes a member.
+/// The action of adding the node `name`, whose start code must be in `start_codes`.
 pub(crate) fn add_node(name: &str, start_codes: &StartCodes) -> Result<Action, CliError> {
     Ok(add_process(name, &start_codes.of(name)?))
 }
 
-/// The process with that start code becomes a member.
+/// The action of adding the process with `start_code` as the node `name`.
 pub(crate) fn add_process(name: &str, start_code: &StartCode) -> Action {
     let (name, start_code) = (name.to_owned(), start_code.to_string());
     Action::AddNode(AddNode { name, start_code })
 }
 
-/// New operator shares replace the present shares, and the principal hands them out.
+/// The action of replacing the operator shares. `principal` receives the new shares.
 pub(crate) fn deal(shares: Shares, principal: &str) -> Action {
     let Shares { threshold, total } = shares;
     let principal = principal.to_owned();

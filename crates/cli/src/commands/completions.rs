@@ -1,4 +1,4 @@
-//! `conclave completions`: for a shell to complete this command with.
+//! `conclave completions`: prints a shell completion script.
 
 use clap::{Args, Command, ValueEnum};
 use clap_complete::{Shell, generate};
@@ -19,7 +19,7 @@ enum ShellName {
     Fish,
 }
 
-/// Prints the completions of `whole`, the command line's top.
+/// Prints the completion script for the command tree `root`.
 pub(crate) fn run(args: &CompletionsArgs, mut whole: Command) -> Result<(), CliError> {
     let shell = match args.shell {
         ShellName::Bash => Shell::Bash,

@@ -1,4 +1,4 @@
-//! `conclave data-key`: a key to encrypt any amount of data with, and its ciphertext to keep.
+//! `conclave data-key`: generates a data key for envelope encryption.
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use clap::Args;
@@ -15,16 +15,15 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct DataKeyArgs {
-    /// The key to protect the data key with: its id, ARN or alias (alias/NAME).
     #[arg(long)]
     key: String,
-    /// The data key's length.
+    /// The length of the data key.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(i32).range(1..=1024))]
     bytes: i32,
     /// A pair of the encryption context; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     context: Vec<Pair>,
-    /// Ask for the ciphertext alone.
+    /// Return only the encrypted data key.
     #[arg(long)]
     without_plaintext: bool,
 }

@@ -1,4 +1,4 @@
-//! `conclave decrypt`: the plaintext, to whoever may have it.
+//! `conclave decrypt`.
 
 use std::path::PathBuf;
 
@@ -16,23 +16,22 @@ use crate::{
     values::{Pair, context},
 };
 
-/// A ciphertext of the largest plaintext, and room for what stands around it.
+/// Enough for the largest plaintext plus the overhead of the ciphertext format.
 pub(crate) const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
 pub(crate) const CIPHERTEXT_HINT: &str =
     "it was not made by `conclave encrypt`; data encrypted with a data key is decrypted locally";
 
 #[derive(Debug, Args)]
 pub(crate) struct DecryptArgs {
-    /// Refuse any key but this one.
     #[arg(long)]
     key: Option<String>,
-    /// A pair of the encryption context that it was encrypted with; repeat for several.
+    /// A pair of the original encryption context; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     context: Vec<Pair>,
     /// The ciphertext; standard input by default.
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Where to write the plaintext, for you alone to read; standard output by default.
+    /// The file for the plaintext, written with mode 600; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

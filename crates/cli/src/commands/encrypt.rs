@@ -1,4 +1,4 @@
-//! `conclave encrypt`: up to 4096 bytes under a key of the cluster.
+//! `conclave encrypt`.
 
 use std::path::PathBuf;
 
@@ -18,7 +18,6 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct EncryptArgs {
-    /// The key: its id, ARN or alias (alias/NAME).
     #[arg(long)]
     key: String,
     /// A pair of the encryption context, which must be given again to decrypt; repeat for several.
@@ -27,7 +26,7 @@ pub(crate) struct EncryptArgs {
     /// The plaintext; standard input by default.
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Where to write the ciphertext; standard output by default.
+    /// The file for the ciphertext; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

@@ -1,4 +1,4 @@
-//! `conclave grant`: what somebody may do with one key.
+//! `conclave grant`: manages the grants of keys.
 
 use clap::{Args, Subcommand};
 use conclave_client::Client;
@@ -17,39 +17,36 @@ use crate::{
     values::{Pair, context},
 };
 
-/// The largest page that the service gives.
+/// The largest page size that the service accepts.
 const PAGE_MAX: i32 = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GrantCommand {
-    /// Grant somebody the use of a key. It is checked and kept; roles alone decide so far.
+    /// Create a grant for a key (stored, but not enforced yet).
     Create(CreateArgs),
-    /// List the grants of a key, or those that somebody may retire.
+    /// List the grants of a key, or the grants that a principal may retire.
     List {
-        /// The key: its id, ARN or alias (alias/NAME).
         #[arg(required_unless_present = "retirable_by", conflicts_with = "retirable_by")]
         key: Option<String>,
-        /// Only those of this grantee.
+        /// Only grants for this grantee.
         #[arg(long, value_name = "PRINCIPAL", conflicts_with = "retirable_by")]
         grantee: Option<String>,
-        /// Those of all keys that this principal may retire.
+        /// List the grants that this principal may retire, across all keys.
         #[arg(long, value_name = "PRINCIPAL")]
         retirable_by: Option<String>,
     },
-    /// End a grant that is for you to end.
+    /// Retire a grant, as its retiring principal or grantee.
     Retire {
-        /// What `create` printed; or give key and grant.
+        /// The grant token from `grant create`, instead of a key and --grant.
         #[arg(long, conflicts_with_all = ["key", "grant"])]
         token: Option<String>,
-        /// The key: its id, ARN or alias (alias/NAME).
         #[arg(required_unless_present = "token", requires = "grant")]
         key: Option<String>,
         /// The grant's id.
         grant: Option<String>,
     },
-    /// End a grant of a key that you administer.
+    /// Revoke a grant, as a key administrator.
     Revoke {
-        /// The key: its id, ARN or alias (alias/NAME).
         key: String,
         /// The grant's id.
         grant: String,
@@ -58,24 +55,23 @@ pub(crate) enum GrantCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// The key: its id, ARN or alias (alias/NAME).
     key: String,
-    /// To whom: a principal's name or ARN.
+    /// The name or ARN of the principal that receives the grant.
     #[arg(long, value_name = "PRINCIPAL")]
     grantee: String,
-    /// Who may end it, besides those who administer the key.
+    /// The principal that may retire the grant, in addition to key administrators.
     #[arg(long, value_name = "PRINCIPAL")]
     retiring: Option<String>,
-    /// What for, as AWS KMS names it (Encrypt, ReEncryptFrom, …); repeat for several.
+    /// An operation to allow (Encrypt, ReEncryptFrom, …); repeat for several.
     #[arg(long = "operation", value_name = "OPERATION", required = true)]
     operations: Vec<String>,
-    /// The encryption context has to be these pairs; repeat for several.
+    /// Require an encryption context with exactly these pairs; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     equals: Vec<Pair>,
-    /// The encryption context has to have these pairs among others; repeat for several.
+    /// Require an encryption context that includes this pair; repeat for several.
     #[arg(long = "context-subset", value_name = "NAME=VALUE")]
     subset: Vec<Pair>,
-    /// The same request under the same name makes no second grant.
+    /// A name for the grant. Repeating a request with the same name creates no second grant.
     #[arg(long)]
     name: Option<String>,
 }

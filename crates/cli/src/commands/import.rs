@@ -1,5 +1,5 @@
-//! `conclave key import` and `key delete-material`: key material from a file, which leaves this process
-//! only wrapped for the cluster.
+//! `conclave key import` and `key delete-material`. Key material is wrapped for the cluster before
+//! leaving the process.
 
 use std::path::PathBuf;
 
@@ -29,34 +29,32 @@ const MATERIAL_BYTES_MAX: usize = 4096;
 const HINT: &str =
     "give the raw bytes of a symmetric or HMAC key, or one private key as PKCS #8 DER";
 
-/// It takes material of any length.
+/// Wraps key material of any length, unlike plain RSA-OAEP.
 const ALGORITHM: &str = "RSA_AES_KEY_WRAP_SHA_256";
-/// 128 bits of strength, inside TLS; longer ones take the node long to make.
+/// Provides 128 bits of security, inside TLS. A node needs much longer to generate a larger key.
 const WRAPPING_KEY: &str = "RSA_3072";
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// The key, made with --external: its id, ARN or alias (alias/NAME).
     key: String,
     /// The material: the raw bytes of a symmetric or HMAC key, or a private key as PKCS #8 DER.
     file: PathBuf,
-    /// When the material expires: a time in UTC (2027-01-01 or 2027-01-01T12:00:00Z) or 12h, 30d from
-    /// now, 365 days at most; by default never.
+    /// The expiry of the material, at most 365 days ahead: 2027-01-01, 2027-01-01T12:00:00Z (UTC),
+    /// or 12h, 30d from now. By default, the material never expires.
     #[arg(long, value_name = "TIME")]
     expires: Option<Until>,
-    /// Material beside what a symmetric key has: it waits to be used by `key rotate`.
+    /// Add new material to a symmetric key. `key rotate` then activates the material.
     #[arg(long)]
     new: bool,
-    /// A note on the material of a symmetric key, for people.
+    /// A description of the material (symmetric keys only).
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteMaterialArgs {
-    /// The key: its id, ARN or alias (alias/NAME).
     key: String,
-    /// Which material, by its id; by default the current one.
+    /// The id of the material to delete; the current material by default.
     #[arg(long, value_name = "ID")]
     material: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! `conclave key`: making keys, and what becomes of them.
+//! `conclave key`: creates keys and manages their life cycle.
 
 use clap::{Args, Subcommand};
 use conclave_client::Reply;
@@ -28,42 +28,42 @@ const PAGE_MAX: i32 = 1000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
-    /// Make a key.
+    /// Create a key.
     Create(CreateArgs),
-    /// List keys.
+    /// List keys with their aliases, state and description.
     List {
         /// At most this many; by default all.
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
         limit: Option<u64>,
     },
-    /// Show a key.
+    /// Show the details of a key.
     Describe(KeyArg),
-    /// Let a key be used again.
+    /// Enable a disabled key.
     Enable(KeyArg),
-    /// Forbid every use of a key, at once and everywhere.
+    /// Disable a key. Takes effect on all nodes at once.
     Disable(KeyArg),
-    /// Give a key a new version to encrypt with; older ones go on decrypting.
+    /// Rotate a key now. Older versions still decrypt.
     Rotate(KeyArg),
-    /// Give a key that was made without material (create --external) material from a file.
+    /// Import material into a key from `key create --external`.
     Import(ImportArgs),
-    /// Delete imported material; the key waits until the same is imported again.
+    /// Delete imported material. The key is unusable until the same material is imported again.
     DeleteMaterial(DeleteMaterialArgs),
-    /// Delete a key after a waiting time, in which it cannot be used.
+    /// Schedule the deletion of a key. The key is unusable during the waiting period.
     ScheduleDeletion {
         #[command(flatten)]
         key: KeyArg,
-        /// How long to wait.
+        /// The waiting period, 7 to 30 days.
         #[arg(long, value_parser = clap::value_parser!(i32).range(7..=30))]
         days: i32,
     },
-    /// Take a scheduled deletion back; the key is disabled then.
+    /// Cancel a scheduled deletion. The key stays disabled.
     CancelDeletion(KeyArg),
-    /// Show what became of a key that was destroyed: its id or ARN.
+    /// Show the record of a destroyed key. Needs the id or ARN.
     Tombstone(KeyArg),
-    /// Rotation that comes by itself.
+    /// Manage automatic rotation, and list key versions.
     #[command(subcommand)]
     Rotation(RotationCommand),
-    /// Print the public half of a key pair.
+    /// Print the public key of a key pair.
     PublicKey(PublicKeyArgs),
     /// Sign up to 4096 bytes, or a hash.
     Sign {
@@ -79,7 +79,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         given: Given,
     },
-    /// Make a MAC of up to 4096 bytes.
+    /// Generate a MAC for up to 4096 bytes.
     Mac {
         #[command(flatten)]
         args: MacArgs,
@@ -96,29 +96,29 @@ pub(crate) enum KeyCommand {
     /// Show or replace a key's policy.
     #[command(subcommand)]
     Policy(KeyPolicyCommand),
-    /// Put tags on a key, or change their values.
+    /// Add tags to a key, or change their values.
     Tag {
         #[command(flatten)]
         key: KeyArg,
-        /// The tags.
+        /// A tag; repeat for several.
         #[arg(value_name = "NAME=VALUE", required = true)]
         tags: Vec<Pair>,
     },
-    /// Take tags off a key.
+    /// Remove tags from a key.
     Untag {
         #[command(flatten)]
         key: KeyArg,
-        /// The tags' names.
+        /// The name of a tag; repeat for several.
         #[arg(value_name = "NAME", required = true)]
         tags: Vec<String>,
     },
     /// List a key's tags.
     Tags(KeyArg),
-    /// Say what a key is for, for people.
+    /// Replace the description of a key.
     UpdateDescription {
         #[command(flatten)]
         key: KeyArg,
-        /// What it is for; nothing takes the old description away.
+        /// The new description. An empty text removes the description.
         #[arg(value_name = "TEXT")]
         description: String,
     },
@@ -126,19 +126,19 @@ pub(crate) enum KeyCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// A name to call it by.
+    /// An alias for the key, with or without `alias/`.
     #[arg(long, value_name = "alias/NAME")]
     alias: Option<String>,
-    /// What kind of key, as AWS KMS names them; by default for symmetric encryption.
+    /// The AWS KMS key spec, such as RSA_2048 or HMAC_256; SYMMETRIC_DEFAULT by default.
     #[arg(long, value_name = "SPEC")]
     spec: Option<String>,
-    /// What it is to be used for, as AWS KMS names it; needed with another spec than the default.
+    /// The AWS KMS key usage, such as SIGN_VERIFY. Required except for the default spec.
     #[arg(long, value_name = "USAGE")]
     usage: Option<String>,
-    /// Leave it without material: `key import` gives it some from a file.
+    /// Create the key without material, for `key import`.
     #[arg(long)]
     external: bool,
-    /// What it is for, for people.
+    /// A description of the key.
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
     /// A tag; repeat for several.

@@ -1,4 +1,4 @@
-//! `conclave key policy`: a key's policy, shown and replaced.
+//! `conclave key policy`: shows and replaces key policies.
 
 use std::path::PathBuf;
 
@@ -9,21 +9,21 @@ use serde_json::{Value, json};
 use super::key_arg::{KeyArg, by_id};
 use crate::{app::App, error::CliError, files::read_input, output::with_meta};
 
-/// As the service has it.
+/// The same limit as in the service.
 const POLICY_BYTES_MAX: usize = 32 << 10;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyPolicyCommand {
     /// Show a key's policy.
     Get(KeyArg),
-    /// Replace a key's policy. It is checked and kept; roles alone decide so far.
+    /// Replace a key's policy (stored, but not enforced yet).
     Put {
         #[command(flatten)]
         key: KeyArg,
-        /// The policy, JSON of AWS IAM; by default from standard input.
+        /// The policy in AWS IAM JSON; standard input by default.
         #[arg(long, value_name = "FILE")]
         file: Option<PathBuf>,
-        /// Even if the policy does not let you replace it again.
+        /// Accept a policy that forbids you to replace the policy again.
         #[arg(long)]
         bypass_lockout_check: bool,
     },

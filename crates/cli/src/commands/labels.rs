@@ -1,4 +1,4 @@
-//! What is written on a key, for people: its tags and its description.
+//! The commands for the tags and the description of a key.
 
 use conclave_client::Client;
 use conclave_proto::v1::{
@@ -42,7 +42,7 @@ pub(crate) async fn untag(
 }
 
 pub(crate) async fn list(app: &App, client: &Client, key_id: String) -> Result<(), CliError> {
-    // A page holds all that a key can have.
+    // All tags of a key fit on one page.
     let request = ListResourceTagsRequest { key_id, ..ListResourceTagsRequest::default() };
     let reply = app.wait("asking", client.list_resource_tags(request)).await?;
     let tags = &reply.value.tags;

@@ -1,4 +1,4 @@
-//! `conclave node`: who belongs to the cluster.
+//! `conclave node`: manages the members of the cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -26,7 +26,7 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Admit nodes that run with an empty data folder; several at once go in as one change.
+    /// Add running nodes with empty data directories, all in one membership change.
     Add {
         /// The node's name and its peer listener.
         #[arg(value_name = "NAME=HOST:PORT", required = true)]
@@ -34,37 +34,43 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         trust: Trust,
     },
-    /// Remove a node: it is refused from then on, and the others get shares of a new root key.
+    /// Remove a node. The other nodes refuse its connections and get shares of a new root key.
     #[command(mut_args(only_after_theft))]
     Remove {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
-        /// The node is in wrong hands. This replaces all keys that it had, the operator shares too, and needs the approvals
-        /// of k operators and the start codes of the other nodes. A member that does not answer must be replaced.
+        /// Also replace all keys that an attacker found on the node, and the operator shares. Needs
+        /// the approvals of k operators and the start codes of the other nodes. Unreachable members
+        /// must be replaced afterwards.
         #[arg(long, requires = "shares_out")]
         compromised: bool,
         #[command(flatten)]
         deal: DealArgs,
     },
-    /// No longer wait for a member that has not stored its share of a pending share epoch. It stays a
-    /// member without a share, until `conclave operator rotate-root` gives it one.
+    /// Complete a pending share epoch without a node.
+    ///
+    /// The node remains a member, but has no share until `conclave operator rotate-root`.
     Exclude {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
     },
-    /// Take a node out of service before work on it: it hands leadership over, finishes what it has
-    /// begun and sends clients elsewhere. It goes on replicating and voting.
+    /// Take a node out of service for maintenance.
+    ///
+    /// The node transfers leadership, finishes its requests and sends clients to other nodes.
+    /// Replication and voting continue.
     Drain {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
     },
     /// Put a drained node back into service; a restart does the same.
     Undrain {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
     },
-    /// Have a node that lost its disk come back as a new member of the same name. Start it with an
-    /// empty data folder first. Repeated, the command goes on where it stopped.
+    /// Replace a node that lost its disk with a new member of the same name.
+    ///
+    /// Start the node with an empty data directory first. After an interruption, repeat the command
+    /// to resume.
     Replace {
         /// The node's name and its peer listener.
         #[arg(value_name = "NAME=HOST:PORT")]
@@ -72,18 +78,18 @@ pub(crate) enum NodeCommand {
         #[command(flatten)]
         trust: Trust,
     },
-    /// Write a join token: a new machine that has this file gets into the domain, and nobody has to read its start
-    /// code. For orchestrators.
+    /// Create a join token, so that an orchestrator can add a node without reading its start code.
     Token {
         /// The node's name, as in its certificate.
         name: NodeName,
-        /// The new file. Whoever has it, and the certificate of the node, can become this node once.
+        /// The file to create. Anyone with the file and the node's certificate can join as the
+        /// node, once.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// A file with an operator share, which approves this and is not sent anywhere; repeat for k of them.
+        /// Approve with the operator share in this file; repeat for k shares. Shares are not sent.
         #[arg(long = "share-file", value_name = "FILE")]
         share_files: Vec<PathBuf>,
-        /// How long the token counts, 1 to 168 hours.
+        /// The validity period of the join token, 1 to 168 hours.
         #[arg(long, value_name = "HOURS", default_value = "24")]
         valid_hours: Hours,
     },
@@ -91,7 +97,7 @@ pub(crate) enum NodeCommand {
     List,
 }
 
-/// Why the new machine may have a share of the root key.
+/// The proof that a new machine may receive a share of the root key.
 #[derive(Debug, Args)]
 pub(crate) struct Trust {
     #[command(flatten)]
@@ -177,7 +183,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
     }
 }
 
-/// The arguments of `conclave operator deal` mean something only with `--compromised`.
+/// Restricts the options borrowed from `conclave operator deal` to `--compromised`.
 fn only_after_theft(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "shares_out" | "share_files" | "approvals" => arg.required(false).requires("compromised"),
@@ -185,7 +191,7 @@ fn only_after_theft(arg: Arg) -> Arg {
     }
 }
 
-/// The client at the first endpoint that another node than `name` answers.
+/// Pins the client to the first reachable endpoint that does not belong to the node `name`.
 async fn first_but(client: &Client, name: &NodeName) -> Result<Client, CliError> {
     for endpoint in client.endpoints() {
         let client = client.at(endpoint)?;

@@ -1,5 +1,5 @@
-//! `conclave operator`: founding, unsealing and sealing, new keys and shares. All but `init` and
-//! `rotate-root` are for one node alone, the first endpoint.
+//! `conclave operator`: initializes the cluster, unseals and seals nodes, and replaces keys and
+//! shares. The rotations may use any endpoint; the other commands address the first endpoint.
 
 use std::{
     io::{self, IsTerminal, Write},
@@ -34,16 +34,16 @@ use crate::{
 const SHARE_BYTES_MAX: usize = 4096;
 const SHARE_HINT: &str = "give a file that `conclave operator init` wrote";
 
-/// How many mistyped shares are asked for again.
+/// The number of mistyped shares after which the prompt gives up.
 const TYPING_ERRORS_MAX: u32 = 5;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum OperatorCommand {
-    /// Found the cluster: write the operators' shares, then commit.
+    /// Initialize a new cluster and write the operator shares.
     Init(InitArgs),
-    /// Give operator shares to one node, from files or typed in.
+    /// Unseal the node at the first endpoint with operator shares.
     Unseal {
-        /// A file with one share; repeat for several. Without any, shares are asked for.
+        /// A file with one share; repeat for several. By default, the command prompts for shares.
         #[arg(long = "share-file", value_name = "FILE")]
         share_files: Vec<PathBuf>,
         #[command(flatten)]
@@ -51,35 +51,38 @@ pub(crate) enum OperatorCommand {
     },
     /// Approve an action with your operator share, for the person who runs the command.
     Approve(ApproveArgs),
-    /// Seal one node: it wipes its keys and takes no part until it is unsealed. One with an HSM stays sealed until it is
-    /// restarted, or `unseal` is called for it.
+    /// Seal the node at the first endpoint.
+    ///
+    /// The node wipes its keys from memory and stops participating. A node with an HSM also stays
+    /// sealed, until a restart or `conclave operator unseal`.
     Seal,
-    /// Make a new root key and deal it to all nodes.
+    /// Generate a new root key and deal its shares to all nodes.
     RotateRoot,
-    /// Make new operator shares in place of the present ones. k holders of present shares must approve.
+    /// Replace the operator shares. Needs the approval of k current shares.
     Deal(DealArgs),
-    /// Open one node with operator shares alone, when no node's share can be had; then deal anew with
-    /// `conclave operator rotate-root`. A node that was made by `conclave recover begin` becomes the
-    /// domain's only member with it.
+    /// Open a node with operator shares alone, when the node shares are lost.
+    ///
+    /// Afterwards, deal new node shares with `conclave operator rotate-root`. A node created by
+    /// `conclave recover begin` becomes the only member of the domain.
     Recover {
-        /// A file with one share; repeat for k of them.
+        /// A file with one share; repeat for k shares.
         #[arg(long = "share-file", value_name = "FILE", required = true)]
         share_files: Vec<PathBuf>,
         #[command(flatten)]
         start_codes: StartCodes,
     },
-    /// Put a new domain key to use; records are sealed again under it in the background.
+    /// Rotate the domain key. Records are re-encrypted in the background.
     RotateDomainKey,
-    /// Show how one node stands.
+    /// Show the state of the node at the first endpoint.
     Status,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
-    /// A founding node and its peer listener; repeat for each.
+    /// An initial member and its peer listener; repeat for each node.
     #[arg(long = "member", value_name = "NAME=HOST:PORT", required = true)]
     members: Vec<Member>,
-    /// The first domain's name, which stands where AWS ARNs have a region.
+    /// The name of the first domain, used as the region in ARNs.
     #[arg(long, default_value = "local")]
     domain: String,
     /// The account in ARNs: 12 digits.
@@ -91,7 +94,6 @@ pub(crate) struct InitArgs {
     made: MadeArgs,
 }
 
-/// How new operator shares are made.
 #[derive(Debug, Args)]
 pub(crate) struct DealArgs {
     #[command(flatten)]
@@ -102,23 +104,23 @@ pub(crate) struct DealArgs {
     made: MadeArgs,
 }
 
-/// The operator shares that are made.
+/// The number and the destination of new operator shares.
 #[derive(Debug, Args)]
 struct MadeArgs {
-    /// How many operator shares to make, and how many of them unseal.
+    /// Generate M operator shares, of which any K unseal a node.
     #[arg(long, value_name = "K-of-M", default_value = "3-of-5")]
     shares: Shares,
-    /// The folder to write the shares to: operator-share-1 and so on.
+    /// The directory for the share files: operator-share-1 and so on.
     #[arg(long, value_name = "DIR", required = true)]
     shares_out: Option<PathBuf>,
-    /// Encrypt each share to an operator, by age: operator-share-1.age to the first recipient given, and so
-    /// on. One for each share, or none.
+    /// Encrypt the shares with age: operator-share-1.age to the first recipient, and so on. Give
+    /// one recipient for each share, or none.
     #[arg(long = "recipient", value_name = "age1…")]
     recipients: Vec<Recipient>,
 }
 
 impl MadeArgs {
-    /// The folder for the shares, which the command line cannot be without.
+    /// The value of `--shares-out`, which clap requires whenever shares are generated.
     fn folder(&self) -> &Path {
         self.shares_out.as_deref().unwrap_or(Path::new("."))
     }
@@ -203,8 +205,8 @@ async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
     })
 }
 
-/// The shares are on disk before anything is committed: a cluster whose operators hold nothing
-/// could never be opened again.
+/// Initializes the cluster. The shares are written to disk before the commit, because a cluster
+/// without operator shares could never be unsealed again.
 async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliError> {
     let paths = share_paths(&args.made)?;
 
@@ -227,7 +229,8 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
         Ok(reply) => reply,
         Err(error) => return Err(explain_commit(app, error, args.made.folder(), &domain_id)),
     };
-    // Another machine may have answered the last call. It can neither know the domain id, nor prove to be open.
+    // An impostor may have responded to the commit. An impostor neither knows the domain id nor can
+    // prove to be open.
     let domain =
         domain_id.parse().map_err(|error: DomainIdError| CliError::Usage(error.to_string()))?;
     let open = app.client_in(domain)?;
@@ -275,7 +278,8 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
     })
 }
 
-/// Nobody can tell whether the shares count, so they stay: an answer to `status` may be old, or come from another machine.
+/// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a
+/// status response may be stale or come from an impostor.
 fn explain_commit(app: &App, error: ClientError, folder: &Path, domain_id: &str) -> CliError {
     app.say(&format!(
         "Keep the shares in {0}: if the cluster is founded, no others open it. Run the command again with another folder. If \
@@ -287,8 +291,10 @@ fn explain_commit(app: &App, error: ClientError, folder: &Path, domain_id: &str)
     error.into()
 }
 
-/// Makes new operator shares, and removes a compromised node with the same change. The new shares are on disk before they
-/// count, as at the founding. `client` calls one node, whose start code is known: a thief can answer in place of a node.
+/// Replaces the operator shares, and removes the `compromised` node in the same change.
+///
+/// The new shares are written to disk before the commit. `client` must be pinned to a node with a
+/// known start code, because an attacker can impersonate a node.
 pub(crate) async fn deal(
     app: &App,
     client: &Client,
@@ -367,7 +373,7 @@ pub(crate) async fn deal(
     })
 }
 
-/// What operators do after the removal of a compromised node.
+/// Prints the next steps after the removal of a compromised node.
 fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) -> io::Result<()> {
     writeln!(
         out,
@@ -390,7 +396,7 @@ fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) ->
     dealt.known_keys.iter().try_for_each(|key| writeln!(out, "{key}"))
 }
 
-/// Where shares are to be written. None of the files may be there.
+/// Creates the directory and returns the paths for the shares. Fails if a file already exists.
 fn share_paths(made: &MadeArgs) -> Result<Vec<PathBuf>, CliError> {
     let (MadeArgs { shares, recipients, .. }, folder) = (made, made.folder());
     let given = recipients.len();

@@ -1,4 +1,4 @@
-//! `conclave pki`: the cluster's authority and the certificates that it issues. All offline.
+//! `conclave pki`: creates the cluster's CA and issues certificates. All commands work offline.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,22 +24,23 @@ const PEM_HINT: &str = "give a PEM file";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PkiCommand {
-    /// Make a cluster's certificate authority: ca.pem and ca.key.
+    /// Create the CA of a cluster: ca.pem and ca.key.
     Init(InitArgs),
-    /// Make a private key and a request for its certificate: NAME.key and NAME.csr. Run this on the machine that
-    /// uses the key, so that the key never travels.
+    /// Generate a private key and a certificate request: NAME.key and NAME.csr.
+    ///
+    /// Run the command on the machine that uses the key, so that the key is never copied.
     Request {
         /// The client's or node's name.
         name: String,
-        /// The folder to write to.
+        /// The directory to write to.
         #[arg(long, default_value = ".")]
         dir: PathBuf,
     },
     /// Issue a certificate: NAME.pem, and NAME.key unless a request is given.
     Issue(IssueArgs),
-    /// Put several authorities of one cluster into one file, to be trusted while one replaces the other.
+    /// Combine several CA certificates of a cluster, to trust all of them during a CA rotation.
     Bundle(BundleArgs),
-    /// Show what stands in a certificate file; nothing is verified.
+    /// Show the contents of a certificate file, without verification.
     Inspect {
         /// A PEM file.
         file: PathBuf,
@@ -48,47 +49,47 @@ pub(crate) enum PkiCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
-    /// The cluster's name; its certificates are good for this cluster alone.
+    /// The name of the cluster. Certificates are valid only in this cluster.
     #[arg(long, value_name = "NAME")]
     cluster: ClusterName,
-    /// The folder to write to; made if it is not there.
+    /// The directory to write to; created if missing.
     #[arg(long)]
     dir: PathBuf,
-    /// How long the authority is valid.
+    /// The validity period of the CA.
     #[arg(long, default_value_t = 3650, value_parser = days())]
     days: u32,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct IssueArgs {
-    /// For whom: a client calls the API, a node serves it.
+    /// The type of certificate: clients call the API, nodes serve the API.
     #[arg(value_enum)]
     kind: IssueKind,
     /// The client's or node's name.
     name: String,
-    /// The folder of ca.pem and ca.key.
+    /// The directory with ca.pem and ca.key.
     #[arg(long)]
     dir: PathBuf,
-    /// The folder to write to, if not that of the authority.
+    /// The directory to write to; the directory of the CA by default.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// The request of `conclave pki request`, whose key is to be certified.
+    /// A certificate request from `conclave pki request`.
     #[arg(long, value_name = "FILE")]
     request: Option<PathBuf>,
     /// A DNS name or address that clients reach the node by; repeat for several.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// How long the certificate is valid.
+    /// The validity period of the certificate.
     #[arg(long, default_value_t = 365, value_parser = days())]
     days: u32,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct BundleArgs {
-    /// The authorities' certificates: ca.pem of each.
+    /// The ca.pem of a CA; repeat for each CA.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The file to write or replace, whole or not at all.
+    /// The file to write. An existing file is replaced atomically.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
@@ -135,7 +136,7 @@ fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
 }
 
 fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
-    // Any name that a client or a node may have also names a file.
+    // A valid client or node name is also a safe file name.
     let _: PrincipalName = name.parse()?;
     let requested = new_request()?;
     let (csr, key) = (dir.join(format!("{name}.csr")), dir.join(format!("{name}.key")));
@@ -230,7 +231,8 @@ fn show(app: &App, file: &Path) -> Result<(), CliError> {
     })
 }
 
-/// The key first: a certificate without its key would stand in the way of the next try.
+/// Writes a private key and its certificate or request. The key comes first, because a leftover
+/// certificate would block the next attempt.
 fn write_pair(
     public_pem: &str,
     key_pem: &PrivateKeyPem,
@@ -239,7 +241,7 @@ fn write_pair(
 ) -> Result<(), CliError> {
     write_private(key, key_pem.expose().as_bytes())?;
     write_public(public, public_pem.as_bytes()).inspect_err(|_| {
-        // The key of no certificate is of no use to anybody.
+        // The key is useless without its certificate.
         let _ = std::fs::remove_file(key);
     })?;
     Ok(())

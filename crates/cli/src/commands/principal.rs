@@ -1,4 +1,4 @@
-//! `conclave principal`: who may call, and in which roles.
+//! `conclave principal`: manages principals and their roles.
 
 use clap::{Subcommand, ValueEnum};
 use conclave_pki::PrincipalName;
@@ -16,32 +16,32 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrincipalCommand {
-    /// Let the holder of a client certificate with this name in.
+    /// Create a principal for a client certificate.
     Create {
         /// The name in the certificate (`conclave pki issue client NAME`).
         name: PrincipalName,
-        /// What it may do; repeat for several.
+        /// A role of the principal; repeat for several.
         #[arg(long = "role", value_enum, required = true)]
         roles: Vec<Role>,
     },
     /// List principals.
     List,
-    /// Shut a principal out, at once and everywhere.
+    /// Remove a principal. Takes effect on all nodes at once.
     Remove {
-        /// Its name.
+        /// The name of the principal.
         name: PrincipalName,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// Nodes, seals and principals.
+    /// Manages nodes, seals and principals.
     Operator,
-    /// Keys, but not their use.
+    /// Manages keys, but cannot use them.
     KeyAdministrator,
-    /// The use of keys.
+    /// Uses keys to encrypt, decrypt and sign.
     KeyUser,
-    /// The audit log.
+    /// Reads the audit log.
     Auditor,
 }
 

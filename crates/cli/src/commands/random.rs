@@ -11,10 +11,10 @@ use crate::{app::App, error::CliError, files, output::revision};
 
 #[derive(Debug, Args)]
 pub(crate) struct RandomArgs {
-    /// How many.
+    /// The number of bytes, 1 to 1024.
     #[arg(long, value_parser = clap::value_parser!(i32).range(1..=1024))]
     bytes: i32,
-    /// Where to write them raw, for you alone to read; by default hex to standard output.
+    /// The file for the raw bytes, written with mode 600; hex on standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

@@ -1,4 +1,5 @@
-//! `conclave re-encrypt`: another key or context, and no plaintext outside the cluster.
+//! `conclave re-encrypt`: changes the key or context of a ciphertext. The plaintext never leaves
+//! the cluster.
 
 use std::path::PathBuf;
 
@@ -18,10 +19,10 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ReEncryptArgs {
-    /// The key to encrypt under.
+    /// The new key: an id, an ARN, or an alias with or without `alias/`.
     #[arg(long, value_name = "KEY")]
     to: String,
-    /// A pair of the encryption context that it was encrypted with; repeat for several.
+    /// A pair of the original encryption context; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     context: Vec<Pair>,
     /// A pair of the new encryption context; repeat for several.
@@ -30,7 +31,7 @@ pub(crate) struct ReEncryptArgs {
     /// The ciphertext; standard input by default.
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// Where to write the new ciphertext; standard output by default.
+    /// The file for the new ciphertext; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }

@@ -1,6 +1,6 @@
-//! `conclave recover`: when a majority of the voters is lost for good, what one disk or a snapshot
-//! still holds, and a data folder made from it. Neither calls a cluster; `conclave operator recover`
-//! opens what is made.
+//! `conclave recover`: builds a data directory from one disk or a snapshot, after the permanent
+//! loss of a majority. The commands work offline; `conclave operator recover` then opens the new
+//! node.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
@@ -21,22 +21,22 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RecoverCommand {
-    /// Say what a disk or a snapshot holds, and what would be lost.
+    /// Show the state on a disk or in a snapshot, and the losses of a recovery.
     Inspect(SourceArgs),
-    /// Make the data folder of a node that leads the domain alone. The source is only read.
+    /// Create the data directory for a new single-node cluster. The source is not modified.
     Begin(BeginArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceArgs {
-    /// The data folder of a node that is stopped.
+    /// The data directory of a stopped node.
     #[arg(long, value_name = "DIR", required_unless_present = "snapshot")]
     data_dir: Option<PathBuf>,
-    /// A snapshot file of the domain, where no disk is left.
+    /// A snapshot file of the domain, if no disk is left.
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     snapshot: Option<PathBuf>,
-    /// The folder with the audit history that the snapshot names; by default `audit` beside the
-    /// snapshot's own folder.
+    /// The directory with the snapshot's audit log; by default `audit` next to the snapshot's
+    /// directory.
     #[arg(long, value_name = "DIR", requires = "snapshot")]
     audit_dir: Option<PathBuf>,
 }
@@ -45,15 +45,14 @@ pub(crate) struct SourceArgs {
 pub(crate) struct BeginArgs {
     #[command(flatten)]
     source: SourceArgs,
-    /// The configuration of the node that is to lead: its data_dir is where the folder is made.
+    /// The configuration of the new node. The command creates the configured data_dir.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// A file with an operator share; repeat for k of them. The shares stay on this machine, and show that nobody changed
-    /// the disk while its node was stopped.
+    /// A file with an operator share; repeat for k shares. The shares stay on this machine, and
+    /// prove that the disk was not modified while the node was stopped.
     #[arg(long = "share-file", value_name = "FILE", required = true)]
     share_files: Vec<PathBuf>,
-    /// Do not ask: the other nodes' disks are destroyed or out of reach for good, and what is lost may
-    /// be lost.
+    /// Confirm without a prompt that the other disks are permanently gone, and accept the losses.
     #[arg(long)]
     yes: bool,
 }
@@ -87,7 +86,7 @@ async fn inspect(app: &App, source: &From) -> Result<Statement, CliError> {
     stated.map_err(|error| CliError::NotDone(error.to_string()))
 }
 
-/// The loss is stated before anything is made, also to whoever does not want to be asked.
+/// Creates the data directory. The losses are printed first, even with `--yes`.
 async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
     let shares = read_shares(&args.share_files)?;

@@ -1,4 +1,4 @@
-//! `conclave key rotation`: rotation that comes by itself, and the versions that came of all rotations.
+//! `conclave key rotation`: manages automatic rotation and lists key versions.
 
 use clap::Subcommand;
 use conclave_proto::v1::{
@@ -17,15 +17,15 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RotationCommand {
-    /// Rotate a key every so many days.
+    /// Enable automatic rotation.
     Enable {
         #[command(flatten)]
         key: KeyArg,
-        /// How many days.
+        /// The rotation period, 90 to 2560 days.
         #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(i32).range(90..=2560))]
         days: i32,
     },
-    /// Rotate it no more; what was encrypted goes on decrypting.
+    /// Disable automatic rotation. Older versions still decrypt.
     Disable(KeyArg),
     /// Show whether and when a key is rotated.
     Status(KeyArg),

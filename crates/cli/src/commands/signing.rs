@@ -1,4 +1,4 @@
-//! `conclave key public-key`, `sign`, `verify`, `mac`, `verify-mac`: what key pairs and MAC keys are for.
+//! `conclave key public-key`, `sign`, `verify`, `mac` and `verify-mac`.
 
 use std::path::{Path, PathBuf};
 
@@ -18,19 +18,19 @@ use crate::{
     output::{Format, with_meta},
 };
 
-/// Longer ones are hashed first.
+/// The advice for a message that is too long.
 const HINT: &str = "hash it and sign the hash: --message-type DIGEST";
-/// Longest signature or MAC, in bytes.
+/// The maximum size of a signature or MAC.
 const SIGNATURE_BYTES_MAX: usize = 6144;
 
 #[derive(Debug, Args)]
 pub(crate) struct PublicKeyArgs {
     #[command(flatten)]
     key: KeyArg,
-    /// Where to write it; standard output by default.
+    /// The file for the public key; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// DER instead of PEM.
+    /// Write DER instead of PEM.
     #[arg(long)]
     der: bool,
 }
@@ -39,7 +39,7 @@ pub(crate) struct PublicKeyArgs {
 pub(crate) struct SignArgs {
     #[command(flatten)]
     key: KeyArg,
-    /// The algorithm, as AWS KMS names it: ECDSA_SHA_256, RSASSA_PSS_SHA_256, ED25519_SHA_512 ...
+    /// The AWS KMS signing algorithm: ECDSA_SHA_256, RSASSA_PSS_SHA_256, ED25519_SHA_512, …
     #[arg(long)]
     algorithm: String,
     /// RAW (the message itself), DIGEST (its hash) or EXTERNAL_MU.
@@ -54,7 +54,7 @@ pub(crate) struct SignArgs {
 pub(crate) struct MacArgs {
     #[command(flatten)]
     key: KeyArg,
-    /// The algorithm, as AWS KMS names it: HMAC_SHA_256 ...
+    /// The AWS KMS MAC algorithm, such as HMAC_SHA_256.
     #[arg(long)]
     algorithm: String,
     /// The message; standard input by default.
@@ -62,18 +62,16 @@ pub(crate) struct MacArgs {
     input: Option<PathBuf>,
 }
 
-/// Where a signature or a MAC is written.
 #[derive(Debug, Args)]
 pub(crate) struct Out {
-    /// Where to write it; standard output by default.
+    /// The file for the signature or MAC; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 
-/// Where it is read from.
 #[derive(Debug, Args)]
 pub(crate) struct Given {
-    /// The file that holds it.
+    /// The file with the signature or MAC.
     #[arg(long, value_name = "FILE")]
     signature: PathBuf,
 }
@@ -161,7 +159,7 @@ pub(crate) async fn verify_mac(app: &App, args: MacArgs, given: Given) -> Result
     app.show(&with_meta(json, &reply), |out| writeln!(out, "the MAC is valid"))
 }
 
-/// To a file if one is named; else the bytes themselves for people, or JSON for scripts.
+/// Writes `bytes` to the file `out`, or to stdout. With `--output json`, stdout gets only `json`.
 fn write(
     app: &App,
     out: Option<&Path>,

@@ -1,4 +1,4 @@
-//! `conclave status`: how the cluster stands, as far as the answering node can see.
+//! `conclave status`: the health of the cluster, as seen by the responding node.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::{
     time::{utc, utc_secs},
 };
 
-/// How long an open node may take to answer. The node itself waits up to 2 s for the other nodes, and as long for an earlier
-/// caller.
+/// The timeout for the status of an open node. The node itself waits up to 2 s for the other nodes,
+/// and up to 2 s for an earlier caller.
 const OPEN_ANSWER_MAX: Duration = Duration::from_secs(5);
-/// The next endpoint is asked after this wait. A healthy cluster usually answers sooner.
+/// The delay before the next endpoint is tried. A healthy cluster usually responds sooner.
 const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 
 /// Prints the status of all nodes.
@@ -53,7 +53,7 @@ pub(crate) async fn ask(
     Ok((status, is_proven))
 }
 
-/// The members as an open node knows them, with a warning if the list may be old.
+/// Fetches the members from an open node, and warns if the list may be stale.
 pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
     let request = StatusRequest { local_only: false };
     let status = match app.wait("asking", ask_open_nodes(client, request)).await {
@@ -66,8 +66,8 @@ pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus
     Ok(status.nodes)
 }
 
-/// The first answer of a node with a quorum, or else the best other answer. A node that is cut off knows nothing about the
-/// majority, so its answer counts only after all endpoints were asked.
+/// Returns the first response from a node with a quorum, or else the best other response. An
+/// isolated node knows nothing about the majority, so its response is the last resort.
 async fn ask_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
     let open = client.only_open().with_timeout(client.timeout().min(OPEN_ANSWER_MAX));
     let endpoints = client.endpoints().take(if request.local_only { 1 } else { usize::MAX });
@@ -117,7 +117,7 @@ fn explain_no_quorum(status: &StatusResponse) -> String {
         ("sealed", "Unseal these nodes"),
         ("open", "Check the peer connections of these nodes in both directions"),
     ] {
-        // A false node must not put its own advice into the message.
+        // An impostor must not inject its own advice into the message.
         let names = voters().filter(|node| node.state == state).map(|node| node.id.as_str());
         let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
         if !names.is_empty() {
@@ -163,7 +163,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
     })
 }
 
-/// How many nodes may stop before the domain does; empty if the leader does not answer.
+/// The number of nodes that may stop without an outage. Empty if the leader does not respond.
 fn spare_voters(status: &StatusResponse) -> String {
     match status.spare_voters {
         Some(0) => "none: open a sealed node before another one stops".to_owned(),
@@ -171,7 +171,7 @@ fn spare_voters(status: &StatusResponse) -> String {
     }
 }
 
-/// The share epoch, and the pending one with whom it waits for.
+/// Describes the current share epoch, and the nodes that a pending epoch waits for.
 fn share_epoch(status: &StatusResponse) -> String {
     match status.pending_epoch {
         0 => status.share_epoch.to_string(),
@@ -183,7 +183,7 @@ fn share_epoch(status: &StatusResponse) -> String {
     }
 }
 
-/// Which is in use, and what is still under older ones.
+/// Describes the current domain key and the progress of re-encryption.
 fn domain_key(status: &StatusResponse) -> String {
     let StatusResponse { domain_key, domain_key_since_ms, older_domain_keys, .. } = status;
     let since = match domain_key_since_ms {
@@ -201,7 +201,7 @@ fn domain_key(status: &StatusResponse) -> String {
     format!("{domain_key}{since}; {} not retired yet, {left}", older.join(", "))
 }
 
-/// The nodes as `status` and `node` list them.
+/// The table of nodes for `status` and `node add`.
 pub(crate) fn nodes_table(nodes: &[NodeStatus]) -> comfy_table::Table {
     let rows = nodes.iter().map(|node| {
         [
@@ -236,17 +236,16 @@ pub(crate) fn nodes_table(nodes: &[NodeStatus]) -> comfy_table::Table {
     table(header, rows)
 }
 
-/// The node's state in a word, or two.
+/// The state of a node, followed by "drained" if applicable.
 pub(crate) fn state(node: &NodeStatus) -> String {
     if node.drained { format!("{}, drained", node.state) } else { node.state.clone() }
 }
 
-/// When a certificate ends; empty where the node did not say.
+/// Formats the expiry of a certificate. Empty if the node reported none.
 fn until(not_after: i64) -> String {
     if not_after == 0 { String::new() } else { utc_secs(not_after) }
 }
 
-/// One node for scripts.
 pub(crate) fn node_json(node: &NodeStatus) -> Value {
     json!({
         "id": node.id,
@@ -306,7 +305,7 @@ fn to_json(status: &StatusResponse) -> Value {
 
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, state, unseal_progress, .. } = node;
-    // A false node must not put anything else into the command.
+    // An impostor must not inject arguments into the suggested command.
     let (id, endpoint): (NodeName, Endpoint) =
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
     (state == "sealed").then(|| {

@@ -1,4 +1,4 @@
-//! Founding and unsealing a development cluster, by the calls an operator would make.
+//! Initializes a development cluster with the same calls as an operator.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
@@ -13,14 +13,12 @@ use super::nodes::Nodes;
 use crate::error::CliError;
 use crate::start_codes::StartCodes;
 
-/// From the first process to the last open node.
+/// The time limit until all nodes are open.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-/// Between looks at what is waited for.
 const POLL: Duration = Duration::from_millis(50);
-/// Operator shares, and how many open the cluster.
 const SHARES: (u32, u32) = (5, 3);
 
-/// Founds the cluster, opens every node and lets the clients in.
+/// Initializes the cluster, waits until all nodes are open, and creates the principals.
 pub(super) async fn found(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let operator = client(layout, "operator")?;
@@ -64,7 +62,7 @@ pub(super) async fn found(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliE
         tokio::time::sleep(POLL).await;
     }
 
-    // Whoever founds is an operator and nothing else; the operator lets the others in.
+    // Init has created the principal `operator`, with that role only.
     let all = ROLES.map(str::to_owned).to_vec();
     for (name, roles) in
         ROLES[1..].iter().map(|role| (*role, vec![(*role).to_owned()])).chain([(ALL_ROLES, all)])
@@ -97,7 +95,7 @@ fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
     })?)
 }
 
-/// Gives up if a node has ended or time is up, with the end of its log.
+/// Fails if a node has exited or the deadline has passed. The error includes the last log lines.
 fn check(layout: &Layout, nodes: &mut Nodes, deadline: Instant) -> Result<(), CliError> {
     if let Some(name) = nodes.ended() {
         let log = layout.nodes.iter().find(|node| node.name == name).map(|node| node.log.as_path());

@@ -1,4 +1,4 @@
-//! The folder of a development cluster: certificates, configurations, and what clients read.
+//! The directory of a development cluster: certificates, node configurations and client files.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -18,40 +18,40 @@ use crate::error::CliError;
 
 /// The cluster's name in its certificates.
 const CLUSTER: &str = "dev";
-/// How long its certificates last, days.
+/// The validity period of all certificates.
 const DAYS: u32 = 30;
-/// A client for each role, and one that holds all four.
+/// Each role gets a principal of the same name.
 pub(super) const ROLES: [&str; 4] = ["operator", "key-administrator", "key-user", "auditor"];
-/// The client of `DIR/env`.
+/// The principal with all roles, used by `DIR/env`.
 pub(super) const ALL_ROLES: &str = "dev";
 
-/// One node to be started.
+/// The addresses and files of one node.
 pub(super) struct NodePlan {
     pub(super) name: String,
     pub(super) api: String,
     pub(super) peer: String,
     pub(super) config: PathBuf,
     pub(super) log: PathBuf,
-    /// What its process needs in its environment beside ours.
+    /// Additional environment variables for the node's process.
     pub(super) env: BTreeMap<&'static str, PathBuf>,
     data_dir: PathBuf,
 }
 
-/// Where everything is. `staging` holds what is not yet published.
+/// The paths of a development cluster. Client files stay in `staging` until the cluster is ready.
 pub(super) struct Layout {
     pub(super) nodes: Vec<NodePlan>,
     dir: PathBuf,
     staging: PathBuf,
-    /// The domain id and the audit key, once the domain is founded.
+    /// The domain id and the audit key, known after init.
     identity: std::sync::OnceLock<(String, String)>,
-    /// The nodes' own while this lives, whether they run or not.
+    /// Keeps the ports reserved, even while a node is down.
     _ports: Ports,
-    /// Removes a temporary folder at the end.
+    /// Removes a temporary directory on drop.
     _temporary: Option<tempfile::TempDir>,
 }
 
 impl Layout {
-    /// Lays everything out in a new or empty folder.
+    /// Writes the certificates and configurations into a new or empty directory.
     pub(super) fn create(
         dir: Option<&Path>,
         nodes: u16,
@@ -140,17 +140,17 @@ impl Layout {
         })
     }
 
-    /// Where the nodes show their start codes.
+    /// The files to which the nodes write their start codes.
     pub(super) fn start_code_files(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(|node| node.data_dir.with_file_name("start-code")).collect()
     }
 
-    /// Where the certificates are while nothing is published.
+    /// The directory of the certificates before [`Layout::publish`].
     pub(super) fn staged_pki(&self) -> PathBuf {
         self.staging.join("pki")
     }
 
-    /// Keeps the operators' shares, one a file.
+    /// Writes each operator share to a separate file.
     pub(super) fn keep_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), CliError> {
         for (number, share) in (1..).zip(shares) {
             let path =
@@ -160,12 +160,12 @@ impl Layout {
         Ok(())
     }
 
-    /// Keeps the audit verifier key for the environment.
+    /// Records the domain id and the audit verifier key for the client environment.
     pub(super) fn keep_identity(&self, domain_id: &[u8], audit_key: String) {
         let _ = self.identity.set((hex::encode(domain_id), audit_key));
     }
 
-    /// Renames everything that clients read into place.
+    /// Writes `env` and `cluster.json`, then renames all client files into place.
     pub(super) fn publish(&self, pids: &BTreeMap<String, u32>) -> Result<(), CliError> {
         let nodes: Vec<_> = self
             .nodes
@@ -196,7 +196,7 @@ impl Layout {
         fs::remove_dir(&self.staging).map_err(|error| file("remove", &self.staging, error))
     }
 
-    /// The environment of the client that holds every role.
+    /// The client environment for the principal with all roles.
     fn environment(&self) -> [(&'static str, String); 7] {
         let pki = self.dir.join("pki");
         let path = |name: String| pki.join(name).display().to_string();
@@ -216,7 +216,7 @@ impl Layout {
         ]
     }
 
-    /// A shell command with that environment and this binary on the PATH.
+    /// Builds a shell command with the client environment, and with this binary on the PATH.
     pub(super) fn shell(&self, command: &str) -> tokio::process::Command {
         let mut shell = tokio::process::Command::new("sh");
         shell.arg("-c").arg(command).envs(self.environment()).env("CONCLAVE_DEV_DIR", &self.dir);
@@ -231,7 +231,8 @@ impl Layout {
     }
 }
 
-/// One worker thread for each node, because all nodes share the processors of one machine.
+/// Renders a node's configuration. Each node gets one worker thread, because all nodes share the
+/// processors of one machine.
 fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\

@@ -1,7 +1,7 @@
-//! `conclave dev`: a throw-away cluster of real processes on loopback, founded and unsealed.
+//! `conclave dev`: a throw-away cluster of real processes on loopback, initialized and unsealed.
 //!
-//! It starts no dead node again, and its children die with it, however it dies. What a client
-//! needs is renamed into place only once the cluster serves; then it prints `ready`.
+//! Dead nodes are not restarted, and the nodes never outlive the `dev` process. Once the cluster
+//! serves, the command renames the client files into place and prints `ready`.
 
 mod found;
 mod layout;
@@ -22,29 +22,30 @@ use self::nodes::Nodes;
 use self::tokens::DevSeal;
 use crate::error::CliError;
 
-/// Flags of `conclave dev`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevArgs {
-    /// A new or empty folder for everything; by default a temporary one, removed at the end.
+    /// A new or empty directory for the cluster; connect a shell with `. DIR/env`. By default, a
+    /// temporary directory is used and removed at the end.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
-    /// What the nodes wrap their shares with; pkcs11 makes a SoftHSM token for each.
+    /// The protection of the node shares.
     #[arg(long, value_enum, default_value = "operator")]
     seal: DevSeal,
-    /// Run this through the shell once the cluster serves, then stop with its exit status.
+    /// Run a shell command against the cluster, then stop with the command's exit status.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
 }
 
 /// Runs the cluster until Ctrl-C, SIGTERM, or the end of `--exec`.
 ///
-/// The runtime has one thread, this one: a child's death signal follows the thread that made it.
+/// The runtime uses only the main thread, because Linux sends the parent-death signal when the
+/// *thread* that spawned a child exits.
 pub(crate) fn run(args: &DevArgs) -> Result<ExitCode, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()

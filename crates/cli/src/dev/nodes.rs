@@ -1,4 +1,4 @@
-//! The node processes: started once, never again, and ended with this one.
+//! Starts and stops the node processes of a development cluster.
 
 use std::collections::BTreeMap;
 use std::fs::OpenOptions;
@@ -11,16 +11,16 @@ use tokio::process::{Child, Command};
 use super::layout::Layout;
 use crate::error::CliError;
 
-/// How long nodes may take to stop before they are killed.
+/// The time between SIGTERM and SIGKILL.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The children.
+/// The child processes, by node name.
 pub(super) struct Nodes {
     running: BTreeMap<String, Child>,
 }
 
 impl Nodes {
-    /// Starts every node. Called on the one thread that lives as long as this process.
+    /// Starts every node. The calling thread must live as long as the process.
     pub(super) fn start(layout: &Layout) -> Result<Self, CliError> {
         let binary = std::env::current_exe().map_err(CliError::Runtime)?;
         let mut running = BTreeMap::new();
@@ -37,7 +37,7 @@ impl Nodes {
                 .stdout(Stdio::null())
                 .stderr(log)
                 .kill_on_drop(true)
-                // Ctrl-C is for `dev`, which then stops the nodes in order.
+                // Only `dev` receives Ctrl-C, and then stops the nodes gracefully.
                 .process_group(0)
                 .spawn()
                 .map_err(CliError::Runtime)?;
@@ -51,13 +51,13 @@ impl Nodes {
         self.running.iter().filter_map(|(name, child)| Some((name.clone(), child.id()?))).collect()
     }
 
-    /// The name of a node that has ended, if any.
+    /// Returns the name of a node that has exited, if any.
     pub(super) fn ended(&mut self) -> Option<String> {
         let ended = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
         self.running.iter_mut().find_map(|(name, child)| ended(child).then(|| name.clone()))
     }
 
-    /// Collects nodes that end, for ever.
+    /// Reaps exited nodes. Never returns.
     pub(super) async fn reap(&mut self) -> Result<ExitCode, CliError> {
         loop {
             self.running.retain(|_, child| matches!(child.try_wait(), Ok(None)));
@@ -65,7 +65,7 @@ impl Nodes {
         }
     }
 
-    /// Stops every node, in order if they will.
+    /// Stops every node with SIGTERM, or with SIGKILL after [`STOP_TIMEOUT`].
     pub(super) async fn stop(&mut self) {
         for child in self.running.values() {
             if let Some(pid) =

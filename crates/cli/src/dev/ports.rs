@@ -1,9 +1,8 @@
-//! Ports for nodes on loopback that stay theirs while they are down.
+//! Reserves loopback ports for nodes, so that a stopped node can restart on the same ports.
 //!
-//! They lie outside the range from which the kernel gives ports to connections going out, so none of
-//! those takes one while its node is stopped. A claim keeps other clusters off: an abstract socket
-//! named after the port, which ends with the process that holds it, however that ends. The tests'
-//! harness includes this file for the nodes that it adds itself.
+//! The ports are outside the ephemeral range, so outgoing connections never take them. An abstract
+//! Unix socket named after each port keeps other clusters away, and disappears with its process
+//! even after a crash. The test harness includes this file for additional nodes.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -12,29 +11,28 @@ use std::ops::Range;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixListener};
 
-/// Where Linux keeps the range of ports for connections going out.
+/// The range of ports that Linux assigns to outgoing connections.
 const EPHEMERAL: &str = "/proc/sys/net/ipv4/ip_local_port_range";
-/// That range as Linux has it, where the file cannot be read.
+/// The Linux default, used if the file cannot be read.
 pub(super) const EPHEMERAL_DEFAULT: Range<u32> = 32_768..61_000;
-/// Below this are ports that daemons are known by.
+/// Lower ports are left to well-known services.
 const FIRST: u32 = 10_000;
 /// One more than the highest port.
 const END: u32 = 1 << 16;
-/// Fewer ports than this are no choice.
+/// The minimum size of a range to choose from.
 const ENOUGH: u32 = 1_000;
 
-/// Ports, claimed as long as this is there.
+/// Distinct ports, reserved until the value is dropped.
 pub(crate) struct Ports {
-    /// All different.
     pub(crate) numbers: Vec<u16>,
     _claims: Vec<UnixListener>,
 }
 
 impl Ports {
-    /// Ports that nobody listens at and nobody has claimed.
+    /// Reserves ports that are neither in use nor reserved.
     ///
     /// # Errors
-    /// If there are not so many.
+    /// If fewer than `count` ports are free.
     pub(crate) fn claim(count: usize) -> io::Result<Self> {
         let ephemeral = std::fs::read_to_string(EPHEMERAL).ok();
         let ephemeral = ephemeral.and_then(|text| parse(&text)).unwrap_or(EPHEMERAL_DEFAULT);
@@ -42,7 +40,7 @@ impl Ports {
     }
 
     pub(super) fn claim_in(range: Range<u32>, count: usize) -> io::Result<Self> {
-        // From a random place on: who starts at the same time rarely meets.
+        // A random start makes collisions between concurrent clusters rare.
         let span = range.end - range.start;
         let begin = (RandomState::new().hash_one(()) % u64::from(span)) as u32;
         let ports = (0..span).map(|step| range.start + (begin + step) % span);
@@ -65,20 +63,19 @@ fn claim(port: u16) -> io::Result<UnixListener> {
     UnixListener::bind_addr(&SocketAddr::from_abstract_name(name)?)
 }
 
-/// The ports that the kernel gives to nobody who has not asked for them: below those that it gives, or
-/// above if there is no room.
+/// Returns the ports below the ephemeral range, or above the range if there is no room below.
 pub(super) fn lasting(ephemeral: &Range<u32>) -> Range<u32> {
     if ephemeral.start >= FIRST + ENOUGH {
         FIRST..ephemeral.start
     } else if ephemeral.end + ENOUGH <= END {
         ephemeral.end.max(FIRST)..END
     } else {
-        // It gives nearly all of them: the lower ones are as good as any.
+        // Nearly all ports are ephemeral, so no choice is safe.
         FIRST..END
     }
 }
 
-/// First and last, in decimal.
+/// Parses the first and the last port of `ip_local_port_range`.
 pub(super) fn parse(text: &str) -> Option<Range<u32>> {
     let mut numbers = text.split_whitespace().map(|number| number.parse::<u16>().ok());
     let (first, last) = (numbers.next()??, numbers.next()??);

@@ -1,4 +1,5 @@
-//! Tests of `ports`, apart from it: the harness of the other tests includes that file.
+//! Unit tests of `ports.rs`. They have a separate file because the test harness includes
+//! `ports.rs`.
 
 use std::net::{Ipv4Addr, TcpListener};
 
@@ -20,7 +21,7 @@ fn they_lie_where_the_kernel_gives_none() {
     }
 }
 
-/// Nobody gets a port twice while the first has it, whether its node listens or is down.
+/// A reservation holds whether or not a node listens on the port.
 #[test]
 fn a_port_is_claimed_once_at_a_time() {
     let range = lasting(&EPHEMERAL_DEFAULT);

@@ -1,4 +1,4 @@
-//! Tokens of SoftHSM for `--seal pkcs11`: one for each node, in a folder of its own.
+//! Creates a SoftHSM token for each node, for `--seal pkcs11`.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,7 +9,7 @@ use conclave_pki::{write_private, write_public};
 
 use crate::error::CliError;
 
-/// Where distributions put SoftHSM's module.
+/// The paths of the SoftHSM module in common distributions.
 const MODULES: [&str; 4] = [
     "/usr/lib/softhsm/libsofthsm2.so",
     "/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so",
@@ -19,30 +19,30 @@ const MODULES: [&str; 4] = [
 const INSTALL: &str =
     "--seal pkcs11 needs SoftHSM 2; install it (Debian: apt-get install softhsm2)";
 
-/// What the nodes wrap their shares with.
+/// The key that encrypts a node's share.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(super) enum DevSeal {
-    /// A key that the operators' shares make.
+    /// A key restored from the operator shares.
     Operator,
-    /// A key in a token of SoftHSM, one token a node.
+    /// A key in a separate SoftHSM token for each node.
     Pkcs11,
 }
 
-/// SoftHSM, as it is installed here.
+/// The local SoftHSM installation.
 pub(super) struct SoftHsm {
     module: PathBuf,
 }
 
-/// One node's token.
+/// The settings that connect a node to its HSM token.
 pub(super) struct Token {
-    /// What `SOFTHSM2_CONF` has to name for the node.
+    /// The value of `SOFTHSM2_CONF` for the node.
     pub(super) softhsm2_conf: PathBuf,
-    /// What goes into its configuration.
+    /// The `[seal]` section of the node's configuration.
     pub(super) section: String,
 }
 
 impl SoftHsm {
-    /// Finds the module and `softhsm2-util`, before anything is written.
+    /// Locates the module and `softhsm2-util`. Writes no files.
     pub(super) fn find() -> Result<Self, CliError> {
         let module = MODULES.iter().map(PathBuf::from).find(|path| path.exists());
         let util = Command::new("softhsm2-util").arg("--version").output();
@@ -52,7 +52,7 @@ impl SoftHsm {
         }
     }
 
-    /// Makes a token and everything it needs in a new folder.
+    /// Creates an HSM token, its configuration and its PIN file in a new directory.
     pub(super) fn make_token(&self, folder: &Path, label: &str) -> Result<Token, CliError> {
         let tokens = folder.join("tokens");
         fs::create_dir_all(&tokens).map_err(|source| CliError::File {
@@ -69,7 +69,7 @@ impl SoftHsm {
         let pin = uuid::Uuid::new_v4().simple().to_string();
         let pin_file = folder.join("pin");
         write_private(&pin_file, format!("{pin}\n").as_bytes())?;
-        // Both PINs show in the list of processes meanwhile: of a throw-away token.
+        // The PINs are visible in the process list, which is acceptable for a throw-away token.
         let output = Command::new("softhsm2-util")
             .args(["--init-token", "--free", "--label", label, "--pin", &pin, "--so-pin", &pin])
             .env("SOFTHSM2_CONF", &softhsm2_conf)

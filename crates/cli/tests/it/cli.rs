@@ -1,5 +1,5 @@
-//! The command itself, run as a process against a scripted node: what it prints, writes and
-//! returns. Scripts rely on all three.
+//! The output, files and exit codes of the command, tested against a scripted node. Scripts rely on
+//! all three.
 
 use std::{fs, io::Write, process::Stdio, time::SystemTime};
 
@@ -131,7 +131,7 @@ fn lists_follow_their_pages() {
     assert_eq!(ids(world.json(&["key", "list", "--limit", "1"])), ["a"]);
 }
 
-/// Aliases are moved by id, listed in the order of their names, and whatever is put on a key says which.
+/// Also checks that aliases are resolved before a change, and listed in alphabetical order.
 #[test]
 fn names_and_labels_go_to_the_key_that_is_meant() {
     let world = World::with_node(|call| match call.path.as_str() {
@@ -221,7 +221,7 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
     assert!(!done.status.success() && said.contains("is not for that host"), "{said}");
 }
 
-/// The private key is made on the machine that uses the key, and never travels.
+/// The private key never leaves the machine that uses the key.
 #[test]
 fn the_authority_certifies_a_key_that_it_never_sees() {
     let world = World::alone();
@@ -239,7 +239,7 @@ fn the_authority_certifies_a_key_that_it_never_sees() {
     let node = TlsMaterial::load(&files, &[Kind::Node], SystemTime::now()).unwrap();
     assert_eq!(node.identity().to_string(), "spiffe://test/node/n2");
 
-    // A request that was changed on its way is refused.
+    // A modified certificate request is refused.
     let request = fs::read_to_string(world.path("n2/n2.csr")).unwrap();
     let at = request.len() / 2;
     let other = if request.as_bytes()[at] == b'A' { "B" } else { "A" };
@@ -250,8 +250,8 @@ fn the_authority_certifies_a_key_that_it_never_sees() {
     assert!(!world.path("pki/n2.pem").exists());
 }
 
-/// A cluster whose operators hold nothing could never be opened again. And a machine that cannot prove to be open in the
-/// new domain is not believed when it says that the domain is founded.
+/// A cluster without operator shares could never be unsealed again. The command also distrusts a
+/// successful commit until a node proves to be open in the new domain.
 #[test]
 fn shares_are_on_disk_before_the_founding_is_committed() {
     let out = tempfile::tempdir().unwrap();

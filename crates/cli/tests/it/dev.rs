@@ -1,4 +1,4 @@
-//! `conclave dev`: what scripts and fault tests rely on.
+//! The guarantees of `conclave dev` that scripts and fault tests rely on.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -23,7 +23,7 @@ fn exec_ends_with_the_commands_status_and_nothing_is_left() {
     assert_eq!(output.status.code(), Some(7), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(stdout.starts_with("ready\n"), "{stdout}");
     assert!(stdout.contains("alias/a") && stdout.ends_with("some-output\n"), "{stdout}");
-    // Stopped in order and waited for: nothing to wait for here.
+    // `dev` waits for its nodes, so the test does not need to wait.
     assert_eq!(node_processes(&dir), Vec::<u32>::new());
     for number in 1..=2 {
         let log = fs::read_to_string(dir.join(format!("n{number}/log"))).unwrap();
@@ -82,8 +82,8 @@ fn ready_is_said_only_when_everything_is_in_place() {
     let watch = inotify::init(inotify::CreateFlags::NONBLOCK).unwrap();
     inotify::add_watch(&watch, &dir, inotify::WatchFlags::MOVED_TO).unwrap();
     let mut dev = start(dev(&dir, 3));
-    // The very next thing after the line: no waiting. Each was renamed into place whole, and
-    // whoever waits for the last of them finds all.
+    // All files exist as soon as `ready` is printed. Each is renamed into place, and `cluster.json`
+    // comes last, so scripts can wait for that file.
     let missing: Vec<&str> =
         published.into_iter().filter(|name| !dir.join(name).exists()).collect();
     assert!(missing.is_empty(), "ready without {missing:?}");
@@ -114,7 +114,7 @@ fn ready_is_said_only_when_everything_is_in_place() {
     sorted.sort_unstable();
     assert_eq!(running, sorted);
 
-    // And the first call works, at every node.
+    // The first call succeeds at every node.
     let status = json(conclave().envs(env.clone()).args(["--output", "json", "status"])).unwrap();
     let open = status["nodes"].as_array().unwrap().iter().filter(|node| node["state"] == "open");
     assert_eq!(open.count(), 3, "{status}");
@@ -134,7 +134,7 @@ fn a_killed_node_is_started_again_only_by_hand() {
     let address = cluster.node(&killed).api.clone();
     assert_eq!(children(cluster.dev_pid()).len(), 3);
     cluster.kill(&killed);
-    // A whole life of the cluster later it is still down, and the others serve.
+    // The node stays down while the other nodes serve requests.
     for _ in 0..10 {
         run(cluster.cli().args(["key", "create"]));
         assert_eq!(children(cluster.dev_pid()).len(), 2);
@@ -197,7 +197,7 @@ fn dev(dir: &Path, nodes: u16) -> Command {
     command
 }
 
-/// A running `conclave dev`; a test that fails leaves none behind.
+/// A running `conclave dev`, killed on drop so that a failed test leaves no processes.
 struct Dev(Child);
 
 impl Dev {
@@ -215,7 +215,7 @@ impl Drop for Dev {
     }
 }
 
-/// Starts it, up to its line `ready`.
+/// Starts `conclave dev` and waits for the line `ready`.
 fn start(mut dev: Command) -> Dev {
     let mut dev = Dev(dev.stdout(Stdio::piped()).spawn().unwrap());
     let mut line = String::new();
@@ -224,7 +224,7 @@ fn start(mut dev: Command) -> Dev {
     dev
 }
 
-/// The processes that run a node in that folder, however they were started.
+/// The ids of all node processes with a configuration in `dir`.
 fn node_processes(dir: &Path) -> Vec<u32> {
     let dir = format!("{}/", fs::canonicalize(dir).unwrap().display());
     let runs_here = |pid: &u32| {

@@ -1,4 +1,4 @@
-//! The retry loop against nodes that are real to TLS and scripted in what they answer.
+//! Tests of the retry loop against nodes with real TLS and scripted responses.
 
 use std::net::TcpListener;
 use std::time::{Duration, Instant};

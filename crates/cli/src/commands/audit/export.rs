@@ -20,7 +20,7 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// Where to write it, for you alone to read: entries name keys, principals and addresses.
+    /// The file to write, with mode 600 because entries name keys, principals and addresses.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
@@ -52,7 +52,8 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     file.write(&Line::Checkpoint(note.clone()).encode())?;
     file.commit()?;
 
-    // Only what stands there: whether it is true is for `verify`, with a key kept elsewhere.
+    // The key comes from the export itself, so the checkpoint is only a claim. `audit verify`
+    // checks the claim with an independent copy of the key.
     let claimed = Checkpoint::verify(&note, &export.header.audit_key).ok();
     let expect = claimed.map(|point| format!("{}:{}", point.size, hex::encode(point.root)));
     let origin = export.header.audit_key.name();

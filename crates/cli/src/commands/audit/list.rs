@@ -1,4 +1,4 @@
-//! `conclave audit list`.
+//! `conclave audit list`: searches the audit log.
 
 use std::time::SystemTime;
 
@@ -18,25 +18,25 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only what this principal did.
+    /// Only entries of this principal.
     #[arg(long, value_name = "NAME")]
     principal: Option<String>,
     /// Only this action, for instance Encrypt.
     #[arg(long)]
     action: Option<String>,
-    /// Only what concerned this resource: an ARN, or a name as it stands in the entry.
+    /// Only entries with exactly this text under RESOURCES, such as n1 or principal/alice.
     #[arg(long)]
     resource: Option<String>,
-    /// Only what ended so.
+    /// Only entries with this outcome.
     #[arg(long, value_enum)]
     outcome: Option<OutcomeName>,
-    /// Only what happened then or later: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
+    /// Only entries from this time on: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
     #[arg(long, value_name = "TIME")]
     since: Option<When>,
-    /// Only what happened before: as --since.
+    /// Only entries up to this time, written as for --since.
     #[arg(long, value_name = "TIME")]
     until: Option<When>,
-    /// At most this many entries.
+    /// The maximum number of entries.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     limit: u64,
 }

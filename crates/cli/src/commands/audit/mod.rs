@@ -1,4 +1,4 @@
-//! `conclave audit`: reading, keeping and checking the log of everything that was done.
+//! `conclave audit`: lists, exports and verifies the audit log.
 
 mod export;
 mod list;
@@ -14,11 +14,14 @@ use crate::{app::App, error::CliError};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AuditCommand {
-    /// Show entries, the newest that match, in the order in which they were committed.
+    /// List the newest matching entries, in commit order.
+    ///
+    /// With a key, lists only the entries about that key. With --request-id, lists only the entries
+    /// of that request.
     List(list::ListArgs),
-    /// Write the whole log into a file that can be verified without the cluster.
+    /// Export the whole log to a file for offline verification.
     Export(export::ExportArgs),
-    /// Check a file, or the cluster: that nothing was changed, dropped or reordered.
+    /// Verify that no entry was changed, dropped or reordered, in an export or in the cluster.
     Verify(verify::VerifyArgs),
 }
 
@@ -30,7 +33,7 @@ pub(crate) async fn run(app: &App, command: AuditCommand) -> Result<(), CliError
     }
 }
 
-/// An export under way, its header read.
+/// An export stream whose header has been read.
 struct Export {
     header: Header,
     items: ItemStream<ExportAuditResponse>,
@@ -51,7 +54,7 @@ impl Export {
         Ok(Self { header: Header { audit_key, domain }, items })
     }
 
-    /// The next step or the checkpoint, or `None` at the end.
+    /// Returns the next chain entry or the checkpoint, or `None` at the end.
     async fn next(&mut self) -> Result<Option<Item>, CliError> {
         match self.items.next().await? {
             None => Ok(None),

@@ -1,4 +1,4 @@
-//! `conclave audit verify`: a file by itself, or the running cluster with its nodes as witnesses.
+//! `conclave audit verify`: verifies an exported file, or the log of a running cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -21,10 +21,10 @@ use crate::{app::App, error::CliError};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// An export to verify offline; without it, the cluster is verified.
+    /// An export to verify offline. By default, the running cluster is verified.
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// A size and root that an earlier verification printed: the log must still begin so.
+    /// The size and root hash from an earlier verification. The log must extend that earlier log.
     #[arg(long, value_name = "SIZE:HASH")]
     expect: Vec<Expectation>,
 }
@@ -52,21 +52,22 @@ fn offline(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
     }
 }
 
-/// The nodes say how far they are *before* the export, so the export reaches at least as far and
-/// each can be held to its own size.
+/// Verifies an export of the cluster, and compares the export with the chain head of every node.
+///
+/// The heads are fetched *before* the export, so that the export normally covers every head.
 async fn online(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
     let client = app.client()?;
     let open = client.only_open();
     let status = open.status(StatusRequest { local_only: false });
     let nodes = app.wait("asking who there is", status).await?.value.nodes;
     let mut witnesses = app.wait("asking the nodes", witnesses::ask(app, &nodes, None)).await?;
-    // Reading the log is an operation, which only a majority can commit.
+    // An export is an audited operation, which only a majority can commit.
     witnesses::check_majority_answers(&witnesses)?;
     let sizes = witnesses.iter().filter_map(|witness| witness.head.map(|head| head.size)).collect();
     let mut hashes = app.wait("verifying", walk(&client, &mut verifier, &sizes)).await?;
     let report = verifier.finish()?;
 
-    // The node that exported may have been behind others: those are held to its size.
+    // The exporting node may lag. Nodes that are ahead are compared at the size of the export.
     let size = report.checkpoint.size;
     if witnesses.iter().any(|witness| witness.head.is_some_and(|head| head.size > size)) {
         let again = witnesses::ask(app, &nodes, Some(size));
@@ -83,7 +84,7 @@ async fn online(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
     verdict.into_result()
 }
 
-/// Verifies a whole export, and notes the chain's hash at each of `sizes`.
+/// Verifies a whole export, and returns the chain hash at each of `sizes`.
 async fn walk(
     client: &Client,
     verifier: &mut Verifier,
@@ -98,7 +99,7 @@ async fn walk(
             Item::Header(_) => return Err(CliError::Protocol("a second header")),
             Item::Step(step) => {
                 verifier.push_step(&step)?;
-                // The verifier has just found this hash to be the chain's.
+                // The verifier has just checked the hash of this entry.
                 let size = step.index + 1;
                 if sizes.contains(&size)
                     && let Ok(hash) = step.hash.as_slice().try_into()

@@ -1,4 +1,4 @@
-//! What the nodes themselves say of the chain, held against an export.
+//! Compares the audit chain head of each node with an export.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -10,28 +10,28 @@ use tokio::task::JoinSet;
 
 use crate::{app::App, error::CliError, output::table};
 
-/// A node that is down must not hold up the others' testimony.
+/// Limits the delay that an unreachable node causes.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
 
-/// One node's testimony.
+/// The result of requesting the chain head of one node.
 #[derive(Clone, Debug)]
 pub(super) struct Witness {
     node: String,
     voter: bool,
-    /// How far its chain reaches and what its hash is there; `None` if it did not answer.
+    /// `None` if the request failed.
     pub(super) head: Option<ClaimedHead>,
-    /// Why it did not answer.
+    /// The reason for a missing `head`.
     silence: String,
 }
 
-/// A size of the chain and its hash there, as a node says.
+/// The size and hash of the chain, as reported by a node and not yet verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct ClaimedHead {
     pub(super) size: u64,
     hash: Hash,
 }
 
-/// Asks every node for its newest head, or for the one at `size`. In the order of `nodes`.
+/// Fetches the newest head of every node, or the head at `size`. Keeps the order of `nodes`.
 pub(super) async fn ask(
     app: &App,
     nodes: &[NodeStatus],
@@ -79,7 +79,8 @@ async fn head(client: &Client, name: &str, size: Option<u64>) -> Result<ClaimedH
     Ok(ClaimedHead { size: said.value.size, hash })
 }
 
-/// Fewer voters than a majority can neither confirm the log nor let it be read.
+/// Fails unless a majority of the voters has responded. A minority can neither confirm nor export
+/// the log.
 pub(super) fn check_majority_answers(witnesses: &[Witness]) -> Result<(), CliError> {
     let voters = witnesses.iter().filter(|witness| witness.voter).count();
     let answering = witnesses.iter().filter(|w| w.voter && w.head.is_some()).count();
@@ -92,20 +93,20 @@ pub(super) fn check_majority_answers(witnesses: &[Witness]) -> Result<(), CliErr
     )))
 }
 
-/// What the testimonies come to.
+/// The result of comparing all heads with the export.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Verdict {
     pub(super) voters: usize,
-    /// Voters that hold the log as it was exported, each as far as it has it.
+    /// The number of voters whose chain is a prefix of the export.
     pub(super) agreeing: usize,
-    /// A majority of the voters holds this many entries at least; 0 without a majority.
+    /// The number of entries that a majority of the voters has; 0 without a majority.
     pub(super) agreed_size: u64,
-    /// Nodes that hold something else.
+    /// The names of the nodes with a different chain.
     disagreeing: Vec<String>,
 }
 
 impl Verdict {
-    /// Holds each testimony against the chain's hash at its size.
+    /// Compares each head with the export's hash at the same size.
     pub(super) fn of(witnesses: &[Witness], hashes: &BTreeMap<u64, Hash>) -> Self {
         let agrees = |head: &ClaimedHead| hashes.get(&head.size) == Some(&head.hash);
         let mut sizes: Vec<u64> = witnesses
@@ -190,7 +191,7 @@ mod tests {
         Witness { node: node.to_owned(), voter, head, silence: String::new() }
     }
 
-    /// The true chain: at each size the hash is that number, repeated.
+    /// Compares with a chain whose hash at size n consists of the byte n.
     fn verdict(witnesses: &[Witness]) -> Verdict {
         Verdict::of(witnesses, &(0..=9).map(|size| (size, [size as u8; 32])).collect())
     }

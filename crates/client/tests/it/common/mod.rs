@@ -1,4 +1,4 @@
-//! A node of one's own making: real TLS from `conclave-pki`, answers from a closure.
+//! A test cluster with real certificates and scripted nodes.
 
 #[allow(dead_code, reason = "the tests of conclave-cli use the rest")]
 mod scripted;
@@ -14,7 +14,7 @@ pub(crate) use scripted::Answer;
 use scripted::{AnswerFn, Call, serve};
 use tokio::net::TcpListener;
 
-/// What a node saw of a request.
+/// The retry headers of a request that reached a node.
 #[derive(Clone, Debug)]
 pub(crate) struct Seen {
     pub(crate) request_id: String,
@@ -47,7 +47,7 @@ impl Cluster {
         .unwrap()
     }
 
-    /// Starts a node that answers its requests, counted from 0, with `answer`.
+    /// Starts a scripted node. The closure receives the number of each request, counted from 0.
     pub(crate) async fn node(
         &self,
         answer: impl Fn(usize) -> Answer + Send + Sync + 'static,
@@ -80,7 +80,7 @@ impl Cluster {
         self.client_trusting(self, endpoints, timeout_ms)
     }
 
-    /// The same with a client that trusts another authority too.
+    /// Like [`Cluster::client`], but the client also trusts the CA of `other`.
     pub(crate) fn client_trusting(
         &self,
         other: &Cluster,

@@ -1,4 +1,4 @@
-//! A node whose answers come from a closure; TLS and HTTP/2 are real.
+//! A node with real TLS and HTTP/2, whose responses come from a closure.
 
 use std::{convert::Infallible, sync::Arc};
 
@@ -14,7 +14,7 @@ use tokio::net::TcpListener;
 use tokio_rustls::{TlsAcceptor, rustls::ServerConfig};
 use tonic::Code;
 
-/// A request as the node sees it.
+/// A request received by the node.
 pub(crate) struct Call {
     /// For instance `/conclave.v1.Kms/Encrypt`.
     pub(crate) path: String,
@@ -30,13 +30,13 @@ impl Call {
     }
 }
 
-/// What a node does with a request.
+/// The reaction of the node to a request.
 pub(crate) enum Answer {
     /// Messages, one if the call is unary, and a revision.
     Messages(Vec<Vec<u8>>, &'static str),
     /// A status with the error's name and the decision's revision.
     Error(Code, &'static str, &'static str),
-    /// No answer, ever.
+    /// The node never responds.
     Silence,
 }
 
@@ -67,7 +67,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer:
             }
             let service =
                 hyper::service::service_fn(move |request| respond(request, answer.clone()));
-            // How the connection ends is the client's affair.
+            // Clients may close the connection in any way.
             let _ = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new())
                 .http2_only()
                 .serve_connection(TokioIo::new(stream), service)
