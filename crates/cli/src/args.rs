@@ -22,15 +22,15 @@ pub(crate) struct Cli {
 
 const AFTER_HELP: &str = "\
 Exit codes:
-  0  done
-  1  refused: the service said no
+  0  success
+  1  the service refused the request
   2  usage: wrong flags, or a local file that cannot be read or written
-  3  no node took the request: unreachable, sealed or without a quorum; nothing was done
-  4  outcome unknown: the request was sent and may have been done
+  3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
+  4  outcome unknown: the request was sent and may have been applied
   5  verification failed
-  6  no quorum: `status` got an answer, but the domain cannot serve
+  6  no quorum: `status` got a response, but the domain cannot serve
 
-With --output json, results are one JSON object on stdout and errors one on stderr:
+With --output json, results are one JSON object on stdout and errors are one JSON object on stderr:
   {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
 
 #[derive(Debug, Subcommand)]

@@ -40,7 +40,7 @@ pub(crate) enum CliError {
     File { verb: &'static str, path: PathBuf, source: io::Error },
     #[error("the input is larger than {bytes_max} bytes; {hint}")]
     InputTooLarge { bytes_max: usize, hint: &'static str },
-    #[error("cannot write the result to standard output: {0}; give it somewhere to go")]
+    #[error("cannot write the result to standard output: {0}; check the pipe or the target file")]
     Stdout(io::Error),
     #[error("the runtime cannot start: {0}; check the limits on threads and files")]
     Runtime(io::Error),
@@ -60,7 +60,9 @@ pub(crate) enum CliError {
     #[error("no quorum: {0}")]
     NoQuorum(String),
     /// The service sent an invalid response.
-    #[error("the service's answer makes no sense ({0}); check that its version is this command's")]
+    #[error(
+        "invalid response from the service ({0}); check that the nodes and this command have the same version"
+    )]
     Protocol(&'static str),
     /// The command stopped for another reason, such as a wrong start code.
     #[error("{0}")]

@@ -63,7 +63,7 @@ pub(crate) struct AtomicFile {
 impl AtomicFile {
     pub(crate) fn create(path: &Path, mode: u32) -> Result<Self, CliError> {
         let Some(name) = path.file_name() else {
-            return Err(CliError::Usage(format!("{} is no file; give a file", path.display())));
+            return Err(CliError::Usage(format!("{} is not a file name", path.display())));
         };
         if fs::metadata(path).is_ok_and(|found| !found.is_file()) {
             let file = OpenOptions::new().write(true).open(path);
@@ -126,7 +126,7 @@ pub(crate) fn make_private_folder(path: &Path) -> Result<(), CliError> {
         .mode(0o700)
         .create(path)
         .and_then(|()| File::open(folder_of(path))?.sync_all())
-        .map_err(|source| CliError::File { verb: "make", path: path.to_owned(), source })
+        .map_err(|source| CliError::File { verb: "create", path: path.to_owned(), source })
 }
 
 fn folder_of(path: &Path) -> &Path {

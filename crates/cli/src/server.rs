@@ -20,11 +20,11 @@ pub(crate) struct ServerArgs {
 pub(crate) fn run(args: &ServerArgs) -> Result<(), CliError> {
     if let Some(parent) = args.die_with_parent {
         set_parent_process_death_signal(Some(Signal::KILL)).map_err(|error| {
-            CliError::Server(format!("cannot follow the parent process: {error}"))
+            CliError::Server(format!("cannot set the parent-death signal: {error}"))
         })?;
         // The parent may have exited before the death signal was set.
         if getppid().map(|pid| pid.as_raw_nonzero().get()) != Some(parent) {
-            return Err(CliError::Server("the parent process has ended already".to_owned()));
+            return Err(CliError::Server("the parent process has already exited".to_owned()));
         }
     }
     conclave_server::run(&args.config).map_err(|error| CliError::Server(error.to_string()))

@@ -200,8 +200,9 @@ impl StartKey {
         let (encrypted, reply_key) =
             encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(other)?;
         let reply = call(encrypted).await?;
-        let answer = A::decode(reply_key.decrypt(&reply.value).map_err(other)?.expose())
-            .map_err(|error| CliError::NotDone(format!("the answer cannot be read: {error}")))?;
+        let answer = A::decode(reply_key.decrypt(&reply.value).map_err(other)?.expose()).map_err(
+            |error| CliError::NotDone(format!("cannot decode the response of the node: {error}")),
+        )?;
         Ok(reply.map(|_| answer))
     }
 }

@@ -140,7 +140,7 @@ impl FromStr for Recipient {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("this is no age recipient; one begins with age1, and age-keygen prints it")]
+#[error("invalid age recipient; give the public key from age-keygen, which begins with age1")]
 pub(crate) struct RecipientError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]

@@ -52,7 +52,7 @@ pub(crate) async fn attempt<T>(
         Ok(Ok(response)) => return Ok(response),
         Ok(Err(status)) => judge(&status, endpoint, request_id),
         Err(_) => {
-            let missing = if gate.withdraw() { "connection" } else { "answer" };
+            let missing = if gate.withdraw() { "connection" } else { "response" };
             let message = format!("no {missing} within {:.1} s", limit.as_secs_f64());
             let failure = Failure { endpoint: endpoint.clone(), name: None, message };
             Verdict::Retry(Setback { failure, maybe_done: true, hopeless: false })

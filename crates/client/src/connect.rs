@@ -158,7 +158,7 @@ pub enum ConnectError {
     Tls(String),
     /// The node does not accept the certificate of this client.
     #[error(
-        "the node refused this client's certificate ({0}); check that it is of the node's cluster and has not expired (`conclave pki inspect`)"
+        "the node refused this client's certificate ({0}); check that the cluster's CA issued the certificate, and that it has not expired (`conclave pki inspect`)"
     )]
     Refused(String),
     /// The node is not an open node of the client's domain.

@@ -59,7 +59,7 @@ impl fmt::Display for Endpoint {
 
 /// The error for an invalid endpoint.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-#[error("{found:?} is no endpoint; write https://HOST:PORT, the API address of a node")]
+#[error("{found:?} is not a valid endpoint; write https://HOST:PORT, the API address of a node")]
 pub struct EndpointError {
     found: String,
 }

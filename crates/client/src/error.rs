@@ -18,8 +18,8 @@ pub enum ClientError {
     Refused(Box<Refusal>),
     /// The request was sent, but no node reported the outcome.
     #[error(
-        "nobody answered within {:.1} s whether request {request_id} was done ({}); it may be done \
-         yet: look at the state it would have changed, or send it again with the same request id",
+        "the outcome of request {request_id} is unknown after {:.1} s ({}); the request may still be \
+         applied: check the affected state, or repeat the request with the same request id",
         after.as_secs_f64(), list(failures)
     )]
     OutcomeUnknown {
@@ -32,7 +32,7 @@ pub enum ClientError {
     },
     /// No node accepted the request, so nothing was changed.
     #[error(
-        "no node took the request within {:.1} s: {}; see `conclave status`",
+        "no node accepted the request within {:.1} s: {}; see `conclave status`",
         after.as_secs_f64(), list(failures)
     )]
     Unreachable {
@@ -46,7 +46,7 @@ pub enum ClientError {
     /// The plaintext is too large for Encrypt and needs a data key.
     #[error(
         "the plaintext has {bytes} bytes, Encrypt takes at most {PLAINTEXT_BYTES_MAX}; use envelope \
-         encryption: ask for a data key (`conclave data-key`), encrypt with it, keep its ciphertext"
+         encryption: encrypt locally with a key from `conclave data-key`"
     )]
     PlaintextTooLarge {
         /// The size of the plaintext.
@@ -58,7 +58,7 @@ pub enum ClientError {
     )]
     NoEndpoints,
     /// The endpoint is unusable, for example because the host is not a valid TLS server name.
-    #[error("{0} cannot be dialled; give a DNS name or an IP address and a port")]
+    #[error("{0} is not a usable endpoint; give a DNS name or an IP address and a port")]
     Endpoint(Endpoint),
     /// The TLS material cannot be used.
     #[error(transparent)]

@@ -35,7 +35,7 @@ impl fmt::Display for Revision {
 
 /// The error for an invalid revision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-#[error("a revision is written DOMAIN:INDEX:POSITION; give one as a response carried it")]
+#[error("a revision is written DOMAIN:INDEX:POSITION; copy the revision from a response")]
 pub struct RevisionError;
 
 #[cfg(test)]

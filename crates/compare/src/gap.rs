@@ -23,7 +23,7 @@ const GIVE_UP: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(10);
 
 pub(crate) async fn run(reach: Reach, kill: i32, clients: usize) -> Result<Value, Failure> {
-    let pid = Pid::from_raw(kill).ok_or("a process id is above 0")?;
+    let pid = Pid::from_raw(kill).ok_or("--kill needs a positive process id")?;
     let reach = Arc::new(reach);
     let (tell, mut told) = mpsc::unbounded_channel();
     let mut tasks = JoinSet::new();
@@ -36,7 +36,7 @@ pub(crate) async fn run(reach: Reach, kill: i32, clients: usize) -> Result<Value
         successes += 1;
     }
     if successes == 0 {
-        return Err("nothing succeeded even before the kill".into());
+        return Err("no write succeeded before the kill".into());
     }
     let killed = Instant::now();
     kill_process(pid, Signal::KILL)?;

@@ -80,7 +80,7 @@ impl Report {
                 let share = 100.0 * self.ops_per_second / ops.max(1.0);
                 writeln!(
                     out,
-                    "bare echo   {ops:.0} operations/s, p50 {p50} µs; {share:.0} % of it reached"
+                    "bare echo   {ops:.0} operations/s, p50 {p50} µs; the cluster reaches {share:.0} %"
                 )?;
             }
             if let Some(disk) = self.fdatasync_p50_us {

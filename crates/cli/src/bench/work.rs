@@ -79,7 +79,7 @@ impl Op {
     /// Measures the cryptographic primitive alone, on one processor. Returns `None` except for
     /// signatures and MACs.
     pub(super) fn primitive_per_second(self, message: &[u8]) -> Result<Option<f64>, CliError> {
-        let unusable = |_| CliError::Protocol("a key could not be made to compare with");
+        let unusable = |_| CliError::Protocol("cannot generate a key for the comparison");
         let over = ToSign::Message(message);
         Ok(Some(match self {
             Self::SignP256 => {
@@ -181,7 +181,7 @@ impl Work {
             Self::Mac(request) => ("GenerateMac", serde_json::to_vec(request)),
             Self::CreateKey(request) => ("CreateKey", serde_json::to_vec(request)),
         };
-        Ok((name, body.map_err(|_| CliError::Protocol("a request that is no JSON"))?))
+        Ok((name, body.map_err(|_| CliError::Protocol("cannot encode the request as JSON"))?))
     }
 
     async fn call(&self, client: &Client) -> Result<(), ClientError> {

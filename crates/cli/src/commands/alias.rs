@@ -54,15 +54,15 @@ pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError
         AliasCommand::Create(NamingArgs { alias: AliasArg { alias }, key }) => {
             let target_key_id = by_id(app, &client, key).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
-            let said = format!("{alias} is a name of {target_key_id}");
+            let said = format!("{alias} points to {target_key_id}");
             let call = client.create_alias(CreateAliasRequest { alias_name: alias, target_key_id });
-            let reply = app.wait("making an alias", call).await?;
+            let reply = app.wait("creating the alias", call).await?;
             show(app, with_meta(json, &reply), &said)
         }
         AliasCommand::Update(NamingArgs { alias: AliasArg { alias }, key }) => {
             let target_key_id = by_id(app, &client, key).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
-            let said = format!("{alias} is a name of {target_key_id} now");
+            let said = format!("{alias} now points to {target_key_id}");
             let call = client.update_alias(UpdateAliasRequest { alias_name: alias, target_key_id });
             let reply = app.wait("moving the alias", call).await?;
             show(app, with_meta(json, &reply), &said)

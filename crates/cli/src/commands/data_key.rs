@@ -49,7 +49,7 @@ pub(crate) async fn run(app: &App, args: DataKeyArgs) -> Result<(), CliError> {
             ..Default::default()
         };
         let call = client.generate_data_key_without_plaintext(request);
-        let reply = app.wait("making a data key", call).await?;
+        let reply = app.wait("generating a data key", call).await?;
         return show(
             app,
             &DataKey {
@@ -67,7 +67,7 @@ pub(crate) async fn run(app: &App, args: DataKeyArgs) -> Result<(), CliError> {
         encryption_context: context,
         ..Default::default()
     };
-    let mut reply = app.wait("making a data key", client.generate_data_key(request)).await?;
+    let mut reply = app.wait("generating a data key", client.generate_data_key(request)).await?;
     let plaintext = Zeroizing::new(std::mem::take(&mut reply.value.plaintext));
     let plaintext = Zeroizing::new(STANDARD.encode(&*plaintext));
     show(

@@ -18,8 +18,7 @@ use crate::{
 
 /// Enough for the largest plaintext plus the overhead of the ciphertext format.
 pub(crate) const CIPHERTEXT_BYTES_MAX: usize = 16 * 1024;
-pub(crate) const CIPHERTEXT_HINT: &str =
-    "it was not made by `conclave encrypt`; data encrypted with a data key is decrypted locally";
+pub(crate) const CIPHERTEXT_HINT: &str = "`conclave encrypt` produces no such ciphertext; data encrypted with a data key is decrypted locally";
 
 #[derive(Debug, Args)]
 pub(crate) struct DecryptArgs {

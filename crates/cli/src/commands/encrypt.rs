@@ -31,8 +31,7 @@ pub(crate) struct EncryptArgs {
     out: Option<PathBuf>,
 }
 
-const HINT: &str = "use envelope encryption: ask for a data key (`conclave data-key`), encrypt \
-                    with it, keep its ciphertext";
+const HINT: &str = "use envelope encryption: encrypt locally with a key from `conclave data-key`";
 
 pub(crate) async fn run(app: &App, args: EncryptArgs) -> Result<(), CliError> {
     let client = app.client()?;

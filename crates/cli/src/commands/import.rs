@@ -72,8 +72,8 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
         wrapping_key_spec: WRAPPING_KEY.to_owned(),
     };
     let asking = client.get_parameters_for_import(asked);
-    let parameters = app.wait("asking for a wrapping key", asking).await?.value;
-    let unusable = |_| CliError::Protocol("a wrapping key that is none");
+    let parameters = app.wait("fetching a wrapping key", asking).await?.value;
+    let unusable = |_| CliError::Protocol("the wrapping key is malformed");
     let public = EncryptingKey::from_spki(&parameters.public_key).map_err(unusable)?;
     let wrapped = rsa_aes_wrap::wrap(&public, Oaep::Sha256, &material, &mut SystemEntropy);
     let expires_ms = args.expires.map(|until| until.ms(std::time::SystemTime::now()));

@@ -159,13 +159,13 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
                 origin: if args.external { "EXTERNAL" } else { "" }.to_owned(),
                 ..CreateKeyRequest::default()
             };
-            let reply = app.wait("making a key", client.create_key(request)).await?;
+            let reply = app.wait("creating the key", client.create_key(request)).await?;
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
         KeyCommand::List { limit } => list(app, limit).await,
         KeyCommand::Describe(KeyArg { key }) => {
             let call = client.describe_key(described(key));
-            let reply = app.wait("asking", call).await?;
+            let reply = app.wait("waiting for the cluster", call).await?;
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
         KeyCommand::Enable(KeyArg { key }) => {
@@ -205,7 +205,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
         }
         KeyCommand::Tombstone(KeyArg { key }) => {
             let call = client.get_key_tombstone(GetKeyTombstoneRequest { key_id: key });
-            show_tombstone(app, &app.wait("asking", call).await?)
+            show_tombstone(app, &app.wait("waiting for the cluster", call).await?)
         }
         KeyCommand::Rotation(command) => rotation::run(app, command).await,
         KeyCommand::PublicKey(args) => signing::public_key(app, args).await,
@@ -258,7 +258,7 @@ async fn list(app: &App, limit: Option<u64>) -> Result<(), CliError> {
 }
 
 fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), CliError> {
-    let key = reply.value.as_ref().ok_or(CliError::Protocol("no key in it"))?;
+    let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
     let tag_values: Vec<Value> =
         key.tags.iter().map(|tag| json!({ "key": tag.tag_key, "value": tag.tag_value })).collect();
     let algorithms = [
@@ -319,9 +319,9 @@ fn show_tombstone(app: &App, reply: &Reply<GetKeyTombstoneResponse>) -> Result<(
     });
     app.show(&with_meta(json, reply), |out| {
         let copies = if told.domain_key_retired {
-            "do not open any more: the domain key is retired".to_owned()
+            "cannot be decrypted any more: the domain key is retired".to_owned()
         } else {
-            format!("open while domain key {} or older is kept", told.domain_key)
+            format!("can be decrypted while domain key {} or older exists", told.domain_key)
         };
         let text = lines([
             ("arn", told.key_id.clone()),
@@ -333,7 +333,7 @@ fn show_tombstone(app: &App, reply: &Reply<GetKeyTombstoneResponse>) -> Result<(
 }
 
 fn show_change(app: &App, reply: &Reply<Option<KeyChange>>) -> Result<(), CliError> {
-    let key = reply.value.as_ref().ok_or(CliError::Protocol("no key in it"))?;
+    let key = reply.value.as_ref().ok_or(CliError::Protocol("the key is missing"))?;
     let deletion_ms = key.deletion_date_ms.unwrap_or_default();
     let json = json!({
         "key_id": key.key_id,

@@ -21,7 +21,7 @@ pub(super) async fn by_id(app: &App, client: &Client, key: String) -> Result<Str
     if !key.contains("alias/") {
         return Ok(key);
     }
-    let reply = app.wait("asking", client.describe_key(described(key))).await?;
-    let metadata = reply.value.key_metadata.ok_or(CliError::Protocol("no key in it"))?;
+    let reply = app.wait("waiting for the cluster", client.describe_key(described(key))).await?;
+    let metadata = reply.value.key_metadata.ok_or(CliError::Protocol("the key is missing"))?;
     Ok(metadata.arn)
 }

@@ -35,16 +35,16 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
         KeyPolicyCommand::Get(KeyArg { key }) => {
             let key_id = by_id(app, &client, key).await?;
             let request = GetKeyPolicyRequest { key_id, ..GetKeyPolicyRequest::default() };
-            let reply = app.wait("asking", client.get_key_policy(request)).await?;
+            let reply = app.wait("waiting for the cluster", client.get_key_policy(request)).await?;
             let text = &reply.value.policy;
             let policy: Value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
             app.show(&with_meta(json!({ "policy": policy }), &reply), |out| writeln!(out, "{text}"))
         }
         KeyPolicyCommand::Put { key: KeyArg { key }, file, bypass_lockout_check } => {
-            let hint = "a key policy is no larger";
+            let hint = "shorten the policy";
             let bytes = read_input(file.as_deref(), POLICY_BYTES_MAX, hint)?;
             let policy = std::str::from_utf8(&bytes)
-                .map_err(|_| CliError::Usage("the policy is no UTF-8".to_owned()))?;
+                .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))?;
             let key_id = by_id(app, &client, key).await?;
             let request = PutKeyPolicyRequest {
                 key_id: key_id.clone(),
@@ -54,7 +54,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             };
             let reply = app.wait("replacing", client.put_key_policy(request)).await?;
             app.show(&with_meta(json!({ "key_id": key_id }), &reply), |out| {
-                writeln!(out, "{key_id} has this policy now")
+                writeln!(out, "replaced the policy of {key_id}")
             })
         }
     }

@@ -22,7 +22,7 @@ pub(crate) async fn tag(
 ) -> Result<(), CliError> {
     let tags = tags(pairs);
     let json = json!({ "key_id": key_id, "tags": to_json(&tags) });
-    let said = format!("{key_id} is tagged");
+    let said = format!("tagged {key_id}");
     let call = client.tag_resource(TagResourceRequest { key_id, tags });
     let reply = app.wait("tagging", call).await?;
     show(app, with_meta(json, &reply), &said)
@@ -35,16 +35,16 @@ pub(crate) async fn untag(
     tag_keys: Vec<String>,
 ) -> Result<(), CliError> {
     let json = json!({ "key_id": key_id, "removed": tag_keys });
-    let said = format!("{key_id} does not have these tags");
+    let said = format!("removed the tags from {key_id}");
     let call = client.untag_resource(UntagResourceRequest { key_id, tag_keys });
-    let reply = app.wait("taking tags off", call).await?;
+    let reply = app.wait("removing tags", call).await?;
     show(app, with_meta(json, &reply), &said)
 }
 
 pub(crate) async fn list(app: &App, client: &Client, key_id: String) -> Result<(), CliError> {
     // All tags of a key fit on one page.
     let request = ListResourceTagsRequest { key_id, ..ListResourceTagsRequest::default() };
-    let reply = app.wait("asking", client.list_resource_tags(request)).await?;
+    let reply = app.wait("waiting for the cluster", client.list_resource_tags(request)).await?;
     let tags = &reply.value.tags;
     app.show(&with_meta(json!({ "tags": to_json(tags) }), &reply), |out| {
         let rows = tags.iter().map(|tag| [tag.tag_key.clone(), tag.tag_value.clone()]);
@@ -59,9 +59,10 @@ pub(crate) async fn describe_as(
     description: String,
 ) -> Result<(), CliError> {
     let json = json!({ "key_id": key_id, "description": description });
-    let said = format!("{key_id} has this description now");
+    let said = format!("updated the description of {key_id}");
     let request = UpdateKeyDescriptionRequest { key_id, description };
-    let reply = app.wait("describing", client.update_key_description(request)).await?;
+    let reply =
+        app.wait("updating the description", client.update_key_description(request)).await?;
     show(app, with_meta(json, &reply), &said)
 }
 

@@ -111,21 +111,21 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
     match command {
         NodeCommand::Add { nodes, trust } => add(app, &client, &nodes, &trust, false).await,
         NodeCommand::Remove { name, compromised: true, deal } => {
-            let client = app.wait("asking", first_but(&client, &name)).await?;
+            let client = app.wait("waiting for the cluster", first_but(&client, &name)).await?;
             operator::deal(app, &client, &deal, Some(&name)).await
         }
         NodeCommand::Remove { name, .. } => {
             let request = RemoveNodeRequest { name: name.to_string() };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
-                writeln!(out, "{name} is removed; stop it and wipe its data folder")
+                writeln!(out, "{name} is removed; stop it and wipe its data directory")
             })
         }
         NodeCommand::Exclude { name } => {
             let request = ExcludeNodeRequest { name: name.to_string() };
             let reply = app.wait("excluding", client.exclude_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
-                writeln!(out, "{name} is not waited for any more, and holds no share")
+                writeln!(out, "{name} is excluded from the pending share epoch and has no share")
             })
         }
         NodeCommand::Drain { name } => {
@@ -146,7 +146,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             app.show(&with_meta(json, &reply), |out| {
                 writeln!(
                     out,
-                    "{name} serves nobody until it is restarted or `conclave node undrain {name}`.\n{next}"
+                    "{name} is drained until a restart or `conclave node undrain {name}`.\n{next}"
                 )
             })
         }
@@ -218,7 +218,8 @@ async fn token(
         )
     })?;
     let request = StatusRequest { local_only: false };
-    let status = app.wait("asking", client.only_open().status(request)).await?.value;
+    let status =
+        app.wait("waiting for the cluster", client.only_open().status(request)).await?.value;
     let members = status.nodes.into_iter().filter(|node| node.role == "voter");
     let peers = members.map(|node| JoinPeer { name: node.id, peer: node.peer }).collect();
     let name = name.to_string();
@@ -243,11 +244,11 @@ async fn token(
     });
     app.show(&json, |out| {
         let file = file.display();
-        writeln!(out, "{file} is the join token of {name}: keep it secret, it is good for one node.")?;
+        writeln!(out, "{file} is the join token of {name}: keep the file secret, and use it for one node only.")?;
         if approved < threshold as usize {
             writeln!(out, "{approved} of {threshold} operators approved it. Each of the others runs")?;
             writeln!(out, "  conclave operator approve --add-node {name} --start-code {name}={start_code} --valid-hours … --share-file …")?;
-            writeln!(out, "and the line that this prints goes to the end of {file}.")?;
+            writeln!(out, "and appends the printed line to {file}.")?;
         }
         writeln!(out, "Put the file on a tmpfs of the new node, such as /run, never on its disk.")?;
         writeln!(out, "Configure the node with `join_token = \"FILE\"`, and start it.")
@@ -268,14 +269,14 @@ async fn add(
         approvals: trust.approvals.of(&actions.collect::<Result<Vec<_>, _>>()?)?,
         replace,
     };
-    let reply = app.wait("admitting", client.add_nodes(request)).await?;
+    let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
     let nodes = &reply.value.nodes;
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
         writeln!(
             out,
-            "Next: `conclave operator unseal` at each new node that is sealed, so that it can take \
+            "Next: `conclave operator unseal` at each new node that is sealed, so that the node can store \
              its share; see `conclave status`"
         )
     })

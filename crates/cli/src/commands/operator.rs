@@ -131,26 +131,26 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
     match command {
         OperatorCommand::Init(args) => init(app, &client, &args).await,
         OperatorCommand::Unseal { share_files, start_codes } => {
-            let start_key = app.wait("asking", start_codes.check(&client)).await?;
+            let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             unseal(app, &client, &start_key, &share_files).await
         }
         OperatorCommand::Approve(args) => approve(app, &args),
         OperatorCommand::Seal => {
             let reply = app.wait("sealing", client.seal(SealRequest {})).await?;
             app.show(&with_meta(json!({ "state": "sealed" }), &reply), |out| {
-                writeln!(out, "{} is sealed; the other nodes go on without it", reply.endpoint)
+                writeln!(out, "{} is sealed; the other nodes continue", reply.endpoint)
             })
         }
         OperatorCommand::Deal(args) => deal(app, &client, &args, None).await,
         OperatorCommand::Recover { share_files, start_codes } => {
-            let start_key = app.wait("asking", start_codes.check(&client)).await?;
+            let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             let shares = read_shares(&share_files)?;
             let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
             let RecoveredNode { state, share_epoch, alone } = &reply.value;
             let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone });
             let next = match alone {
                 true => {
-                    "It is the only member now, under a new root key.\nNext: `conclave node add` \
+                    "The node is now the only member, under a new root key.\nNext: `conclave node add` \
                      grows the domain again, and `conclave audit verify` checks its history"
                 }
                 false if state != "open" => {
@@ -179,8 +179,8 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
                 missing => writeln!(
                     out,
                     "Share epoch {share_epoch} is pending: {} have yet to store their shares.\n\
-                     They are given them when they are back. Next: `conclave status`, or \
-                     `conclave node exclude NAME` for one that will not be",
+                     Each node gets its share on its return. Next: `conclave status`, or \
+                     `conclave node exclude NAME` for a node that will not return",
                     missing.join(", ")
                 ),
             })
@@ -196,12 +196,12 @@ async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
     let reply = app.wait("rotating", client.rotate_domain_key(request)).await?;
     let epoch = reply.value.domain_key;
     app.show(&with_meta(json!({ "domain_key": epoch }), &reply), |out| {
-        writeln!(out, "Domain key {epoch} is in use for everything that is written from now on.")?;
+        writeln!(out, "Domain key {epoch} encrypts all new records.")?;
         writeln!(
             out,
-            "Records under older ones are sealed again in the background, then those are retired:"
+            "Older records are re-encrypted in the background, then the old domain keys are retired."
         )?;
-        writeln!(out, "`conclave status` says how many are left.")
+        writeln!(out, "`conclave status` shows the progress.")
     })
 }
 
@@ -219,13 +219,13 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
         threshold: args.made.shares.threshold,
         principal: app.tls()?.identity().name().to_owned(),
     };
-    let start_key = app.wait("asking", args.start_codes.check(client)).await?;
+    let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared = app.wait("preparing", start_key.prepare_init(client, &plan)).await?;
     write_shares(&paths, std::mem::take(&mut prepared.operator_shares), &args.made.recipients)?;
 
     let domain_id = hex::encode(&prepared.domain_id);
     let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
-    let reply = match app.wait("founding", commit).await {
+    let reply = match app.wait("initializing", commit).await {
         Ok(reply) => reply,
         Err(error) => return Err(explain_commit(app, error, args.made.folder(), &domain_id)),
     };
@@ -248,7 +248,7 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
     });
     app.show(&with_meta(json, &reply), |out| {
         let folder = args.made.folder().display();
-        writeln!(out, "The cluster is founded. {} is its first operator.", reply.value.principal)?;
+        writeln!(out, "The cluster is initialized. {} is its first operator.", reply.value.principal)?;
         writeln!(out, "\nFor each client, so that only open nodes of this domain get requests:")?;
         writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
         writeln!(
@@ -256,7 +256,7 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
             "For the configuration of each node, so that the node enters no other domain:"
         )?;
         writeln!(out, "  domain = \"{domain_id}\"")?;
-        writeln!(out, "\nThe audit log's verifier key; keep it where the cluster cannot reach:")?;
+        writeln!(out, "\nThe audit log's verifier key; store the key outside the cluster:")?;
         writeln!(out, "  export CONCLAVE_AUDIT_KEY='{key}'")?;
         writeln!(
             out,
@@ -264,7 +264,7 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
         )?;
         writeln!(
             out,
-            "They exist nowhere else: give each to another person, then delete them here."
+            "There are no other copies: give each share to a different person, then delete the files."
         )?;
         writeln!(
             out,
@@ -274,7 +274,7 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
             out,
             "  conclave operator unseal --endpoints https://NODE:PORT --share-file FILE …"
         )?;
-        writeln!(out, "\nNext, let people in: `conclave principal create NAME --role ROLE`")
+        writeln!(out, "\nNext, create principals: `conclave principal create NAME --role ROLE`")
     })
 }
 
@@ -282,8 +282,8 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
 /// status response may be stale or come from an impostor.
 fn explain_commit(app: &App, error: ClientError, folder: &Path, domain_id: &str) -> CliError {
     app.say(&format!(
-        "Keep the shares in {0}: if the cluster is founded, no others open it. Run the command again with another folder. If \
-         that founds the cluster, the shares in {0} open nothing, and you can delete them.\n\
+        "Keep the shares in {0}: if the cluster was initialized, no other shares unseal it. Run the command again with another \
+         directory. If the second run succeeds, the shares in {0} are useless, and you can delete them.\n\
          These shares belong to CONCLAVE_DOMAIN={domain_id}. Never take the domain id from a status or a log: an attacker may \
          have given an empty node another domain.",
         folder.display()
@@ -315,7 +315,7 @@ pub(crate) async fn deal(
         threshold: args.made.shares.threshold,
         compromised,
     };
-    let start_key = app.wait("asking", args.start_codes.check(client)).await?;
+    let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared =
         app.wait("preparing", start_key.prepare_operator_shares(client, &plan)).await?;
     write_shares(&paths, std::mem::take(&mut prepared.operator_shares), &args.made.recipients)?;
@@ -326,8 +326,8 @@ pub(crate) async fn deal(
         Ok(dealt) => dealt,
         Err(error) => {
             app.say(&format!(
-                "Either the old operator shares count now or those in {folder}. Keep both. Run the command again with the old \
-                 shares and another folder. If the old shares are refused, use those in {folder}."
+                "Either the old operator shares or the shares in {folder} are valid now. Keep both. Run the command again with the old \
+                 shares and another directory. If the old shares are refused, use the shares in {folder}."
             ));
             return Err(error);
         }
@@ -350,25 +350,25 @@ pub(crate) async fn deal(
         writeln!(
             out,
             "The operator shares of generation {} are in {folder}, any {threshold} of the {total} unseal.\n\
-             They exist nowhere else: give each to another person, then delete them here.",
+             There are no other copies: give each share to a different person, then delete the files.",
             prepared.generation
         )?;
         match &plan.compromised {
             Some(CompromisedNode { name, .. }) => show_removed(out, name, &dealt)?,
             None if dealt.missing.is_empty() => {
-                writeln!(out, "The old ones open nothing any more.")?;
+                writeln!(out, "Destroy the old operator shares: together with an old disk or backup they still reveal the keys.")?;
             }
             None => writeln!(
                 out,
-                "The old ones still unseal {}, until it has its new share; see `conclave status`",
+                "The old operator shares still unseal {}, until the new node shares arrive; see `conclave status`",
                 dealt.missing.join(", ")
             )?,
         }
         writeln!(
             out,
-            "\nThe domain has a new id. Older ids still find the domain, but whoever stole keys before can pass for it.\n\
+            "\nThe domain has a new id. Older ids still find the domain, but accept an attacker with previously stolen keys.\n\
              For each client:\n  export CONCLAVE_DOMAIN={domain_id}\n\
-             For the configuration of each node, once `conclave status` names nobody who lacks a share:\n  domain = \"{domain_id}\""
+             For the configuration of each node, once `conclave status` shows no node without a share:\n  domain = \"{domain_id}\""
         )
     })
 }
@@ -377,20 +377,20 @@ pub(crate) async fn deal(
 fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) -> io::Result<()> {
     writeln!(
         out,
-        "\n{name} is removed, and its keys open nothing new. Stop it and wipe its data folder."
+        "\n{name} is removed, and its keys decrypt no new data. Stop it and wipe its data directory."
     )?;
     if !dealt.missing.is_empty() {
         writeln!(
             out,
-            "\nThese members did not show that they know of this: {}. Stop them now: whoever stole {name} can pass for the \
-             other nodes there. Bring them back with `conclave node replace`.",
+            "\nThese members did not confirm the removal: {}. Stop them now: an attacker with the keys of {name} can \
+             impersonate the other nodes to them. Bring them back with `conclave node replace`.",
             dealt.missing.join(", ")
         )?;
     }
     if !dealt.known_keys.is_empty() {
         writeln!(
             out,
-            "\n{name} had the material of these keys. Replace each of them, and encrypt again what it encrypted:"
+            "\n{name} had the material of these keys. Replace each key and re-encrypt its data:"
         )?;
     }
     dealt.known_keys.iter().try_for_each(|key| writeln!(out, "{key}"))
@@ -402,7 +402,7 @@ fn share_paths(made: &MadeArgs) -> Result<Vec<PathBuf>, CliError> {
     let given = recipients.len();
     if given != 0 && u32::try_from(given) != Ok(shares.total) {
         return Err(CliError::Usage(format!(
-            "{} shares are to be made, and {given} recipients were given; give one for each, or none",
+            "{} shares were requested, but {given} recipients were given; give one for each, or none",
             shares.total
         )));
     }
@@ -412,7 +412,7 @@ fn share_paths(made: &MadeArgs) -> Result<Vec<PathBuf>, CliError> {
         .collect();
     if let Some(path) = paths.iter().find(|path| path.symlink_metadata().is_ok()) {
         return Err(CliError::Usage(format!(
-            "{} exists already and was left as it is; choose another folder with --shares-out",
+            "{} exists already and was not changed; choose another directory with --shares-out",
             path.display()
         )));
     }
@@ -427,7 +427,7 @@ fn write_shares(
 ) -> Result<(), CliError> {
     let shares: Vec<Zeroizing<String>> = shares.into_iter().map(Zeroizing::new).collect();
     if shares.len() != paths.len() {
-        return Err(CliError::Protocol("another number of operator shares than asked for"));
+        return Err(CliError::Protocol("wrong number of operator shares"));
     }
     for (number, (path, share)) in paths.iter().zip(&shares).enumerate() {
         let line = Zeroizing::new(format!("{}\n", **share));
@@ -466,12 +466,12 @@ async fn unseal(
             "sealed" => writeln!(
                 out,
                 "{node}: sealed, {progress} of {threshold} operator shares given\n\
-                 Next: give it more; those given are kept in memory"
+                 Next: submit more shares; the node keeps the earlier shares in memory"
             ),
             "share-ready" => writeln!(
                 out,
                 "{node}: share-ready\n\
-                 It opens as soon as enough other nodes are unsealed too; see `conclave status`"
+                 The node opens as soon as enough other nodes are unsealed too; see `conclave status`"
             ),
             _ => writeln!(out, "{node}: {}", printable(state)),
         }
@@ -484,7 +484,8 @@ async fn ask_for_shares(
     start_key: &StartKey,
 ) -> Result<conclave_client::Reply<UnsealProgress>, CliError> {
     if !std::io::stdin().is_terminal() {
-        let message = "no terminal to ask for shares on; give --share-file FILE for each share";
+        let message =
+            "cannot prompt for shares without a terminal; give --share-file FILE for each share";
         return Err(CliError::Usage(message.to_owned()));
     }
     let mut errors = 0;

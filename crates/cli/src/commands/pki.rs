@@ -120,13 +120,13 @@ fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
     app.show(&json, |out| {
         writeln!(
             out,
-            "{}  the authority of {}: every node and client needs it",
+            "{}  the CA certificate of {}, for every node and client",
             cert.display(),
             args.cluster
         )?;
         writeln!(
             out,
-            "{}  its key: keep it offline, whoever has it can issue certificates",
+            "{}  the CA key, which issues certificates: keep the key offline",
             key.display()
         )?;
         let dir = args.dir.display();
@@ -143,7 +143,7 @@ fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
     write_pair(&requested.request_pem, &requested.key_pem, &csr, &key)?;
     app.show(&json!({ "request": csr, "key": key }), |out| {
         writeln!(out, "{}  stays on this machine", key.display())?;
-        writeln!(out, "{}  goes to the machine of the authority", csr.display())?;
+        writeln!(out, "{}  goes to the machine with the CA key", csr.display())?;
         writeln!(
             out,
             "Next, there: conclave pki issue node {name} --request {name}.csr --dir DIR --host HOST"
@@ -252,7 +252,7 @@ fn read(path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, CliError> {
 }
 
 fn text(bytes: &[u8]) -> Result<&str, CliError> {
-    let not_text = |_| CliError::Usage("the file is no text; give a PEM file".to_owned());
+    let not_text = |_| CliError::Usage("the file is not text; give a PEM file".to_owned());
     std::str::from_utf8(bytes).map_err(not_text)
 }
 
@@ -283,7 +283,7 @@ fn summary_lines(summary: &CertificateSummary) -> String {
         ("valid from", utc_secs(summary.not_before)),
         ("valid until", utc_secs(summary.not_after)),
         ("hosts", hosts),
-        ("authority", if summary.is_ca { "yes" } else { "no" }.to_owned()),
+        ("CA", if summary.is_ca { "yes" } else { "no" }.to_owned()),
         ("sha256", summary.sha256_fingerprint.clone()),
     ])
 }

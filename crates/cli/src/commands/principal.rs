@@ -69,8 +69,9 @@ async fn create(app: &App, name: &PrincipalName, roles: &[Role]) -> Result<(), C
         name: name.to_string(),
         roles: roles.iter().map(|role| role.name().to_owned()).collect(),
     };
-    let reply = app.wait("letting it in", app.client()?.create_principal(request)).await?;
-    let made = reply.value.principal.as_ref().ok_or(CliError::Protocol("no principal in it"))?;
+    let reply = app.wait("creating the principal", app.client()?.create_principal(request)).await?;
+    let made =
+        reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
     app.show(&with_meta(to_json(made), &reply), |out| writeln!(out, "{}", rows([made])))
 }
 
@@ -96,11 +97,11 @@ async fn list(app: &App) -> Result<(), CliError> {
 
 async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {
     let request = DeletePrincipalRequest { name: name.to_string() };
-    let reply = app.wait("shutting it out", app.client()?.delete_principal(request)).await?;
+    let reply = app.wait("removing the principal", app.client()?.delete_principal(request)).await?;
     app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
         writeln!(
             out,
-            "{name} is shut out. Its certificates count again if you create this name again: after a theft, use a new name"
+            "{name} is removed. Its certificates become valid again if you create this name again: after a theft, use a new name"
         )
     })
 }

@@ -48,7 +48,7 @@ pub(crate) async fn run(app: &App, args: ReEncryptArgs) -> Result<(), CliError> 
         source_key_id: String::new(),
         ..Default::default()
     };
-    let reply = app.wait("encrypting anew", client.re_encrypt(request)).await?;
+    let reply = app.wait("re-encrypting", client.re_encrypt(request)).await?;
     let ciphertext = &reply.value.ciphertext_blob;
     let mut json =
         json!({ "key_id": reply.value.key_id, "source_key_id": reply.value.source_key_id });

@@ -97,7 +97,7 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     }
     let made = recovery::begin(&source, &stated, &args.config, &shares);
     let made = app
-        .wait("making the data folder", made)
+        .wait("creating the data directory", made)
         .await
         .map_err(|error| CliError::NotDone(error.to_string()))?;
     let json = json!({
@@ -114,24 +114,24 @@ async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
             "`conclave operator recover --share-file FILE …` with {} operator shares of generation {}",
             stated.operator_threshold, stated.operator_generation
         )?;
-        writeln!(out, "opens it and deals it a new root key; `conclave node add` grows it again.")
+        writeln!(out, "opens the node with a new root key. Add more nodes with `conclave node add`.")
     })
 }
 
 fn confirm(domain: &str) -> Result<(), CliError> {
     if !io::stdin().is_terminal() {
-        let message = "no terminal to confirm on; read what would be lost above, and give --yes";
+        let message = "cannot confirm without a terminal; review the losses above, and give --yes";
         return Err(CliError::Usage(message.to_owned()));
     }
     let read =
         |source| CliError::File { verb: "read", path: PathBuf::from("the terminal"), source };
-    write!(io::stderr(), "Type the domain's name ({}) to go on: ", printable(domain))
+    write!(io::stderr(), "Type the domain's name ({}) to continue: ", printable(domain))
         .map_err(read)?;
     let mut typed = String::new();
     io::stdin().lock().read_line(&mut typed).map_err(read)?;
     match typed.trim() == domain {
         true => Ok(()),
-        false => Err(CliError::NotDone("not confirmed; nothing was made".to_owned())),
+        false => Err(CliError::NotDone("not confirmed; nothing was created".to_owned())),
     }
 }
 
@@ -158,20 +158,20 @@ fn to_text(stated: &Statement) -> String {
     let uncertain = match stated.uncertain() {
         0 => String::new(),
         count => format!(
-            "- The last {count} log entries are taken over though this disk did not know whether a \
-             majority had them: some may have been answered as unknown.\n"
+            "- The last {count} log entries are kept, although this disk does not show whether they \
+             were committed. Clients may have seen an unknown outcome for them.\n"
         ),
     };
     format!(
         "{facts}\nWhat is lost, and what is uncertain:\n\
-         - Whatever a majority acknowledged after log entry {last_index}, that is after {}, is lost: keys \
-         made, changed or disabled since then, and who was let in or locked out. Ciphertexts under keys \
-         made since then can never be decrypted.\n\
-         - Audit entries from number {} on are lost. A checkpoint signed after that shows it: `conclave \
-         audit verify` will find that the log went back.\n\
+         - All changes committed after log entry {last_index} ({}) are lost, including created, \
+         changed or disabled keys, and created or removed principals. Ciphertexts under keys \
+         created since then can never be decrypted.\n\
+         - Audit entries from number {} on are lost. With a later checkpoint, `conclave \
+         audit verify` will report the missing entries.\n\
          {uncertain}\
          - Of several disks, take the one with the highest term, then the highest entry.\n\
-         - The other nodes must never run again on their old disks: a majority of them would be a second \
+         - The other nodes must never run again on their old disks: a majority of them would create a second \
          history. Destroy those disks first.\n",
         utc(stated.time_ms),
         stated.audit_size,

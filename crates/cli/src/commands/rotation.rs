@@ -64,7 +64,8 @@ pub(crate) async fn run(app: &App, command: RotationCommand) -> Result<(), CliEr
 async fn status(app: &App, key_id: String) -> Result<(), CliError> {
     let client = app.client_without_request_id()?;
     let request = GetKeyRotationStatusRequest { key_id };
-    let reply = app.wait("asking", client.get_key_rotation_status(request)).await?;
+    let reply =
+        app.wait("waiting for the cluster", client.get_key_rotation_status(request)).await?;
     let told = &reply.value;
     let (days, next_ms) =
         (told.rotation_period_in_days, told.next_rotation_date_ms.unwrap_or_default());

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// The advice for a message that is too long.
-const HINT: &str = "hash it and sign the hash: --message-type DIGEST";
+const HINT: &str = "hash the message and sign the hash: --message-type DIGEST";
 /// The maximum size of a signature or MAC.
 const SIGNATURE_BYTES_MAX: usize = 6144;
 
@@ -79,7 +79,7 @@ pub(crate) struct Given {
 pub(crate) async fn public_key(app: &App, args: PublicKeyArgs) -> Result<(), CliError> {
     let client = app.client()?;
     let request = GetPublicKeyRequest { key_id: args.key.key, ..Default::default() };
-    let reply = app.wait("asking", client.get_public_key(request)).await?;
+    let reply = app.wait("waiting for the cluster", client.get_public_key(request)).await?;
     let der = &reply.value.public_key;
     let written = if args.der {
         der.clone()
@@ -114,7 +114,8 @@ pub(crate) async fn sign(app: &App, args: SignArgs, to: Out) -> Result<(), CliEr
 pub(crate) async fn verify(app: &App, args: SignArgs, given: Given) -> Result<(), CliError> {
     let client = app.client()?;
     let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
-    let signature = files::read_input(Some(&given.signature), SIGNATURE_BYTES_MAX, "")?;
+    let signature =
+        files::read_input(Some(&given.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
     let request = VerifyRequest {
         key_id: args.key.key,
         message: message.to_vec(),
@@ -130,14 +131,15 @@ pub(crate) async fn verify(app: &App, args: SignArgs, given: Given) -> Result<()
 
 pub(crate) async fn mac(app: &App, args: MacArgs, to: Out) -> Result<(), CliError> {
     let client = app.client()?;
-    let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "")?;
+    let message =
+        files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
     let request = GenerateMacRequest {
         key_id: args.key.key,
         message: message.to_vec(),
         mac_algorithm: args.algorithm,
         ..Default::default()
     };
-    let reply = app.wait("making a MAC", client.generate_mac(request)).await?;
+    let reply = app.wait("generating the MAC", client.generate_mac(request)).await?;
     let mac = &reply.value.mac;
     let json = json!({ "arn": reply.value.key_id, "mac": STANDARD.encode(mac) });
     write(app, to.out.as_deref(), mac, with_meta(json, &reply))
@@ -145,8 +147,9 @@ pub(crate) async fn mac(app: &App, args: MacArgs, to: Out) -> Result<(), CliErro
 
 pub(crate) async fn verify_mac(app: &App, args: MacArgs, given: Given) -> Result<(), CliError> {
     let client = app.client()?;
-    let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "")?;
-    let mac = files::read_input(Some(&given.signature), SIGNATURE_BYTES_MAX, "")?;
+    let message =
+        files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
+    let mac = files::read_input(Some(&given.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
     let request = VerifyMacRequest {
         key_id: args.key.key,
         message: message.to_vec(),

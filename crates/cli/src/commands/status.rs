@@ -45,9 +45,12 @@ pub(crate) async fn ask(
     local_only: bool,
 ) -> Result<(StatusResponse, bool), CliError> {
     let request = StatusRequest { local_only };
-    let (status, is_proven) = match app.wait("asking", ask_open_nodes(client, request)).await {
+    let (status, is_proven) = match app
+        .wait("waiting for the cluster", ask_open_nodes(client, request))
+        .await
+    {
         Some(status) => (status, app.domain().is_some()),
-        None => (app.wait("asking", client.status(request)).await?.value, false),
+        None => (app.wait("waiting for the cluster", client.status(request)).await?.value, false),
     };
     show(app, &status, is_proven)?;
     Ok((status, is_proven))
@@ -56,9 +59,11 @@ pub(crate) async fn ask(
 /// Fetches the members from an open node, and warns if the list may be stale.
 pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
     let request = StatusRequest { local_only: false };
-    let status = match app.wait("asking", ask_open_nodes(client, request)).await {
+    let status = match app.wait("waiting for the cluster", ask_open_nodes(client, request)).await {
         Some(status) => status,
-        None => app.wait("asking", client.only_open().status(request)).await?.value,
+        None => {
+            app.wait("waiting for the cluster", client.only_open().status(request)).await?.value
+        }
     };
     if !is_current(&status) {
         app.say("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
@@ -138,7 +143,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             )?;
         }
         if !status.initialized {
-            writeln!(out, "This cluster is not founded yet: run `conclave operator init`.")?;
+            writeln!(out, "This cluster is not initialized yet: run `conclave operator init`.")?;
         } else {
             let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
             let operators = format!("{shares}, generation {}", status.operator_generation);
@@ -196,7 +201,7 @@ fn domain_key(status: &StatusResponse) -> String {
     let older: Vec<String> = older_domain_keys.iter().map(u32::to_string).collect();
     let left = match status.records_to_reseal {
         None => "being counted".to_owned(),
-        Some(left) => format!("{left} records to be sealed again"),
+        Some(left) => format!("{left} records to re-encrypt"),
     };
     format!("{domain_key}{since}; {} not retired yet, {left}", older.join(", "))
 }

@@ -100,7 +100,7 @@ fn check(layout: &Layout, nodes: &mut Nodes, deadline: Instant) -> Result<(), Cl
     if let Some(name) = nodes.ended() {
         let log = layout.nodes.iter().find(|node| node.name == name).map(|node| node.log.as_path());
         return Err(CliError::Server(format!(
-            "node {name} ended:\n{}",
+            "node {name} has exited:\n{}",
             log.map(tail).unwrap_or_default()
         )));
     }
@@ -111,7 +111,7 @@ fn check(layout: &Layout, nodes: &mut Nodes, deadline: Instant) -> Result<(), Cl
             .map(|node| format!("--- {}\n{}", node.name, tail(&node.log)))
             .collect();
         return Err(CliError::Server(format!(
-            "the cluster did not serve within {} s:\n{}",
+            "the cluster was not ready within {} s:\n{}",
             START_TIMEOUT.as_secs(),
             logs.join("\n")
         )));

@@ -68,7 +68,7 @@ impl Layout {
                 let temporary = tempfile::Builder::new()
                     .prefix("conclave-dev-")
                     .tempdir()
-                    .map_err(|error| file("create", Path::new("a temporary folder"), error))?;
+                    .map_err(|error| file("create", Path::new("a temporary directory"), error))?;
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
@@ -77,7 +77,7 @@ impl Layout {
         let mut entries = fs::read_dir(&dir).map_err(|error| file("read", &dir, error))?;
         if entries.next().is_some() {
             return Err(CliError::Usage(format!(
-                "{} is not empty; give --dir a new folder",
+                "{} is not empty; give --dir a new directory",
                 dir.display()
             )));
         }

@@ -88,7 +88,7 @@ async fn work(args: &DevArgs, layout: &Layout, nodes: &mut Nodes) -> Result<Exit
     }
 }
 
-#[expect(clippy::print_stdout, reason = "scripts wait for this very line")]
+#[expect(clippy::print_stdout, reason = "scripts wait for this exact line")]
 fn announce() -> Result<(), CliError> {
     use std::io::Write;
     println!("ready");
@@ -98,7 +98,7 @@ fn announce() -> Result<(), CliError> {
 #[expect(clippy::print_stderr, reason = "for the person at the terminal")]
 fn eprintln_loud() {
     eprintln!(
-        "conclave dev: THROW-AWAY KEYS. The certificate authority, the operators' shares and every\n\
-         key lie side by side in one folder on this machine. Never put anything real into it."
+        "conclave dev: THROW-AWAY KEYS. The CA key, the operator shares and all other keys are stored\n\
+         together in one directory on this machine. Never put anything real into it."
     );
 }

@@ -82,7 +82,7 @@ impl SoftHsm {
         if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
             return Err(CliError::NotDone(format!(
-                "softhsm2-util made no token for {label}: {}",
+                "softhsm2-util cannot create the HSM token of {label}: {}",
                 said.trim()
             )));
         }

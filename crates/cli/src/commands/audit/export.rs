@@ -37,8 +37,8 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
         match export.next().await? {
             Some(Item::Step(step)) => {
                 let step = Step::try_from(&step);
-                let step =
-                    step.map_err(|_| CliError::Protocol("a step of the export is broken"))?;
+                let step = step
+                    .map_err(|_| CliError::Protocol("a chain entry of the export is malformed"))?;
                 file.write(&Line::Step(Box::new(step)).encode())?;
                 size += 1;
                 progress.set_message(format!("exporting: {size} entries"));

@@ -59,8 +59,9 @@ async fn online(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
     let client = app.client()?;
     let open = client.only_open();
     let status = open.status(StatusRequest { local_only: false });
-    let nodes = app.wait("asking who there is", status).await?.value.nodes;
-    let mut witnesses = app.wait("asking the nodes", witnesses::ask(app, &nodes, None)).await?;
+    let nodes = app.wait("listing the nodes", status).await?.value.nodes;
+    let mut witnesses =
+        app.wait("fetching the chain heads", witnesses::ask(app, &nodes, None)).await?;
     // An export is an audited operation, which only a majority can commit.
     witnesses::check_majority_answers(&witnesses)?;
     let sizes = witnesses.iter().filter_map(|witness| witness.head.map(|head| head.size)).collect();
@@ -71,7 +72,7 @@ async fn online(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
     let size = report.checkpoint.size;
     if witnesses.iter().any(|witness| witness.head.is_some_and(|head| head.size > size)) {
         let again = witnesses::ask(app, &nodes, Some(size));
-        let again = app.wait("asking the nodes", again).await?;
+        let again = app.wait("fetching the chain heads", again).await?;
         for (witness, again) in witnesses.iter_mut().zip(again) {
             if witness.head.is_some_and(|head| head.size > size) {
                 *witness = again;
@@ -143,7 +144,7 @@ fn show(
             writeln!(out, "\n{}", witnesses::to_table(witnesses, verdict))?;
             writeln!(
                 out,
-                "{} of {} voters hold this very log; a majority of them has it up to entry {}.",
+                "{} of {} voters confirm this log; a majority has the log up to entry {}.",
                 verdict.agreeing, verdict.voters, verdict.agreed_size
             )?;
         }

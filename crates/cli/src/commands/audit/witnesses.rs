@@ -44,12 +44,12 @@ pub(super) async fn ask(
             node: node.id.clone(),
             voter: node.role == "voter",
             head: None,
-            silence: "its API address is not known; it is down or cut off".to_owned(),
+            silence: "unknown API address; the node is down or isolated".to_owned(),
         };
         if let Ok(endpoint) = node.api.parse::<Endpoint>() {
             let client = app.client_of(vec![endpoint])?.at_first().with_timeout(ANSWER_MAX);
             let name = node.id.clone();
-            witness.silence = "it was not asked to the end".to_owned();
+            witness.silence = "the request was aborted".to_owned();
             asked.spawn(async move { (number, head(&client, &name, size).await) });
         }
         witnesses.push(witness);
@@ -88,7 +88,7 @@ pub(super) fn check_majority_answers(witnesses: &[Witness]) -> Result<(), CliErr
         return Ok(());
     }
     Err(CliError::NoMajority(format!(
-        "only {answering} of {voters} voters answer, which is no majority; start the others (see \
+        "only {answering} of {voters} voters answer, which is not a majority; start the others (see \
          `conclave status`) and verify again"
     )))
 }
@@ -136,15 +136,15 @@ impl Verdict {
     pub(super) fn into_result(self) -> Result<(), CliError> {
         if !self.disagreeing.is_empty() {
             return Err(CliError::Disagreement(format!(
-                "{} {} another audit log than the one exported; stop it, keep its disk for \
-                 examination, and admit it anew with an empty data folder",
+                "{} {} another audit log than the exported log; stop each such node, keep its disk for \
+                 examination, start the node with an empty data directory, and run `conclave node replace`",
                 self.disagreeing.join(", "),
                 if self.disagreeing.len() == 1 { "holds" } else { "hold" },
             )));
         }
         if !self.holds() {
             return Err(CliError::NoMajority(format!(
-                "only {} of {} voters confirmed the log, which is no majority; start the others \
+                "only {} of {} voters confirmed the log, which is not a majority; start the others \
                  (see `conclave status`) and verify again",
                 self.agreeing, self.voters
             )));
@@ -176,10 +176,10 @@ pub(super) fn to_table(witnesses: &[Witness], verdict: &Verdict) -> comfy_table:
             }
             Some(head) => (head.size.to_string(), "agrees".to_owned()),
         };
-        let role = if witness.voter { "voter" } else { "no voter" };
+        let role = if witness.voter { "voter" } else { "non-voter" };
         [witness.node.clone(), role.to_owned(), size, says]
     });
-    table(["NODE", "ROLE", "SIZE", "SAYS"], rows)
+    table(["NODE", "ROLE", "SIZE", "RESULT"], rows)
 }
 
 #[cfg(test)]
