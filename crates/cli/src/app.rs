@@ -13,18 +13,18 @@ use conclave_pki::{Kind, TlsFiles, TlsMaterial, domain::DomainId};
 use indicatif::ProgressBar;
 use serde::Serialize;
 
-use crate::{error::CliError, global::Global, output::Format};
+use crate::{error::CliError, global::GlobalOptions, output::Format};
 
 /// Shorter waits show no spinner.
 const SPINNER_AFTER: Duration = Duration::from_millis(400);
 
 /// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
-    global: Global,
+    global: GlobalOptions,
 }
 
 impl App {
-    pub(crate) fn new(global: Global) -> Self {
+    pub(crate) fn new(global: GlobalOptions) -> Self {
         Self { global }
     }
 
@@ -42,17 +42,17 @@ impl App {
     }
 
     /// The value of `--request-id` as a search filter. Empty if the option is absent.
-    pub(crate) fn filtered_request_id(&self) -> String {
+    pub(crate) fn request_id_filter(&self) -> String {
         self.global.request_id.as_ref().map(ToString::to_string).unwrap_or_default()
     }
 
     /// Like [`App::client`], but ignores `--request-id`: each call gets a new id.
     pub(crate) fn client_without_request_id(&self) -> Result<Client, CliError> {
-        self.client_of(self.endpoints()?)
+        self.client_for(self.endpoints()?)
     }
 
     /// A client that calls only nodes that are open in this domain.
-    pub(crate) fn client_in(&self, domain: DomainId) -> Result<Client, CliError> {
+    pub(crate) fn client_in_domain(&self, domain: DomainId) -> Result<Client, CliError> {
         self.connect(self.endpoints()?, Some(domain))
     }
 
@@ -67,7 +67,7 @@ impl App {
     }
 
     /// A client of other endpoints, with the configured certificate.
-    pub(crate) fn client_of(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
+    pub(crate) fn client_for(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
         self.connect(endpoints, self.global.domain_id)
     }
 
@@ -119,26 +119,26 @@ impl App {
     }
 
     /// Awaits `work`, and shows a spinner if the wait is noticeable.
-    pub(crate) async fn wait<T>(&self, what: &'static str, work: impl Future<Output = T>) -> T {
+    pub(crate) async fn wait<T>(&self, activity: &'static str, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
-        if let Ok(done) = tokio::time::timeout(SPINNER_AFTER, &mut work).await {
-            return done;
+        if let Ok(result) = tokio::time::timeout(SPINNER_AFTER, &mut work).await {
+            return result;
         }
-        let spinner = self.spinner(what);
-        let done = work.await;
+        let spinner = self.spinner(activity);
+        let result = work.await;
         spinner.finish_and_clear();
-        done
+        result
     }
 
     /// Starts a spinner on stderr. The spinner is hidden unless stderr is a terminal.
-    pub(crate) fn spinner(&self, what: &'static str) -> ProgressBar {
-        let spinner = ProgressBar::new_spinner().with_message(what);
+    pub(crate) fn spinner(&self, activity: &'static str) -> ProgressBar {
+        let spinner = ProgressBar::new_spinner().with_message(activity);
         spinner.enable_steady_tick(Duration::from_millis(100));
         spinner
     }
 
     /// Prints a note on stderr, so that stdout contains only the result.
-    pub(crate) fn say(&self, text: &str) {
+    pub(crate) fn print_note(&self, text: &str) {
         // A failure of stderr cannot be reported anywhere.
         let _ = writeln!(io::stderr(), "{text}");
     }

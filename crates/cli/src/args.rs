@@ -6,7 +6,7 @@ use crate::{
     bench::{BenchArgs, EchoArgs},
     commands,
     dev::DevArgs,
-    global::Global,
+    global::GlobalOptions,
     server::ServerArgs,
 };
 
@@ -15,7 +15,7 @@ use crate::{
 #[command(name = "conclave", version, after_help = AFTER_HELP, subcommand_required = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
-    pub(crate) global: Global,
+    pub(crate) global: GlobalOptions,
     #[command(subcommand)]
     pub(crate) command: Command,
 }

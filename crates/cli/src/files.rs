@@ -92,7 +92,7 @@ impl AtomicFile {
             Some(temporary) => {
                 file.sync_all()?;
                 fs::rename(temporary, &self.path)?;
-                File::open(folder_of(&self.path))?.sync_all()
+                File::open(parent_dir(&self.path))?.sync_all()
             }
             None => Ok(()),
         });
@@ -119,18 +119,18 @@ impl Drop for AtomicFile {
 }
 
 /// Creates a directory with mode 700, unless the directory exists.
-pub(crate) fn make_private_folder(path: &Path) -> Result<(), CliError> {
+pub(crate) fn create_private_dir(path: &Path) -> Result<(), CliError> {
     use std::os::unix::fs::DirBuilderExt;
     fs::DirBuilder::new()
         .recursive(true)
         .mode(0o700)
         .create(path)
-        .and_then(|()| File::open(folder_of(path))?.sync_all())
+        .and_then(|()| File::open(parent_dir(path))?.sync_all())
         .map_err(|source| CliError::File { verb: "create", path: path.to_owned(), source })
 }
 
-fn folder_of(path: &Path) -> &Path {
-    path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."))
+fn parent_dir(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 
 fn write_failed(path: &Path, source: io::Error) -> CliError {
@@ -145,8 +145,8 @@ mod tests {
 
     #[test]
     fn a_file_appears_whole_or_not_at_all() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("out");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("out");
         fs::write(&path, "before").unwrap();
         let mut file = AtomicFile::create(&path, SECRET).unwrap();
         file.write(b"half").unwrap();
@@ -156,15 +156,15 @@ mod tests {
         write_output(Some(&path), b"after", SECRET).unwrap();
         assert_eq!(fs::read(&path).unwrap(), b"after");
         assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
-        assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1, "nothing else is left");
+        assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "nothing else is left");
     }
 
     #[test]
     fn a_device_stays_a_device() {
         use std::os::unix::fs::FileTypeExt;
         // Use a new pipe, because a failing test run by root could replace /dev/null.
-        let folder = tempfile::tempdir().unwrap();
-        let pipe = folder.path().join("pipe");
+        let dir = tempfile::tempdir().unwrap();
+        let pipe = dir.path().join("pipe");
         rustix::fs::mkfifoat(
             rustix::fs::CWD,
             &pipe,
@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn input_has_a_limit() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("in");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("in");
         fs::write(&path, [7; 5]).unwrap();
         assert_eq!(read_input(Some(&path), 5, "").unwrap().len(), 5);
         let error = read_input(Some(&path), 4, "cut it").unwrap_err();

@@ -10,7 +10,7 @@ use crate::output::Format;
 
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct Global {
+pub(crate) struct GlobalOptions {
     /// API addresses of the nodes, comma-separated (https://HOST:PORT).
     #[arg(long, env = "CONCLAVE_ENDPOINTS", global = true, value_name = "URL,…")]
     pub(crate) endpoints: Option<String>,

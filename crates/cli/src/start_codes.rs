@@ -66,7 +66,7 @@ impl FromStr for NamedCode {
 }
 
 impl StartCodes {
-    pub(crate) fn in_files(files: Vec<PathBuf>) -> Self {
+    pub(crate) fn from_files(files: Vec<PathBuf>) -> Self {
         Self { given: Vec::new(), files }
     }
 
@@ -86,7 +86,7 @@ impl StartCodes {
     ///
     /// # Errors
     /// If neither the options nor the files contain the code.
-    pub(crate) fn of(&self, name: &str) -> Result<StartCode, CliError> {
+    pub(crate) fn get(&self, name: &str) -> Result<StartCode, CliError> {
         let found = self.all().into_iter().find(|(known, _)| known.as_ref() == name);
         found.map(|(_, code)| code).ok_or_else(|| {
             CliError::Usage(format!(
@@ -104,7 +104,7 @@ impl StartCodes {
         // Take the name from the certificate. In a response, an impostor could claim the name of
         // another node whose start key was stolen.
         let name = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
-        let code = self.of(&name)?;
+        let code = self.get(&name)?;
         let keys = client.get_start_keys(GetStartKeysRequest {}).await?.value;
         let [start_key, enrolment_key] =
             [&keys.start_key, &keys.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
@@ -134,7 +134,7 @@ impl StartKey {
         let call = async |encrypted| {
             Ok(client.prepare_init(PrepareInitRequest { encrypted }).await?.map(|it| it.encrypted))
         };
-        Ok(self.ask(Method::PrepareInit, &plan.encode_to_vec(), call).await?.value)
+        Ok(self.call_encrypted(Method::PrepareInit, &plan.encode_to_vec(), call).await?.value)
     }
 
     /// Generates new operator shares, which are not valid until the commit.
@@ -147,7 +147,10 @@ impl StartKey {
             let request = PrepareOperatorSharesRequest { encrypted };
             Ok(client.prepare_operator_shares(request).await?.map(|it| it.encrypted))
         };
-        Ok(self.ask(Method::PrepareOperatorShares, &plan.encode_to_vec(), call).await?.value)
+        Ok(self
+            .call_encrypted(Method::PrepareOperatorShares, &plan.encode_to_vec(), call)
+            .await?
+            .value)
     }
 
     /// Activates the prepared operator shares `id`. The caller must have saved the shares.
@@ -160,7 +163,7 @@ impl StartKey {
             let request = CommitOperatorSharesRequest { encrypted };
             Ok(client.commit_operator_shares(request).await?.map(|it| it.encrypted))
         };
-        Ok(self.ask(Method::CommitOperatorShares, id, call).await?.value)
+        Ok(self.call_encrypted(Method::CommitOperatorShares, id, call).await?.value)
     }
 
     /// Submits operator shares, so that the node can decrypt its own share.
@@ -172,7 +175,7 @@ impl StartKey {
         let call = async |encrypted| {
             Ok(client.unseal(UnsealRequest { encrypted }).await?.map(|it| it.encrypted))
         };
-        self.ask(Method::Unseal, join(shares).as_bytes(), call).await
+        self.call_encrypted(Method::Unseal, join(shares).as_bytes(), call).await
     }
 
     /// Opens the node with operator shares alone.
@@ -184,26 +187,27 @@ impl StartKey {
         let call = async |encrypted| {
             Ok(client.recover(RecoverRequest { encrypted }).await?.map(|it| it.encrypted))
         };
-        self.ask(Method::Recover, join(shares).as_bytes(), call).await
+        self.call_encrypted(Method::Recover, join(shares).as_bytes(), call).await
     }
 
     /// Encrypts a request and decrypts the response. Only the owner of the start key can read the
     /// request or produce a valid response.
-    async fn ask<A: Message + Default>(
+    async fn call_encrypted<A: Message + Default>(
         &self,
         method: Method,
         request: &[u8],
         call: impl AsyncFnOnce(Vec<u8>) -> Result<Reply<Vec<u8>>, ClientError>,
     ) -> Result<Reply<A>, CliError> {
-        let other =
+        let impostor =
             |_| CliError::NotDone("another machine answers in place of the node".to_owned());
         let (encrypted, reply_key) =
-            encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(other)?;
+            encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(impostor)?;
         let reply = call(encrypted).await?;
-        let answer = A::decode(reply_key.decrypt(&reply.value).map_err(other)?.expose()).map_err(
-            |error| CliError::NotDone(format!("cannot decode the response of the node: {error}")),
-        )?;
-        Ok(reply.map(|_| answer))
+        let response = A::decode(reply_key.decrypt(&reply.value).map_err(impostor)?.expose())
+            .map_err(|error| {
+                CliError::NotDone(format!("cannot decode the response of the node: {error}"))
+            })?;
+        Ok(reply.map(|_| response))
     }
 }
 

@@ -24,14 +24,14 @@ pub(crate) fn utc_secs(secs: i64) -> String {
 
 /// A past time on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `15m` ago.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum When {
+pub(crate) enum PastTime {
     /// Milliseconds since the Unix epoch.
     At(u64),
     /// Milliseconds before now.
     Ago(u64),
 }
 
-impl When {
+impl PastTime {
     /// Milliseconds since the Unix epoch.
     pub(crate) fn ms(self, now: SystemTime) -> u64 {
         let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
@@ -42,41 +42,41 @@ impl When {
     }
 }
 
-impl FromStr for When {
-    type Err = WhenError;
+impl FromStr for PastTime {
+    type Err = PastTimeError;
 
-    fn from_str(text: &str) -> Result<Self, WhenError> {
-        ago(text).or_else(|| at(text)).ok_or(WhenError)
+    fn from_str(text: &str) -> Result<Self, PastTimeError> {
+        parse_relative(text).or_else(|| parse_absolute(text)).ok_or(PastTimeError)
     }
 }
 
 /// A future time on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `30d` from now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Until {
+pub(crate) enum FutureTime {
     /// Milliseconds since the Unix epoch.
     At(u64),
     /// Milliseconds from now.
     In(u64),
 }
 
-impl Until {
+impl FutureTime {
     /// Milliseconds since the Unix epoch.
     pub(crate) fn ms(self, now: SystemTime) -> u64 {
         match self {
             Self::At(ms) => ms,
-            Self::In(ms) => When::Ago(0).ms(now).saturating_add(ms),
+            Self::In(ms) => PastTime::Ago(0).ms(now).saturating_add(ms),
         }
     }
 }
 
-impl FromStr for Until {
-    type Err = UntilError;
+impl FromStr for FutureTime {
+    type Err = FutureTimeError;
 
-    fn from_str(text: &str) -> Result<Self, UntilError> {
+    fn from_str(text: &str) -> Result<Self, FutureTimeError> {
         match text.parse() {
-            Ok(When::At(ms)) => Ok(Self::At(ms)),
-            Ok(When::Ago(ms)) => Ok(Self::In(ms)),
-            Err(WhenError) => Err(UntilError),
+            Ok(PastTime::At(ms)) => Ok(Self::At(ms)),
+            Ok(PastTime::Ago(ms)) => Ok(Self::In(ms)),
+            Err(PastTimeError) => Err(FutureTimeError),
         }
     }
 }
@@ -85,13 +85,13 @@ impl FromStr for Until {
 #[error(
     "write a time as 2026-03-01T12:00:00Z or 2026-03-01 (UTC), or as 90s, 15m, 2h, 7d from now"
 )]
-pub(crate) struct UntilError;
+pub(crate) struct FutureTimeError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("write a time as 2026-03-01T12:00:00Z or 2026-03-01 (UTC), or as 90s, 15m, 2h, 7d ago")]
-pub(crate) struct WhenError;
+pub(crate) struct PastTimeError;
 
-fn ago(text: &str) -> Option<When> {
+fn parse_relative(text: &str) -> Option<PastTime> {
     let (number, unit) = text.split_at_checked(text.len().checked_sub(1)?)?;
     let unit_ms = match unit {
         "s" => 1_000,
@@ -100,10 +100,10 @@ fn ago(text: &str) -> Option<When> {
         "d" => 86_400_000,
         _ => return None,
     };
-    digits(number).and_then(|number| number.checked_mul(unit_ms)).map(When::Ago)
+    digits(number).and_then(|number| number.checked_mul(unit_ms)).map(PastTime::Ago)
 }
 
-fn at(text: &str) -> Option<When> {
+fn parse_absolute(text: &str) -> Option<PastTime> {
     let (date, clock) = match text.split_once('T') {
         Some((date, clock)) => (date, clock.strip_suffix('Z')?),
         None => (text, "00:00:00"),
@@ -119,7 +119,7 @@ fn at(text: &str) -> Option<When> {
         return None;
     }
     let secs = days * DAY_SECS + hour * 3600 + minute * 60 + second;
-    u64::try_from(secs).ok().map(|secs| When::At(secs * 1000))
+    u64::try_from(secs).ok().map(|secs| PastTime::At(secs * 1000))
 }
 
 fn numbers(text: &str, between: char, lengths: [usize; 3]) -> Option<[i64; 3]> {
@@ -175,10 +175,10 @@ mod tests {
     #[test]
     fn times_are_read_in_utc() {
         for (text, when) in [
-            ("2000-02-29", When::At(951_782_400_000)),
-            ("2026-03-01T12:00:00Z", When::At(1_772_366_400_000)),
-            ("90s", When::Ago(90_000)),
-            ("7d", When::Ago(604_800_000)),
+            ("2000-02-29", PastTime::At(951_782_400_000)),
+            ("2026-03-01T12:00:00Z", PastTime::At(1_772_366_400_000)),
+            ("90s", PastTime::Ago(90_000)),
+            ("7d", PastTime::Ago(604_800_000)),
         ] {
             assert_eq!(text.parse(), Ok(when), "{text}");
         }
@@ -194,11 +194,11 @@ mod tests {
             "99999999999999999999s",
             "é",
         ] {
-            assert_eq!(bad.parse::<When>(), Err(WhenError), "{bad}");
-            assert_eq!(bad.parse::<Until>(), Err(UntilError), "{bad}");
+            assert_eq!(bad.parse::<PastTime>(), Err(PastTimeError), "{bad}");
+            assert_eq!(bad.parse::<FutureTime>(), Err(FutureTimeError), "{bad}");
         }
         let now = SystemTime::UNIX_EPOCH + std::time::Duration::from_millis(5);
-        assert_eq!("2d".parse::<Until>().map(|until| until.ms(now)), Ok(172_800_005));
-        assert_eq!("1970-01-02".parse::<Until>().map(|until| until.ms(now)), Ok(86_400_000));
+        assert_eq!("2d".parse::<FutureTime>().map(|until| until.ms(now)), Ok(172_800_005));
+        assert_eq!("1970-01-02".parse::<FutureTime>().map(|until| until.ms(now)), Ok(86_400_000));
     }
 }

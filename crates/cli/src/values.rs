@@ -59,7 +59,7 @@ impl Member {
     }
 
     pub(crate) fn to_proto(&self, start_codes: &StartCodes) -> Result<InitMember, CliError> {
-        let start_code = start_codes.of(self.name())?.to_string();
+        let start_code = start_codes.get(self.name())?.to_string();
         Ok(InitMember { name: self.name.to_string(), peer: self.peer.clone(), start_code })
     }
 }
@@ -95,20 +95,20 @@ const OPERATOR_SHARES_MAX: u32 = 16;
 
 /// `K-of-M` operator shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Shares {
+pub(crate) struct ShareScheme {
     pub(crate) threshold: u32,
     pub(crate) total: u32,
 }
 
-impl FromStr for Shares {
-    type Err = SharesError;
+impl FromStr for ShareScheme {
+    type Err = ShareSchemeError;
 
-    fn from_str(text: &str) -> Result<Self, SharesError> {
-        let (threshold, total) = text.split_once("-of-").ok_or(SharesError)?;
-        let number = |text: &str| text.parse::<u8>().map(u32::from).map_err(|_| SharesError);
+    fn from_str(text: &str) -> Result<Self, ShareSchemeError> {
+        let (threshold, total) = text.split_once("-of-").ok_or(ShareSchemeError)?;
+        let number = |text: &str| text.parse::<u8>().map(u32::from).map_err(|_| ShareSchemeError);
         let (threshold, total) = (number(threshold)?, number(total)?);
         if threshold == 0 || threshold > total || total > OPERATOR_SHARES_MAX {
-            return Err(SharesError);
+            return Err(ShareSchemeError);
         }
         Ok(Self { threshold, total })
     }
@@ -145,7 +145,7 @@ pub(crate) struct RecipientError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[error("write K-of-M, for instance 3-of-5: any K of M people can unseal, M at most 16")]
-pub(crate) struct SharesError;
+pub(crate) struct ShareSchemeError;
 
 #[cfg(test)]
 mod tests {
@@ -166,9 +166,9 @@ mod tests {
             assert!(bad.parse::<Member>().is_err(), "{bad}");
         }
 
-        assert_eq!("3-of-5".parse(), Ok(Shares { threshold: 3, total: 5 }));
+        assert_eq!("3-of-5".parse(), Ok(ShareScheme { threshold: 3, total: 5 }));
         for bad in ["", "3", "0-of-5", "6-of-5", "3-of-256", "3of5"] {
-            assert_eq!(bad.parse::<Shares>(), Err(SharesError), "{bad}");
+            assert_eq!(bad.parse::<ShareScheme>(), Err(ShareSchemeError), "{bad}");
         }
     }
 }

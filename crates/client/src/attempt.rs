@@ -5,12 +5,12 @@ use std::{error::Error, time::Duration};
 use tonic::{Code, Status, metadata::MetadataMap};
 
 use crate::{
+    channel::SendGate,
     connect::ConnectError,
     endpoint::Endpoint,
-    error::{Failure, Refusal},
+    error::{EndpointFailure, ServiceError},
     request_id::RequestId,
     revision::Revision,
-    whole::SendGate,
 };
 
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";
@@ -22,80 +22,86 @@ pub(crate) const ERROR: &str = "conclave-error";
 const OUTCOME_UNKNOWN: &str = "OutcomeUnknownException";
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum AttemptError {
     /// The service refused the request, so the call ends.
-    Final(Refusal),
+    Final(ServiceError),
     /// Another attempt may succeed.
-    Retry(Setback),
+    Retry(FailedAttempt),
 }
 
 /// An attempt that ended without a decision of the service.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Setback {
-    pub(crate) failure: Failure,
+pub(crate) struct FailedAttempt {
+    pub(crate) failure: EndpointFailure,
     /// Whether a node may have executed the request.
-    pub(crate) maybe_done: bool,
+    pub(crate) possibly_applied: bool,
     /// Whether a retry at the same endpoint is useless, because a certificate was rejected.
-    pub(crate) hopeless: bool,
+    pub(crate) permanent: bool,
 }
 
 /// Waits up to `limit` for the response. A request that never passed `gate` is certainly not
 /// applied.
 pub(crate) async fn attempt<T>(
-    answer: impl Future<Output = Result<T, Status>>,
+    response: impl Future<Output = Result<T, Status>>,
     gate: &SendGate,
     limit: Duration,
     endpoint: &Endpoint,
     request_id: &RequestId,
-) -> Result<T, Verdict> {
-    let mut verdict = match tokio::time::timeout(limit, answer).await {
+) -> Result<T, AttemptError> {
+    let mut error = match tokio::time::timeout(limit, response).await {
         Ok(Ok(response)) => return Ok(response),
-        Ok(Err(status)) => judge(&status, endpoint, request_id),
+        Ok(Err(status)) => classify_status(&status, endpoint, request_id),
         Err(_) => {
             let missing = if gate.withdraw() { "connection" } else { "response" };
             let message = format!("no {missing} within {:.1} s", limit.as_secs_f64());
-            let failure = Failure { endpoint: endpoint.clone(), name: None, message };
-            Verdict::Retry(Setback { failure, maybe_done: true, hopeless: false })
+            let failure = EndpointFailure { endpoint: endpoint.clone(), name: None, message };
+            AttemptError::Retry(FailedAttempt { failure, possibly_applied: true, permanent: false })
         }
     };
-    if let Verdict::Retry(setback) = &mut verdict {
-        setback.maybe_done &= !gate.withdraw();
+    if let AttemptError::Retry(failed) = &mut error {
+        failed.possibly_applied &= !gate.withdraw();
     }
-    Err(verdict)
+    Err(error)
 }
 
-pub(crate) fn judge(status: &Status, endpoint: &Endpoint, request_id: &RequestId) -> Verdict {
-    let setback = |message: String, maybe_done, hopeless| {
-        let name = text(status.metadata(), ERROR);
-        let failure = Failure { endpoint: endpoint.clone(), name, message };
-        Verdict::Retry(Setback { failure, maybe_done, hopeless })
+pub(crate) fn classify_status(
+    status: &Status,
+    endpoint: &Endpoint,
+    request_id: &RequestId,
+) -> AttemptError {
+    let failed = |message: String, possibly_applied, permanent| {
+        let name = header_value(status.metadata(), ERROR);
+        let failure = EndpointFailure { endpoint: endpoint.clone(), name, message };
+        AttemptError::Retry(FailedAttempt { failure, possibly_applied, permanent })
     };
-    if let Some(error) = not_connected(status) {
-        let hopeless = matches!(error, ConnectError::Tls(_) | ConnectError::Refused(_));
-        return setback(error.to_string(), false, hopeless);
+    if let Some(error) = find_connect_error(status) {
+        let permanent = matches!(error, ConnectError::Tls(_) | ConnectError::Refused(_));
+        return failed(error.to_string(), false, permanent);
     }
-    match text(status.metadata(), ERROR) {
+    match header_value(status.metadata(), ERROR) {
         // A retry with the same request id is applied at most once, and reveals the outcome.
-        Some(name) if name == OUTCOME_UNKNOWN => setback(message_of(status), true, false),
-        Some(_) if status.code() == Code::Unavailable => setback(message_of(status), false, false),
-        Some(name) => Verdict::Final(refusal(status, name, endpoint, request_id)),
-        None if status.source().is_some() || broken(status.code()) => {
-            setback(format!("the connection failed: {}", innermost(status)), true, false)
+        Some(name) if name == OUTCOME_UNKNOWN => failed(printable_message(status), true, false),
+        Some(_) if status.code() == Code::Unavailable => {
+            failed(printable_message(status), false, false)
+        }
+        Some(name) => AttemptError::Final(service_error(status, name, endpoint, request_id)),
+        None if status.source().is_some() || is_transport_error(status.code()) => {
+            failed(format!("the connection failed: {}", root_cause(status)), true, false)
         }
         None => {
             let name = format!("{:?}", status.code());
-            Verdict::Final(refusal(status, name, endpoint, request_id))
+            AttemptError::Final(service_error(status, name, endpoint, request_id))
         }
     }
 }
 
 pub(crate) fn revision(metadata: &MetadataMap) -> Option<Revision> {
-    text(metadata, REVISION)?.parse().ok()
+    header_value(metadata, REVISION)?.parse().ok()
 }
 
 /// Whether a status without an error name comes from the transport. Conclave nodes name every
 /// error.
-fn broken(code: Code) -> bool {
+fn is_transport_error(code: Code) -> bool {
     matches!(
         code,
         Code::Unavailable
@@ -106,11 +112,16 @@ fn broken(code: Code) -> bool {
     )
 }
 
-fn refusal(status: &Status, name: String, endpoint: &Endpoint, request_id: &RequestId) -> Refusal {
-    Refusal {
+fn service_error(
+    status: &Status,
+    name: String,
+    endpoint: &Endpoint,
+    request_id: &RequestId,
+) -> ServiceError {
+    ServiceError {
         name,
         code: status.code(),
-        message: message_of(status),
+        message: printable_message(status),
         revision: revision(status.metadata()),
         request_id: request_id.clone(),
         endpoint: endpoint.clone(),
@@ -118,18 +129,18 @@ fn refusal(status: &Status, name: String, endpoint: &Endpoint, request_id: &Requ
 }
 
 /// The status message without control characters, so that an impostor cannot control a terminal.
-fn message_of(status: &Status) -> String {
+fn printable_message(status: &Status) -> String {
     status.message().replace(char::is_control, "\u{fffd}")
 }
 
-fn text(metadata: &MetadataMap, name: &str) -> Option<String> {
+fn header_value(metadata: &MetadataMap, name: &str) -> Option<String> {
     metadata.get(name)?.to_str().ok().map(str::to_owned)
 }
 
 /// The message of the innermost error. The outer errors add no information.
-fn innermost(status: &Status) -> String {
+fn root_cause(status: &Status) -> String {
     let mut next = status.source();
-    let mut message = message_of(status);
+    let mut message = printable_message(status);
     while let Some(error) = next {
         message = error.to_string();
         next = error.source();
@@ -137,7 +148,7 @@ fn innermost(status: &Status) -> String {
     message
 }
 
-fn not_connected(status: &Status) -> Option<&ConnectError> {
+fn find_connect_error(status: &Status) -> Option<&ConnectError> {
     let mut next = status.source();
     while let Some(error) = next {
         if let Some(error) = error.downcast_ref::<ConnectError>() {

@@ -23,30 +23,30 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, metadata::AsciiMetadataValue};
 
 use crate::{
-    attempt::{ATTEMPT_AGE_MS, REQUEST_ID, Setback, Verdict, attempt, revision},
-    connect::{ConnectError, Link, Tls, Wanted, link, node_name},
+    attempt::{ATTEMPT_AGE_MS, AttemptError, FailedAttempt, REQUEST_ID, attempt, revision},
+    channel::{AttemptChannel, SendGate},
+    connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
-    error::{ClientError, Failure, Refusal},
+    error::{ClientError, EndpointFailure, ServiceError},
     request_id::RequestId,
     revision::Revision,
-    whole::{SendGate, Whole},
 };
 
 /// The default timeout of a call, including retries.
 pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 
-const PAUSE_MIN: Duration = Duration::from_millis(50);
-const PAUSE_MAX: Duration = Duration::from_millis(250);
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
 
 /// An attempt gets a fraction of the call's timeout, so that a hanging node leaves time for other
 /// nodes. The minimum gives a slow node time to respond.
-const ATTEMPT_MIN: Duration = Duration::from_secs(1);
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
 const ATTEMPTS_PER_CALL: u32 = 3;
 
 /// The time that must remain to start an attempt; for short calls, a fraction of the timeout. A
 /// later attempt would probably time out and turn a clean failure into an unknown outcome.
 const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
-const LAST_ATTEMPT_PART: u32 = 20;
+const LAST_ATTEMPT_DIVISOR: u32 = 20;
 
 /// The endpoints, credentials and timeout of a [`Client`].
 #[derive(Clone, Debug)]
@@ -68,7 +68,7 @@ pub struct Client {
     pinned: Option<usize>,
     request_id: Option<RequestId>,
     timeout: Duration,
-    or_sealed: bool,
+    allow_sealed: bool,
     pub(crate) only_open: bool,
 }
 
@@ -76,25 +76,25 @@ struct Node {
     endpoint: Endpoint,
     link: Link,
     /// The link for calls that sealed nodes also serve.
-    link_or_sealed: Link,
+    link_allowing_sealed: Link,
 }
 
 struct Nodes {
     list: Vec<Node>,
     tls: Tls,
     /// The index of the node that responded last. The next call starts there.
-    good: AtomicUsize,
+    preferred: AtomicUsize,
 }
 
 /// Determines how a call is retried, and whether a lost response leaves the outcome unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Effect {
+pub(crate) enum CallKind {
     /// The request only reads, so a lost response has no consequences.
-    Reads,
+    Read,
     /// The request changes state or uses a key.
-    Acts,
+    Write,
     /// The request starts a procedure of many steps. Two nodes would both run the procedure, so the request is never hedged.
-    Administers,
+    Procedure,
 }
 
 /// A successful response with its metadata.
@@ -136,21 +136,21 @@ impl Client {
             .endpoints
             .into_iter()
             .map(|endpoint| {
-                let open = Wanted { domain: config.domain, or_sealed: false };
-                let any = Wanted { or_sealed: true, ..open };
+                let open = NodeRequirements { domain: config.domain, allow_sealed: false };
+                let any = NodeRequirements { allow_sealed: true, ..open };
                 Ok(Node {
                     link: link(&endpoint, &tls, open)?,
-                    link_or_sealed: link(&endpoint, &tls, any)?,
+                    link_allowing_sealed: link(&endpoint, &tls, any)?,
                     endpoint,
                 })
             })
             .collect::<Result<_, ClientError>>()?;
         Ok(Self {
-            nodes: Arc::new(Nodes { list, tls, good: AtomicUsize::new(0) }),
+            nodes: Arc::new(Nodes { list, tls, preferred: AtomicUsize::new(0) }),
             pinned: None,
             request_id: None,
             timeout: config.timeout,
-            or_sealed: false,
+            allow_sealed: false,
             only_open: false,
         })
     }
@@ -206,8 +206,8 @@ impl Client {
     }
 
     /// Returns a client that also accepts sealed nodes.
-    pub(crate) fn or_sealed(&self) -> Self {
-        Self { or_sealed: true, ..self.clone() }
+    pub(crate) fn allow_sealed(&self) -> Self {
+        Self { allow_sealed: true, ..self.clone() }
     }
 
     /// Returns a client with a different timeout.
@@ -227,34 +227,34 @@ impl Client {
     /// if the request may have been applied, and [`ClientError::Unreachable`] otherwise.
     pub(crate) async fn call<Req, Res, Send, Sent>(
         &self,
-        effect: Effect,
+        kind: CallKind,
         request: Req,
         send: Send,
     ) -> Result<Reply<Res>, ClientError>
     where
         Req: Clone,
-        Send: Fn(Whole, Request<Req>) -> Sent,
+        Send: Fn(AttemptChannel, Request<Req>) -> Sent,
         Sent: Future<Output = Result<Response<Res>, Status>>,
     {
         let request_id = self.request_id.clone().unwrap_or_else(RequestId::random);
-        let mut progress = Progress::new(self, effect, request_id);
+        let mut retries = RetryState::new(self, kind, request_id);
         let mut open = FuturesUnordered::new();
         loop {
-            let node = progress.node();
-            if !progress.open.contains(&node) {
-                let Node { endpoint, link, link_or_sealed } = &self.nodes.list[node];
-                let link = if self.or_sealed { link_or_sealed } else { link };
+            let node = retries.node();
+            if !retries.open.contains(&node) {
+                let Node { endpoint, link, link_allowing_sealed } = &self.nodes.list[node];
+                let link = if self.allow_sealed { link_allowing_sealed } else { link };
                 let gate = SendGate::default();
-                let request = progress.begin(link.request(request.clone()));
-                let answer = send(Whole(link.channel.clone(), gate.clone()), request);
-                let (limit, id) = (progress.attempt_limit(), progress.request_id.clone());
+                let request = retries.begin_attempt(link.request(request.clone()));
+                let response = send(AttemptChannel(link.channel.clone(), gate.clone()), request);
+                let (timeout, id) = (retries.attempt_timeout(), retries.request_id.clone());
                 open.push(
-                    async move { (node, attempt(answer, &gate, limit, endpoint, &id).await) },
+                    async move { (node, attempt(response, &gate, timeout, endpoint, &id).await) },
                 );
-                let may_hedge = effect != Effect::Administers && progress.order.len() > 1;
+                let may_hedge = kind != CallKind::Procedure && retries.order.len() > 1;
                 tokio::select! {
                     biased;
-                    decided = self.collect(&mut progress, &mut open, Some(node)) => {
+                    decided = self.await_decision(&mut retries, &mut open, Some(node)) => {
                         if let Some(decided) = decided {
                             return decided;
                         }
@@ -262,29 +262,31 @@ impl Client {
                     () = link.until_unresponsive(), if may_hedge => {}
                 }
             }
-            progress.attempts += 1;
-            let Some(pause) = progress.pause() else { break };
+            retries.attempts += 1;
+            let Some(pause) = retries.next_delay() else { break };
             tokio::select! {
-                Some(decided) = self.collect(&mut progress, &mut open, None) => return decided,
+                Some(decided) = self.await_decision(&mut retries, &mut open, None) => return decided,
                 () = tokio::time::sleep(pause) => {}
             }
         }
-        let decided = self.collect(&mut progress, &mut open, None).await;
-        decided.unwrap_or_else(|| Err(progress.give_up()))
+        let decided = self.await_decision(&mut retries, &mut open, None).await;
+        decided.unwrap_or_else(|| Err(retries.give_up()))
     }
 
     /// Waits until an open attempt decides the call. `None`: the attempt at node `until` has failed, or all attempts have.
-    async fn collect<Res>(
+    async fn await_decision<Res>(
         &self,
-        progress: &mut Progress,
-        open: &mut FuturesUnordered<impl Future<Output = (usize, Result<Response<Res>, Verdict>)>>,
+        retries: &mut RetryState,
+        open: &mut FuturesUnordered<
+            impl Future<Output = (usize, Result<Response<Res>, AttemptError>)>,
+        >,
         until: Option<usize>,
     ) -> Option<Result<Reply<Res>, ClientError>> {
         loop {
             let (node, result) = open.next().await?;
-            progress.open.retain(|other| *other != node);
-            if let Some(decided) = progress.decide(&self.nodes.list[node].endpoint, result) {
-                self.nodes.good.store(node, Ordering::Relaxed);
+            retries.open.retain(|other| *other != node);
+            if let Some(decided) = retries.decide(&self.nodes.list[node].endpoint, result) {
+                self.nodes.preferred.store(node, Ordering::Relaxed);
                 return Some(decided);
             }
             if until == Some(node) {
@@ -295,50 +297,50 @@ impl Client {
 }
 
 /// The state of one call across its attempts.
-struct Progress {
+struct RetryState {
     request_id: RequestId,
-    effect: Effect,
+    kind: CallKind,
     started: Instant,
-    limit: Duration,
+    timeout: Duration,
     /// The node indexes in the order of one round.
     order: Vec<usize>,
     attempts: usize,
     /// The endpoints whose attempts have not ended yet.
     open: Vec<usize>,
-    pause_next: Duration,
+    backoff: Duration,
     /// The start of the first attempt that may have reached a node.
     first_sent: Option<Instant>,
     attempt_began: Instant,
-    maybe_done: bool,
-    hopeless_in_round: usize,
-    single: bool,
+    possibly_applied: bool,
+    permanent_in_round: usize,
+    is_pinned: bool,
     /// The last failure at each endpoint.
-    failures: Vec<Failure>,
+    failures: Vec<EndpointFailure>,
 }
 
-impl Progress {
-    fn new(client: &Client, effect: Effect, request_id: RequestId) -> Self {
+impl RetryState {
+    fn new(client: &Client, kind: CallKind, request_id: RequestId) -> Self {
         let count = client.nodes.list.len();
-        let good = client.nodes.good.load(Ordering::Relaxed);
+        let preferred = client.nodes.preferred.load(Ordering::Relaxed);
         let order = match client.pinned {
             Some(node) => vec![node],
-            None => (0..count).map(|offset| (good + offset) % count).collect(),
+            None => (0..count).map(|offset| (preferred + offset) % count).collect(),
         };
         let now = Instant::now();
         Self {
             request_id,
-            effect,
+            kind,
             started: now,
-            limit: client.timeout,
+            timeout: client.timeout,
             order,
             attempts: 0,
             open: Vec::new(),
-            pause_next: PAUSE_MIN,
+            backoff: BACKOFF_MIN,
             first_sent: None,
             attempt_began: now,
-            maybe_done: false,
-            hopeless_in_round: 0,
-            single: client.pinned.is_some(),
+            possibly_applied: false,
+            permanent_in_round: 0,
+            is_pinned: client.pinned.is_some(),
             failures: Vec::new(),
         }
     }
@@ -348,7 +350,7 @@ impl Progress {
     }
 
     /// Records the start of an attempt, and adds the headers of the call.
-    fn begin<T>(&mut self, mut request: Request<T>) -> Request<T> {
+    fn begin_attempt<T>(&mut self, mut request: Request<T>) -> Request<T> {
         if !self.open.is_empty() {
             self.first_sent.get_or_insert(self.attempt_began);
         }
@@ -368,13 +370,13 @@ impl Progress {
         request
     }
 
-    fn attempt_limit(&self) -> Duration {
-        let left = self.limit.saturating_sub(self.started.elapsed());
+    fn attempt_timeout(&self) -> Duration {
+        let left = self.timeout.saturating_sub(self.started.elapsed());
         // A slow procedure must not start again at the next node. Pings end an attempt at a dead node.
-        if self.order.len() == 1 || self.effect == Effect::Administers {
+        if self.order.len() == 1 || self.kind == CallKind::Procedure {
             return left;
         }
-        left.min((self.limit / ATTEMPTS_PER_CALL).max(ATTEMPT_MIN))
+        left.min((self.timeout / ATTEMPTS_PER_CALL).max(ATTEMPT_TIMEOUT_MIN))
     }
 
     fn reply<T>(&self, endpoint: &Endpoint, response: Response<T>) -> Reply<T> {
@@ -390,55 +392,61 @@ impl Progress {
     fn decide<T>(
         &mut self,
         endpoint: &Endpoint,
-        result: Result<Response<T>, Verdict>,
+        result: Result<Response<T>, AttemptError>,
     ) -> Option<Result<Reply<T>, ClientError>> {
-        let is_in_doubt = self.maybe_done || !self.open.is_empty();
+        let is_in_doubt = self.possibly_applied || !self.open.is_empty();
         match result {
             Ok(response) => return Some(Ok(self.reply(endpoint, response))),
             // Throttling says nothing about an earlier attempt, which may have taken effect.
-            Err(Verdict::Final(Refusal { name, message, endpoint, .. }))
+            Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
                 if is_in_doubt && name == "ThrottlingException" =>
             {
-                let failure = Failure { endpoint, name: Some(name), message };
-                self.note(Setback { failure, maybe_done: false, hopeless: false });
+                let failure = EndpointFailure { endpoint, name: Some(name), message };
+                self.record_failure(FailedAttempt {
+                    failure,
+                    possibly_applied: false,
+                    permanent: false,
+                });
             }
-            Err(Verdict::Final(refusal)) => return Some(Err(ClientError::Refused(refusal.into()))),
-            Err(Verdict::Retry(setback)) => self.note(setback),
+            Err(AttemptError::Final(refusal)) => {
+                return Some(Err(ClientError::Refused(refusal.into())));
+            }
+            Err(AttemptError::Retry(failed)) => self.record_failure(failed),
         }
         None
     }
 
-    fn note(&mut self, setback: Setback) {
-        self.maybe_done |= setback.maybe_done;
-        self.hopeless_in_round += usize::from(setback.hopeless);
-        if setback.maybe_done || setback.failure.name.is_some() {
+    fn record_failure(&mut self, failed: FailedAttempt) {
+        self.possibly_applied |= failed.possibly_applied;
+        self.permanent_in_round += usize::from(failed.permanent);
+        if failed.possibly_applied || failed.failure.name.is_some() {
             self.first_sent.get_or_insert(self.attempt_began);
         }
-        self.failures.retain(|known| known.endpoint != setback.failure.endpoint);
-        self.failures.push(setback.failure);
+        self.failures.retain(|known| known.endpoint != failed.failure.endpoint);
+        self.failures.push(failed.failure);
     }
 
     /// Returns the delay before the next attempt, or `None` to give up.
-    fn pause(&mut self) -> Option<Duration> {
-        let latest = self.limit - LAST_ATTEMPT_MIN.min(self.limit / LAST_ATTEMPT_PART);
-        if self.single || self.started.elapsed() >= latest {
+    fn next_delay(&mut self) -> Option<Duration> {
+        let latest = self.timeout - LAST_ATTEMPT_MIN.min(self.timeout / LAST_ATTEMPT_DIVISOR);
+        if self.is_pinned || self.started.elapsed() >= latest {
             return None;
         }
         if !self.attempts.is_multiple_of(self.order.len()) {
             return Some(Duration::ZERO);
         }
-        if std::mem::take(&mut self.hopeless_in_round) == self.order.len() {
+        if std::mem::take(&mut self.permanent_in_round) == self.order.len() {
             return None;
         }
-        let pause = self.pause_next;
-        self.pause_next = (pause * 2).min(PAUSE_MAX);
+        let pause = self.backoff;
+        self.backoff = (pause * 2).min(BACKOFF_MAX);
         (self.started.elapsed() + pause < latest).then_some(pause)
     }
 
     fn give_up(self) -> ClientError {
         let after = self.started.elapsed();
         let Self { request_id, failures, .. } = self;
-        if self.maybe_done && self.effect != Effect::Reads {
+        if self.possibly_applied && self.kind != CallKind::Read {
             return ClientError::OutcomeUnknown { request_id, after, failures };
         }
         ClientError::Unreachable { request_id, after, failures }
@@ -453,27 +461,27 @@ mod tests {
     fn no_attempt_begins_that_has_no_time_to_be_answered() {
         let pause = |limit_ms, ago_ms, attempts| {
             let now = Instant::now();
-            let mut progress = Progress {
+            let mut retries = RetryState {
                 request_id: RequestId::random(),
-                effect: Effect::Acts,
+                kind: CallKind::Write,
                 started: now - Duration::from_millis(ago_ms),
-                limit: Duration::from_millis(limit_ms),
+                timeout: Duration::from_millis(limit_ms),
                 order: vec![0, 1],
                 attempts,
                 open: Vec::new(),
-                pause_next: PAUSE_MIN,
+                backoff: BACKOFF_MIN,
                 first_sent: None,
                 attempt_began: now,
-                maybe_done: false,
-                hopeless_in_round: 0,
-                single: false,
+                possibly_applied: false,
+                permanent_in_round: 0,
+                is_pinned: false,
                 failures: Vec::new(),
             };
-            progress.pause()
+            retries.next_delay()
         };
         assert_eq!(pause(30_000, 20_000, 1), Some(Duration::ZERO));
         assert_eq!(pause(30_000, 29_800, 1), None);
-        assert_eq!(pause(30_000, 20_000, 2), Some(PAUSE_MIN));
+        assert_eq!(pause(30_000, 20_000, 2), Some(BACKOFF_MIN));
         assert_eq!(pause(30_000, 29_720, 2), None, "the pause counts too");
         assert_eq!(pause(1_000, 960, 1), None, "a twentieth of a short call's time");
     }

@@ -32,9 +32,9 @@ use tonic::{
 use tower::service_fn;
 
 use crate::{
+    channel::{AttemptChannel, SendGate},
     endpoint::Endpoint,
     error::ClientError,
-    whole::{SendGate, Whole},
 };
 
 /// Covers TCP, TLS and the domain proof together.
@@ -58,11 +58,11 @@ pub(crate) struct Tls(Arc<RwLock<Arc<ClientConfig>>>);
 
 impl Tls {
     pub(crate) fn new(config: Arc<ClientConfig>) -> Self {
-        Self(Arc::new(RwLock::new(asking_for_proof(config))))
+        Self(Arc::new(RwLock::new(with_domain_alpn(config))))
     }
 
     pub(crate) fn replace(&self, config: Arc<ClientConfig>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = asking_for_proof(config);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = with_domain_alpn(config);
     }
 
     fn connector(&self) -> TlsConnector {
@@ -71,7 +71,7 @@ impl Tls {
 }
 
 /// Adds the ALPN protocol that makes a node send its domain proof before HTTP/2 begins.
-fn asking_for_proof(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
+fn with_domain_alpn(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
     let mut config = Arc::unwrap_or_clone(config);
     config.alpn_protocols.insert(0, domain::ALPN.to_vec());
     Arc::new(config)
@@ -79,11 +79,11 @@ fn asking_for_proof(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
 
 /// The conditions that a node must meet before receiving requests.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
+pub(crate) struct NodeRequirements {
     /// The domain that the node must prove to belong to.
     pub(crate) domain: Option<DomainId>,
     /// Whether to accept a sealed node, which cannot send a proof.
-    pub(crate) or_sealed: bool,
+    pub(crate) allow_sealed: bool,
 }
 
 /// A channel to one node that connects on first use and reconnects after a failure.
@@ -110,7 +110,7 @@ impl Link {
         loop {
             tokio::time::sleep(HEALTH_CHECK_AFTER).await;
             let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
-            let channel = Whole(self.channel.clone(), SendGate::default());
+            let channel = AttemptChannel(self.channel.clone(), SendGate::default());
             let check = Box::pin(channel.unary(path, self.request(Bytes::new())));
             if tokio::time::timeout(HEALTH_CHECK_TIMEOUT, check).await.is_err() {
                 return;
@@ -120,7 +120,11 @@ impl Link {
 }
 
 /// Creates the link to a node, without connecting.
-pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Link, ClientError> {
+pub(crate) fn link(
+    endpoint: &Endpoint,
+    tls: &Tls,
+    requirements: NodeRequirements,
+) -> Result<Link, ClientError> {
     let unusable = || ClientError::Endpoint(endpoint.clone());
     // The connector handles TLS, so tonic dials plain http. Requests still use the https scheme.
     let dialled = endpoint.uri("http").map_err(|_| unusable())?;
@@ -139,7 +143,7 @@ pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Lin
         let (endpoint, name, connector) = (endpoint.clone(), server_name.clone(), tls.connector());
         let newest = Arc::clone(&newest);
         async move {
-            let (stream, clock) = connect(&endpoint, name, &connector, wanted).await?;
+            let (stream, clock) = connect(&endpoint, name, &connector, requirements).await?;
             *newest.write().unwrap_or_else(PoisonError::into_inner) = Some(clock);
             Ok::<_, ConnectError>(TokioIo::new(stream))
         }
@@ -173,7 +177,7 @@ async fn connect(
     endpoint: &Endpoint,
     name: ServerName<'static>,
     connector: &TlsConnector,
-    wanted: Wanted,
+    requirements: NodeRequirements,
 ) -> Result<(TlsStream<TcpStream>, ConnectionClock), ConnectError> {
     let connecting = async {
         let stream = TcpStream::connect((endpoint.host(), endpoint.port()))
@@ -181,7 +185,7 @@ async fn connect(
             .map_err(ConnectError::Tcp)?;
         stream.set_nodelay(true).map_err(ConnectError::Tcp)?;
         let mut stream = connector.connect(name, stream).await.map_err(tls_error)?;
-        let clock = check_domain(&mut stream, wanted).await?;
+        let clock = check_domain(&mut stream, requirements).await?;
         Ok((stream, clock))
     };
     tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(ConnectError::Timeout))
@@ -192,7 +196,7 @@ pub(crate) async fn node_name(endpoint: &Endpoint, tls: &Tls) -> Result<String, 
     let refused = |error: String| ConnectError::Tls(error);
     let name = endpoint.host().trim_matches(['[', ']']).to_owned();
     let name = ServerName::try_from(name).map_err(|error| refused(error.to_string()))?;
-    let any = Wanted { domain: None, or_sealed: true };
+    let any = NodeRequirements { domain: None, allow_sealed: true };
     let (stream, _) = connect(endpoint, name, &tls.connector(), any).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let identity = peer_identity(&chain).map_err(|error| refused(error.to_string()))?;
@@ -203,7 +207,7 @@ pub(crate) async fn node_name(endpoint: &Endpoint, tls: &Tls) -> Result<String, 
 /// connection clock.
 async fn check_domain(
     stream: &mut TlsStream<TcpStream>,
-    Wanted { domain, or_sealed }: Wanted,
+    NodeRequirements { domain, allow_sealed }: NodeRequirements,
 ) -> Result<ConnectionClock, ConnectError> {
     let mut proof = Vec::new();
     let session = stream.get_ref().1;
@@ -220,7 +224,7 @@ async fn check_domain(
     }
     let clock = ConnectionClock::start(&exporter);
     match domain.map_or(Ok(()), |domain| domain.check(&proof, &domain::proof_message(&exporter))) {
-        Err(NotProven::Sealed) if or_sealed => Ok(clock),
+        Err(NotProven::Sealed) if allow_sealed => Ok(clock),
         checked => checked.map(|()| clock).map_err(ConnectError::Domain),
     }
 }

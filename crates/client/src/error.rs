@@ -15,7 +15,7 @@ use crate::{
 pub enum ClientError {
     /// The service refused the request.
     #[error("{0}")]
-    Refused(Box<Refusal>),
+    Refused(Box<ServiceError>),
     /// The request was sent, but no node reported the outcome.
     #[error(
         "the outcome of request {request_id} is unknown after {:.1} s ({}); the request may still be \
@@ -28,7 +28,7 @@ pub enum ClientError {
         /// Time since the first attempt.
         after: Duration,
         /// The last failure at each endpoint.
-        failures: Vec<Failure>,
+        failures: Vec<EndpointFailure>,
     },
     /// No node accepted the request, so nothing was changed.
     #[error(
@@ -41,7 +41,7 @@ pub enum ClientError {
         /// Time since the first attempt.
         after: Duration,
         /// The last failure at each endpoint.
-        failures: Vec<Failure>,
+        failures: Vec<EndpointFailure>,
     },
     /// The plaintext is too large for Encrypt and needs a data key.
     #[error(
@@ -91,7 +91,7 @@ impl ClientError {
 
 /// A final error response from the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
+pub struct ServiceError {
     /// The AWS KMS error name, such as `NotFoundException`.
     pub name: String,
     /// The gRPC status code.
@@ -106,7 +106,7 @@ pub struct Refusal {
     pub endpoint: Endpoint,
 }
 
-impl fmt::Display for Refusal {
+impl fmt::Display for ServiceError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.name)?;
         // As in AWS KMS, `InvalidCiphertextException` has no message.
@@ -116,7 +116,7 @@ impl fmt::Display for Refusal {
 
 /// The failure of one attempt, without a decision of the service.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Failure {
+pub struct EndpointFailure {
     /// The endpoint that was tried.
     pub endpoint: Endpoint,
     /// The error name, if the node responded.
@@ -125,12 +125,12 @@ pub struct Failure {
     pub message: String,
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for EndpointFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.endpoint, self.message)
     }
 }
 
-fn list(failures: &[Failure]) -> String {
-    failures.iter().map(Failure::to_string).collect::<Vec<_>>().join("; ")
+fn list(failures: &[EndpointFailure]) -> String {
+    failures.iter().map(EndpointFailure::to_string).collect::<Vec<_>>().join("; ")
 }

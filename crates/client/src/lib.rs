@@ -8,6 +8,7 @@
 
 mod attempt;
 mod call;
+mod channel;
 mod connect;
 mod endpoint;
 mod error;
@@ -16,12 +17,11 @@ mod methods;
 mod request_id;
 mod revision;
 mod stream;
-mod whole;
 
 pub use call::{Client, ClientConfig, Reply, TIMEOUT_DEFAULT};
 pub use connect::ConnectError;
 pub use endpoint::{Endpoint, EndpointError};
-pub use error::{ClientError, Failure, Refusal};
+pub use error::{ClientError, EndpointFailure, ServiceError};
 pub use limits::PLAINTEXT_BYTES_MAX;
 pub use request_id::{RequestId, RequestIdError};
 pub use revision::{Revision, RevisionError};

@@ -7,10 +7,10 @@ use tokio::time::{Instant, timeout};
 use tonic::{Status, Streaming};
 
 use crate::{
-    attempt::{Verdict, judge},
+    attempt::{AttemptError, classify_status},
     call::Reply,
     endpoint::Endpoint,
-    error::{ClientError, Failure},
+    error::{ClientError, EndpointFailure},
     request_id::RequestId,
 };
 
@@ -22,14 +22,14 @@ pub struct ItemStream<T> {
     endpoint: Endpoint,
     started: Instant,
     /// The timeout for each item.
-    item_limit: Duration,
+    item_timeout: Duration,
 }
 
 impl<T> ItemStream<T> {
-    pub(crate) fn of(reply: Reply<Streaming<T>>, item_limit: Duration) -> Reply<Self> {
+    pub(crate) fn from_reply(reply: Reply<Streaming<T>>, item_timeout: Duration) -> Reply<Self> {
         let (request_id, endpoint) = (reply.request_id.clone(), reply.endpoint.clone());
         let started = Instant::now();
-        reply.map(|items| Self { items, request_id, endpoint, started, item_limit })
+        reply.map(|items| Self { items, request_id, endpoint, started, item_timeout })
     }
 
     /// Returns the next item, or `None` at the end.
@@ -38,25 +38,25 @@ impl<T> ItemStream<T> {
     /// [`ClientError::Refused`] if the service ended the stream with an error,
     /// [`ClientError::Unreachable`] if the stream broke or stalled.
     pub async fn next(&mut self) -> Result<Option<T>, ClientError> {
-        match timeout(self.item_limit, self.items.message()).await {
+        match timeout(self.item_timeout, self.items.message()).await {
             Ok(Ok(item)) => Ok(item),
-            Ok(Err(status)) => Err(self.failed(&status)),
+            Ok(Err(status)) => Err(self.status_error(&status)),
             Err(_) => {
-                let message = format!("no item within {:.1} s", self.item_limit.as_secs_f64());
+                let message = format!("no item within {:.1} s", self.item_timeout.as_secs_f64());
                 let endpoint = self.endpoint.clone();
-                Err(self.broken(Failure { endpoint, name: None, message }))
+                Err(self.unreachable_error(EndpointFailure { endpoint, name: None, message }))
             }
         }
     }
 
-    fn failed(&self, status: &Status) -> ClientError {
-        match judge(status, &self.endpoint, &self.request_id) {
-            Verdict::Final(refusal) => ClientError::Refused(Box::new(refusal)),
-            Verdict::Retry(setback) => self.broken(setback.failure),
+    fn status_error(&self, status: &Status) -> ClientError {
+        match classify_status(status, &self.endpoint, &self.request_id) {
+            AttemptError::Final(refusal) => ClientError::Refused(Box::new(refusal)),
+            AttemptError::Retry(failed) => self.unreachable_error(failed.failure),
         }
     }
 
-    fn broken(&self, failure: Failure) -> ClientError {
+    fn unreachable_error(&self, failure: EndpointFailure) -> ClientError {
         ClientError::Unreachable {
             request_id: self.request_id.clone(),
             after: self.started.elapsed(),

@@ -8,8 +8,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use crate::Failure;
-use crate::system::{Op, PAYLOAD_BYTES, Reach};
+use crate::BoxError;
+use crate::system::{Operation, PAYLOAD_BYTES, Target};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {
@@ -23,49 +23,49 @@ struct PutRequest {
 struct PutResponse {}
 
 pub(crate) struct Client {
-    reach: Arc<Reach>,
+    target: Arc<Target>,
     /// The index of the current endpoint, modulo the number of endpoints.
-    at: usize,
+    endpoint_index: usize,
     connection: Option<tonic::client::Grpc<Channel>>,
 }
 
 impl Client {
-    pub(crate) fn new(reach: Arc<Reach>, at: usize) -> Self {
-        Self { reach, at, connection: None }
+    pub(crate) fn new(target: Arc<Target>, endpoint_index: usize) -> Self {
+        Self { target, endpoint_index, connection: None }
     }
 
-    pub(crate) async fn once(&mut self, op: Op) -> Result<(), Failure> {
-        if op == Op::Encrypt {
+    pub(crate) async fn call(&mut self, op: Operation) -> Result<(), BoxError> {
+        if op == Operation::Encrypt {
             return Err("etcd does not encrypt".into());
         }
-        let outcome = tokio::time::timeout(self.reach.attempt(), self.put()).await;
-        let outcome = outcome.map_err(Failure::from).and_then(|outcome| outcome);
+        let outcome = tokio::time::timeout(self.target.timeout(), self.put()).await;
+        let outcome = outcome.map_err(BoxError::from).and_then(|outcome| outcome);
         if outcome.is_err() {
             // The next call connects to the next node.
             self.connection = None;
-            self.at += 1;
+            self.endpoint_index += 1;
         }
         outcome
     }
 
-    async fn put(&mut self) -> Result<(), Failure> {
+    async fn put(&mut self) -> Result<(), BoxError> {
         let connection = match &mut self.connection {
             Some(connection) => connection,
             none => {
-                let (reach, at) = (Arc::clone(&self.reach), self.at);
+                let (target, endpoint_index) = (Arc::clone(&self.target), self.endpoint_index);
                 // The connector handles TLS, so tonic dials plain http. Requests still use the
                 // https scheme.
-                let target =
+                let endpoint =
                     Endpoint::from_static("http://etcd").origin(Uri::from_static("https://etcd"));
                 let dial = service_fn(move |_: Uri| {
-                    let reach = Arc::clone(&reach);
-                    async move { reach.connect(at).await.map(TokioIo::new) }
+                    let target = Arc::clone(&target);
+                    async move { target.connect(endpoint_index).await.map(TokioIo::new) }
                 });
-                let channel = target.connect_with_connector(dial).await?;
+                let channel = endpoint.connect_with_connector(dial).await?;
                 none.insert(tonic::client::Grpc::new(channel))
             }
         };
-        let key = self.reach.name().into_bytes();
+        let key = self.target.unique_name().into_bytes();
         let request = PutRequest { key, value: vec![b'x'; PAYLOAD_BYTES] };
         connection.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");

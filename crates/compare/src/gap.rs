@@ -12,27 +12,27 @@ use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::Failure;
-use crate::system::{AnyClient, Op, Reach};
+use crate::BoxError;
+use crate::system::{AnyClient, Operation, Target};
 
 /// The duration of the load before the kill.
-const BEFORE: Duration = Duration::from_secs(3);
+const LOAD_BEFORE_KILL: Duration = Duration::from_secs(3);
 /// The measurement fails after an outage of this length.
-const GIVE_UP: Duration = Duration::from_secs(60);
+const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The delay between a failure and the next attempt.
-const PAUSE: Duration = Duration::from_millis(10);
+const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-pub(crate) async fn run(reach: Reach, kill: i32, clients: usize) -> Result<Value, Failure> {
+pub(crate) async fn run(target: Target, kill: i32, clients: usize) -> Result<Value, BoxError> {
     let pid = Pid::from_raw(kill).ok_or("--kill needs a positive process id")?;
-    let reach = Arc::new(reach);
-    let (tell, mut told) = mpsc::unbounded_channel();
+    let target = Arc::new(target);
+    let (sender, mut receiver) = mpsc::unbounded_channel();
     let mut tasks = JoinSet::new();
     for number in 0..clients {
-        tasks.spawn(one_client(reach.client(number).await?, tell.clone()));
+        tasks.spawn(write_forever(target.client(number).await?, sender.clone()));
     }
-    let before = Instant::now() + BEFORE;
+    let before = Instant::now() + LOAD_BEFORE_KILL;
     let mut successes = 0_u64;
-    while let Ok(Some(_)) = tokio::time::timeout_at(before.into(), told.recv()).await {
+    while let Ok(Some(_)) = tokio::time::timeout_at(before.into(), receiver.recv()).await {
         successes += 1;
     }
     if successes == 0 {
@@ -40,9 +40,9 @@ pub(crate) async fn run(reach: Reach, kill: i32, clients: usize) -> Result<Value
     }
     let killed = Instant::now();
     kill_process(pid, Signal::KILL)?;
-    let deadline = killed + GIVE_UP;
+    let deadline = killed + OUTAGE_MAX;
     loop {
-        let success = tokio::time::timeout_at(deadline.into(), told.recv()).await;
+        let success = tokio::time::timeout_at(deadline.into(), receiver.recv()).await;
         let (sent, done): (Instant, Instant) =
             success.ok().flatten().ok_or("no write succeeded within a minute of the kill")?;
         if sent > killed {
@@ -52,13 +52,13 @@ pub(crate) async fn run(reach: Reach, kill: i32, clients: usize) -> Result<Value
     }
 }
 
-async fn one_client(mut client: AnyClient, tell: mpsc::UnboundedSender<(Instant, Instant)>) {
+async fn write_forever(mut client: AnyClient, sender: mpsc::UnboundedSender<(Instant, Instant)>) {
     loop {
         let sent = Instant::now();
-        match client.once(Op::Write).await {
-            Ok(()) if tell.send((sent, Instant::now())).is_err() => return,
+        match client.call(Operation::Write).await {
+            Ok(()) if sender.send((sent, Instant::now())).is_err() => return,
             Ok(()) => {}
-            Err(_) => tokio::time::sleep(PAUSE).await,
+            Err(_) => tokio::time::sleep(RETRY_DELAY).await,
         }
     }
 }

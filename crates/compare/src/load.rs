@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::Failure;
-use crate::system::{AnyClient, Op, Reach};
+use crate::BoxError;
+use crate::system::{AnyClient, Operation, Target};
 
 /// Before anything is counted.
 const WARM_UP: Duration = Duration::from_secs(1);
@@ -20,21 +20,21 @@ struct Measured {
 }
 
 pub(crate) async fn run(
-    reach: Reach,
-    op: Op,
+    target: Target,
+    op: Operation,
     clients: usize,
     duration: Duration,
-) -> Result<Value, Failure> {
-    let reach = Arc::new(reach);
+) -> Result<Value, BoxError> {
+    let target = Arc::new(target);
     let mut ready = Vec::new();
     for number in 0..clients {
-        ready.push(reach.client(number).await?);
+        ready.push(target.client(number).await?);
     }
     let begin = Instant::now() + WARM_UP;
     let end = begin + duration;
     let mut tasks = JoinSet::new();
     for client in ready {
-        tasks.spawn(one_client(client, op, begin, end));
+        tasks.spawn(write_forever(client, op, begin, end));
     }
     let mut all = Measured::default();
     while let Some(one) = tasks.join_next().await {
@@ -57,14 +57,19 @@ pub(crate) async fn run(
     }))
 }
 
-async fn one_client(mut client: AnyClient, op: Op, begin: Instant, end: Instant) -> Measured {
+async fn write_forever(
+    mut client: AnyClient,
+    op: Operation,
+    begin: Instant,
+    end: Instant,
+) -> Measured {
     let mut measured = Measured::default();
     loop {
         let sent = Instant::now();
         if sent >= end {
             return measured;
         }
-        let outcome = client.once(op).await;
+        let outcome = client.call(op).await;
         let done = Instant::now();
         if sent < begin || done > end {
             continue;

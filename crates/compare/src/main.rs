@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::system::{ATTEMPT_AFTER_KILL, ATTEMPT_OF_LOAD, Op, Reach, System};
+use crate::system::{FAILOVER_TIMEOUT, LOAD_TIMEOUT, Operation, System, Target};
 
 #[derive(Parser)]
 struct Args {
@@ -33,15 +33,15 @@ struct Args {
     #[arg(long, default_value = "", hide_default_value = true)]
     token: String,
     #[command(subcommand)]
-    what: What,
+    measurement: Measurement,
 }
 
 #[derive(Subcommand)]
-enum What {
+enum Measurement {
     /// Measure throughput and latency.
     Load {
         #[arg(long, value_enum)]
-        op: Op,
+        op: Operation,
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
         clients: u16,
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
@@ -56,7 +56,7 @@ enum What {
     },
 }
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 #[tokio::main]
 async fn main() -> ExitCode {
@@ -65,23 +65,23 @@ async fn main() -> ExitCode {
             let _ = writeln!(std::io::stdout(), "{measured}");
             ExitCode::SUCCESS
         }
-        Err(failure) => {
-            let _ = writeln!(std::io::stderr(), "{failure}");
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "{error}");
             ExitCode::FAILURE
         }
     }
 }
 
-async fn run(args: Args) -> Result<serde_json::Value, Failure> {
-    let attempt = match args.what {
-        What::Load { .. } => ATTEMPT_OF_LOAD,
-        What::Gap { .. } => ATTEMPT_AFTER_KILL,
+async fn run(args: Args) -> Result<serde_json::Value, BoxError> {
+    let timeout = match args.measurement {
+        Measurement::Load { .. } => LOAD_TIMEOUT,
+        Measurement::Gap { .. } => FAILOVER_TIMEOUT,
     };
-    let reach = Reach::new(args.system, args.endpoints, &args.tls, args.token, attempt)?;
-    match args.what {
-        What::Load { op, clients, seconds } => {
-            load::run(reach, op, clients.into(), Duration::from_secs(seconds)).await
+    let target = Target::new(args.system, args.endpoints, &args.tls, args.token, timeout)?;
+    match args.measurement {
+        Measurement::Load { op, clients, seconds } => {
+            load::run(target, op, clients.into(), Duration::from_secs(seconds)).await
         }
-        What::Gap { kill, clients } => gap::run(reach, kill, clients.into()).await,
+        Measurement::Gap { kill, clients } => gap::run(target, kill, clients.into()).await,
     }
 }

@@ -15,14 +15,14 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig as TlsConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::{Failure, etcd, openbao};
+use crate::{BoxError, etcd, openbao};
 
 /// Bytes of plaintext, and of etcd's values.
 pub(crate) const PAYLOAD_BYTES: usize = 1024;
 /// The timeout of an attempt under load, including the connection. Long enough for slow responses.
-pub(crate) const ATTEMPT_OF_LOAD: Duration = Duration::from_secs(10);
+pub(crate) const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 /// The timeout of an attempt after a kill. Conclave's client gives a hanging node the same time.
-pub(crate) const ATTEMPT_AFTER_KILL: Duration = Duration::from_secs(1);
+pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum System {
@@ -33,7 +33,7 @@ pub(crate) enum System {
 
 /// The operation that each client repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Op {
+pub(crate) enum Operation {
     /// Encrypt 1 KiB under one key. Not for etcd.
     Encrypt,
     /// Write durably to a quorum: create a key, or put 1 KiB under a new name in etcd.
@@ -41,31 +41,31 @@ pub(crate) enum Op {
 }
 
 /// The addresses and credentials of the system under test.
-pub(crate) struct Reach {
+pub(crate) struct Target {
     system: System,
     endpoints: Vec<String>,
     material: TlsMaterial,
     tls: Arc<TlsConfig>,
     token: String,
-    attempt: Duration,
+    timeout: Duration,
     /// The id of Conclave's encryption key, created by the first client.
     key: tokio::sync::OnceCell<String>,
     /// A counter that gives each write a unique name.
     names: AtomicU64,
 }
 
-impl Reach {
+impl Target {
     pub(crate) fn new(
         system: System,
         endpoints: Vec<String>,
-        folder: &Path,
+        dir: &Path,
         token: String,
-        attempt: Duration,
-    ) -> Result<Self, Failure> {
+        timeout: Duration,
+    ) -> Result<Self, BoxError> {
         let files = TlsFiles {
-            ca: folder.join("ca.pem"),
-            cert: folder.join("client.pem"),
-            key: folder.join("client.key"),
+            ca: dir.join("ca.pem"),
+            cert: dir.join("client.pem"),
+            key: dir.join("client.key"),
         };
         let material = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?;
         let mut tls = TlsConfig::clone(&*api_client_config(&material)?);
@@ -77,15 +77,15 @@ impl Reach {
         // Start from the clock, because successive runs use the same cluster.
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let names = AtomicU64::new(u64::try_from(since.as_micros())? << 8);
-        Ok(Self { system, endpoints, material, tls, token, attempt, key, names })
+        Ok(Self { system, endpoints, material, tls, token, timeout, key, names })
     }
 
-    pub(crate) fn name(&self) -> String {
+    pub(crate) fn unique_name(&self) -> String {
         format!("{:020x}", self.names.fetch_add(1, Ordering::Relaxed))
     }
 
-    pub(crate) fn attempt(&self) -> Duration {
-        self.attempt
+    pub(crate) fn timeout(&self) -> Duration {
+        self.timeout
     }
 
     pub(crate) fn token(&self) -> &str {
@@ -93,22 +93,22 @@ impl Reach {
     }
 
     /// Opens a TLS connection to the endpoint `index`, modulo the number of endpoints.
-    pub(crate) async fn connect(&self, attempt: usize) -> Result<TlsStream<TcpStream>, Failure> {
-        let (address, host) = self.address(attempt)?;
+    pub(crate) async fn connect(&self, index: usize) -> Result<TlsStream<TcpStream>, BoxError> {
+        let (address, host) = self.address(index)?;
         let stream = TcpStream::connect(address).await?;
         stream.set_nodelay(true)?;
         let name = ServerName::try_from(host.to_owned())?;
         Ok(TlsConnector::from(Arc::clone(&self.tls)).connect(name, stream).await?)
     }
 
-    fn address(&self, attempt: usize) -> Result<(&str, &str), Failure> {
-        let address = &self.endpoints[attempt % self.endpoints.len()];
+    fn address(&self, index: usize) -> Result<(&str, &str), BoxError> {
+        let address = &self.endpoints[index % self.endpoints.len()];
         let (host, _) = address.rsplit_once(':').ok_or("an endpoint is host:port")?;
         Ok((address, host))
     }
 
     /// Creates the client with the given `number`. Successive clients start at different nodes.
-    pub(crate) async fn client(self: &Arc<Self>, number: usize) -> Result<AnyClient, Failure> {
+    pub(crate) async fn client(self: &Arc<Self>, number: usize) -> Result<AnyClient, BoxError> {
         Ok(match self.system {
             System::Conclave => {
                 let mut endpoints = self
@@ -120,11 +120,11 @@ impl Reach {
                 endpoints.rotate_left(shift);
                 let (tls, timeout) = (self.material.clone(), Duration::from_secs(30));
                 let client = Client::new(ClientConfig { endpoints, domain: None, tls, timeout })?;
-                let make = || async {
-                    let made = client.create_key(v1::CreateKeyRequest::default()).await?;
-                    Ok::<_, Failure>(made.value.key_metadata.unwrap_or_default().key_id)
+                let create_key = || async {
+                    let created = client.create_key(v1::CreateKeyRequest::default()).await?;
+                    Ok::<_, BoxError>(created.value.key_metadata.unwrap_or_default().key_id)
                 };
-                let key = self.key.get_or_try_init(make).await?.clone();
+                let key = self.key.get_or_try_init(create_key).await?.clone();
                 AnyClient::Conclave(client, key)
             }
             System::Openbao => AnyClient::Openbao(openbao::Client::new(Arc::clone(self), number)),
@@ -141,21 +141,21 @@ pub(crate) enum AnyClient {
 
 impl AnyClient {
     /// Performs the operation once.
-    pub(crate) async fn once(&mut self, op: Op) -> Result<(), Failure> {
+    pub(crate) async fn call(&mut self, op: Operation) -> Result<(), BoxError> {
         match self {
             Self::Conclave(client, key) => match op {
-                Op::Encrypt => {
+                Operation::Encrypt => {
                     let plaintext = vec![b'x'; PAYLOAD_BYTES];
                     let request =
                         v1::EncryptRequest { key_id: key.clone(), plaintext, ..Default::default() };
                     client.encrypt(request).await?;
                 }
-                Op::Write => {
+                Operation::Write => {
                     client.create_key(v1::CreateKeyRequest::default()).await?;
                 }
             },
-            Self::Openbao(client) => client.once(op).await?,
-            Self::Etcd(client) => client.once(op).await?,
+            Self::Openbao(client) => client.call(op).await?,
+            Self::Etcd(client) => client.call(op).await?,
         }
         Ok(())
     }

@@ -7,9 +7,9 @@ use conclave_client::{Client, Endpoint};
 use conclave_proto::v1;
 use tokio::task::JoinSet;
 
-use super::json_face::JsonFace;
-use super::work::{Caller, Op, Work};
-use super::{BenchArgs, Face};
+use super::aws_client::AwsClient;
+use super::operation::{BenchClient, BenchRequest, Operation};
+use super::{Api, BenchArgs};
 use crate::app::App;
 use crate::error::CliError;
 
@@ -41,7 +41,7 @@ impl Measured {
 
 /// Clients ready to go.
 pub(super) struct Load {
-    callers: Vec<Caller>,
+    callers: Vec<BenchClient>,
     /// The key made for this run, and who tidies it up.
     own_key: Option<(String, Client)>,
 }
@@ -53,13 +53,13 @@ impl Load {
         let (key, own_key) = match &args.key {
             Some(key) => (key.clone(), None),
             None => {
-                let made = first.create_key(args.op.key()).await?.value.key_metadata;
+                let made = first.create_key(args.op.create_key_request()).await?.value.key_metadata;
                 let made = made.unwrap_or_default().key_id;
                 (made.clone(), Some((made, first.clone())))
             }
         };
         let plaintext = vec![b'x'; usize::from(args.size)];
-        let ciphertext = if args.op == Op::Decrypt {
+        let ciphertext = if args.op == Operation::Decrypt {
             let request = v1::EncryptRequest {
                 key_id: key.clone(),
                 plaintext: plaintext.clone(),
@@ -69,7 +69,7 @@ impl Load {
         } else {
             Vec::new()
         };
-        let work = Arc::new(Work::new(args.op, key, plaintext, ciphertext));
+        let work = Arc::new(BenchRequest::new(args.op, key, plaintext, ciphertext));
         let endpoints: Vec<Endpoint> = first.endpoints().cloned().collect();
         let mut callers = Vec::new();
         for number in 0..usize::from(args.clients) {
@@ -77,13 +77,13 @@ impl Load {
             let mut mine = endpoints.clone();
             let shift = number % mine.len().max(1);
             mine.rotate_left(shift);
-            callers.push(match (args.face, mine.first()) {
-                (Face::Aws, Some(endpoint)) => {
+            callers.push(match (args.api, mine.first()) {
+                (Api::Aws, Some(endpoint)) => {
                     let (operation, body) = work.json()?;
-                    let face = JsonFace::new(&app.tls()?, endpoint.clone(), operation, body)?;
-                    Caller::Json(face)
+                    let api = AwsClient::new(&app.tls()?, endpoint.clone(), operation, body)?;
+                    BenchClient::Aws(api)
                 }
-                _ => Caller::Grpc(app.client_of(mine)?, Arc::clone(&work)),
+                _ => BenchClient::Grpc(app.client_for(mine)?, Arc::clone(&work)),
             });
         }
         Ok(Self { callers, own_key })
@@ -91,9 +91,10 @@ impl Load {
 
     /// The same load against an echo: clients and plaintext, no key.
     pub(super) fn of_clients(clients: Vec<Client>, size: usize) -> Self {
-        let work = Work::new(Op::Encrypt, "echo".to_owned(), vec![b'x'; size], Vec::new());
+        let work =
+            BenchRequest::new(Operation::Encrypt, "echo".to_owned(), vec![b'x'; size], Vec::new());
         let work = Arc::new(work);
-        let caller = |client| Caller::Grpc(client, Arc::clone(&work));
+        let caller = |client| BenchClient::Grpc(client, Arc::clone(&work));
         Self { callers: clients.into_iter().map(caller).collect(), own_key: None }
     }
 
@@ -129,7 +130,7 @@ impl Load {
     }
 }
 
-async fn one_client(mut caller: Caller, begin: Instant, end: Instant) -> Measured {
+async fn one_client(mut caller: BenchClient, begin: Instant, end: Instant) -> Measured {
     let mut measured = Measured::default();
     loop {
         let sent = Instant::now();

@@ -1,10 +1,10 @@
 //! `conclave bench`: measures the throughput and latency of a cluster.
 
-mod compare;
-mod json_face;
+mod aws_client;
+mod baseline;
 mod load;
+mod operation;
 mod report;
-mod work;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,8 +12,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 
 use self::load::Load;
+use self::operation::Operation;
 use self::report::Report;
-use self::work::Op;
 use crate::app::App;
 use crate::error::CliError;
 
@@ -23,11 +23,11 @@ pub(crate) struct BenchArgs {
     #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub(crate) clients: u16,
     /// The operation to measure.
-    #[arg(long, value_enum, default_value_t = Op::Encrypt)]
-    pub(crate) op: Op,
+    #[arg(long, value_enum, default_value_t = Operation::Encrypt)]
+    pub(crate) op: Operation,
     /// The API to call.
-    #[arg(long, value_enum, default_value_t = Face::Grpc)]
-    pub(crate) face: Face,
+    #[arg(long, value_enum, default_value_t = Api::Grpc)]
+    pub(crate) api: Api,
     /// The duration of the measurement, after one second of warm-up.
     #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
     pub(crate) seconds: u64,
@@ -45,7 +45,7 @@ pub(crate) struct BenchArgs {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Face {
+pub(crate) enum Api {
     /// The gRPC API, which the other commands use.
     Grpc,
     /// The AWS API: JSON over HTTP/1.1.
@@ -58,9 +58,9 @@ pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     let mut load = Load::prepare(app, args).await?;
     let measured = load.run(duration).await;
     load.finish().await;
-    let compared = if args.compare { Some(compare::run(args, duration).await?) } else { None };
+    let baseline = if args.compare { Some(baseline::run(args, duration).await?) } else { None };
     let primitive = args.op.primitive_per_second(&vec![b'x'; usize::from(args.size)])?;
-    Report::new(args, &measured, compared, primitive).print(app)
+    Report::new(args, &measured, baseline, primitive).print(app)
 }
 
-pub(crate) use compare::{EchoArgs, serve_echo};
+pub(crate) use baseline::{EchoArgs, serve_echo};

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::BenchArgs;
-use super::compare::Compared;
+use super::baseline::Baseline;
 use super::load::Measured;
 use crate::app::App;
 use crate::error::CliError;
@@ -12,7 +12,7 @@ use crate::error::CliError;
 #[derive(Serialize)]
 pub(super) struct Report {
     op: String,
-    face: String,
+    api: String,
     clients: u16,
     size: u16,
     seconds: u64,
@@ -37,12 +37,12 @@ impl Report {
     pub(super) fn new(
         args: &BenchArgs,
         measured: &Measured,
-        compared: Option<Compared>,
+        baseline: Option<Baseline>,
         primitive_per_second: Option<f64>,
     ) -> Self {
         Self {
             op: format!("{:?}", args.op),
-            face: format!("{:?}", args.face),
+            api: format!("{:?}", args.api),
             clients: args.clients,
             size: args.size,
             seconds: args.seconds,
@@ -52,9 +52,9 @@ impl Report {
             p999_us: measured.quantile_us(0.999),
             errors: measured.errors,
             first_error: measured.first_error.clone(),
-            echo_ops_per_second: compared.as_ref().map(|c| c.echo.ops_per_second()),
-            echo_p50_us: compared.as_ref().map(|c| c.echo.quantile_us(0.5)),
-            fdatasync_p50_us: compared.as_ref().map(|c| c.fdatasync_p50_us),
+            echo_ops_per_second: baseline.as_ref().map(|c| c.echo.ops_per_second()),
+            echo_p50_us: baseline.as_ref().map(|c| c.echo.quantile_us(0.5)),
+            fdatasync_p50_us: baseline.as_ref().map(|c| c.fdatasync_p50_us),
             primitive_per_second,
         }
     }
@@ -64,7 +64,7 @@ impl Report {
             writeln!(
                 out,
                 "{} over {} by {} clients, {} bytes, {} s",
-                self.op, self.face, self.clients, self.size, self.seconds
+                self.op, self.api, self.clients, self.size, self.seconds
             )?;
             writeln!(out, "throughput  {:.0} operations/s", self.ops_per_second)?;
             writeln!(

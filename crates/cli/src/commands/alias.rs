@@ -7,7 +7,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::by_id;
+use super::key_arg::resolve_alias;
 use crate::{
     app::App,
     error::CliError,
@@ -21,9 +21,9 @@ const PAGE_MAX: i32 = 100;
 #[derive(Debug, Subcommand)]
 pub(crate) enum AliasCommand {
     /// Create an alias for a key.
-    Create(NamingArgs),
+    Create(AliasTargetArgs),
     /// Point an alias to another key of the same type. Takes effect on all nodes at once.
-    Update(NamingArgs),
+    Update(AliasTargetArgs),
     /// Delete an alias. The key does not change.
     Delete(AliasArg),
     /// List all aliases, or the aliases of one key.
@@ -34,7 +34,7 @@ pub(crate) enum AliasCommand {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct NamingArgs {
+pub(crate) struct AliasTargetArgs {
     #[command(flatten)]
     alias: AliasArg,
     #[arg(long)]
@@ -51,27 +51,27 @@ pub(crate) struct AliasArg {
 pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        AliasCommand::Create(NamingArgs { alias: AliasArg { alias }, key }) => {
-            let target_key_id = by_id(app, &client, key).await?;
+        AliasCommand::Create(AliasTargetArgs { alias: AliasArg { alias }, key }) => {
+            let target_key_id = resolve_alias(app, &client, key).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
-            let said = format!("{alias} points to {target_key_id}");
+            let message = format!("{alias} points to {target_key_id}");
             let call = client.create_alias(CreateAliasRequest { alias_name: alias, target_key_id });
             let reply = app.wait("creating the alias", call).await?;
-            show(app, with_meta(json, &reply), &said)
+            show(app, with_meta(json, &reply), &message)
         }
-        AliasCommand::Update(NamingArgs { alias: AliasArg { alias }, key }) => {
-            let target_key_id = by_id(app, &client, key).await?;
+        AliasCommand::Update(AliasTargetArgs { alias: AliasArg { alias }, key }) => {
+            let target_key_id = resolve_alias(app, &client, key).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
-            let said = format!("{alias} now points to {target_key_id}");
+            let message = format!("{alias} now points to {target_key_id}");
             let call = client.update_alias(UpdateAliasRequest { alias_name: alias, target_key_id });
             let reply = app.wait("moving the alias", call).await?;
-            show(app, with_meta(json, &reply), &said)
+            show(app, with_meta(json, &reply), &message)
         }
         AliasCommand::Delete(AliasArg { alias }) => {
-            let (json, said) = (json!({ "alias": alias }), format!("{alias} is deleted"));
+            let (json, message) = (json!({ "alias": alias }), format!("{alias} is deleted"));
             let call = client.delete_alias(DeleteAliasRequest { alias_name: alias });
             let reply = app.wait("deleting the alias", call).await?;
-            show(app, with_meta(json, &reply), &said)
+            show(app, with_meta(json, &reply), &message)
         }
         AliasCommand::List { key } => list(app, &client, key).await,
     }
@@ -79,7 +79,7 @@ pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError
 
 async fn list(app: &App, client: &Client, key: Option<String>) -> Result<(), CliError> {
     let key_id = match key {
-        Some(key) => by_id(app, client, key).await?,
+        Some(key) => resolve_alias(app, client, key).await?,
         None => String::new(),
     };
     let mut aliases: Vec<AliasListEntry> = Vec::new();
@@ -119,6 +119,6 @@ fn to_json(alias: &AliasListEntry) -> Value {
     })
 }
 
-fn show(app: &App, json: Value, said: &str) -> Result<(), CliError> {
-    app.show(&json, |out| writeln!(out, "{}", printable(said)))
+fn show(app: &App, json: Value, message: &str) -> Result<(), CliError> {
+    app.show(&json, |out| writeln!(out, "{}", printable(message)))
 }

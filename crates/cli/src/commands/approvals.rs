@@ -17,7 +17,7 @@ use crate::app::App;
 use crate::error::CliError;
 use crate::files;
 use crate::start_codes::StartCodes;
-use crate::values::Shares;
+use crate::values::ShareScheme;
 
 /// An approval is one line of text.
 const APPROVAL_BYTES_MAX: usize = 4096;
@@ -25,7 +25,7 @@ const HINT: &str = "give a file that `conclave operator approve` wrote";
 
 /// The options that supply approvals to a command.
 #[derive(Debug, Args)]
-pub(crate) struct Approvals {
+pub(crate) struct ApprovalArgs {
     /// Approve with the operator share in this file; repeat for k shares. Shares are not sent.
     #[arg(long = "share-file", value_name = "FILE")]
     share_files: Vec<PathBuf>,
@@ -34,9 +34,9 @@ pub(crate) struct Approvals {
     approvals: Vec<PathBuf>,
 }
 
-impl Approvals {
+impl ApprovalArgs {
     /// Signs `actions` with each share file, and appends the approvals from the approval files.
-    pub(crate) fn of(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
+    pub(crate) fn collect_for(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
         let mut approvals = Vec::new();
         for file in &self.share_files {
             for action in actions {
@@ -78,7 +78,7 @@ pub(crate) struct ApproveArgs {
     add_node: Option<String>,
     /// Approve replacing the operator shares.
     #[arg(long, value_name = "K-of-M", conflicts_with = "add_node")]
-    deal: Option<Shares>,
+    deal: Option<ShareScheme>,
     /// The principal that will run `conclave operator deal`, and gets all new shares.
     #[arg(long, value_name = "PRINCIPAL", requires = "deal", required_unless_present = "add_node")]
     principal: Option<String>,
@@ -108,7 +108,7 @@ pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
 
 /// The action of adding the node `name`, whose start code must be in `start_codes`.
 pub(crate) fn add_node(name: &str, start_codes: &StartCodes) -> Result<Action, CliError> {
-    Ok(add_process(name, &start_codes.of(name)?))
+    Ok(add_process(name, &start_codes.get(name)?))
 }
 
 /// The action of adding the process with `start_code` as the node `name`.
@@ -118,8 +118,8 @@ pub(crate) fn add_process(name: &str, start_code: &StartCode) -> Action {
 }
 
 /// The action of replacing the operator shares. `principal` receives the new shares.
-pub(crate) fn deal(shares: Shares, principal: &str) -> Action {
-    let Shares { threshold, total } = shares;
+pub(crate) fn deal(shares: ShareScheme, principal: &str) -> Action {
+    let ShareScheme { threshold, total } = shares;
     let principal = principal.to_owned();
     Action::DealOperatorShares(DealOperatorShares { threshold, shares: total, principal })
 }

@@ -20,13 +20,13 @@ enum ShellName {
 }
 
 /// Prints the completion script for the command tree `root`.
-pub(crate) fn run(args: &CompletionsArgs, mut whole: Command) -> Result<(), CliError> {
+pub(crate) fn run(args: &CompletionsArgs, mut root: Command) -> Result<(), CliError> {
     let shell = match args.shell {
         ShellName::Bash => Shell::Bash,
         ShellName::Zsh => Shell::Zsh,
         ShellName::Fish => Shell::Fish,
     };
     let mut script = Vec::new();
-    generate(shell, &mut whole, "conclave", &mut script);
+    generate(shell, &mut root, "conclave", &mut script);
     files::write_output(None, &script, files::PUBLIC)
 }

@@ -8,7 +8,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::by_id;
+use super::key_arg::resolve_alias;
 use crate::{
     app::App,
     error::CliError,
@@ -84,12 +84,12 @@ pub(crate) async fn run(app: &App, command: GrantCommand) -> Result<(), CliError
             list_retirable(app, &client, principal).await
         }
         GrantCommand::List { key, grantee, retirable_by: None } => {
-            let key_id = by_id(app, &client, key.unwrap_or_default()).await?;
+            let key_id = resolve_alias(app, &client, key.unwrap_or_default()).await?;
             list(app, &client, key_id, grantee.unwrap_or_default()).await
         }
         GrantCommand::Retire { token, key, grant } => {
             let key_id = match key {
-                Some(key) => by_id(app, &client, key).await?,
+                Some(key) => resolve_alias(app, &client, key).await?,
                 None => String::new(),
             };
             let request = RetireGrantRequest {
@@ -102,7 +102,7 @@ pub(crate) async fn run(app: &App, command: GrantCommand) -> Result<(), CliError
             app.show(&with_meta(json!({}), &reply), |out| writeln!(out, "the grant is retired"))
         }
         GrantCommand::Revoke { key, grant } => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let request = RevokeGrantRequest { key_id, grant_id: grant, dry_run: false };
             let reply = app.wait("revoking", client.revoke_grant(request)).await?;
             app.show(&with_meta(json!({}), &reply), |out| writeln!(out, "the grant is revoked"))
@@ -117,7 +117,7 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
         source_arn: None,
     };
     let request = CreateGrantRequest {
-        key_id: by_id(app, client, args.key).await?,
+        key_id: resolve_alias(app, client, args.key).await?,
         grantee_principal: args.grantee,
         retiring_principal: args.retiring.unwrap_or_default(),
         operations: args.operations,

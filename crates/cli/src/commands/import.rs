@@ -17,11 +17,11 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::key_arg::by_id,
+    commands::key_arg::resolve_alias,
     error::CliError,
     files,
     output::{lines, or_dash, with_meta},
-    time::Until,
+    time::FutureTime,
 };
 
 /// An RSA-4096 key in PKCS #8 has about 2400 bytes.
@@ -42,7 +42,7 @@ pub(crate) struct ImportArgs {
     /// The expiry of the material, at most 365 days ahead: 2027-01-01, 2027-01-01T12:00:00Z (UTC),
     /// or 12h, 30d from now. By default, the material never expires.
     #[arg(long, value_name = "TIME")]
-    expires: Option<Until>,
+    expires: Option<FutureTime>,
     /// Add new material to a symmetric key. `key rotate` then activates the material.
     #[arg(long)]
     new: bool,
@@ -65,14 +65,14 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
     if material.is_empty() {
         return Err(CliError::Usage(format!("{} is empty; {HINT}", args.file.display())));
     }
-    let key_id = by_id(app, &client, args.key).await?;
-    let asked = GetParametersForImportRequest {
+    let key_id = resolve_alias(app, &client, args.key).await?;
+    let request = GetParametersForImportRequest {
         key_id: key_id.clone(),
         wrapping_algorithm: ALGORITHM.to_owned(),
         wrapping_key_spec: WRAPPING_KEY.to_owned(),
     };
-    let asking = client.get_parameters_for_import(asked);
-    let parameters = app.wait("fetching a wrapping key", asking).await?.value;
+    let call = client.get_parameters_for_import(request);
+    let parameters = app.wait("fetching a wrapping key", call).await?.value;
     let unusable = |_| CliError::Protocol("the wrapping key is malformed");
     let public = EncryptingKey::from_spki(&parameters.public_key).map_err(unusable)?;
     let wrapped = rsa_aes_wrap::wrap(&public, Oaep::Sha256, &material, &mut SystemEntropy);
@@ -98,7 +98,7 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
 pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), CliError> {
     let client = app.client()?;
     let request = DeleteImportedKeyMaterialRequest {
-        key_id: by_id(app, &client, args.key).await?,
+        key_id: resolve_alias(app, &client, args.key).await?,
         key_material_id: args.material.unwrap_or_default(),
     };
     let reply = app.wait("deleting", client.delete_imported_key_material(request)).await?;

@@ -10,11 +10,11 @@ use conclave_proto::v1::{
 use serde_json::{Value, json};
 
 use super::import::{self, DeleteMaterialArgs, ImportArgs};
-use super::key_arg::{KeyArg, by_id, described};
+use super::key_arg::{KeyArg, described, resolve_alias};
 use super::key_policy::{self, KeyPolicyCommand};
 use super::labels;
 use super::rotation::{self, RotationCommand};
-use super::signing::{self, Given, MacArgs, Out, PublicKeyArgs, SignArgs};
+use super::signing::{self, MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
 use crate::{
     app::App,
     error::CliError,
@@ -70,28 +70,28 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         args: SignArgs,
         #[command(flatten)]
-        to: Out,
+        output: SignatureOutput,
     },
     /// Verify a signature.
     Verify {
         #[command(flatten)]
         args: SignArgs,
         #[command(flatten)]
-        given: Given,
+        input: SignatureInput,
     },
     /// Generate a MAC for up to 4096 bytes.
     Mac {
         #[command(flatten)]
         args: MacArgs,
         #[command(flatten)]
-        to: Out,
+        output: SignatureOutput,
     },
     /// Verify a MAC.
     VerifyMac {
         #[command(flatten)]
         args: MacArgs,
         #[command(flatten)]
-        given: Given,
+        input: SignatureInput,
     },
     /// Show or replace a key's policy.
     #[command(subcommand)]
@@ -169,19 +169,19 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
         KeyCommand::Enable(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let call = client.enable_key(EnableKeyRequest { key_id });
             let reply = app.wait("enabling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
         KeyCommand::Disable(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let call = client.disable_key(DisableKeyRequest { key_id });
             let reply = app.wait("disabling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
         KeyCommand::Rotate(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let call = client.rotate_key_on_demand(RotateKeyOnDemandRequest { key_id });
             let reply = app.wait("rotating", call).await?;
             show_change(app, &reply.map(|response| response.key))
@@ -189,7 +189,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
         KeyCommand::Import(args) => import::import(app, args).await,
         KeyCommand::DeleteMaterial(args) => import::delete(app, args).await,
         KeyCommand::ScheduleDeletion { key: KeyArg { key }, days } => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let call = client.schedule_key_deletion(ScheduleKeyDeletionRequest {
                 key_id,
                 pending_window_in_days: Some(days),
@@ -198,7 +198,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
             show_change(app, &reply.map(|response| response.key))
         }
         KeyCommand::CancelDeletion(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let call = client.cancel_key_deletion(CancelKeyDeletionRequest { key_id });
             let reply = app.wait("cancelling", call).await?;
             show_change(app, &reply.map(|response| response.key))
@@ -209,26 +209,26 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
         }
         KeyCommand::Rotation(command) => rotation::run(app, command).await,
         KeyCommand::PublicKey(args) => signing::public_key(app, args).await,
-        KeyCommand::Sign { args, to } => signing::sign(app, args, to).await,
-        KeyCommand::Verify { args, given } => signing::verify(app, args, given).await,
-        KeyCommand::Mac { args, to } => signing::mac(app, args, to).await,
-        KeyCommand::VerifyMac { args, given } => signing::verify_mac(app, args, given).await,
+        KeyCommand::Sign { args, output } => signing::sign(app, args, output).await,
+        KeyCommand::Verify { args, input } => signing::verify(app, args, input).await,
+        KeyCommand::Mac { args, output } => signing::mac(app, args, output).await,
+        KeyCommand::VerifyMac { args, input } => signing::verify_mac(app, args, input).await,
         KeyCommand::Policy(command) => key_policy::run(app, command).await,
         KeyCommand::Tag { key: KeyArg { key }, tags } => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             labels::tag(app, &client, key_id, tags).await
         }
         KeyCommand::Untag { key: KeyArg { key }, tags } => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             labels::untag(app, &client, key_id, tags).await
         }
         KeyCommand::Tags(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             labels::list(app, &client, key_id).await
         }
         KeyCommand::UpdateDescription { key: KeyArg { key }, description } => {
-            let key_id = by_id(app, &client, key).await?;
-            labels::describe_as(app, &client, key_id, description).await
+            let key_id = resolve_alias(app, &client, key).await?;
+            labels::update_description(app, &client, key_id, description).await
         }
     }
 }
@@ -310,22 +310,22 @@ fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), Cl
 }
 
 fn show_tombstone(app: &App, reply: &Reply<GetKeyTombstoneResponse>) -> Result<(), CliError> {
-    let told = &reply.value;
+    let response = &reply.value;
     let json = json!({
-        "arn": told.key_id,
-        "destroyed_ms": told.destroyed_date_ms,
-        "domain_key": told.domain_key,
-        "domain_key_retired": told.domain_key_retired,
+        "arn": response.key_id,
+        "destroyed_ms": response.destroyed_date_ms,
+        "domain_key": response.domain_key,
+        "domain_key_retired": response.domain_key_retired,
     });
     app.show(&with_meta(json, reply), |out| {
-        let copies = if told.domain_key_retired {
+        let copies = if response.domain_key_retired {
             "cannot be decrypted any more: the domain key is retired".to_owned()
         } else {
-            format!("can be decrypted while domain key {} or older exists", told.domain_key)
+            format!("can be decrypted while domain key {} or older exists", response.domain_key)
         };
         let text = lines([
-            ("arn", told.key_id.clone()),
-            ("destroyed", utc(told.destroyed_date_ms)),
+            ("arn", response.key_id.clone()),
+            ("destroyed", utc(response.destroyed_date_ms)),
             ("copies", copies),
         ]);
         write!(out, "{text}")

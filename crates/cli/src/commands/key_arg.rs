@@ -17,7 +17,11 @@ pub(super) fn described(key_id: String) -> DescribeKeyRequest {
 }
 
 /// A key is changed by its id alone: the service takes no alias then, so it is asked for the key first.
-pub(super) async fn by_id(app: &App, client: &Client, key: String) -> Result<String, CliError> {
+pub(super) async fn resolve_alias(
+    app: &App,
+    client: &Client,
+    key: String,
+) -> Result<String, CliError> {
     if !key.contains("alias/") {
         return Ok(key);
     }

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
 use serde_json::{Value, json};
 
-use super::key_arg::{KeyArg, by_id};
+use super::key_arg::{KeyArg, resolve_alias};
 use crate::{app::App, error::CliError, files::read_input, output::with_meta};
 
 /// The same limit as in the service.
@@ -33,7 +33,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
     let client = app.client()?;
     match command {
         KeyPolicyCommand::Get(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let request = GetKeyPolicyRequest { key_id, ..GetKeyPolicyRequest::default() };
             let reply = app.wait("waiting for the cluster", client.get_key_policy(request)).await?;
             let text = &reply.value.policy;
@@ -45,7 +45,7 @@ pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliE
             let bytes = read_input(file.as_deref(), POLICY_BYTES_MAX, hint)?;
             let policy = std::str::from_utf8(&bytes)
                 .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))?;
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let request = PutKeyPolicyRequest {
                 key_id: key_id.clone(),
                 policy: policy.to_owned(),

@@ -22,10 +22,10 @@ pub(crate) async fn tag(
 ) -> Result<(), CliError> {
     let tags = tags(pairs);
     let json = json!({ "key_id": key_id, "tags": to_json(&tags) });
-    let said = format!("tagged {key_id}");
+    let message = format!("tagged {key_id}");
     let call = client.tag_resource(TagResourceRequest { key_id, tags });
     let reply = app.wait("tagging", call).await?;
-    show(app, with_meta(json, &reply), &said)
+    show(app, with_meta(json, &reply), &message)
 }
 
 pub(crate) async fn untag(
@@ -35,10 +35,10 @@ pub(crate) async fn untag(
     tag_keys: Vec<String>,
 ) -> Result<(), CliError> {
     let json = json!({ "key_id": key_id, "removed": tag_keys });
-    let said = format!("removed the tags from {key_id}");
+    let message = format!("removed the tags from {key_id}");
     let call = client.untag_resource(UntagResourceRequest { key_id, tag_keys });
     let reply = app.wait("removing tags", call).await?;
-    show(app, with_meta(json, &reply), &said)
+    show(app, with_meta(json, &reply), &message)
 }
 
 pub(crate) async fn list(app: &App, client: &Client, key_id: String) -> Result<(), CliError> {
@@ -52,24 +52,24 @@ pub(crate) async fn list(app: &App, client: &Client, key_id: String) -> Result<(
     })
 }
 
-pub(crate) async fn describe_as(
+pub(crate) async fn update_description(
     app: &App,
     client: &Client,
     key_id: String,
     description: String,
 ) -> Result<(), CliError> {
     let json = json!({ "key_id": key_id, "description": description });
-    let said = format!("updated the description of {key_id}");
+    let message = format!("updated the description of {key_id}");
     let request = UpdateKeyDescriptionRequest { key_id, description };
     let reply =
         app.wait("updating the description", client.update_key_description(request)).await?;
-    show(app, with_meta(json, &reply), &said)
+    show(app, with_meta(json, &reply), &message)
 }
 
 fn to_json(tags: &[Tag]) -> Vec<Value> {
     tags.iter().map(|tag| json!({ "key": tag.tag_key, "value": tag.tag_value })).collect()
 }
 
-fn show(app: &App, json: Value, said: &str) -> Result<(), CliError> {
-    app.show(&json, |out| writeln!(out, "{}", printable(said)))
+fn show(app: &App, json: Value, message: &str) -> Result<(), CliError> {
+    app.show(&json, |out| writeln!(out, "{}", printable(message)))
 }

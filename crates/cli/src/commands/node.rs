@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::approvals::{self, Approvals, Hours},
+    commands::approvals::{self, ApprovalArgs, Hours},
     commands::operator::{self, DealArgs},
     commands::status::{members, node_json, nodes_table, state},
     error::CliError,
@@ -32,10 +32,10 @@ pub(crate) enum NodeCommand {
         #[arg(value_name = "NAME=HOST:PORT", required = true)]
         nodes: Vec<Member>,
         #[command(flatten)]
-        trust: Trust,
+        admission: AdmissionArgs,
     },
     /// Remove a node. The other nodes refuse its connections and get shares of a new root key.
-    #[command(mut_args(only_after_theft))]
+    #[command(mut_args(require_compromised))]
     Remove {
         /// The name of the node.
         name: NodeName,
@@ -76,7 +76,7 @@ pub(crate) enum NodeCommand {
         #[arg(value_name = "NAME=HOST:PORT")]
         node: Member,
         #[command(flatten)]
-        trust: Trust,
+        admission: AdmissionArgs,
     },
     /// Create a join token, so that an orchestrator can add a node without reading its start code.
     Token {
@@ -99,9 +99,9 @@ pub(crate) enum NodeCommand {
 
 /// The proof that a new machine may receive a share of the root key.
 #[derive(Debug, Args)]
-pub(crate) struct Trust {
+pub(crate) struct AdmissionArgs {
     #[command(flatten)]
-    approvals: Approvals,
+    approvals: ApprovalArgs,
     #[command(flatten)]
     start_codes: StartCodes,
 }
@@ -109,9 +109,10 @@ pub(crate) struct Trust {
 pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        NodeCommand::Add { nodes, trust } => add(app, &client, &nodes, &trust, false).await,
+        NodeCommand::Add { nodes, admission } => add(app, &client, &nodes, &admission, false).await,
         NodeCommand::Remove { name, compromised: true, deal } => {
-            let client = app.wait("waiting for the cluster", first_but(&client, &name)).await?;
+            let client =
+                app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
             operator::deal(app, &client, &deal, Some(&name)).await
         }
         NodeCommand::Remove { name, .. } => {
@@ -156,9 +157,11 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             let json = json!({ "name": name.as_ref(), "drained": false });
             app.show(&with_meta(json, &reply), |out| writeln!(out, "{name} serves again"))
         }
-        NodeCommand::Replace { node, trust } => add(app, &client, &[node], &trust, true).await,
+        NodeCommand::Replace { node, admission } => {
+            add(app, &client, &[node], &admission, true).await
+        }
         NodeCommand::Token { name, out, share_files, valid_hours } => {
-            token(app, &client, &name, &out, &share_files, valid_hours).await
+            create_join_token(app, &client, &name, &out, &share_files, valid_hours).await
         }
         NodeCommand::List => {
             let nodes = members(app, &client).await?;
@@ -184,7 +187,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
 }
 
 /// Restricts the options borrowed from `conclave operator deal` to `--compromised`.
-fn only_after_theft(arg: Arg) -> Arg {
+fn require_compromised(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "shares_out" | "share_files" | "approvals" => arg.required(false).requires("compromised"),
         _ => arg,
@@ -192,7 +195,7 @@ fn only_after_theft(arg: Arg) -> Arg {
 }
 
 /// Pins the client to the first reachable endpoint that does not belong to the node `name`.
-async fn first_but(client: &Client, name: &NodeName) -> Result<Client, CliError> {
+async fn pin_to_other_node(client: &Client, name: &NodeName) -> Result<Client, CliError> {
     for endpoint in client.endpoints() {
         let client = client.at(endpoint)?;
         if client.node_name().await.is_ok_and(|found| found != name.as_ref()) {
@@ -204,7 +207,7 @@ async fn first_but(client: &Client, name: &NodeName) -> Result<Client, CliError>
     )))
 }
 
-async fn token(
+async fn create_join_token(
     app: &App,
     client: &Client,
     name: &NodeName,
@@ -259,14 +262,14 @@ async fn add(
     app: &App,
     client: &Client,
     nodes: &[Member],
-    trust: &Trust,
+    admission: &AdmissionArgs,
     replace: bool,
 ) -> Result<(), CliError> {
-    let codes = &trust.start_codes;
+    let codes = &admission.start_codes;
     let actions = nodes.iter().map(|node| approvals::add_node(node.name(), codes));
     let request = AddNodesRequest {
         nodes: nodes.iter().map(|node| node.to_proto(codes)).collect::<Result<_, _>>()?,
-        approvals: trust.approvals.of(&actions.collect::<Result<Vec<_>, _>>()?)?,
+        approvals: admission.approvals.collect_for(&actions.collect::<Result<Vec<_>, _>>()?)?,
         replace,
     };
     let reply = app.wait("adding nodes", client.add_nodes(request)).await?;

@@ -20,14 +20,14 @@ use zeroize::Zeroizing;
 use crate::{
     app::App,
     commands::{
-        approvals::{self, Approvals, ApproveArgs, approve},
+        approvals::{self, ApprovalArgs, ApproveArgs, approve},
         status,
     },
     error::CliError,
     files,
     output::{printable, with_meta},
     start_codes::{StartCodes, StartKey},
-    values::{Member, Recipient, Shares},
+    values::{Member, Recipient, ShareScheme},
 };
 
 /// A share is one line of text.
@@ -91,25 +91,25 @@ pub(crate) struct InitArgs {
     #[command(flatten)]
     start_codes: StartCodes,
     #[command(flatten)]
-    made: MadeArgs,
+    new_shares: NewSharesArgs,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct DealArgs {
     #[command(flatten)]
-    approvals: Approvals,
+    approvals: ApprovalArgs,
     #[command(flatten)]
     start_codes: StartCodes,
     #[command(flatten)]
-    made: MadeArgs,
+    new_shares: NewSharesArgs,
 }
 
 /// The number and the destination of new operator shares.
 #[derive(Debug, Args)]
-struct MadeArgs {
+struct NewSharesArgs {
     /// Generate M operator shares, of which any K unseal a node.
     #[arg(long, value_name = "K-of-M", default_value = "3-of-5")]
-    shares: Shares,
+    shares: ShareScheme,
     /// The directory for the share files: operator-share-1 and so on.
     #[arg(long, value_name = "DIR", required = true)]
     shares_out: Option<PathBuf>,
@@ -119,9 +119,9 @@ struct MadeArgs {
     recipients: Vec<Recipient>,
 }
 
-impl MadeArgs {
+impl NewSharesArgs {
     /// The value of `--shares-out`, which clap requires whenever shares are generated.
-    fn folder(&self) -> &Path {
+    fn dir(&self) -> &Path {
         self.shares_out.as_deref().unwrap_or(Path::new("."))
     }
 }
@@ -186,7 +186,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             })
         }
         OperatorCommand::RotateDomainKey => rotate_domain_key(app).await,
-        OperatorCommand::Status => status::ask(app, &client, true).await.map(drop),
+        OperatorCommand::Status => status::fetch_and_show(app, &client, true).await.map(drop),
     }
 }
 
@@ -208,36 +208,42 @@ async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
 /// Initializes the cluster. The shares are written to disk before the commit, because a cluster
 /// without operator shares could never be unsealed again.
 async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliError> {
-    let paths = share_paths(&args.made)?;
+    let paths = share_paths(&args.new_shares)?;
 
     let members = args.members.iter().map(|member| member.to_proto(&args.start_codes));
     let plan = InitPlan {
         members: members.collect::<Result<_, _>>()?,
         domain: args.domain.clone(),
         account: args.account.clone(),
-        shares: args.made.shares.total,
-        threshold: args.made.shares.threshold,
+        shares: args.new_shares.shares.total,
+        threshold: args.new_shares.shares.threshold,
         principal: app.tls()?.identity().name().to_owned(),
     };
     let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared = app.wait("preparing", start_key.prepare_init(client, &plan)).await?;
-    write_shares(&paths, std::mem::take(&mut prepared.operator_shares), &args.made.recipients)?;
+    write_shares(
+        &paths,
+        std::mem::take(&mut prepared.operator_shares),
+        &args.new_shares.recipients,
+    )?;
 
     let domain_id = hex::encode(&prepared.domain_id);
     let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
     let reply = match app.wait("initializing", commit).await {
         Ok(reply) => reply,
-        Err(error) => return Err(explain_commit(app, error, args.made.folder(), &domain_id)),
+        Err(error) => {
+            return Err(explain_failed_init(app, error, args.new_shares.dir(), &domain_id));
+        }
     };
     // An impostor may have responded to the commit. An impostor neither knows the domain id nor can
     // prove to be open.
     let domain =
         domain_id.parse().map_err(|error: DomainIdError| CliError::Usage(error.to_string()))?;
-    let open = app.client_in(domain)?;
+    let open = app.client_in_domain(domain)?;
     if let Err(error) = app.wait("checking", open.head(AuditHeadRequest::default())).await {
-        return Err(explain_commit(app, error, args.made.folder(), &domain_id));
+        return Err(explain_failed_init(app, error, args.new_shares.dir(), &domain_id));
     }
-    let Shares { threshold, total } = args.made.shares;
+    let ShareScheme { threshold, total } = args.new_shares.shares;
     let key = &prepared.audit_verifier_key;
     let json = json!({
         "domain_id": domain_id,
@@ -247,7 +253,7 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
         "share_threshold": threshold,
     });
     app.show(&with_meta(json, &reply), |out| {
-        let folder = args.made.folder().display();
+        let dir = args.new_shares.dir().display();
         writeln!(out, "The cluster is initialized. {} is its first operator.", reply.value.principal)?;
         writeln!(out, "\nFor each client, so that only open nodes of this domain get requests:")?;
         writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
@@ -260,7 +266,7 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
         writeln!(out, "  export CONCLAVE_AUDIT_KEY='{key}'")?;
         writeln!(
             out,
-            "\nThe operator shares are in {folder}, any {threshold} of the {total} unseal."
+            "\nThe operator shares are in {dir}, any {threshold} of the {total} unseal."
         )?;
         writeln!(
             out,
@@ -280,13 +286,13 @@ async fn init(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliErro
 
 /// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a
 /// status response may be stale or come from an impostor.
-fn explain_commit(app: &App, error: ClientError, folder: &Path, domain_id: &str) -> CliError {
-    app.say(&format!(
+fn explain_failed_init(app: &App, error: ClientError, dir: &Path, domain_id: &str) -> CliError {
+    app.print_note(&format!(
         "Keep the shares in {0}: if the cluster was initialized, no other shares unseal it. Run the command again with another \
          directory. If the second run succeeds, the shares in {0} are useless, and you can delete them.\n\
          These shares belong to CONCLAVE_DOMAIN={domain_id}. Never take the domain id from a status or a log: an attacker may \
          have given an empty node another domain.",
-        folder.display()
+        dir.display()
     ));
     error.into()
 }
@@ -301,38 +307,42 @@ pub(crate) async fn deal(
     args: &DealArgs,
     compromised: Option<&NodeName>,
 ) -> Result<(), CliError> {
-    let paths = share_paths(&args.made)?;
+    let paths = share_paths(&args.new_shares)?;
     let tls = app.tls()?;
-    let action = approvals::deal(args.made.shares, tls.identity().name());
+    let action = approvals::deal(args.new_shares.shares, tls.identity().name());
     let start_codes = args.start_codes.all().into_iter();
     let compromised = compromised.map(|name| CompromisedNode {
         name: name.to_string(),
         start_codes: start_codes.map(|(name, code)| (name.to_string(), code.to_string())).collect(),
     });
     let plan = OperatorSharesPlan {
-        approvals: args.approvals.of(&[action])?,
-        shares: args.made.shares.total,
-        threshold: args.made.shares.threshold,
+        approvals: args.approvals.collect_for(&[action])?,
+        shares: args.new_shares.shares.total,
+        threshold: args.new_shares.shares.threshold,
         compromised,
     };
     let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
     let mut prepared =
         app.wait("preparing", start_key.prepare_operator_shares(client, &plan)).await?;
-    write_shares(&paths, std::mem::take(&mut prepared.operator_shares), &args.made.recipients)?;
+    write_shares(
+        &paths,
+        std::mem::take(&mut prepared.operator_shares),
+        &args.new_shares.recipients,
+    )?;
 
-    let folder = args.made.folder().display();
+    let dir = args.new_shares.dir().display();
     let commit = start_key.commit_operator_shares(client, &prepared.id);
     let dealt = match app.wait("dealing", commit).await {
         Ok(dealt) => dealt,
         Err(error) => {
-            app.say(&format!(
-                "Either the old operator shares or the shares in {folder} are valid now. Keep both. Run the command again with the old \
-                 shares and another directory. If the old shares are refused, use the shares in {folder}."
+            app.print_note(&format!(
+                "Either the old operator shares or the shares in {dir} are valid now. Keep both. Run the command again with the old \
+                 shares and another directory. If the old shares are refused, use the shares in {dir}."
             ));
             return Err(error);
         }
     };
-    let Shares { threshold, total } = args.made.shares;
+    let ShareScheme { threshold, total } = args.new_shares.shares;
     let domain_id = hex::encode(&prepared.domain_id);
     let mut json = json!({
         "operator_generation": prepared.generation,
@@ -349,7 +359,7 @@ pub(crate) async fn deal(
     app.show(&json, |out| {
         writeln!(
             out,
-            "The operator shares of generation {} are in {folder}, any {threshold} of the {total} unseal.\n\
+            "The operator shares of generation {} are in {dir}, any {threshold} of the {total} unseal.\n\
              There are no other copies: give each share to a different person, then delete the files.",
             prepared.generation
         )?;
@@ -397,8 +407,8 @@ fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) ->
 }
 
 /// Creates the directory and returns the paths for the shares. Fails if a file already exists.
-fn share_paths(made: &MadeArgs) -> Result<Vec<PathBuf>, CliError> {
-    let (MadeArgs { shares, recipients, .. }, folder) = (made, made.folder());
+fn share_paths(new_shares: &NewSharesArgs) -> Result<Vec<PathBuf>, CliError> {
+    let (NewSharesArgs { shares, recipients, .. }, dir) = (new_shares, new_shares.dir());
     let given = recipients.len();
     if given != 0 && u32::try_from(given) != Ok(shares.total) {
         return Err(CliError::Usage(format!(
@@ -408,7 +418,7 @@ fn share_paths(made: &MadeArgs) -> Result<Vec<PathBuf>, CliError> {
     }
     let suffix = if given == 0 { "" } else { ".age" };
     let paths: Vec<PathBuf> = (1..=shares.total)
-        .map(|number| folder.join(format!("operator-share-{number}{suffix}")))
+        .map(|number| dir.join(format!("operator-share-{number}{suffix}")))
         .collect();
     if let Some(path) = paths.iter().find(|path| path.symlink_metadata().is_ok()) {
         return Err(CliError::Usage(format!(
@@ -416,7 +426,7 @@ fn share_paths(made: &MadeArgs) -> Result<Vec<PathBuf>, CliError> {
             path.display()
         )));
     }
-    files::make_private_folder(folder)?;
+    files::create_private_dir(dir)?;
     Ok(paths)
 }
 
@@ -454,7 +464,7 @@ async fn unseal(
     share_files: &[PathBuf],
 ) -> Result<(), CliError> {
     let reply = if share_files.is_empty() {
-        ask_for_shares(app, client, start_key).await?
+        prompt_for_shares(app, client, start_key).await?
     } else {
         app.wait("unsealing", start_key.unseal(client, &read_shares(share_files)?)).await?
     };
@@ -478,7 +488,7 @@ async fn unseal(
     })
 }
 
-async fn ask_for_shares(
+async fn prompt_for_shares(
     app: &App,
     client: &Client,
     start_key: &StartKey,
@@ -506,14 +516,14 @@ async fn ask_for_shares(
             Ok(reply) if reply.value.state == "sealed" => {
                 let UnsealProgress { progress, threshold, .. } = reply.value;
                 given = progress;
-                app.say(&format!("{progress} of {threshold} shares"));
+                app.print_note(&format!("{progress} of {threshold} shares"));
             }
             Ok(reply) => return Ok(reply),
             Err(CliError::Client(error @ ClientError::Refused(_)))
                 if errors < TYPING_ERRORS_MAX =>
             {
                 errors += 1;
-                app.say(&format!("{error}; try again, or press Enter to stop"));
+                app.print_note(&format!("{error}; try again, or press Enter to stop"));
             }
             Err(error) => return Err(error),
         }

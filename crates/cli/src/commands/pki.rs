@@ -112,7 +112,7 @@ pub(crate) fn run(app: &App, command: PkiCommand) -> Result<(), CliError> {
 
 fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
     let issued = new_authority(&args.cluster, args.days, SystemTime::now())?;
-    files::make_private_folder(&args.dir)?;
+    files::create_private_dir(&args.dir)?;
     let cert = args.dir.join(CA_CERT);
     let key = args.dir.join(CA_KEY);
     write_pair(&issued.certificate_pem, &issued.key_pem, &cert, &key)?;
@@ -181,24 +181,24 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
             (issued.certificate_pem, Some(issued.key_pem))
         }
     };
-    let folder = args.out.as_deref().unwrap_or(&args.dir);
+    let dir = args.out.as_deref().unwrap_or(&args.dir);
     if args.out.is_some() {
-        files::make_private_folder(folder)?;
+        files::create_private_dir(dir)?;
     }
-    let cert = folder.join(format!("{}.pem", args.name));
-    let key = key_pem.as_ref().map(|_| folder.join(format!("{}.key", args.name)));
+    let cert = dir.join(format!("{}.pem", args.name));
+    let key = key_pem.as_ref().map(|_| dir.join(format!("{}.key", args.name)));
     match (&key, &key_pem) {
         (Some(key), Some(key_pem)) => write_pair(&certificate, key_pem, &cert, key)?,
         _ => write_public(&cert, certificate.as_bytes())?,
     }
-    let described = describe(&certificate, &cert)?;
-    let json = json!({ "cert": cert, "key": key, "certificates": described.iter().map(summary_json).collect::<Vec<_>>() });
+    let summaries = describe(&certificate, &cert)?;
+    let json = json!({ "cert": cert, "key": key, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
         writeln!(out, "{}", cert.display())?;
         if let Some(key) = &key {
             writeln!(out, "{}", key.display())?;
         }
-        described.iter().try_for_each(|summary| write!(out, "{}", summary_lines(summary)))
+        summaries.iter().try_for_each(|summary| write!(out, "{}", summary_lines(summary)))
     })
 }
 
@@ -209,19 +209,19 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
     }
     let bundle = bundle_authorities(&pems)?;
     files::write_output(Some(&args.out), bundle.as_bytes(), files::PUBLIC)?;
-    let described = describe(&bundle, &args.out)?;
-    let json = json!({ "ca_cert": args.out, "certificates": described.iter().map(summary_json).collect::<Vec<_>>() });
+    let summaries = describe(&bundle, &args.out)?;
+    let json = json!({ "ca_cert": args.out, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
         writeln!(out, "{}", args.out.display())?;
-        described.iter().try_for_each(|summary| write!(out, "\n{}", summary_lines(summary)))
+        summaries.iter().try_for_each(|summary| write!(out, "\n{}", summary_lines(summary)))
     })
 }
 
 fn show(app: &App, file: &Path) -> Result<(), CliError> {
-    let described = describe(text(&read(file)?)?, file)?;
-    let json = json!({ "certificates": described.iter().map(summary_json).collect::<Vec<_>>() });
+    let summaries = describe(text(&read(file)?)?, file)?;
+    let json = json!({ "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
-        for (number, summary) in described.iter().enumerate() {
+        for (number, summary) in summaries.iter().enumerate() {
             if number > 0 {
                 writeln!(out)?;
             }

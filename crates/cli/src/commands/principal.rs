@@ -70,9 +70,9 @@ async fn create(app: &App, name: &PrincipalName, roles: &[Role]) -> Result<(), C
         roles: roles.iter().map(|role| role.name().to_owned()).collect(),
     };
     let reply = app.wait("creating the principal", app.client()?.create_principal(request)).await?;
-    let made =
+    let created =
         reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
-    app.show(&with_meta(to_json(made), &reply), |out| writeln!(out, "{}", rows([made])))
+    app.show(&with_meta(to_json(created), &reply), |out| writeln!(out, "{}", rows([created])))
 }
 
 async fn list(app: &App) -> Result<(), CliError> {
@@ -115,8 +115,8 @@ fn to_json(principal: &PrincipalInfo) -> Value {
 }
 
 fn rows<'a>(principals: impl IntoIterator<Item = &'a PrincipalInfo>) -> comfy_table::Table {
-    let rows = principals
-        .into_iter()
-        .map(|one| [one.name.clone(), one.roles.join(", "), utc(one.created_ms)]);
+    let rows = principals.into_iter().map(|principal| {
+        [principal.name.clone(), principal.roles.join(", "), utc(principal.created_ms)]
+    });
     table(["NAME", "ROLES", "CREATED"], rows)
 }

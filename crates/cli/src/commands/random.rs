@@ -30,9 +30,9 @@ struct Random<'a> {
 }
 
 pub(crate) async fn run(app: &App, args: RandomArgs) -> Result<(), CliError> {
-    let call = app.client()?;
+    let client = app.client()?;
     let request = GenerateRandomRequest { number_of_bytes: Some(args.bytes), ..Default::default() };
-    let mut reply = app.wait("generating random bytes", call.generate_random(request)).await?;
+    let mut reply = app.wait("generating random bytes", client.generate_random(request)).await?;
     let bytes = Zeroizing::new(std::mem::take(&mut reply.value.plaintext));
     let mut text = None;
     match &args.out {

@@ -60,8 +60,8 @@ pub(crate) struct BeginArgs {
 pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliError> {
     match command {
         RecoverCommand::Inspect(args) => {
-            let stated = inspect(app, &args.source()?).await?;
-            app.show(&to_json(&stated), |out| out.write_all(to_text(&stated).as_bytes()))
+            let summary = inspect(app, &args.source()?).await?;
+            app.show(&to_json(&summary), |out| out.write_all(to_text(&summary).as_bytes()))
         }
         RecoverCommand::Begin(args) => begin(app, &args).await,
     }
@@ -82,37 +82,37 @@ impl SourceArgs {
 }
 
 async fn inspect(app: &App, source: &From) -> Result<Statement, CliError> {
-    let stated = app.wait("reading", recovery::inspect(source)).await;
-    stated.map_err(|error| CliError::NotDone(error.to_string()))
+    let summary = app.wait("reading", recovery::inspect(source)).await;
+    summary.map_err(|error| CliError::NotDone(error.to_string()))
 }
 
 /// Creates the data directory. The losses are printed first, even with `--yes`.
 async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
     let shares = read_shares(&args.share_files)?;
-    let stated = inspect(app, &source).await?;
-    app.say(&to_text(&stated));
+    let summary = inspect(app, &source).await?;
+    app.print_note(&to_text(&summary));
     if !args.yes {
-        confirm(&stated.domain)?;
+        confirm(&summary.domain)?;
     }
-    let made = recovery::begin(&source, &stated, &args.config, &shares);
-    let made = app
-        .wait("creating the data directory", made)
+    let created = recovery::begin(&source, &summary, &args.config, &shares);
+    let created = app
+        .wait("creating the data directory", created)
         .await
         .map_err(|error| CliError::NotDone(error.to_string()))?;
     let json = json!({
-        "node": made.node,
-        "data_dir": made.data_dir,
-        "raft_id": made.raft_id,
-        "recovered_from": to_json(&stated),
+        "node": created.node,
+        "data_dir": created.data_dir,
+        "raft_id": created.raft_id,
+        "recovered_from": to_json(&summary),
     });
     app.show(&json, |out| {
-        writeln!(out, "{} holds the domain now; {} leads it alone.", made.data_dir.display(), made.node)?;
+        writeln!(out, "{} holds the domain now; {} leads it alone.", created.data_dir.display(), created.node)?;
         writeln!(out, "\nNext: start that node (`conclave server --config {}`), then", args.config.display())?;
         writeln!(
             out,
             "`conclave operator recover --share-file FILE …` with {} operator shares of generation {}",
-            stated.operator_threshold, stated.operator_generation
+            summary.operator_threshold, summary.operator_generation
         )?;
         writeln!(out, "opens the node with a new root key. Add more nodes with `conclave node add`.")
     })
@@ -135,27 +135,27 @@ fn confirm(domain: &str) -> Result<(), CliError> {
     }
 }
 
-fn to_text(stated: &Statement) -> String {
-    let Statement { last_index, last_term, committed_index, .. } = stated;
+fn to_text(summary: &Statement) -> String {
+    let Statement { last_index, last_term, committed_index, .. } = summary;
     let operators = format!(
         "{} of {}, generation {}",
-        stated.operator_threshold, stated.operator_shares, stated.operator_generation
+        summary.operator_threshold, summary.operator_shares, summary.operator_generation
     );
-    let snapshot = stated.snapshot_index.map(|index| index.to_string()).unwrap_or_default();
+    let snapshot = summary.snapshot_index.map(|index| index.to_string()).unwrap_or_default();
     let facts = lines([
-        ("domain", format!("{} ({})", stated.domain, hex::encode(stated.domain_id))),
-        ("members on record", stated.members.join(", ")),
+        ("domain", format!("{} ({})", summary.domain, hex::encode(summary.domain_id))),
+        ("members on record", summary.members.join(", ")),
         ("last log entry", format!("{last_index} of term {last_term}")),
         ("known as committed", committed_index.to_string()),
         ("snapshot at", or_dash(&snapshot)),
-        ("cluster time there", utc(stated.time_ms)),
-        ("audit entries", stated.audit_size.to_string()),
-        ("audit head", hex::encode(stated.audit_head)),
-        ("records", stated.records.to_string()),
-        ("share epoch", stated.share_epoch.to_string()),
+        ("cluster time there", utc(summary.time_ms)),
+        ("audit entries", summary.audit_size.to_string()),
+        ("audit head", hex::encode(summary.audit_head)),
+        ("records", summary.records.to_string()),
+        ("share epoch", summary.share_epoch.to_string()),
         ("operator shares needed", operators),
     ]);
-    let uncertain = match stated.uncertain() {
+    let uncertain = match summary.uncertain() {
         0 => String::new(),
         count => format!(
             "- The last {count} log entries are kept, although this disk does not show whether they \
@@ -173,31 +173,31 @@ fn to_text(stated: &Statement) -> String {
          - Of several disks, take the one with the highest term, then the highest entry.\n\
          - The other nodes must never run again on their old disks: a majority of them would create a second \
          history. Destroy those disks first.\n",
-        utc(stated.time_ms),
-        stated.audit_size,
+        utc(summary.time_ms),
+        summary.audit_size,
     )
 }
 
-fn to_json(stated: &Statement) -> Value {
+fn to_json(summary: &Statement) -> Value {
     json!({
-        "domain": stated.domain,
-        "audit_origin": stated.origin,
-        "domain_id": hex::encode(stated.domain_id),
-        "members": stated.members,
-        "raft_id": Some(stated.raft_id).filter(|id| *id != 0),
-        "last_index": stated.last_index,
-        "last_term": stated.last_term,
-        "committed_index": stated.committed_index,
-        "uncertain_entries": stated.uncertain(),
-        "snapshot_index": stated.snapshot_index,
-        "time_ms": stated.time_ms,
-        "time": utc(stated.time_ms),
-        "audit_size": stated.audit_size,
-        "audit_head": hex::encode(stated.audit_head),
-        "records": stated.records,
-        "share_epoch": stated.share_epoch,
-        "operator_generation": stated.operator_generation,
-        "operator_threshold": stated.operator_threshold,
-        "operator_shares": stated.operator_shares,
+        "domain": summary.domain,
+        "audit_origin": summary.origin,
+        "domain_id": hex::encode(summary.domain_id),
+        "members": summary.members,
+        "raft_id": Some(summary.raft_id).filter(|id| *id != 0),
+        "last_index": summary.last_index,
+        "last_term": summary.last_term,
+        "committed_index": summary.committed_index,
+        "uncertain_entries": summary.uncertain(),
+        "snapshot_index": summary.snapshot_index,
+        "time_ms": summary.time_ms,
+        "time": utc(summary.time_ms),
+        "audit_size": summary.audit_size,
+        "audit_head": hex::encode(summary.audit_head),
+        "records": summary.records,
+        "share_epoch": summary.share_epoch,
+        "operator_generation": summary.operator_generation,
+        "operator_threshold": summary.operator_threshold,
+        "operator_shares": summary.operator_shares,
     })
 }

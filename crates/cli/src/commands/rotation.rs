@@ -7,7 +7,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::{KeyArg, by_id};
+use super::key_arg::{KeyArg, resolve_alias};
 use crate::{
     app::App,
     error::CliError,
@@ -37,7 +37,7 @@ pub(crate) async fn run(app: &App, command: RotationCommand) -> Result<(), CliEr
     let client = app.client()?;
     match command {
         RotationCommand::Enable { key: KeyArg { key }, days } => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let rotation_period_in_days = Some(days);
             let request =
                 EnableKeyRotationRequest { key_id: key_id.clone(), rotation_period_in_days };
@@ -45,17 +45,17 @@ pub(crate) async fn run(app: &App, command: RotationCommand) -> Result<(), CliEr
             status(app, key_id).await
         }
         RotationCommand::Disable(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             let request = DisableKeyRotationRequest { key_id: key_id.clone() };
             app.wait("turning rotation off", client.disable_key_rotation(request)).await?;
             status(app, key_id).await
         }
         RotationCommand::Status(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             status(app, key_id).await
         }
         RotationCommand::List(KeyArg { key }) => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = resolve_alias(app, &client, key).await?;
             list(app, key_id).await
         }
     }
@@ -66,19 +66,19 @@ async fn status(app: &App, key_id: String) -> Result<(), CliError> {
     let request = GetKeyRotationStatusRequest { key_id };
     let reply =
         app.wait("waiting for the cluster", client.get_key_rotation_status(request)).await?;
-    let told = &reply.value;
+    let response = &reply.value;
     let (days, next_ms) =
-        (told.rotation_period_in_days, told.next_rotation_date_ms.unwrap_or_default());
+        (response.rotation_period_in_days, response.next_rotation_date_ms.unwrap_or_default());
     let json = json!({
-        "arn": told.key_id,
-        "enabled": told.key_rotation_enabled,
+        "arn": response.key_id,
+        "enabled": response.key_rotation_enabled,
         "period_days": days,
         "next_ms": next_ms,
     });
     app.show(&with_meta(json, &reply), |out| {
         let text = lines([
-            ("arn", told.key_id.clone()),
-            ("rotation", if told.key_rotation_enabled { "on" } else { "off" }.to_owned()),
+            ("arn", response.key_id.clone()),
+            ("rotation", if response.key_rotation_enabled { "on" } else { "off" }.to_owned()),
             ("every", or_dash(&days.map(|days| format!("{days} days")).unwrap_or_default())),
             ("next", utc(next_ms)),
         ]);

@@ -63,14 +63,14 @@ pub(crate) struct MacArgs {
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Out {
+pub(crate) struct SignatureOutput {
     /// The file for the signature or MAC; standard output by default.
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct Given {
+pub(crate) struct SignatureInput {
     /// The file with the signature or MAC.
     #[arg(long, value_name = "FILE")]
     signature: PathBuf,
@@ -95,7 +95,11 @@ pub(crate) async fn public_key(app: &App, args: PublicKeyArgs) -> Result<(), Cli
     write(app, args.out.as_deref(), &written, with_meta(json, &reply))
 }
 
-pub(crate) async fn sign(app: &App, args: SignArgs, to: Out) -> Result<(), CliError> {
+pub(crate) async fn sign(
+    app: &App,
+    args: SignArgs,
+    output: SignatureOutput,
+) -> Result<(), CliError> {
     let client = app.client()?;
     let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
     let request = SignRequest {
@@ -108,14 +112,18 @@ pub(crate) async fn sign(app: &App, args: SignArgs, to: Out) -> Result<(), CliEr
     let reply = app.wait("signing", client.sign(request)).await?;
     let signature = &reply.value.signature;
     let json = json!({ "arn": reply.value.key_id, "signature": STANDARD.encode(signature) });
-    write(app, to.out.as_deref(), signature, with_meta(json, &reply))
+    write(app, output.out.as_deref(), signature, with_meta(json, &reply))
 }
 
-pub(crate) async fn verify(app: &App, args: SignArgs, given: Given) -> Result<(), CliError> {
+pub(crate) async fn verify(
+    app: &App,
+    args: SignArgs,
+    input: SignatureInput,
+) -> Result<(), CliError> {
     let client = app.client()?;
     let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
     let signature =
-        files::read_input(Some(&given.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
+        files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
     let request = VerifyRequest {
         key_id: args.key.key,
         message: message.to_vec(),
@@ -129,7 +137,7 @@ pub(crate) async fn verify(app: &App, args: SignArgs, given: Given) -> Result<()
     app.show(&with_meta(json, &reply), |out| writeln!(out, "the signature is valid"))
 }
 
-pub(crate) async fn mac(app: &App, args: MacArgs, to: Out) -> Result<(), CliError> {
+pub(crate) async fn mac(app: &App, args: MacArgs, output: SignatureOutput) -> Result<(), CliError> {
     let client = app.client()?;
     let message =
         files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
@@ -142,14 +150,18 @@ pub(crate) async fn mac(app: &App, args: MacArgs, to: Out) -> Result<(), CliErro
     let reply = app.wait("generating the MAC", client.generate_mac(request)).await?;
     let mac = &reply.value.mac;
     let json = json!({ "arn": reply.value.key_id, "mac": STANDARD.encode(mac) });
-    write(app, to.out.as_deref(), mac, with_meta(json, &reply))
+    write(app, output.out.as_deref(), mac, with_meta(json, &reply))
 }
 
-pub(crate) async fn verify_mac(app: &App, args: MacArgs, given: Given) -> Result<(), CliError> {
+pub(crate) async fn verify_mac(
+    app: &App,
+    args: MacArgs,
+    input: SignatureInput,
+) -> Result<(), CliError> {
     let client = app.client()?;
     let message =
         files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
-    let mac = files::read_input(Some(&given.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
+    let mac = files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
     let request = VerifyMacRequest {
         key_id: args.key.key,
         message: message.to_vec(),

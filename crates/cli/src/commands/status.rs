@@ -17,7 +17,7 @@ use crate::{
 
 /// The timeout for the status of an open node. The node itself waits up to 2 s for the other nodes,
 /// and up to 2 s for an earlier caller.
-const OPEN_ANSWER_MAX: Duration = Duration::from_secs(5);
+const OPEN_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next endpoint is tried. A healthy cluster usually responds sooner.
 const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 
@@ -26,7 +26,7 @@ const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 /// # Errors
 /// [`CliError::NoQuorum`], after the status, if no node can commit, or no node proves that it belongs to the domain.
 pub(crate) async fn run(app: &App) -> Result<(), CliError> {
-    let (status, is_proven) = ask(app, &app.client()?, false).await?;
+    let (status, is_proven) = fetch_and_show(app, &app.client()?, false).await?;
     if status.initialized && !has_quorum(&status) {
         return Err(CliError::NoQuorum(explain_no_quorum(&status)));
     }
@@ -39,14 +39,14 @@ pub(crate) async fn run(app: &App) -> Result<(), CliError> {
 
 /// Prints the status of all nodes, or of the first endpoint. With a domain id, sealed nodes are the last resort.
 /// Also returns whether the answering node proved the domain id.
-pub(crate) async fn ask(
+pub(crate) async fn fetch_and_show(
     app: &App,
     client: &Client,
     local_only: bool,
 ) -> Result<(StatusResponse, bool), CliError> {
     let request = StatusRequest { local_only };
     let (status, is_proven) = match app
-        .wait("waiting for the cluster", ask_open_nodes(client, request))
+        .wait("waiting for the cluster", query_open_nodes(client, request))
         .await
     {
         Some(status) => (status, app.domain().is_some()),
@@ -59,40 +59,41 @@ pub(crate) async fn ask(
 /// Fetches the members from an open node, and warns if the list may be stale.
 pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
     let request = StatusRequest { local_only: false };
-    let status = match app.wait("waiting for the cluster", ask_open_nodes(client, request)).await {
+    let status = match app.wait("waiting for the cluster", query_open_nodes(client, request)).await
+    {
         Some(status) => status,
         None => {
             app.wait("waiting for the cluster", client.only_open().status(request)).await?.value
         }
     };
     if !is_current(&status) {
-        app.say("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
+        app.print_note("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
     }
     Ok(status.nodes)
 }
 
 /// Returns the first response from a node with a quorum, or else the best other response. An
 /// isolated node knows nothing about the majority, so its response is the last resort.
-async fn ask_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
-    let open = client.only_open().with_timeout(client.timeout().min(OPEN_ANSWER_MAX));
+async fn query_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
+    let open = client.only_open().with_timeout(client.timeout().min(OPEN_NODE_TIMEOUT));
     let endpoints = client.endpoints().take(if request.local_only { 1 } else { usize::MAX });
-    let mut asked = JoinSet::new();
-    for (turn, endpoint) in (0..).zip(endpoints) {
+    let mut requests = JoinSet::new();
+    for (position, endpoint) in (0..).zip(endpoints) {
         let node = open.at(endpoint).ok()?;
-        asked.spawn(async move {
-            tokio::time::sleep(NEXT_ENDPOINT_AFTER * turn).await;
+        requests.spawn(async move {
+            tokio::time::sleep(NEXT_ENDPOINT_AFTER * position).await;
             node.status(request).await
         });
     }
-    let mut answers = Vec::new();
-    while let Some(reply) = asked.join_next().await {
+    let mut responses = Vec::new();
+    while let Some(reply) = requests.join_next().await {
         match reply {
             Ok(Ok(reply)) if is_current(&reply.value) => return Some(reply.value),
-            Ok(Ok(reply)) => answers.push(reply.value),
+            Ok(Ok(reply)) => responses.push(reply.value),
             _ => {}
         }
     }
-    answers.into_iter().min_by_key(|status| (!has_quorum(status), !status.initialized))
+    responses.into_iter().min_by_key(|status| (!has_quorum(status), !status.initialized))
 }
 
 /// Whether the answering node has a quorum. Otherwise its list of members may be old.
@@ -220,7 +221,7 @@ pub(crate) fn nodes_table(nodes: &[NodeStatus]) -> comfy_table::Table {
             or_dash(&node.region),
             or_dash(&node.zone),
             or_dash(&node.api),
-            or_dash(&until(node.certificate_not_after).chars().take(10).collect::<String>()),
+            or_dash(&expiry(node.certificate_not_after).chars().take(10).collect::<String>()),
             or_dash(&node.detail),
         ]
     });
@@ -247,7 +248,7 @@ pub(crate) fn state(node: &NodeStatus) -> String {
 }
 
 /// Formats the expiry of a certificate. Empty if the node reported none.
-fn until(not_after: i64) -> String {
+fn expiry(not_after: i64) -> String {
     if not_after == 0 { String::new() } else { utc_secs(not_after) }
 }
 
@@ -274,8 +275,8 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "has_quorum": node.has_quorum,
         "checkpoint_index": node.checkpoint_index,
         "state_digest": node.state_digest,
-        "certificate_not_after": until(node.certificate_not_after),
-        "authority_not_after": until(node.authority_not_after),
+        "certificate_not_after": expiry(node.certificate_not_after),
+        "authority_not_after": expiry(node.authority_not_after),
     })
 }
 
@@ -326,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_has_no_command_of_a_false_node() {
+    fn an_impostor_cannot_inject_arguments_into_a_hint() {
         let node = |api: &str| NodeStatus {
             id: "n1".to_owned(),
             state: "sealed".to_owned(),

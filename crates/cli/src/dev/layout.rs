@@ -13,7 +13,7 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ports::Ports;
-use super::tokens::{DevSeal, SoftHsm};
+use super::softhsm::{DevSeal, SoftHsm};
 use crate::error::CliError;
 
 /// The cluster's name in its certificates.
@@ -23,7 +23,7 @@ const DAYS: u32 = 30;
 /// Each role gets a principal of the same name.
 pub(super) const ROLES: [&str; 4] = ["operator", "key-administrator", "key-user", "auditor"];
 /// The principal with all roles, used by `DIR/env`.
-pub(super) const ALL_ROLES: &str = "dev";
+pub(super) const DEV_PRINCIPAL: &str = "dev";
 
 /// The addresses and files of one node.
 pub(super) struct NodePlan {
@@ -65,16 +65,16 @@ impl Layout {
         let (dir, temporary) = match dir {
             Some(dir) => (dir.to_owned(), None),
             None => {
-                let temporary = tempfile::Builder::new()
-                    .prefix("conclave-dev-")
-                    .tempdir()
-                    .map_err(|error| file("create", Path::new("a temporary directory"), error))?;
+                let temporary =
+                    tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(
+                        |error| file_error("create", Path::new("a temporary directory"), error),
+                    )?;
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
-        fs::create_dir_all(&dir).map_err(|error| file("create", &dir, error))?;
-        let dir = fs::canonicalize(&dir).map_err(|error| file("open", &dir, error))?;
-        let mut entries = fs::read_dir(&dir).map_err(|error| file("read", &dir, error))?;
+        fs::create_dir_all(&dir).map_err(|error| file_error("create", &dir, error))?;
+        let dir = fs::canonicalize(&dir).map_err(|error| file_error("open", &dir, error))?;
+        let mut entries = fs::read_dir(&dir).map_err(|error| file_error("read", &dir, error))?;
         if entries.next().is_some() {
             return Err(CliError::Usage(format!(
                 "{} is not empty; give --dir a new directory",
@@ -83,9 +83,9 @@ impl Layout {
         }
         let staging = dir.join(".staging");
         let pki = staging.join("pki");
-        fs::create_dir_all(&pki).map_err(|error| file("create", &pki, error))?;
+        fs::create_dir_all(&pki).map_err(|error| file_error("create", &pki, error))?;
         fs::create_dir_all(staging.join("operator-shares"))
-            .map_err(|error| file("create", &staging, error))?;
+            .map_err(|error| file_error("create", &staging, error))?;
 
         let now = SystemTime::now();
         let cluster: ClusterName = CLUSTER.parse()?;
@@ -93,7 +93,7 @@ impl Layout {
         write_public(&pki.join("ca.pem"), ca.certificate_pem.as_bytes())?;
         write_private(&pki.join("ca.key"), ca.key_pem.expose().as_bytes())?;
         let authority = Authority::load(&ca.certificate_pem, ca.key_pem.expose())?;
-        for name in ROLES.iter().chain([&ALL_ROLES]) {
+        for name in ROLES.iter().chain([&DEV_PRINCIPAL]) {
             let client: PrincipalName = name.parse()?;
             let issued = authority.issue_client(&client, DAYS, now)?;
             write_public(&pki.join(format!("{name}.pem")), issued.certificate_pem.as_bytes())?;
@@ -104,26 +104,27 @@ impl Layout {
         let mut plans = Vec::new();
         for (number, pair) in (1..=nodes).zip(ports.numbers.chunks_exact(2)) {
             let name = format!("n{number}");
-            let folder = dir.join(&name);
-            fs::create_dir_all(&folder).map_err(|error| file("create", &folder, error))?;
+            let node_dir = dir.join(&name);
+            fs::create_dir_all(&node_dir)
+                .map_err(|error| file_error("create", &node_dir, error))?;
             let node: NodeName = name.parse()?;
             let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
             let issued = authority.issue_node(&node, &hosts, DAYS, now)?;
-            write_public(&folder.join("ca.pem"), ca.certificate_pem.as_bytes())?;
-            write_public(&folder.join("node.pem"), issued.certificate_pem.as_bytes())?;
-            write_private(&folder.join("node.key"), issued.key_pem.expose().as_bytes())?;
+            write_public(&node_dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
+            write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
+            write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;
             let mut plan = NodePlan {
                 api: format!("127.0.0.1:{}", pair[0]),
                 peer: format!("127.0.0.1:{}", pair[1]),
-                config: folder.join("conclave.toml"),
-                log: folder.join("log"),
-                data_dir: folder.join("data"),
+                config: node_dir.join("conclave.toml"),
+                log: node_dir.join("log"),
+                data_dir: node_dir.join("data"),
                 env: BTreeMap::new(),
                 name,
             };
             let mut text = configuration(&plan, snapshot_entries);
             if let Some(softhsm) = &softhsm {
-                let token = softhsm.make_token(&folder.join("hsm"), &plan.name)?;
+                let token = softhsm.create_token(&node_dir.join("hsm"), &plan.name)?;
                 text.push_str(&token.section);
                 plan.env.insert("SOFTHSM2_CONF", token.softhsm2_conf);
             }
@@ -151,7 +152,7 @@ impl Layout {
     }
 
     /// Writes each operator share to a separate file.
-    pub(super) fn keep_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), CliError> {
+    pub(super) fn write_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), CliError> {
         for (number, share) in (1..).zip(shares) {
             let path =
                 self.staging.join("operator-shares").join(format!("operator-share-{number:02}"));
@@ -161,7 +162,7 @@ impl Layout {
     }
 
     /// Records the domain id and the audit verifier key for the client environment.
-    pub(super) fn keep_identity(&self, domain_id: &[u8], audit_key: String) {
+    pub(super) fn set_identity(&self, domain_id: &[u8], audit_key: String) {
         let _ = self.identity.set((hex::encode(domain_id), audit_key));
     }
 
@@ -191,9 +192,10 @@ impl Layout {
         write_public(&self.staging.join("env"), env.as_bytes())?;
         for name in ["pki", "operator-shares", "env", "cluster.json"] {
             let to = self.dir.join(name);
-            fs::rename(self.staging.join(name), &to).map_err(|error| file("write", &to, error))?;
+            fs::rename(self.staging.join(name), &to)
+                .map_err(|error| file_error("write", &to, error))?;
         }
-        fs::remove_dir(&self.staging).map_err(|error| file("remove", &self.staging, error))
+        fs::remove_dir(&self.staging).map_err(|error| file_error("remove", &self.staging, error))
     }
 
     /// The client environment for the principal with all roles.
@@ -209,8 +211,8 @@ impl Layout {
             ("CONCLAVE_ENDPOINTS", endpoints.join(",")),
             ("CONCLAVE_START_CODES", start_codes.join(":")),
             ("CONCLAVE_CA_CERT", path("ca.pem".to_owned())),
-            ("CONCLAVE_CLIENT_CERT", path(format!("{ALL_ROLES}.pem"))),
-            ("CONCLAVE_CLIENT_KEY", path(format!("{ALL_ROLES}.key"))),
+            ("CONCLAVE_CLIENT_CERT", path(format!("{DEV_PRINCIPAL}.pem"))),
+            ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
             ("CONCLAVE_DOMAIN", domain_id),
             ("CONCLAVE_AUDIT_KEY", audit_key),
         ]
@@ -220,9 +222,9 @@ impl Layout {
     pub(super) fn shell(&self, command: &str) -> tokio::process::Command {
         let mut shell = tokio::process::Command::new("sh");
         shell.arg("-c").arg(command).envs(self.environment()).env("CONCLAVE_DEV_DIR", &self.dir);
-        if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
+        if let Some(bin_dir) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
             let old = std::env::var_os("PATH").unwrap_or_default();
-            let paths = std::iter::once(folder.to_owned()).chain(std::env::split_paths(&old));
+            let paths = std::iter::once(bin_dir.to_owned()).chain(std::env::split_paths(&old));
             if let Ok(joined) = std::env::join_paths(paths) {
                 shell.env("PATH", joined);
             }
@@ -249,6 +251,6 @@ fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     text
 }
 
-fn file(verb: &'static str, path: &Path, source: std::io::Error) -> CliError {
+fn file_error(verb: &'static str, path: &Path, source: std::io::Error) -> CliError {
     CliError::File { verb, path: path.to_owned(), source }
 }

@@ -3,13 +3,13 @@
 //! Dead nodes are not restarted, and the nodes never outlive the `dev` process. Once the cluster
 //! serves, the command renames the client files into place and prints `ready`.
 
-mod found;
+mod init;
 mod layout;
 mod nodes;
 mod ports;
 #[cfg(test)]
 mod ports_tests;
-mod tokens;
+mod softhsm;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -19,7 +19,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::layout::Layout;
 use self::nodes::Nodes;
-use self::tokens::DevSeal;
+use self::softhsm::DevSeal;
 use crate::error::CliError;
 
 #[derive(Clone, Debug, Args)]
@@ -55,13 +55,13 @@ pub(crate) fn run(args: &DevArgs) -> Result<ExitCode, CliError> {
 }
 
 async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
-    eprintln_loud();
+    print_warning();
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let layout = Layout::create(args.dir.as_deref(), args.nodes, args.snapshot_entries, args.seal)?;
     let mut nodes = Nodes::start(&layout)?;
     let outcome = tokio::select! {
-        outcome = work(args, &layout, &mut nodes) => outcome,
+        outcome = initialize_and_run(args, &layout, &mut nodes) => outcome,
         _ = terminate.recv() => Ok(ExitCode::SUCCESS),
         _ = interrupt.recv() => Ok(ExitCode::SUCCESS),
     };
@@ -69,10 +69,14 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     outcome
 }
 
-async fn work(args: &DevArgs, layout: &Layout, nodes: &mut Nodes) -> Result<ExitCode, CliError> {
-    found::found(layout, nodes).await?;
+async fn initialize_and_run(
+    args: &DevArgs,
+    layout: &Layout,
+    nodes: &mut Nodes,
+) -> Result<ExitCode, CliError> {
+    init::initialize_cluster(layout, nodes).await?;
     layout.publish(&nodes.pids())?;
-    announce()?;
+    print_ready()?;
     match &args.exec {
         Some(command) => {
             let mut child = layout.shell(command).spawn().map_err(CliError::Runtime)?;
@@ -89,14 +93,14 @@ async fn work(args: &DevArgs, layout: &Layout, nodes: &mut Nodes) -> Result<Exit
 }
 
 #[expect(clippy::print_stdout, reason = "scripts wait for this exact line")]
-fn announce() -> Result<(), CliError> {
+fn print_ready() -> Result<(), CliError> {
     use std::io::Write;
     println!("ready");
     std::io::stdout().flush().map_err(CliError::Stdout)
 }
 
 #[expect(clippy::print_stderr, reason = "for the person at the terminal")]
-fn eprintln_loud() {
+fn print_warning() {
     eprintln!(
         "conclave dev: THROW-AWAY KEYS. The CA key, the operator shares and all other keys are stored\n\
          together in one directory on this machine. Never put anything real into it."

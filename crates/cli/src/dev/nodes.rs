@@ -52,9 +52,9 @@ impl Nodes {
     }
 
     /// Returns the name of a node that has exited, if any.
-    pub(super) fn ended(&mut self) -> Option<String> {
-        let ended = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
-        self.running.iter_mut().find_map(|(name, child)| ended(child).then(|| name.clone()))
+    pub(super) fn find_exited(&mut self) -> Option<String> {
+        let has_exited = |child: &mut Child| !matches!(child.try_wait(), Ok(None));
+        self.running.iter_mut().find_map(|(name, child)| has_exited(child).then(|| name.clone()))
     }
 
     /// Reaps exited nodes. Never returns.

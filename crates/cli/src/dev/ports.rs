@@ -20,7 +20,7 @@ const FIRST: u32 = 10_000;
 /// One more than the highest port.
 const END: u32 = 1 << 16;
 /// The minimum size of a range to choose from.
-const ENOUGH: u32 = 1_000;
+const RANGE_MIN: u32 = 1_000;
 
 /// Distinct ports, reserved until the value is dropped.
 pub(crate) struct Ports {
@@ -36,7 +36,7 @@ impl Ports {
     pub(crate) fn claim(count: usize) -> io::Result<Self> {
         let ephemeral = std::fs::read_to_string(EPHEMERAL).ok();
         let ephemeral = ephemeral.and_then(|text| parse(&text)).unwrap_or(EPHEMERAL_DEFAULT);
-        Self::claim_in(lasting(&ephemeral), count)
+        Self::claim_in(non_ephemeral_range(&ephemeral), count)
     }
 
     pub(super) fn claim_in(range: Range<u32>, count: usize) -> io::Result<Self> {
@@ -64,10 +64,10 @@ fn claim(port: u16) -> io::Result<UnixListener> {
 }
 
 /// Returns the ports below the ephemeral range, or above the range if there is no room below.
-pub(super) fn lasting(ephemeral: &Range<u32>) -> Range<u32> {
-    if ephemeral.start >= FIRST + ENOUGH {
+pub(super) fn non_ephemeral_range(ephemeral: &Range<u32>) -> Range<u32> {
+    if ephemeral.start >= FIRST + RANGE_MIN {
         FIRST..ephemeral.start
-    } else if ephemeral.end + ENOUGH <= END {
+    } else if ephemeral.end + RANGE_MIN <= END {
         ephemeral.end.max(FIRST)..END
     } else {
         // Nearly all ports are ephemeral, so no choice is safe.

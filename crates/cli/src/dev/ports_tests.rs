@@ -3,10 +3,10 @@
 
 use std::net::{Ipv4Addr, TcpListener};
 
-use super::ports::{EPHEMERAL_DEFAULT, Ports, lasting, parse};
+use super::ports::{EPHEMERAL_DEFAULT, Ports, non_ephemeral_range, parse};
 
 #[test]
-fn they_lie_where_the_kernel_gives_none() {
+fn ports_are_outside_the_ephemeral_range() {
     for (file, expected) in [
         ("32768\t60999\n", 10_000..32_768),
         ("11000 65535", 10_000..11_000),
@@ -14,7 +14,7 @@ fn they_lie_where_the_kernel_gives_none() {
         ("1024\t5000", 10_000..65_536),
         ("1024\t65535", 10_000..65_536),
     ] {
-        assert_eq!(lasting(&parse(file).unwrap()), expected, "{file:?}");
+        assert_eq!(non_ephemeral_range(&parse(file).unwrap()), expected, "{file:?}");
     }
     for file in ["", "7", "9 8", "1 70000", "a b"] {
         assert_eq!(parse(file), None, "{file:?}");
@@ -24,7 +24,7 @@ fn they_lie_where_the_kernel_gives_none() {
 /// A reservation holds whether or not a node listens on the port.
 #[test]
 fn a_port_is_claimed_once_at_a_time() {
-    let range = lasting(&EPHEMERAL_DEFAULT);
+    let range = non_ephemeral_range(&EPHEMERAL_DEFAULT);
     let range = range.end - 64..range.end;
     let held = Ports::claim_in(range.clone(), 20).unwrap();
     let others = Ports::claim_in(range.clone(), 20).unwrap();

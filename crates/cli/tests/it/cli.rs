@@ -133,7 +133,7 @@ fn lists_follow_their_pages() {
 
 /// Also checks that aliases are resolved before a change, and listed in alphabetical order.
 #[test]
-fn names_and_labels_go_to_the_key_that_is_meant() {
+fn aliases_tags_and_descriptions_reach_the_named_key() {
     let world = World::with_node(|call| match call.path.as_str() {
         "/conclave.v1.Kms/DescribeKey" => {
             let request: v1::DescribeKeyRequest = call.decode();
@@ -217,8 +217,8 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
     )
     .unwrap();
     let done = world.run(&["server", "--config", "conclave.toml"]);
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(!done.status.success() && said.contains("is not for that host"), "{said}");
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    assert!(!done.status.success() && stderr.contains("is not for that host"), "{stderr}");
 }
 
 /// The private key never leaves the machine that uses the key.
@@ -253,7 +253,7 @@ fn the_authority_certifies_a_key_that_it_never_sees() {
 /// A cluster without operator shares could never be unsealed again. The command also distrusts a
 /// successful commit until a node proves to be open in the new domain.
 #[test]
-fn shares_are_on_disk_before_the_founding_is_committed() {
+fn shares_are_on_disk_before_init_is_committed() {
     let out = tempfile::tempdir().unwrap();
     let shares = out.path().join("shares");
     let expected = shares.clone();
@@ -305,7 +305,7 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
             Answer::of(&v1::UnsealResponse { encrypted })
         }
     });
-    let folder = shares.to_str().unwrap();
+    let root = shares.to_str().unwrap();
     let init = [
         "operator",
         "init",
@@ -316,14 +316,14 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
         "--shares",
         "2-of-3",
         "--shares-out",
-        folder,
+        root,
     ];
-    let said = world.fails(3, &[&["--timeout", "2"], &init[..]].concat());
-    assert!(said.contains("Keep the shares in") && said.contains(folder), "{said}");
+    let stderr = world.fails(3, &[&["--timeout", "2"], &init[..]].concat());
+    assert!(stderr.contains("Keep the shares in") && stderr.contains(root), "{stderr}");
     assert_eq!(mode(&shares.join("operator-share-1")), 0o600);
     assert!(world.fails(2, &init).contains("exists already"));
 
-    let [one, three] = [1, 3].map(|number| format!("{folder}/operator-share-{number}"));
+    let [one, three] = [1, 3].map(|number| format!("{root}/operator-share-{number}"));
     let unseal = ["operator", "unseal", "--share-file", &one, "--share-file", &three];
     assert!(world.fails(2, &unseal).contains("start code of n1 is not known here"));
     let unsealed = world.json(&[&unseal[..], &["--start-code", &start_code]].concat());
@@ -356,9 +356,9 @@ fn an_impostor_cannot_report_success() {
     std::fs::write(&share, "one").unwrap();
     let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
     for command in ["unseal", "recover"] {
-        let said = world
+        let stderr = world
             .fails(1, &["operator", command, "--share-file", share, "--start-code", &start_code]);
-        assert!(said.contains("another machine answers"), "{said}");
+        assert!(stderr.contains("another machine answers"), "{stderr}");
     }
     let status = world.run(&["status", "--timeout", "2", "--domain-id", &"d0".repeat(16)]);
     assert_eq!(status.status.code(), Some(6), "{status:?}");
@@ -367,7 +367,7 @@ fn an_impostor_cannot_report_success() {
 /// An attacker has the TLS key of n1 and answers at its address. The attacker knows all of the memory of n4 too, and
 /// answers with the keys of n4, whose start code the operator has at hand.
 #[test]
-fn an_impostor_gets_no_operator_share_and_founds_nothing() {
+fn an_impostor_gets_no_operator_share_and_no_init_request() {
     let keys = || [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
     let ([start_key, enrolment_key], [own_start_key, own_enrolment_key]) = (keys(), keys());
     let code_of = |keys| StartCode::generate(keys, &mut SystemEntropy);
@@ -388,8 +388,8 @@ fn an_impostor_gets_no_operator_share_and_founds_nothing() {
     let (code, code_of_n4) = (format!("n1={start_code}"), format!("n4={code_of_n4}"));
     let codes = ["--start-code", &code, "--start-code", &code_of_n4];
     let file = ["--share-file", "share"];
-    let founding = ["--member", "n1=127.0.0.1:2", "--shares-out", "shares"];
-    for (command, flags) in [("unseal", &file[..]), ("recover", &file), ("init", &founding)] {
+    let init_options = ["--member", "n1=127.0.0.1:2", "--shares-out", "shares"];
+    for (command, flags) in [("unseal", &file[..]), ("recover", &file), ("init", &init_options)] {
         let refused = world.fails(1, &[&["operator", command], &codes[..], flags].concat());
         assert!(refused.contains("another machine answers in place of n1"), "{refused}");
     }

@@ -14,8 +14,8 @@ use serde_json::Value;
 
 #[test]
 fn exec_ends_with_the_commands_status_and_nothing_is_left() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("cluster");
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("cluster");
     // The command finds the cluster by its environment alone, and this binary on its path.
     let command = "conclave key create --alias alias/a && echo some-output && exit 7";
     let output = dev(&dir, 2).args(["--exec", command]).output().unwrap();
@@ -46,38 +46,38 @@ fn exec_in_a_temporary_folder_leaves_no_folder() {
 #[test]
 fn nodes_die_with_dev_however_it_dies() {
     for signal in ["-KILL", "-TERM", "-INT"] {
-        let folder = tempfile::tempdir().unwrap();
-        let mut dev = start(dev(folder.path(), 2));
-        assert_eq!(node_processes(folder.path()).len(), 2);
+        let root = tempfile::tempdir().unwrap();
+        let mut dev = start(dev(root.path(), 2));
+        assert_eq!(node_processes(root.path()).len(), 2);
         let status = dev.end_by(signal);
         match signal {
             "-KILL" => assert_eq!(status.signal(), Some(9)),
             _ => assert_eq!(status.code(), Some(0), "{signal}"),
         }
         wait_for("the nodes to be gone", LONG, || {
-            node_processes(folder.path()).is_empty().then_some(())
+            node_processes(root.path()).is_empty().then_some(())
         });
     }
 }
 
 #[test]
 fn a_folder_that_is_not_empty_is_refused_and_left_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("mine");
+    let root = tempfile::tempdir().unwrap();
+    let file = root.path().join("mine");
     fs::write(&file, "precious").unwrap();
-    let output = dev(folder.path(), 1).output().unwrap();
+    let output = dev(root.path(), 1).output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("is not empty") && error.contains("--dir"), "{error}");
     assert!(output.stdout.is_empty());
     assert_eq!(fs::read_to_string(&file).unwrap(), "precious");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
 }
 
 #[test]
 fn ready_is_said_only_when_everything_is_in_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().to_owned();
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().to_owned();
     let published = ["pki", "operator-shares", "env", "cluster.json"];
     let watch = inotify::init(inotify::CreateFlags::NONBLOCK).unwrap();
     inotify::add_watch(&watch, &dir, inotify::WatchFlags::MOVED_TO).unwrap();
@@ -181,14 +181,14 @@ fn every_node_has_a_token_of_its_own() {
 
 #[test]
 fn without_softhsm_it_says_how_to_get_it() {
-    let folder = tempfile::tempdir().unwrap();
+    let root = tempfile::tempdir().unwrap();
     let empty = tempfile::tempdir().unwrap();
-    let mut command = dev(folder.path(), 1);
+    let mut command = dev(root.path(), 1);
     let output = command.args(["--seal", "pkcs11"]).env("PATH", empty.path()).output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("apt-get install softhsm2"), "{error}");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "nothing was written");
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0, "nothing was written");
 }
 
 fn dev(dir: &Path, nodes: u16) -> Command {

@@ -13,7 +13,7 @@ use crate::{
     app::App,
     error::CliError,
     output::{or_dash, table},
-    time::{When, utc},
+    time::{PastTime, utc},
 };
 
 #[derive(Debug, Args)]
@@ -32,10 +32,10 @@ pub(crate) struct ListArgs {
     outcome: Option<OutcomeName>,
     /// Only entries from this time on: 2026-03-01T12:00:00Z, 2026-03-01, or 15m, 2h, 7d ago.
     #[arg(long, value_name = "TIME")]
-    since: Option<When>,
+    since: Option<PastTime>,
     /// Only entries up to this time, written as for --since.
     #[arg(long, value_name = "TIME")]
-    until: Option<When>,
+    until: Option<PastTime>,
     /// The maximum number of entries.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u64).range(1..=100_000))]
     limit: u64,
@@ -66,7 +66,7 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
         principal: args.principal.unwrap_or_default(),
         action: args.action.unwrap_or_default(),
         resource: args.resource.unwrap_or_default(),
-        request_id: app.filtered_request_id(),
+        request_id: app.request_id_filter(),
         outcome: args.outcome.map(|outcome| outcome.name().to_owned()).unwrap_or_default(),
         since_ms: args.since.map_or(0, |since| since.ms(now)),
         until_ms: args.until.map_or(0, |until| until.ms(now)),

@@ -1,9 +1,9 @@
 //! `conclave audit`: lists, exports and verifies the audit log.
 
 mod export;
+mod heads;
 mod list;
 mod verify;
-mod witnesses;
 
 use clap::Subcommand;
 use conclave_audit::export::Header;

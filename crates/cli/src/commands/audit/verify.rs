@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 
 use super::{
     Export,
-    witnesses::{self, Verdict, Witness},
+    heads::{self, HeadComparison, NodeHead},
 };
 use crate::{app::App, error::CliError};
 
@@ -33,21 +33,21 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
     match &args.input {
         Some(path) => {
-            let report = offline(path, verifier)?;
+            let report = verify_file(path, verifier)?;
             show(app, &report, None)
         }
-        None => online(app, verifier).await,
+        None => verify_cluster(app, verifier).await,
     }
 }
 
-fn offline(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
+fn verify_file(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
     let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
     let mut file = File::open(path).map_err(failed)?;
-    let mut piece = vec![0; 64 * 1024];
+    let mut buffer = vec![0; 64 * 1024];
     loop {
-        match file.read(&mut piece).map_err(failed)? {
+        match file.read(&mut buffer).map_err(failed)? {
             0 => return Ok(verifier.finish()?),
-            length => verifier.push(&piece[..length])?,
+            length => verifier.push(&buffer[..length])?,
         }
     }
 }
@@ -55,38 +55,39 @@ fn offline(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
 /// Verifies an export of the cluster, and compares the export with the chain head of every node.
 ///
 /// The heads are fetched *before* the export, so that the export normally covers every head.
-async fn online(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
+async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
     let client = app.client()?;
     let open = client.only_open();
     let status = open.status(StatusRequest { local_only: false });
     let nodes = app.wait("listing the nodes", status).await?.value.nodes;
-    let mut witnesses =
-        app.wait("fetching the chain heads", witnesses::ask(app, &nodes, None)).await?;
+    let mut node_heads =
+        app.wait("fetching the chain heads", heads::fetch_heads(app, &nodes, None)).await?;
     // An export is an audited operation, which only a majority can commit.
-    witnesses::check_majority_answers(&witnesses)?;
-    let sizes = witnesses.iter().filter_map(|witness| witness.head.map(|head| head.size)).collect();
-    let mut hashes = app.wait("verifying", walk(&client, &mut verifier, &sizes)).await?;
+    heads::check_majority_answers(&node_heads)?;
+    let sizes =
+        node_heads.iter().filter_map(|node_head| node_head.head.map(|head| head.size)).collect();
+    let mut hashes = app.wait("verifying", verify_export(&client, &mut verifier, &sizes)).await?;
     let report = verifier.finish()?;
 
     // The exporting node may lag. Nodes that are ahead are compared at the size of the export.
     let size = report.checkpoint.size;
-    if witnesses.iter().any(|witness| witness.head.is_some_and(|head| head.size > size)) {
-        let again = witnesses::ask(app, &nodes, Some(size));
+    if node_heads.iter().any(|node_head| node_head.head.is_some_and(|head| head.size > size)) {
+        let again = heads::fetch_heads(app, &nodes, Some(size));
         let again = app.wait("fetching the chain heads", again).await?;
-        for (witness, again) in witnesses.iter_mut().zip(again) {
-            if witness.head.is_some_and(|head| head.size > size) {
-                *witness = again;
+        for (node_head, again) in node_heads.iter_mut().zip(again) {
+            if node_head.head.is_some_and(|head| head.size > size) {
+                *node_head = again;
             }
         }
     }
     hashes.insert(size, report.checkpoint.head);
-    let verdict = Verdict::of(&witnesses, &hashes);
-    show(app, &report, Some((&witnesses, &verdict)))?;
-    verdict.into_result()
+    let comparison = HeadComparison::new(&node_heads, &hashes);
+    show(app, &report, Some((&node_heads, &comparison)))?;
+    comparison.into_result()
 }
 
 /// Verifies a whole export, and returns the chain hash at each of `sizes`.
-async fn walk(
+async fn verify_export(
     client: &Client,
     verifier: &mut Verifier,
     sizes: &BTreeSet<u64>,
@@ -117,11 +118,11 @@ async fn walk(
 fn show(
     app: &App,
     report: &Report,
-    online: Option<(&[Witness], &Verdict)>,
+    online: Option<(&[NodeHead], &HeadComparison)>,
 ) -> Result<(), CliError> {
     let point = &report.checkpoint;
     let mut json = json!({
-        "verified": online.is_none_or(|(_, verdict)| verdict.holds()),
+        "verified": online.is_none_or(|(_, comparison)| comparison.is_confirmed()),
         "origin": point.origin.to_string(),
         "size": point.size,
         "root": hex::encode(point.root),
@@ -132,20 +133,21 @@ fn show(
         "last_ms": report.last_ms,
         "expectations_met": report.expectations_met,
     });
-    if let Some((witnesses, verdict)) = online {
-        json["nodes"] = witnesses.iter().map(|witness| witness.to_json(verdict)).collect::<Value>();
-        json["agreed_size"] = json!(verdict.agreed_size);
-        json["voters"] = json!(verdict.voters);
-        json["voters_agreeing"] = json!(verdict.agreeing);
+    if let Some((node_heads, comparison)) = online {
+        json["nodes"] =
+            node_heads.iter().map(|node_head| node_head.to_json(comparison)).collect::<Value>();
+        json["agreed_size"] = json!(comparison.agreed_size);
+        json["voters"] = json!(comparison.voters);
+        json["voters_agreeing"] = json!(comparison.agreeing);
     }
     app.show(&json, |out| {
         writeln!(out, "{report}")?;
-        if let Some((witnesses, verdict)) = online {
-            writeln!(out, "\n{}", witnesses::to_table(witnesses, verdict))?;
+        if let Some((node_heads, comparison)) = online {
+            writeln!(out, "\n{}", heads::to_table(node_heads, comparison))?;
             writeln!(
                 out,
                 "{} of {} voters confirm this log; a majority has the log up to entry {}.",
-                verdict.agreeing, verdict.voters, verdict.agreed_size
+                comparison.agreeing, comparison.voters, comparison.agreed_size
             )?;
         }
         Ok(())

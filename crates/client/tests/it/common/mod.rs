@@ -16,7 +16,7 @@ use tokio::net::TcpListener;
 
 /// The retry headers of a request that reached a node.
 #[derive(Clone, Debug)]
-pub(crate) struct Seen {
+pub(crate) struct ReceivedRequest {
     pub(crate) request_id: String,
     pub(crate) attempt_age_ms: Option<u64>,
 }
@@ -51,7 +51,7 @@ impl Cluster {
     pub(crate) async fn node(
         &self,
         answer: impl Fn(usize) -> Answer + Send + Sync + 'static,
-    ) -> (Endpoint, Arc<Mutex<Vec<Seen>>>) {
+    ) -> (Endpoint, Arc<Mutex<Vec<ReceivedRequest>>>) {
         let hosts = ["127.0.0.1".to_owned()];
         let issued = self
             .authority()
@@ -61,18 +61,18 @@ impl Cluster {
         let tls = api_server_config(&material, &self.name.parse().unwrap()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
-        let seen = Arc::new(Mutex::new(Vec::<Seen>::new()));
-        let noted = seen.clone();
+        let received = Arc::new(Mutex::new(Vec::<ReceivedRequest>::new()));
+        let recorded = received.clone();
         let answer: AnswerFn = Arc::new(move |call: &Call| {
-            let mut noted = noted.lock().unwrap();
-            noted.push(Seen {
+            let mut recorded = recorded.lock().unwrap();
+            recorded.push(ReceivedRequest {
                 request_id: call.request_id.clone(),
                 attempt_age_ms: call.attempt_age_ms,
             });
-            answer(noted.len() - 1)
+            answer(recorded.len() - 1)
         });
         tokio::spawn(serve(listener, tls, answer));
-        (endpoint, seen)
+        (endpoint, received)
     }
 
     /// A client that tries `endpoints` for `timeout_ms`.

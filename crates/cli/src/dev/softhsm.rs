@@ -34,7 +34,7 @@ pub(super) struct SoftHsm {
 }
 
 /// The settings that connect a node to its HSM token.
-pub(super) struct Token {
+pub(super) struct HsmTokenConfig {
     /// The value of `SOFTHSM2_CONF` for the node.
     pub(super) softhsm2_conf: PathBuf,
     /// The `[seal]` section of the node's configuration.
@@ -53,21 +53,21 @@ impl SoftHsm {
     }
 
     /// Creates an HSM token, its configuration and its PIN file in a new directory.
-    pub(super) fn make_token(&self, folder: &Path, label: &str) -> Result<Token, CliError> {
-        let tokens = folder.join("tokens");
+    pub(super) fn create_token(&self, dir: &Path, label: &str) -> Result<HsmTokenConfig, CliError> {
+        let tokens = dir.join("tokens");
         fs::create_dir_all(&tokens).map_err(|source| CliError::File {
             verb: "create",
             path: tokens.clone(),
             source,
         })?;
-        let softhsm2_conf = folder.join("softhsm2.conf");
+        let softhsm2_conf = dir.join("softhsm2.conf");
         let text = format!(
             "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\n",
             tokens.display()
         );
         write_public(&softhsm2_conf, text.as_bytes())?;
         let pin = uuid::Uuid::new_v4().simple().to_string();
-        let pin_file = folder.join("pin");
+        let pin_file = dir.join("pin");
         write_private(&pin_file, format!("{pin}\n").as_bytes())?;
         // The PINs are visible in the process list, which is acceptable for a throw-away token.
         let output = Command::new("softhsm2-util")
@@ -80,16 +80,16 @@ impl SoftHsm {
                 source,
             })?;
         if !output.status.success() {
-            let said = String::from_utf8_lossy(&output.stderr);
+            let message = String::from_utf8_lossy(&output.stderr);
             return Err(CliError::NotDone(format!(
                 "softhsm2-util cannot create the HSM token of {label}: {}",
-                said.trim()
+                message.trim()
             )));
         }
         let section = format!(
             "\n[seal]\ntype = \"pkcs11\"\n\n[seal.pkcs11]\nmodule = {:?}\ntoken_label = {label:?}\npin_file = {pin_file:?}\n",
             self.module,
         );
-        Ok(Token { softhsm2_conf, section })
+        Ok(HsmTokenConfig { softhsm2_conf, section })
     }
 }

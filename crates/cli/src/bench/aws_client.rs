@@ -17,15 +17,15 @@ use tokio_rustls::rustls::pki_types::ServerName;
 use crate::error::CliError;
 
 /// Repeats a fixed request at one endpoint.
-pub(super) struct JsonFace {
+pub(super) struct AwsClient {
     connector: TlsConnector,
     endpoint: Endpoint,
     target: String,
     body: Bytes,
-    open: Option<SendRequest<Full<Bytes>>>,
+    connection: Option<SendRequest<Full<Bytes>>>,
 }
 
-impl JsonFace {
+impl AwsClient {
     pub(super) fn new(
         tls: &TlsMaterial,
         endpoint: Endpoint,
@@ -40,13 +40,13 @@ impl JsonFace {
             endpoint,
             target: format!("TrentService.{operation}"),
             body: body.into(),
-            open: None,
+            connection: None,
         })
     }
 
     /// Sends the request once. Reconnects if the previous connection has failed.
     pub(super) async fn call(&mut self) -> Result<(), String> {
-        let mut sender = match self.open.take() {
+        let mut sender = match self.connection.take() {
             Some(sender) => sender,
             None => self.connect().await?,
         };
@@ -60,7 +60,7 @@ impl JsonFace {
         let response = sender.send_request(request).await.map_err(|error| error.to_string())?;
         let status = response.status();
         let body = response.into_body().collect().await.map_err(|error| error.to_string())?;
-        self.open = Some(sender);
+        self.connection = Some(sender);
         if status == StatusCode::OK {
             return Ok(());
         }

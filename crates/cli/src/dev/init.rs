@@ -8,31 +8,32 @@ use conclave_pki::{Kind, TlsFiles, TlsMaterial};
 use conclave_proto::v1;
 use zeroize::Zeroizing;
 
-use super::layout::{ALL_ROLES, Layout, NodePlan, ROLES};
+use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, ROLES};
 use super::nodes::Nodes;
 use crate::error::CliError;
 use crate::start_codes::StartCodes;
 
 /// The time limit until all nodes are open.
 const START_TIMEOUT: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(50);
-const SHARES: (u32, u32) = (5, 3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const OPERATOR_SHARES: u32 = 5;
+const OPERATOR_THRESHOLD: u32 = 3;
 
 /// Initializes the cluster, waits until all nodes are open, and creates the principals.
-pub(super) async fn found(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliError> {
+pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliError> {
     let deadline = Instant::now() + START_TIMEOUT;
     let operator = client(layout, "operator")?;
     for endpoint in operator.endpoints() {
         let one = operator.at(endpoint)?.with_timeout(Duration::from_secs(1));
         while one.status(v1::StatusRequest { local_only: true }).await.is_err() {
-            check(layout, nodes, deadline)?;
-            tokio::time::sleep(POLL).await;
+            check_startup(layout, nodes, deadline)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
-    let start_codes = StartCodes::in_files(layout.start_code_files());
+    let start_codes = StartCodes::from_files(layout.start_code_files());
     let member = |node: &NodePlan| {
-        let start_code = start_codes.of(&node.name)?.to_string();
+        let start_code = start_codes.get(&node.name)?.to_string();
         Ok(v1::InitMember { name: node.name.clone(), peer: node.peer.clone(), start_code })
     };
     let members = layout.nodes.iter().map(member).collect::<Result<_, CliError>>()?;
@@ -41,15 +42,15 @@ pub(super) async fn found(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliE
         members,
         domain: "local".to_owned(),
         account: "000000000000".to_owned(),
-        shares: SHARES.0,
-        threshold: SHARES.1,
+        shares: OPERATOR_SHARES,
+        threshold: OPERATOR_THRESHOLD,
         principal: "operator".to_owned(),
     };
     let prepared = start_codes.check(&first).await?.prepare_init(&first, &plan).await?;
     let shares: Vec<Zeroizing<String>> =
         prepared.operator_shares.into_iter().map(Zeroizing::new).collect();
-    layout.keep_shares(&shares)?;
-    layout.keep_identity(&prepared.domain_id, prepared.audit_verifier_key);
+    layout.write_shares(&shares)?;
+    layout.set_identity(&prepared.domain_id, prepared.audit_verifier_key);
     first.commit_init(v1::CommitInitRequest { init_id: prepared.init_id }).await?;
 
     loop {
@@ -58,14 +59,16 @@ pub(super) async fn found(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliE
         if open == layout.nodes.len() && !status.leader.is_empty() {
             break;
         }
-        check(layout, nodes, deadline)?;
-        tokio::time::sleep(POLL).await;
+        check_startup(layout, nodes, deadline)?;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 
     // Init has created the principal `operator`, with that role only.
     let all = ROLES.map(str::to_owned).to_vec();
-    for (name, roles) in
-        ROLES[1..].iter().map(|role| (*role, vec![(*role).to_owned()])).chain([(ALL_ROLES, all)])
+    for (name, roles) in ROLES[1..]
+        .iter()
+        .map(|role| (*role, vec![(*role).to_owned()]))
+        .chain([(DEV_PRINCIPAL, all)])
     {
         operator
             .create_principal(v1::CreatePrincipalRequest { name: name.to_owned(), roles })
@@ -96,8 +99,8 @@ fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
 }
 
 /// Fails if a node has exited or the deadline has passed. The error includes the last log lines.
-fn check(layout: &Layout, nodes: &mut Nodes, deadline: Instant) -> Result<(), CliError> {
-    if let Some(name) = nodes.ended() {
+fn check_startup(layout: &Layout, nodes: &mut Nodes, deadline: Instant) -> Result<(), CliError> {
+    if let Some(name) = nodes.find_exited() {
         let log = layout.nodes.iter().find(|node| node.name == name).map(|node| node.log.as_path());
         return Err(CliError::Server(format!(
             "node {name} has exited:\n{}",

@@ -19,7 +19,7 @@ use crate::limits::MESSAGE_BYTES_MAX;
 
 /// A channel whose requests must pass a [`SendGate`].
 #[derive(Clone)]
-pub(crate) struct Whole(pub(crate) Channel, pub(crate) SendGate);
+pub(crate) struct AttemptChannel(pub(crate) Channel, pub(crate) SendGate);
 
 /// Decides once whether a request is sent or withdrawn. A request that still waits for a connection can be withdrawn, and
 /// then certainly has no effect.
@@ -38,7 +38,7 @@ impl SendGate {
     }
 }
 
-impl Service<http::Request<Body>> for Whole {
+impl Service<http::Request<Body>> for AttemptChannel {
     type Response = <Channel as Service<http::Request<Body>>>::Response;
     type Error = <Channel as Service<http::Request<Body>>>::Error;
     type Future = <Channel as Service<http::Request<Body>>>::Future;
@@ -49,11 +49,12 @@ impl Service<http::Request<Body>> for Whole {
 
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let gate = self.1.clone();
-        self.0.call(request.map(|body| Body::new(Ahead { inner: body, gate, next: None })))
+        self.0
+            .call(request.map(|body| Body::new(EagerEndOfStream { inner: body, gate, next: None })))
     }
 }
 
-impl Whole {
+impl AttemptChannel {
     /// Calls a unary method with an encoded message.
     pub(crate) async fn unary(
         self,
@@ -71,23 +72,23 @@ impl Whole {
 }
 
 /// A body that polls one frame ahead, so that the last frame can carry END_STREAM.
-struct Ahead<B: HttpBody> {
+struct EagerEndOfStream<B: HttpBody> {
     inner: B,
     gate: SendGate,
     /// The result of polling ahead, if the result was ready.
-    next: Option<Polled<B>>,
+    next: Option<PolledFrame<B>>,
 }
 
-type Polled<B> = Option<Result<Frame<<B as HttpBody>::Data>, <B as HttpBody>::Error>>;
+type PolledFrame<B> = Option<Result<Frame<<B as HttpBody>::Data>, <B as HttpBody>::Error>>;
 
-impl<B: HttpBody<Error = Status> + Unpin> HttpBody for Ahead<B>
+impl<B: HttpBody<Error = Status> + Unpin> HttpBody for EagerEndOfStream<B>
 where
     B::Data: Unpin,
 {
     type Data = B::Data;
     type Error = B::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Polled<B>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<PolledFrame<B>> {
         if !self.gate.pass() {
             return Poll::Ready(Some(Err(Status::cancelled("the request was withdrawn"))));
         }
@@ -124,14 +125,18 @@ mod tests {
 
     use super::*;
 
-    fn ahead(
+    fn eager_body(
         frames: impl futures::Stream<Item = &'static str> + Send + 'static,
-    ) -> Ahead<impl HttpBody<Data = Bytes, Error = Status> + Unpin> {
+    ) -> EagerEndOfStream<impl HttpBody<Data = Bytes, Error = Status> + Unpin> {
         let frames = frames.map(|text| Ok(Frame::data(Bytes::from_static(text.as_bytes()))));
-        Ahead { inner: StreamBody::new(frames.boxed()), gate: SendGate::default(), next: None }
+        EagerEndOfStream {
+            inner: StreamBody::new(frames.boxed()),
+            gate: SendGate::default(),
+            next: None,
+        }
     }
 
-    async fn text<B>(body: &mut Ahead<B>) -> Option<Bytes>
+    async fn text<B>(body: &mut EagerEndOfStream<B>) -> Option<Bytes>
     where
         B: HttpBody<Data = Bytes, Error = Status> + Unpin,
     {
@@ -141,7 +146,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_last_frame_is_known_to_be_the_last() {
-        let mut body = ahead(stream::iter(["one", "two"]));
+        let mut body = eager_body(stream::iter(["one", "two"]));
         assert_eq!(text(&mut body).await.unwrap(), "one");
         assert!(!body.is_end_stream());
         assert_eq!(text(&mut body).await.unwrap(), "two");
@@ -156,7 +161,7 @@ mod tests {
             let frame = frames.recv().await?;
             Some((frame, frames))
         });
-        let mut body = ahead(frames);
+        let mut body = eager_body(frames);
         for given in ["one", "two"] {
             give.send(given).unwrap();
             assert_eq!(text(&mut body).await.unwrap(), given);

@@ -11,17 +11,17 @@ use tokio::task::JoinSet;
 use crate::{app::App, error::CliError, output::table};
 
 /// Limits the delay that an unreachable node causes.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of requesting the chain head of one node.
 #[derive(Clone, Debug)]
-pub(super) struct Witness {
+pub(super) struct NodeHead {
     node: String,
     voter: bool,
     /// `None` if the request failed.
     pub(super) head: Option<ClaimedHead>,
     /// The reason for a missing `head`.
-    silence: String,
+    error: String,
 }
 
 /// The size and hash of the chain, as reported by a node and not yet verified.
@@ -32,58 +32,58 @@ pub(super) struct ClaimedHead {
 }
 
 /// Fetches the newest head of every node, or the head at `size`. Keeps the order of `nodes`.
-pub(super) async fn ask(
+pub(super) async fn fetch_heads(
     app: &App,
     nodes: &[NodeStatus],
     size: Option<u64>,
-) -> Result<Vec<Witness>, CliError> {
-    let mut asked = JoinSet::new();
-    let mut witnesses = Vec::new();
+) -> Result<Vec<NodeHead>, CliError> {
+    let mut requests = JoinSet::new();
+    let mut node_heads = Vec::new();
     for (number, node) in nodes.iter().enumerate() {
-        let mut witness = Witness {
+        let mut node_head = NodeHead {
             node: node.id.clone(),
             voter: node.role == "voter",
             head: None,
-            silence: "unknown API address; the node is down or isolated".to_owned(),
+            error: "unknown API address; the node is down or isolated".to_owned(),
         };
         if let Ok(endpoint) = node.api.parse::<Endpoint>() {
-            let client = app.client_of(vec![endpoint])?.at_first().with_timeout(ANSWER_MAX);
+            let client = app.client_for(vec![endpoint])?.at_first().with_timeout(HEAD_TIMEOUT);
             let name = node.id.clone();
-            witness.silence = "the request was aborted".to_owned();
-            asked.spawn(async move { (number, head(&client, &name, size).await) });
+            node_head.error = "the request was aborted".to_owned();
+            requests.spawn(async move { (number, fetch_head(&client, &name, size).await) });
         }
-        witnesses.push(witness);
+        node_heads.push(node_head);
     }
-    while let Some(done) = asked.join_next().await {
-        let Ok((number, answer)) = done else { continue };
-        match answer {
-            Ok(head) => witnesses[number].head = Some(head),
-            Err(silence) => witnesses[number].silence = silence,
+    while let Some(done) = requests.join_next().await {
+        let Ok((number, response)) = done else { continue };
+        match response {
+            Ok(head) => node_heads[number].head = Some(head),
+            Err(error) => node_heads[number].error = error,
         }
     }
-    Ok(witnesses)
+    Ok(node_heads)
 }
 
-async fn head(client: &Client, name: &str, size: Option<u64>) -> Result<ClaimedHead, String> {
+async fn fetch_head(client: &Client, name: &str, size: Option<u64>) -> Result<ClaimedHead, String> {
     let request = AuditHeadRequest { at_size: size.is_some(), size: size.unwrap_or_default() };
-    let said = client.head(request).await.map_err(|error| match error {
+    let reply = client.head(request).await.map_err(|error| match error {
         ClientError::Unreachable { failures, .. } => {
             failures.into_iter().map(|failure| failure.message).collect()
         }
         error => error.to_string(),
     })?;
-    if said.value.node != name {
-        return Err(format!("{} answered at its address", said.value.node));
+    if reply.value.node != name {
+        return Err(format!("{} answered at its address", reply.value.node));
     }
-    let hash = said.value.hash.as_slice().try_into().map_err(|_| "its hash is not 32 bytes")?;
-    Ok(ClaimedHead { size: said.value.size, hash })
+    let hash = reply.value.hash.as_slice().try_into().map_err(|_| "its hash is not 32 bytes")?;
+    Ok(ClaimedHead { size: reply.value.size, hash })
 }
 
 /// Fails unless a majority of the voters has responded. A minority can neither confirm nor export
 /// the log.
-pub(super) fn check_majority_answers(witnesses: &[Witness]) -> Result<(), CliError> {
-    let voters = witnesses.iter().filter(|witness| witness.voter).count();
-    let answering = witnesses.iter().filter(|w| w.voter && w.head.is_some()).count();
+pub(super) fn check_majority_answers(node_heads: &[NodeHead]) -> Result<(), CliError> {
+    let voters = node_heads.iter().filter(|node_head| node_head.voter).count();
+    let answering = node_heads.iter().filter(|w| w.voter && w.head.is_some()).count();
     if answering * 2 > voters {
         return Ok(());
     }
@@ -95,7 +95,7 @@ pub(super) fn check_majority_answers(witnesses: &[Witness]) -> Result<(), CliErr
 
 /// The result of comparing all heads with the export.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Verdict {
+pub(super) struct HeadComparison {
     pub(super) voters: usize,
     /// The number of voters whose chain is a prefix of the export.
     pub(super) agreeing: usize,
@@ -105,21 +105,21 @@ pub(super) struct Verdict {
     disagreeing: Vec<String>,
 }
 
-impl Verdict {
+impl HeadComparison {
     /// Compares each head with the export's hash at the same size.
-    pub(super) fn of(witnesses: &[Witness], hashes: &BTreeMap<u64, Hash>) -> Self {
+    pub(super) fn new(node_heads: &[NodeHead], hashes: &BTreeMap<u64, Hash>) -> Self {
         let agrees = |head: &ClaimedHead| hashes.get(&head.size) == Some(&head.hash);
-        let mut sizes: Vec<u64> = witnesses
+        let mut sizes: Vec<u64> = node_heads
             .iter()
-            .filter(|witness| witness.voter)
-            .filter_map(|witness| witness.head.filter(agrees).map(|head| head.size))
+            .filter(|node_head| node_head.voter)
+            .filter_map(|node_head| node_head.head.filter(agrees).map(|head| head.size))
             .collect();
         sizes.sort_unstable_by(|a, b| b.cmp(a));
-        let voters = witnesses.iter().filter(|witness| witness.voter).count();
-        let disagreeing = witnesses
+        let voters = node_heads.iter().filter(|node_head| node_head.voter).count();
+        let disagreeing = node_heads
             .iter()
-            .filter(|witness| witness.head.is_some_and(|head| !agrees(&head)))
-            .map(|witness| witness.node.clone())
+            .filter(|node_head| node_head.head.is_some_and(|head| !agrees(&head)))
+            .map(|node_head| node_head.node.clone())
             .collect();
         Self {
             voters,
@@ -129,7 +129,7 @@ impl Verdict {
         }
     }
 
-    pub(super) fn holds(&self) -> bool {
+    pub(super) fn is_confirmed(&self) -> bool {
         self.disagreeing.is_empty() && self.agreeing > self.voters / 2
     }
 
@@ -142,7 +142,7 @@ impl Verdict {
                 if self.disagreeing.len() == 1 { "holds" } else { "hold" },
             )));
         }
-        if !self.holds() {
+        if !self.is_confirmed() {
             return Err(CliError::NoMajority(format!(
                 "only {} of {} voters confirmed the log, which is not a majority; start the others \
                  (see `conclave status`) and verify again",
@@ -153,31 +153,31 @@ impl Verdict {
     }
 }
 
-impl Witness {
-    pub(super) fn to_json(&self, verdict: &Verdict) -> Value {
-        let agrees = self.head.map(|_| !verdict.disagreeing.contains(&self.node));
+impl NodeHead {
+    pub(super) fn to_json(&self, comparison: &HeadComparison) -> Value {
+        let agrees = self.head.map(|_| !comparison.disagreeing.contains(&self.node));
         json!({
             "id": self.node,
             "voter": self.voter,
             "size": self.head.map(|head| head.size),
             "hash": self.head.map(|head| hex::encode(head.hash)),
             "agrees": agrees,
-            "detail": if self.head.is_some() { "" } else { self.silence.as_str() },
+            "detail": if self.head.is_some() { "" } else { self.error.as_str() },
         })
     }
 }
 
-pub(super) fn to_table(witnesses: &[Witness], verdict: &Verdict) -> comfy_table::Table {
-    let rows = witnesses.iter().map(|witness| {
-        let (size, says) = match witness.head {
-            None => ("-".to_owned(), format!("no answer: {}", witness.silence)),
-            Some(head) if verdict.disagreeing.contains(&witness.node) => {
+pub(super) fn to_table(node_heads: &[NodeHead], comparison: &HeadComparison) -> comfy_table::Table {
+    let rows = node_heads.iter().map(|node_head| {
+        let (size, says) = match node_head.head {
+            None => ("-".to_owned(), format!("no answer: {}", node_head.error)),
+            Some(head) if comparison.disagreeing.contains(&node_head.node) => {
                 (head.size.to_string(), "DISAGREES".to_owned())
             }
             Some(head) => (head.size.to_string(), "agrees".to_owned()),
         };
-        let role = if witness.voter { "voter" } else { "non-voter" };
-        [witness.node.clone(), role.to_owned(), size, says]
+        let role = if node_head.voter { "voter" } else { "non-voter" };
+        [node_head.node.clone(), role.to_owned(), size, says]
     });
     table(["NODE", "ROLE", "SIZE", "RESULT"], rows)
 }
@@ -186,49 +186,49 @@ pub(super) fn to_table(witnesses: &[Witness], verdict: &Verdict) -> comfy_table:
 mod tests {
     use super::*;
 
-    fn witness(node: &str, voter: bool, head: Option<(u64, u8)>) -> Witness {
+    fn node_head(node: &str, voter: bool, head: Option<(u64, u8)>) -> NodeHead {
         let head = head.map(|(size, byte)| ClaimedHead { size, hash: [byte; 32] });
-        Witness { node: node.to_owned(), voter, head, silence: String::new() }
+        NodeHead { node: node.to_owned(), voter, head, error: String::new() }
     }
 
     /// Compares with a chain whose hash at size n consists of the byte n.
-    fn verdict(witnesses: &[Witness]) -> Verdict {
-        Verdict::of(witnesses, &(0..=9).map(|size| (size, [size as u8; 32])).collect())
+    fn comparison(node_heads: &[NodeHead]) -> HeadComparison {
+        HeadComparison::new(node_heads, &(0..=9).map(|size| (size, [size as u8; 32])).collect())
     }
 
     #[test]
-    fn each_node_is_held_to_its_own_size_and_a_majority_must_answer() {
+    fn each_node_is_compared_at_its_own_size_and_a_majority_must_respond() {
         let [one, two, down] = [
-            witness("n1", true, Some((9, 9))),
-            witness("n2", true, Some((7, 7))),
-            witness("n3", true, None),
+            node_head("n1", true, Some((9, 9))),
+            node_head("n2", true, Some((7, 7))),
+            node_head("n3", true, None),
         ];
-        let all = verdict(&[one.clone(), two, down.clone()]);
+        let all = comparison(&[one.clone(), two, down.clone()]);
         assert_eq!((all.voters, all.agreeing, all.agreed_size), (3, 2, 7));
-        assert!(all.holds());
+        assert!(all.is_confirmed());
 
-        let learner = witness("n4", false, Some((9, 9)));
-        let few = verdict(&[one, down.clone(), down, learner]);
-        assert!(!few.holds(), "learners make no majority");
+        let learner = node_head("n4", false, Some((9, 9)));
+        let few = comparison(&[one, down.clone(), down, learner]);
+        assert!(!few.is_confirmed(), "learners make no majority");
         assert!(few.into_result().unwrap_err().to_string().contains("1 of 3 voters"));
-        assert!(!verdict(&[]).holds(), "nobody is no majority");
+        assert!(!comparison(&[]).is_confirmed(), "nobody is no majority");
     }
 
     #[test]
     fn one_node_that_disagrees_is_named_and_fails_the_log() {
-        let said = [
-            witness("n1", true, Some((9, 9))),
-            witness("n2", true, Some((9, 9))),
-            witness("n3", false, Some((5, 6))),
+        let heads = [
+            node_head("n1", true, Some((9, 9))),
+            node_head("n2", true, Some((9, 9))),
+            node_head("n3", false, Some((5, 6))),
         ];
-        let verdict = verdict(&said);
-        assert!(!verdict.holds());
-        assert_eq!(said[2].to_json(&verdict)["agrees"], json!(false));
-        assert!(verdict.into_result().unwrap_err().to_string().starts_with("n3 holds another"));
+        let comparison = comparison(&heads);
+        assert!(!comparison.is_confirmed());
+        assert_eq!(heads[2].to_json(&comparison)["agrees"], json!(false));
+        assert!(comparison.into_result().unwrap_err().to_string().starts_with("n3 holds another"));
     }
 
     #[test]
     fn a_size_that_the_export_does_not_reach_agrees_with_nothing() {
-        assert!(!verdict(&[witness("n1", true, Some((10, 10)))]).holds());
+        assert!(!comparison(&[node_head("n1", true, Some((10, 10)))]).is_confirmed());
     }
 }

@@ -25,7 +25,7 @@ use crate::error::CliError;
 const APPENDS: usize = 500;
 const APPEND_BYTES: usize = 4096;
 
-pub(super) struct Compared {
+pub(super) struct Baseline {
     pub(super) echo: Measured,
     pub(super) fdatasync_p50_us: u32,
 }
@@ -39,10 +39,10 @@ pub(crate) struct EchoArgs {
 }
 
 /// Measures the disk and the echo server.
-pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Compared, CliError> {
+pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Baseline, CliError> {
     let fdatasync_p50_us = fdatasync_p50_us(&args.dir)?;
     let keys = tempfile::tempdir().map_err(CliError::Runtime)?;
-    make_certificates(keys.path())?;
+    create_certificates(keys.path())?;
     let mut server = Command::new(std::env::current_exe().map_err(CliError::Runtime)?)
         .args(["bench-echo", "--dir"])
         .arg(keys.path())
@@ -75,7 +75,7 @@ pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Compared
     // The echo server exits when its standard input closes.
     drop(server.stdin.take());
     let _ = server.wait();
-    Ok(Compared { echo, fdatasync_p50_us })
+    Ok(Baseline { echo, fdatasync_p50_us })
 }
 
 /// The echo server: prints its address, and ends when its standard input does.
@@ -99,7 +99,7 @@ pub(crate) async fn serve_echo(args: &EchoArgs) -> Result<(), CliError> {
     Ok(())
 }
 
-fn make_certificates(dir: &Path) -> Result<(), CliError> {
+fn create_certificates(dir: &Path) -> Result<(), CliError> {
     let now = SystemTime::now();
     let cluster: ClusterName = "bench".parse()?;
     let ca = new_authority(&cluster, 1, now)?;
@@ -122,14 +122,14 @@ fn fdatasync_p50_us(dir: &Path) -> Result<u32, CliError> {
     let path = dir.join(format!(".conclave-bench-{}", std::process::id()));
     let failed = |source| CliError::File { verb: "write", path: path.clone(), source };
     let file = OpenOptions::new().create_new(true).append(true).open(&path).map_err(failed)?;
-    let measured = appends(&file);
+    let measured = measure_appends(&file);
     std::fs::remove_file(&path).map_err(failed)?;
     let mut latencies_us = measured.map_err(failed)?;
     latencies_us.sort_unstable();
     Ok(latencies_us[APPENDS / 2])
 }
 
-fn appends(mut file: &File) -> Result<Vec<u32>, std::io::Error> {
+fn measure_appends(mut file: &File) -> Result<Vec<u32>, std::io::Error> {
     let page = [0x5a; APPEND_BYTES];
     (0..APPENDS)
         .map(|_| {

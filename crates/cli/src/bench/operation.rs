@@ -12,11 +12,11 @@ use conclave_crypto::rsa::{Padding, Scheme, Size};
 use conclave_crypto::{Hash, SystemEntropy, ToSign, ecdsa, ed25519, ml_dsa, rsa};
 use conclave_proto::v1;
 
-use super::json_face::JsonFace;
+use super::aws_client::AwsClient;
 use crate::error::CliError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Op {
+pub(crate) enum Operation {
     /// Encrypt the plaintext.
     Encrypt,
     /// Decrypt one ciphertext.
@@ -41,8 +41,8 @@ pub(crate) enum Op {
     CreateRsa4096,
 }
 
-impl Op {
-    fn of_key(self) -> (&'static str, &'static str) {
+impl Operation {
+    fn key_spec_and_usage(self) -> (&'static str, &'static str) {
         match self {
             Self::Encrypt | Self::Decrypt | Self::DataKey | Self::CreateKey => {
                 ("SYMMETRIC_DEFAULT", "ENCRYPT_DECRYPT")
@@ -66,8 +66,8 @@ impl Op {
     }
 
     /// The request that creates a suitable key.
-    pub(super) fn key(self) -> v1::CreateKeyRequest {
-        let (spec, usage) = self.of_key();
+    pub(super) fn create_key_request(self) -> v1::CreateKeyRequest {
+        let (spec, usage) = self.key_spec_and_usage();
         v1::CreateKeyRequest {
             description: "conclave bench".to_owned(),
             key_spec: spec.to_owned(),
@@ -80,11 +80,11 @@ impl Op {
     /// signatures and MACs.
     pub(super) fn primitive_per_second(self, message: &[u8]) -> Result<Option<f64>, CliError> {
         let unusable = |_| CliError::Protocol("cannot generate a key for the comparison");
-        let over = ToSign::Message(message);
+        let input = ToSign::Message(message);
         Ok(Some(match self {
             Self::SignP256 => {
                 let key = ecdsa::SigningKey::generate(Curve::P256).map_err(unusable)?;
-                per_second(|| drop(black_box(key.sign(over))))
+                per_second(|| drop(black_box(key.sign(input))))
             }
             Self::SignEd25519 => {
                 let key = ed25519::SigningKey::generate(&mut SystemEntropy).map_err(unusable)?;
@@ -95,13 +95,13 @@ impl Op {
             Self::SignRsa2048 => {
                 let key = rsa::SigningKey::generate(Size::Rsa2048).map_err(unusable)?;
                 let scheme = Scheme { padding: Padding::Pss, hash: Hash::Sha256 };
-                per_second(|| drop(black_box(key.sign(scheme, over))))
+                per_second(|| drop(black_box(key.sign(scheme, input))))
             }
             Self::SignMlDsa65 => {
                 let (parameters, mut entropy) = (ml_dsa::Parameters::MlDsa65, SystemEntropy);
                 let key = ml_dsa::SigningKey::generate(parameters, &mut entropy);
                 let key = key.map_err(unusable)?;
-                per_second(|| drop(black_box(key.sign(over))))
+                per_second(|| drop(black_box(key.sign(input))))
             }
             Self::Mac => {
                 let algorithm = MacAlgorithm::HmacSha256;
@@ -116,10 +116,10 @@ impl Op {
 
 /// Measures for half a second.
 fn per_second(mut once: impl FnMut()) -> f64 {
-    const LONG_ENOUGH: Duration = Duration::from_millis(500);
+    const DURATION: Duration = Duration::from_millis(500);
     let began = Instant::now();
     let mut done = 0_u32;
-    while began.elapsed() < LONG_ENOUGH {
+    while began.elapsed() < DURATION {
         once();
         done += 1;
     }
@@ -127,7 +127,7 @@ fn per_second(mut once: impl FnMut()) -> f64 {
 }
 
 /// The request that all clients repeat.
-pub(super) enum Work {
+pub(super) enum BenchRequest {
     Encrypt(v1::EncryptRequest),
     Decrypt(v1::DecryptRequest),
     DataKey(v1::GenerateDataKeyRequest),
@@ -136,38 +136,46 @@ pub(super) enum Work {
     CreateKey(v1::CreateKeyRequest),
 }
 
-impl Work {
+impl BenchRequest {
     /// Only `Decrypt` uses `ciphertext`, which must be encrypted with `key_id`.
-    pub(super) fn new(op: Op, key_id: String, plaintext: Vec<u8>, ciphertext: Vec<u8>) -> Self {
+    pub(super) fn new(
+        op: Operation,
+        key_id: String,
+        plaintext: Vec<u8>,
+        ciphertext: Vec<u8>,
+    ) -> Self {
         match op {
-            Op::Encrypt => {
+            Operation::Encrypt => {
                 Self::Encrypt(v1::EncryptRequest { key_id, plaintext, ..Default::default() })
             }
-            Op::Decrypt => Self::Decrypt(v1::DecryptRequest {
+            Operation::Decrypt => Self::Decrypt(v1::DecryptRequest {
                 key_id,
                 ciphertext_blob: ciphertext,
                 ..Default::default()
             }),
-            Op::DataKey => Self::DataKey(v1::GenerateDataKeyRequest {
+            Operation::DataKey => Self::DataKey(v1::GenerateDataKeyRequest {
                 key_id,
                 number_of_bytes: Some(32),
                 ..Default::default()
             }),
-            Op::SignP256 | Op::SignEd25519 | Op::SignRsa2048 | Op::SignMlDsa65 => {
-                Self::Sign(v1::SignRequest {
-                    key_id,
-                    message: plaintext,
-                    signing_algorithm: op.signing_algorithm().to_owned(),
-                    ..Default::default()
-                })
-            }
-            Op::Mac => Self::Mac(v1::GenerateMacRequest {
+            Operation::SignP256
+            | Operation::SignEd25519
+            | Operation::SignRsa2048
+            | Operation::SignMlDsa65 => Self::Sign(v1::SignRequest {
+                key_id,
+                message: plaintext,
+                signing_algorithm: op.signing_algorithm().to_owned(),
+                ..Default::default()
+            }),
+            Operation::Mac => Self::Mac(v1::GenerateMacRequest {
                 key_id,
                 message: plaintext,
                 mac_algorithm: "HMAC_SHA_256".to_owned(),
                 ..Default::default()
             }),
-            Op::CreateKey | Op::CreateRsa4096 => Self::CreateKey(op.key()),
+            Operation::CreateKey | Operation::CreateRsa4096 => {
+                Self::CreateKey(op.create_key_request())
+            }
         }
     }
 
@@ -197,16 +205,16 @@ impl Work {
 }
 
 /// A client of either API, with its request.
-pub(super) enum Caller {
-    Grpc(Client, Arc<Work>),
-    Json(JsonFace),
+pub(super) enum BenchClient {
+    Grpc(Client, Arc<BenchRequest>),
+    Aws(AwsClient),
 }
 
-impl Caller {
+impl BenchClient {
     pub(super) async fn once(&mut self) -> Result<(), String> {
         match self {
             Self::Grpc(client, work) => work.call(client).await.map_err(|error| error.to_string()),
-            Self::Json(face) => face.call().await,
+            Self::Aws(api) => api.call().await,
         }
     }
 }
