@@ -2,13 +2,7 @@
 
 use clap::{Parser, Subcommand};
 
-use crate::{
-    bench::{BenchArgs, EchoArgs},
-    commands,
-    dev::DevArgs,
-    global::GlobalOptions,
-    server::ServerArgs,
-};
+use crate::{bench::BenchArgs, commands, dev::DevArgs, global::GlobalOptions, server::ServerArgs};
 
 /// A replicated key management service.
 #[derive(Debug, Parser)]
@@ -63,15 +57,15 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Alias(commands::alias::AliasCommand),
     /// Encrypt up to 4096 bytes.
-    Encrypt(commands::encrypt::EncryptArgs),
+    Encrypt(commands::crypto::encrypt::EncryptArgs),
     /// Decrypt a ciphertext from `encrypt`, `re-encrypt` or `data-key`.
-    Decrypt(commands::decrypt::DecryptArgs),
+    Decrypt(commands::crypto::decrypt::DecryptArgs),
     /// Encrypt a ciphertext under another key or context, inside the cluster.
-    ReEncrypt(commands::re_encrypt::ReEncryptArgs),
+    ReEncrypt(commands::crypto::re_encrypt::ReEncryptArgs),
     /// Generate a data key, to encrypt any amount of data locally.
-    DataKey(commands::data_key::DataKeyArgs),
+    DataKey(commands::crypto::data_key::DataKeyArgs),
     /// Generate random bytes.
-    Random(commands::random::RandomArgs),
+    Random(commands::crypto::random::RandomArgs),
     /// Manage principals and their roles.
     #[command(subcommand)]
     Principal(commands::principal::PrincipalCommand),
@@ -80,9 +74,6 @@ pub(crate) enum Command {
     Audit(commands::audit::AuditCommand),
     /// Measure the throughput and latency of the cluster.
     Bench(BenchArgs),
-    /// The echo that `bench --compare` measures against.
-    #[command(hide = true)]
-    BenchEcho(EchoArgs),
     /// Print completions for a shell.
     Completions(commands::completions::CompletionsArgs),
 }

@@ -12,6 +12,7 @@ mod dev;
 mod error;
 mod files;
 mod global;
+mod key_arg;
 mod output;
 mod server;
 mod start_codes;
@@ -69,15 +70,14 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Key(command) => commands::key::run(app, command).await,
         Command::Grant(command) => commands::grant::run(app, command).await,
         Command::Alias(command) => commands::alias::run(app, command).await,
-        Command::Encrypt(args) => commands::encrypt::run(app, args).await,
-        Command::Decrypt(args) => commands::decrypt::run(app, args).await,
-        Command::ReEncrypt(args) => commands::re_encrypt::run(app, args).await,
-        Command::DataKey(args) => commands::data_key::run(app, args).await,
-        Command::Random(args) => commands::random::run(app, args).await,
+        Command::Encrypt(args) => commands::crypto::encrypt::run(app, args).await,
+        Command::Decrypt(args) => commands::crypto::decrypt::run(app, args).await,
+        Command::ReEncrypt(args) => commands::crypto::re_encrypt::run(app, args).await,
+        Command::DataKey(args) => commands::crypto::data_key::run(app, args).await,
+        Command::Random(args) => commands::crypto::random::run(app, args).await,
         Command::Principal(command) => commands::principal::run(app, command).await,
         Command::Audit(command) => commands::audit::run(app, command).await,
         Command::Bench(args) => bench::run(app, &args).await,
-        Command::BenchEcho(args) => bench::serve_echo(&args).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),
     }
 }

@@ -3,8 +3,10 @@
 use std::{str::FromStr, time::SystemTime};
 
 use thiserror::Error;
+use time::{UtcDateTime, format_description::BorrowedFormatItem, macros::format_description};
 
-const DAY_SECS: i64 = 86_400;
+const FORMAT: &[BorrowedFormatItem<'_>] =
+    format_description!("[year]-[month]-[day]T[hour]:[minute]:[second]Z");
 
 /// Milliseconds since the Unix epoch as `2026-03-01T12:00:00Z`, or `-` for none.
 pub(crate) fn utc(ms: u64) -> String {
@@ -16,10 +18,9 @@ pub(crate) fn utc(ms: u64) -> String {
 
 /// Seconds since the Unix epoch as `2026-03-01T12:00:00Z`.
 pub(crate) fn utc_secs(secs: i64) -> String {
-    let (days, second) = (secs.div_euclid(DAY_SECS), secs.rem_euclid(DAY_SECS));
-    let (year, month, day) = civil_from_days(days);
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}Z")
+    let nearest_valid = if secs < 0 { UtcDateTime::MIN } else { UtcDateTime::MAX };
+    let time = UtcDateTime::from_unix_timestamp(secs).unwrap_or(nearest_valid);
+    time.format(FORMAT).expect("a date and time has all components of the format")
 }
 
 /// A past time on the command line: `2026-03-01T12:00:00Z`, `2026-03-01`, or `15m` ago.
@@ -104,60 +105,15 @@ fn parse_relative(text: &str) -> Option<PastTime> {
 }
 
 fn parse_absolute(text: &str) -> Option<PastTime> {
-    let (date, clock) = match text.split_once('T') {
-        Some((date, clock)) => (date, clock.strip_suffix('Z')?),
-        None => (text, "00:00:00"),
-    };
-    let [year, month, day] = numbers(date, '-', [4, 2, 2])?;
-    let [hour, minute, second] = numbers(clock, ':', [2, 2, 2])?;
-    if year < 1970 || hour > 23 || minute > 59 || second > 59 {
-        return None;
-    }
-    let days = days_from_civil(year, month, day);
-    // A day that the month has not is another day of the calendar.
-    if civil_from_days(days) != (year, month, day) {
-        return None;
-    }
-    let secs = days * DAY_SECS + hour * 3600 + minute * 60 + second;
-    u64::try_from(secs).ok().map(|secs| PastTime::At(secs * 1000))
-}
-
-fn numbers(text: &str, between: char, lengths: [usize; 3]) -> Option<[i64; 3]> {
-    let mut found = [0; 3];
-    let mut parts = text.split(between);
-    for (number, length) in found.iter_mut().zip(lengths) {
-        let part = parts.next().filter(|part| part.len() == length)?;
-        *number = i64::try_from(digits(part)?).ok()?;
-    }
-    parts.next().is_none().then_some(found)
+    let midnight = if text.contains('T') { "" } else { "T00:00:00Z" };
+    let time = UtcDateTime::parse(&format!("{text}{midnight}"), FORMAT).ok()?;
+    let secs = u64::try_from(time.unix_timestamp()).ok()?;
+    Some(PastTime::At(secs * 1000))
 }
 
 fn digits(text: &str) -> Option<u64> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     digits.then(|| text.parse().ok()).flatten()
-}
-
-/// Howard Hinnant's `civil_from_days`: years from March, in eras of 400.
-fn civil_from_days(days: i64) -> (i64, i64, i64) {
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted.div_euclid(146_097), shifted.rem_euclid(146_097));
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    (year_of_era + era * 400 + i64::from(month <= 2), month, day)
-}
-
-/// Howard Hinnant's `days_from_civil`.
-fn days_from_civil(year: i64, month: i64, day: i64) -> i64 {
-    let year = year - i64::from(month <= 2);
-    let (era, year_of_era) = (year.div_euclid(400), year.rem_euclid(400));
-    let shifted_month = if month > 2 { month - 3 } else { month + 9 };
-    let day_of_year = (153 * shifted_month + 2) / 5 + day - 1;
-    let day_of_era = year_of_era * 365 + year_of_era / 4 - year_of_era / 100 + day_of_year;
-    era * 146_097 + day_of_era - 719_468
 }
 
 #[cfg(test)]

@@ -10,10 +10,12 @@ use prost::Message;
 use tokio::time::Instant;
 
 use crate::{
-    call::{CallKind, Client, Reply},
+    call::Client,
     channel::AttemptChannel,
     error::{ClientError, EndpointFailure},
     limits::{MESSAGE_BYTES_MAX, PLAINTEXT_BYTES_MAX},
+    reply::Reply,
+    retry::CallKind,
     stream::ItemStream,
 };
 

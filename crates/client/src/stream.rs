@@ -8,9 +8,9 @@ use tonic::{Status, Streaming};
 
 use crate::{
     attempt::{AttemptError, classify_status},
-    call::Reply,
     endpoint::Endpoint,
     error::{ClientError, EndpointFailure},
+    reply::Reply,
     request_id::RequestId,
 };
 

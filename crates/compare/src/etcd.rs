@@ -8,8 +8,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use crate::BoxError;
-use crate::system::{Operation, PAYLOAD_BYTES, Target};
+use crate::target::{BoxError, Operation, PAYLOAD_BYTES, Target};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {

@@ -4,16 +4,16 @@
 //! the first successful write that began after the kill, because earlier writes may already have
 //! been committed.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use conclave_load::LoadClient;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::BoxError;
-use crate::system::{AnyClient, Operation, Target};
+use crate::client::Worker;
+use crate::target::BoxError;
 
 /// The duration of the load before the kill.
 const LOAD_BEFORE_KILL: Duration = Duration::from_secs(3);
@@ -22,13 +22,12 @@ const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// The delay between a failure and the next attempt.
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
-pub(crate) async fn run(target: Target, kill: i32, clients: usize) -> Result<Value, BoxError> {
+pub(crate) async fn run(workers: Vec<Worker>, kill: i32) -> Result<Value, BoxError> {
     let pid = Pid::from_raw(kill).ok_or("--kill needs a positive process id")?;
-    let target = Arc::new(target);
     let (sender, mut receiver) = mpsc::unbounded_channel();
     let mut tasks = JoinSet::new();
-    for number in 0..clients {
-        tasks.spawn(write_forever(target.client(number).await?, sender.clone()));
+    for worker in workers {
+        tasks.spawn(write_forever(worker, sender.clone()));
     }
     let before = Instant::now() + LOAD_BEFORE_KILL;
     let mut successes = 0_u64;
@@ -52,10 +51,10 @@ pub(crate) async fn run(target: Target, kill: i32, clients: usize) -> Result<Val
     }
 }
 
-async fn write_forever(mut client: AnyClient, sender: mpsc::UnboundedSender<(Instant, Instant)>) {
+async fn write_forever(mut worker: Worker, sender: mpsc::UnboundedSender<(Instant, Instant)>) {
     loop {
         let sent = Instant::now();
-        match client.call(Operation::Write).await {
+        match worker.call().await {
             Ok(()) if sender.send((sent, Instant::now())).is_err() => return,
             Ok(()) => {}
             Err(_) => tokio::time::sleep(RETRY_DELAY).await,

@@ -3,11 +3,11 @@
 //! Conclave, OpenBao and etcd get the same load generator, the same TLS and one connection per
 //! client. The result is one line of JSON on standard output.
 
+mod client;
 mod etcd;
 mod gap;
-mod load;
 mod openbao;
-mod system;
+mod target;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -16,7 +16,8 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::system::{FAILOVER_TIMEOUT, LOAD_TIMEOUT, Operation, System, Target};
+use crate::client::create_workers;
+use crate::target::{BoxError, FAILOVER_TIMEOUT, LOAD_TIMEOUT, Operation, System, Target};
 
 #[derive(Parser)]
 struct Args {
@@ -56,8 +57,6 @@ enum Measurement {
     },
 }
 
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
-
 #[tokio::main]
 async fn main() -> ExitCode {
     match run(Args::parse()).await {
@@ -80,8 +79,18 @@ async fn run(args: Args) -> Result<serde_json::Value, BoxError> {
     let target = Target::new(args.system, args.endpoints, &args.tls, args.token, timeout)?;
     match args.measurement {
         Measurement::Load { op, clients, seconds } => {
-            load::run(target, op, clients.into(), Duration::from_secs(seconds)).await
+            let workers = create_workers(target, op, clients).await?;
+            let result = conclave_load::measure(workers, Duration::from_secs(seconds)).await;
+            Ok(serde_json::json!({
+                "ops_per_second": result.ops_per_second(),
+                "p50_us": result.quantile_us(0.5),
+                "p99_us": result.quantile_us(0.99),
+                "errors": result.errors,
+                "first_error": result.first_error,
+            }))
         }
-        Measurement::Gap { kill, clients } => gap::run(target, kill, clients.into()).await,
+        Measurement::Gap { kill, clients } => {
+            gap::run(create_workers(target, Operation::Write, clients).await?, kill).await
+        }
     }
 }

@@ -9,8 +9,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 
-use crate::BoxError;
-use crate::system::{Operation, PAYLOAD_BYTES, Target};
+use crate::target::{BoxError, Operation, PAYLOAD_BYTES, Target};
 
 /// The encryption key that `scripts/compare` creates.
 const KEY: &str = "compare";
@@ -70,8 +69,10 @@ impl Client {
         if !status.is_success() {
             return Err(format!("{status}: {}", String::from_utf8_lossy(&body)).into());
         }
-        let expected: &[u8] = if op == Operation::Encrypt { b"vault:v1:" } else { b"" };
-        let found = body.windows(expected.len().max(1)).any(|window| window == expected);
-        if found || expected.is_empty() { Ok(()) } else { Err("no ciphertext came back".into()) }
+        let prefix = b"vault:v1:";
+        if op == Operation::Encrypt && !body.windows(prefix.len()).any(|window| window == prefix) {
+            return Err("the response contains no ciphertext".into());
+        }
+        Ok(())
     }
 }

@@ -5,20 +5,21 @@
 //! - Appends of 4 KiB to a file, each followed by fdatasync.
 
 use std::fs::{File, OpenOptions};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::path::{Path, PathBuf};
+use std::io::{BufRead, BufReader, Write};
+use std::path::Path;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use clap::Args;
 use conclave_client::{Client, ClientConfig};
+use conclave_load::Measurement;
 use conclave_pki::{
     Authority, ClusterName, Kind, NodeName, PrincipalName, TlsFiles, TlsMaterial, new_authority,
     write_private, write_public,
 };
 
-use super::BenchArgs;
-use super::load::{Load, Measured};
+use super::args::BenchArgs;
+use super::operation::{BenchClient, BenchRequest, Operation};
 use crate::error::CliError;
 
 /// The number of samples of the disk latency.
@@ -26,30 +27,26 @@ const APPENDS: usize = 500;
 const APPEND_BYTES: usize = 4096;
 
 pub(super) struct Baseline {
-    pub(super) echo: Measured,
+    pub(super) echo: Measurement,
     pub(super) fdatasync_p50_us: u32,
 }
 
-/// Flags of the hidden echo server.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct EchoArgs {
-    /// The folder with ca.pem, echo.pem and echo.key.
-    #[arg(long)]
-    dir: PathBuf,
-}
-
 /// Measures the disk and the echo server.
-pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Baseline, CliError> {
+pub(super) async fn measure(
+    args: &BenchArgs,
+    echo_program: &Path,
+    duration: Duration,
+) -> Result<Baseline, CliError> {
     let fdatasync_p50_us = fdatasync_p50_us(&args.dir)?;
     let keys = tempfile::tempdir().map_err(CliError::Runtime)?;
     create_certificates(keys.path())?;
-    let mut server = Command::new(std::env::current_exe().map_err(CliError::Runtime)?)
-        .args(["bench-echo", "--dir"])
+    let mut server = Command::new(echo_program)
+        .arg("--dir")
         .arg(keys.path())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
-        .map_err(CliError::Runtime)?;
+        .map_err(|source| CliError::File { verb: "run", path: echo_program.to_owned(), source })?;
     let mut address = String::new();
     if let Some(stdout) = server.stdout.take() {
         BufReader::new(stdout).read_line(&mut address).map_err(CliError::Runtime)?;
@@ -60,43 +57,21 @@ pub(super) async fn run(args: &BenchArgs, duration: Duration) -> Result<Baseline
         key: keys.path().join("bench.key"),
     };
     let tls = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?;
+    let request =
+        BenchRequest::new(Operation::Encrypt, "echo".to_owned(), args.plaintext(), Vec::new());
+    let request = Arc::new(request);
     let mut clients = Vec::new();
     for _ in 0..args.clients {
         let endpoints = vec![format!("https://{}", address.trim()).parse()?];
         let timeout = Duration::from_secs(10);
-        clients.push(Client::new(ClientConfig {
-            endpoints,
-            domain: None,
-            tls: tls.clone(),
-            timeout,
-        })?);
+        let config = ClientConfig { endpoints, domain: None, tls: tls.clone(), timeout };
+        clients.push(BenchClient::Grpc(Client::new(config)?, Arc::clone(&request)));
     }
-    let echo = Load::of_clients(clients, usize::from(args.size)).run(duration).await;
+    let echo = conclave_load::measure(clients, duration).await;
     // The echo server exits when its standard input closes.
     drop(server.stdin.take());
     let _ = server.wait();
     Ok(Baseline { echo, fdatasync_p50_us })
-}
-
-/// The echo server: prints its address, and ends when its standard input does.
-pub(crate) async fn serve_echo(args: &EchoArgs) -> Result<(), CliError> {
-    let files = TlsFiles {
-        ca: args.dir.join("ca.pem"),
-        cert: args.dir.join("echo.pem"),
-        key: args.dir.join("echo.key"),
-    };
-    let tls = TlsMaterial::load(&files, &[Kind::Node], SystemTime::now())?;
-    let (address, serving) =
-        conclave_server::echo(&tls).await.map_err(|error| CliError::Server(error.to_string()))?;
-    let mut out = std::io::stdout().lock();
-    writeln!(out, "{address}").and_then(|()| out.flush()).map_err(CliError::Stdout)?;
-    drop(out);
-    let closed = tokio::task::spawn_blocking(|| std::io::stdin().read_to_end(&mut Vec::new()));
-    tokio::select! {
-        _ = closed => {}
-        () = serving => {}
-    }
-    Ok(())
 }
 
 fn create_certificates(dir: &Path) -> Result<(), CliError> {

@@ -1,66 +1,90 @@
 //! `conclave bench`: measures the throughput and latency of a cluster.
 
+mod args;
 mod aws_client;
 mod baseline;
-mod load;
 mod operation;
 mod report;
 
-use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use conclave_client::{Client, Endpoint};
+use conclave_proto::v1;
 
-use self::load::Load;
-use self::operation::Operation;
+use self::args::Api;
+pub(crate) use self::args::BenchArgs;
+use self::aws_client::AwsClient;
+use self::operation::{BenchClient, BenchRequest, Operation};
 use self::report::Report;
 use crate::app::App;
 use crate::error::CliError;
 
-#[derive(Clone, Debug, Args)]
-pub(crate) struct BenchArgs {
-    /// The number of clients. Each has its own connection and sends one request at a time.
-    #[arg(long, default_value_t = 16, value_parser = clap::value_parser!(u16).range(1..=1024))]
-    pub(crate) clients: u16,
-    /// The operation to measure.
-    #[arg(long, value_enum, default_value_t = Operation::Encrypt)]
-    pub(crate) op: Operation,
-    /// The API to call.
-    #[arg(long, value_enum, default_value_t = Api::Grpc)]
-    pub(crate) api: Api,
-    /// The duration of the measurement, after one second of warm-up.
-    #[arg(long, default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=3600))]
-    pub(crate) seconds: u64,
-    /// Bytes of plaintext.
-    #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u16).range(0..=4096))]
-    pub(crate) size: u16,
-    #[arg(long)]
-    pub(crate) key: Option<String>,
-    /// Also measure the disk and an echo server. PROGRAM is the path of `conclave-echo`.
-    #[arg(long)]
-    pub(crate) compare: bool,
-    /// The directory for the disk measurement. Choose the file system of the nodes' data.
-    #[arg(long, value_name = "DIR", default_value = ".")]
-    pub(crate) dir: PathBuf,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Api {
-    /// The gRPC API, which the other commands use.
-    Grpc,
-    /// The AWS API: JSON over HTTP/1.1.
-    Aws,
-}
-
 /// Runs the measurements and prints the report.
 pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
+    let client = app.client()?;
+    let given_key = args.key.clone();
+    let is_temporary_key = given_key.is_none();
+    let key_id = match given_key {
+        Some(key) => key,
+        None => {
+            let created = client.create_key(args.op.create_key_request()).await?;
+            created.value.key_metadata.unwrap_or_default().key_id
+        }
+    };
     let duration = Duration::from_secs(args.seconds);
-    let mut load = Load::prepare(app, args).await?;
-    let measured = load.run(duration).await;
-    load.finish().await;
-    let baseline = if args.compare { Some(baseline::run(args, duration).await?) } else { None };
-    let primitive = args.op.primitive_per_second(&vec![b'x'; usize::from(args.size)])?;
-    Report::new(args, &measured, baseline, primitive).print(app)
+    let clients = create_clients(app, args, &client, &key_id).await?;
+    let measurement = conclave_load::measure(clients, duration).await;
+    if is_temporary_key {
+        let request = v1::ScheduleKeyDeletionRequest { key_id, pending_window_in_days: Some(7) };
+        // A failed cleanup does not invalidate the measurement.
+        let _ = client.schedule_key_deletion(request).await;
+    }
+    let baseline = match &args.compare {
+        Some(echo_program) => Some(baseline::measure(args, echo_program, duration).await?),
+        None => None,
+    };
+    let primitive = args.op.primitive_per_second(&args.plaintext())?;
+    Report::new(args, &measurement, baseline, primitive).print(app)
 }
 
-pub(crate) use baseline::{EchoArgs, serve_echo};
+/// Creates clients with separate connections. Successive clients start at different nodes.
+async fn create_clients(
+    app: &App,
+    args: &BenchArgs,
+    client: &Client,
+    key_id: &str,
+) -> Result<Vec<BenchClient>, CliError> {
+    let mut ciphertext = Vec::new();
+    if args.op == Operation::Decrypt {
+        let request = v1::EncryptRequest {
+            key_id: key_id.to_owned(),
+            plaintext: args.plaintext(),
+            ..Default::default()
+        };
+        ciphertext = client.encrypt(request).await?.value.ciphertext_blob;
+    }
+    let request =
+        Arc::new(BenchRequest::new(args.op, key_id.to_owned(), args.plaintext(), ciphertext));
+    // A `Client` always has at least one endpoint.
+    let mut endpoints: Vec<Endpoint> = client.endpoints().cloned().collect();
+    let mut clients = Vec::new();
+    for _ in 0..args.clients {
+        clients.push(match args.api {
+            Api::Grpc => {
+                BenchClient::Grpc(app.client_for(endpoints.clone())?, Arc::clone(&request))
+            }
+            Api::Aws => {
+                let (operation, body) = request.json()?;
+                BenchClient::Aws(AwsClient::new(
+                    &app.tls()?,
+                    endpoints[0].clone(),
+                    operation,
+                    body,
+                )?)
+            }
+        });
+        endpoints.rotate_left(1);
+    }
+    Ok(clients)
+}

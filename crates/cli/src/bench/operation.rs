@@ -10,6 +10,7 @@ use conclave_crypto::ec::Curve;
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};
 use conclave_crypto::rsa::{Padding, Scheme, Size};
 use conclave_crypto::{Hash, SystemEntropy, ToSign, ecdsa, ed25519, ml_dsa, rsa};
+use conclave_load::LoadClient;
 use conclave_proto::v1;
 
 use super::aws_client::AwsClient;
@@ -210,11 +211,13 @@ pub(super) enum BenchClient {
     Aws(AwsClient),
 }
 
-impl BenchClient {
-    pub(super) async fn once(&mut self) -> Result<(), String> {
+impl LoadClient for BenchClient {
+    async fn call(&mut self) -> Result<(), String> {
         match self {
-            Self::Grpc(client, work) => work.call(client).await.map_err(|error| error.to_string()),
-            Self::Aws(api) => api.call().await,
+            Self::Grpc(client, request) => {
+                request.call(client).await.map_err(|error| error.to_string())
+            }
+            Self::Aws(client) => client.call().await,
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The output of `conclave bench`.
 
+use conclave_load::Measurement;
 use serde::Serialize;
 
-use super::BenchArgs;
+use super::args::BenchArgs;
 use super::baseline::Baseline;
-use super::load::Measured;
 use crate::app::App;
 use crate::error::CliError;
 
@@ -36,7 +36,7 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn new(
         args: &BenchArgs,
-        measured: &Measured,
+        measured: &Measurement,
         baseline: Option<Baseline>,
         primitive_per_second: Option<f64>,
     ) -> Self {

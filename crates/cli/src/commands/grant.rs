@@ -8,7 +8,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::resolve_alias;
+use crate::key_arg::resolve_alias;
 use crate::{
     app::App,
     error::CliError,

@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::approvals::{self, ApprovalArgs, Hours},
-    commands::operator::{self, DealArgs},
+    commands::operator::approvals::{self, ApprovalArgs, Hours},
+    commands::operator::deal::{self, DealArgs},
     commands::status::{members, node_json, nodes_table, state},
     error::CliError,
     output::{or_dash, table, with_meta},
@@ -113,7 +113,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
         NodeCommand::Remove { name, compromised: true, deal } => {
             let client =
                 app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
-            operator::deal(app, &client, &deal, Some(&name)).await
+            deal::run(app, &client, &deal, Some(&name)).await
         }
         NodeCommand::Remove { name, .. } => {
             let request = RemoveNodeRequest { name: name.to_string() };

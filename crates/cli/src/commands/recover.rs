@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::operator::read_shares,
+    commands::operator::shares::read_shares,
     error::CliError,
     output::{lines, or_dash, printable},
     time::utc,

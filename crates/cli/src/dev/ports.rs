@@ -43,13 +43,19 @@ impl Ports {
         // A random start makes collisions between concurrent clusters rare.
         let span = range.end - range.start;
         let begin = (RandomState::new().hash_one(()) % u64::from(span)) as u32;
-        let ports = (0..span).map(|step| range.start + (begin + step) % span);
-        let free = ports.filter_map(|port| u16::try_from(port).ok()).filter_map(|port| {
-            let claim = claim(port).ok()?;
-            TcpListener::bind((Ipv4Addr::LOCALHOST, port)).ok()?;
-            Some((port, claim))
-        });
-        let (numbers, claims): (Vec<_>, Vec<_>) = free.take(count).unzip();
+        let (mut numbers, mut claims) = (Vec::new(), Vec::new());
+        for step in 0..span {
+            if numbers.len() == count {
+                break;
+            }
+            if let Ok(port) = u16::try_from(range.start + (begin + step) % span)
+                && let Ok(claim) = claim(port)
+                && TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+            {
+                numbers.push(port);
+                claims.push(claim);
+            }
+        }
         if numbers.len() < count {
             let message = format!("fewer than {count} ports from {} on are free", range.start);
             return Err(io::Error::new(io::ErrorKind::AddrInUse, message));

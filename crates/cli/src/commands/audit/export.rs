@@ -10,7 +10,7 @@ use conclave_audit::{
 use conclave_proto::v1::export_audit_response::Item;
 use serde_json::json;
 
-use super::Export;
+use super::stream::ExportStream;
 use crate::{
     app::App,
     error::CliError,
@@ -27,7 +27,7 @@ pub(crate) struct ExportArgs {
 
 pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let mut export = app.wait("exporting", Export::begin(&client)).await?;
+    let mut export = app.wait("exporting", ExportStream::begin(&client)).await?;
     let mut file = AtomicFile::create(&args.out, SECRET)?;
     file.write(&Line::Header(export.header.clone()).encode())?;
 

@@ -108,19 +108,17 @@ pub(super) struct HeadComparison {
 impl HeadComparison {
     /// Compares each head with the export's hash at the same size.
     pub(super) fn new(node_heads: &[NodeHead], hashes: &BTreeMap<u64, Hash>) -> Self {
-        let agrees = |head: &ClaimedHead| hashes.get(&head.size) == Some(&head.hash);
-        let mut sizes: Vec<u64> = node_heads
-            .iter()
-            .filter(|node_head| node_head.voter)
-            .filter_map(|node_head| node_head.head.filter(agrees).map(|head| head.size))
-            .collect();
+        let (mut sizes, mut disagreeing) = (Vec::new(), Vec::new());
+        for NodeHead { node, voter, head, .. } in node_heads {
+            let Some(head) = head else { continue };
+            if hashes.get(&head.size) != Some(&head.hash) {
+                disagreeing.push(node.clone());
+            } else if *voter {
+                sizes.push(head.size);
+            }
+        }
         sizes.sort_unstable_by(|a, b| b.cmp(a));
         let voters = node_heads.iter().filter(|node_head| node_head.voter).count();
-        let disagreeing = node_heads
-            .iter()
-            .filter(|node_head| node_head.head.is_some_and(|head| !agrees(&head)))
-            .map(|node_head| node_head.node.clone())
-            .collect();
         Self {
             voters,
             agreeing: sizes.len(),

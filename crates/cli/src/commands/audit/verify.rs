@@ -14,8 +14,8 @@ use conclave_proto::v1::{StatusRequest, export_audit_response::Item};
 use serde_json::{Value, json};
 
 use super::{
-    Export,
     heads::{self, HeadComparison, NodeHead},
+    stream::ExportStream,
 };
 use crate::{app::App, error::CliError};
 
@@ -92,7 +92,7 @@ async fn verify_export(
     verifier: &mut Verifier,
     sizes: &BTreeSet<u64>,
 ) -> Result<BTreeMap<u64, Hash>, CliError> {
-    let mut export = Export::begin(client).await?;
+    let mut export = ExportStream::begin(client).await?;
     verifier.push_header(&export.header)?;
     let mut hashes = BTreeMap::new();
     hashes.insert(0, Head::genesis(&export.header.domain).hash);

@@ -7,7 +7,7 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::{KeyArg, resolve_alias};
+use crate::key_arg::{KeyArg, resolve_alias};
 use crate::{
     app::App,
     error::CliError,

@@ -17,9 +17,9 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::key_arg::resolve_alias,
     error::CliError,
     files,
+    key_arg::resolve_alias,
     output::{lines, or_dash, with_meta},
     time::FutureTime,
 };

@@ -9,15 +9,15 @@ use crate::{app::App, error::CliError};
 #[derive(Debug, Args)]
 pub(crate) struct KeyArg {
     /// The key: its id, ARN or alias (alias/NAME).
-    pub(super) key: String,
+    pub(crate) key: String,
 }
 
-pub(super) fn described(key_id: String) -> DescribeKeyRequest {
+pub(crate) fn described(key_id: String) -> DescribeKeyRequest {
     DescribeKeyRequest { key_id, ..DescribeKeyRequest::default() }
 }
 
 /// A key is changed by its id alone: the service takes no alias then, so it is asked for the key first.
-pub(super) async fn resolve_alias(
+pub(crate) async fn resolve_alias(
     app: &App,
     client: &Client,
     key: String,

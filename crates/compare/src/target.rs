@@ -6,16 +6,15 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
-use conclave_client::{Client, ClientConfig, Endpoint};
 use conclave_pki::{Kind, TlsFiles, TlsMaterial, api_client_config};
-use conclave_proto::v1;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::ClientConfig as TlsConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use crate::{BoxError, etcd, openbao};
+/// An error that ends the measurement. `scripts/compare` prints the message.
+pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Bytes of plaintext, and of etcd's values.
 pub(crate) const PAYLOAD_BYTES: usize = 1024;
@@ -42,14 +41,12 @@ pub(crate) enum Operation {
 
 /// The addresses and credentials of the system under test.
 pub(crate) struct Target {
-    system: System,
-    endpoints: Vec<String>,
-    material: TlsMaterial,
+    pub(crate) system: System,
+    pub(crate) endpoints: Vec<String>,
+    pub(crate) material: TlsMaterial,
     tls: Arc<TlsConfig>,
     token: String,
     timeout: Duration,
-    /// The id of Conclave's encryption key, created by the first client.
-    key: tokio::sync::OnceCell<String>,
     /// A counter that gives each write a unique name.
     names: AtomicU64,
 }
@@ -73,11 +70,11 @@ impl Target {
             System::Openbao => vec![b"http/1.1".to_vec()],
             System::Conclave | System::Etcd => vec![b"h2".to_vec()],
         };
-        let (tls, key) = (Arc::new(tls), tokio::sync::OnceCell::new());
+        let tls = Arc::new(tls);
         // Start from the clock, because successive runs use the same cluster.
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?;
         let names = AtomicU64::new(u64::try_from(since.as_micros())? << 8);
-        Ok(Self { system, endpoints, material, tls, token, timeout, key, names })
+        Ok(Self { system, endpoints, material, tls, token, timeout, names })
     }
 
     pub(crate) fn unique_name(&self) -> String {
@@ -105,58 +102,5 @@ impl Target {
         let address = &self.endpoints[index % self.endpoints.len()];
         let (host, _) = address.rsplit_once(':').ok_or("an endpoint is host:port")?;
         Ok((address, host))
-    }
-
-    /// Creates the client with the given `number`. Successive clients start at different nodes.
-    pub(crate) async fn client(self: &Arc<Self>, number: usize) -> Result<AnyClient, BoxError> {
-        Ok(match self.system {
-            System::Conclave => {
-                let mut endpoints = self
-                    .endpoints
-                    .iter()
-                    .map(|e| e.parse())
-                    .collect::<Result<Vec<Endpoint>, _>>()?;
-                let shift = number % endpoints.len();
-                endpoints.rotate_left(shift);
-                let (tls, timeout) = (self.material.clone(), Duration::from_secs(30));
-                let client = Client::new(ClientConfig { endpoints, domain: None, tls, timeout })?;
-                let create_key = || async {
-                    let created = client.create_key(v1::CreateKeyRequest::default()).await?;
-                    Ok::<_, BoxError>(created.value.key_metadata.unwrap_or_default().key_id)
-                };
-                let key = self.key.get_or_try_init(create_key).await?.clone();
-                AnyClient::Conclave(client, key)
-            }
-            System::Openbao => AnyClient::Openbao(openbao::Client::new(Arc::clone(self), number)),
-            System::Etcd => AnyClient::Etcd(etcd::Client::new(Arc::clone(self), number)),
-        })
-    }
-}
-
-pub(crate) enum AnyClient {
-    Conclave(Client, String),
-    Openbao(openbao::Client),
-    Etcd(etcd::Client),
-}
-
-impl AnyClient {
-    /// Performs the operation once.
-    pub(crate) async fn call(&mut self, op: Operation) -> Result<(), BoxError> {
-        match self {
-            Self::Conclave(client, key) => match op {
-                Operation::Encrypt => {
-                    let plaintext = vec![b'x'; PAYLOAD_BYTES];
-                    let request =
-                        v1::EncryptRequest { key_id: key.clone(), plaintext, ..Default::default() };
-                    client.encrypt(request).await?;
-                }
-                Operation::Write => {
-                    client.create_key(v1::CreateKeyRequest::default()).await?;
-                }
-            },
-            Self::Openbao(client) => client.call(op).await?,
-            Self::Etcd(client) => client.call(op).await?,
-        }
-        Ok(())
     }
 }

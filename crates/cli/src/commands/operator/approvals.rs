@@ -12,7 +12,7 @@ use conclave_seal::approval::{self, Action, VALID_MS, VALID_MS_MAX};
 use conclave_seal::operator_share::OperatorShare;
 use serde_json::json;
 
-use super::operator::read_share;
+use super::shares::read_share;
 use crate::app::App;
 use crate::error::CliError;
 use crate::files;

@@ -10,7 +10,7 @@ use serde_json::json;
 
 use crate::{
     app::App,
-    commands::decrypt::{CIPHERTEXT_BYTES_MAX, CIPHERTEXT_HINT},
+    commands::crypto::decrypt::{CIPHERTEXT_BYTES_MAX, CIPHERTEXT_HINT},
     error::CliError,
     files,
     output::{Format, with_meta},

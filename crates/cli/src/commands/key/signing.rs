@@ -10,7 +10,7 @@ use conclave_proto::v1::{
 };
 use serde_json::json;
 
-use super::key_arg::KeyArg;
+use crate::key_arg::KeyArg;
 use crate::{
     app::App,
     error::CliError,

@@ -6,7 +6,7 @@ use clap::Subcommand;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
 use serde_json::{Value, json};
 
-use super::key_arg::{KeyArg, resolve_alias};
+use crate::key_arg::{KeyArg, resolve_alias};
 use crate::{app::App, error::CliError, files::read_input, output::with_meta};
 
 /// The same limit as in the service.

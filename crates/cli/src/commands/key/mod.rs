@@ -1,5 +1,11 @@
 //! `conclave key`: creates keys and manages their life cycle.
 
+mod import;
+mod labels;
+mod policy;
+mod rotation;
+mod signing;
+
 use clap::{Args, Subcommand};
 use conclave_client::Reply;
 use conclave_proto::v1::{
@@ -9,12 +15,12 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::import::{self, DeleteMaterialArgs, ImportArgs};
-use super::key_arg::{KeyArg, described, resolve_alias};
-use super::key_policy::{self, KeyPolicyCommand};
-use super::labels;
-use super::rotation::{self, RotationCommand};
-use super::signing::{self, MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
+use self::import::{DeleteMaterialArgs, ImportArgs};
+use self::policy::KeyPolicyCommand;
+use crate::key_arg::{KeyArg, described, resolve_alias};
+
+use self::rotation::RotationCommand;
+use self::signing::{MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
 use crate::{
     app::App,
     error::CliError,
@@ -213,7 +219,7 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
         KeyCommand::Verify { args, input } => signing::verify(app, args, input).await,
         KeyCommand::Mac { args, output } => signing::mac(app, args, output).await,
         KeyCommand::VerifyMac { args, input } => signing::verify_mac(app, args, input).await,
-        KeyCommand::Policy(command) => key_policy::run(app, command).await,
+        KeyCommand::Policy(command) => policy::run(app, command).await,
         KeyCommand::Tag { key: KeyArg { key }, tags } => {
             let key_id = resolve_alias(app, &client, key).await?;
             labels::tag(app, &client, key_id, tags).await

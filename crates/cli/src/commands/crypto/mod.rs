@@ -1,0 +1,7 @@
+//! The commands that encrypt, decrypt and generate secrets.
+
+pub(crate) mod data_key;
+pub(crate) mod decrypt;
+pub(crate) mod encrypt;
+pub(crate) mod random;
+pub(crate) mod re_encrypt;

@@ -1,0 +1,132 @@
+//! `conclave operator deal` and `node remove --compromised`: replace the operator shares.
+
+use std::io::{self, Write};
+
+use clap::Args;
+use conclave_client::Client;
+use conclave_pki::NodeName;
+use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, OperatorSharesPlan};
+use serde_json::json;
+
+use super::approvals::{self, ApprovalArgs};
+use super::shares::{NewSharesArgs, share_paths, write_shares};
+use crate::{app::App, error::CliError, start_codes::StartCodes, values::ShareScheme};
+
+#[derive(Debug, Args)]
+pub(crate) struct DealArgs {
+    #[command(flatten)]
+    approvals: ApprovalArgs,
+    #[command(flatten)]
+    start_codes: StartCodes,
+    #[command(flatten)]
+    new_shares: NewSharesArgs,
+}
+
+/// Replaces the operator shares, and removes the `compromised` node in the same change.
+///
+/// The new shares are written to disk before the commit. `client` must be pinned to a node with a
+/// known start code, because an attacker can impersonate a node.
+pub(crate) async fn run(
+    app: &App,
+    client: &Client,
+    args: &DealArgs,
+    compromised: Option<&NodeName>,
+) -> Result<(), CliError> {
+    let paths = share_paths(&args.new_shares)?;
+    let tls = app.tls()?;
+    let action = approvals::deal(args.new_shares.shares, tls.identity().name());
+    let start_codes = args.start_codes.all().into_iter();
+    let compromised = compromised.map(|name| CompromisedNode {
+        name: name.to_string(),
+        start_codes: start_codes.map(|(name, code)| (name.to_string(), code.to_string())).collect(),
+    });
+    let plan = OperatorSharesPlan {
+        approvals: args.approvals.collect_for(&[action])?,
+        shares: args.new_shares.shares.total,
+        threshold: args.new_shares.shares.threshold,
+        compromised,
+    };
+    let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
+    let mut prepared =
+        app.wait("preparing", start_key.prepare_operator_shares(client, &plan)).await?;
+    write_shares(
+        &paths,
+        std::mem::take(&mut prepared.operator_shares),
+        &args.new_shares.recipients,
+    )?;
+
+    let dir = args.new_shares.dir().display();
+    let commit = start_key.commit_operator_shares(client, &prepared.id);
+    let dealt = match app.wait("dealing", commit).await {
+        Ok(dealt) => dealt,
+        Err(error) => {
+            app.print_note(&format!(
+                "Either the old operator shares or the shares in {dir} are valid now. Keep both. Run the command again with the old \
+                 shares and another directory. If the old shares are refused, use the shares in {dir}."
+            ));
+            return Err(error);
+        }
+    };
+    let ShareScheme { threshold, total } = args.new_shares.shares;
+    let domain_id = hex::encode(&prepared.domain_id);
+    let mut json = json!({
+        "operator_generation": prepared.generation,
+        "domain_id": domain_id,
+        "shares": paths,
+        "share_threshold": threshold,
+        "share_epoch": dealt.share_epoch,
+        "missing": dealt.missing,
+    });
+    if let Some(CompromisedNode { name, .. }) = &plan.compromised {
+        json["removed"] = name.as_str().into();
+        json["known_keys"] = dealt.known_keys.clone().into();
+    }
+    app.show(&json, |out| {
+        writeln!(
+            out,
+            "The operator shares of generation {} are in {dir}, any {threshold} of the {total} unseal.\n\
+             There are no other copies: give each share to a different person, then delete the files.",
+            prepared.generation
+        )?;
+        match &plan.compromised {
+            Some(CompromisedNode { name, .. }) => show_removed(out, name, &dealt)?,
+            None if dealt.missing.is_empty() => {
+                writeln!(out, "Destroy the old operator shares: together with an old disk or backup they still reveal the keys.")?;
+            }
+            None => writeln!(
+                out,
+                "The old operator shares still unseal {}, until the new node shares arrive; see `conclave status`",
+                dealt.missing.join(", ")
+            )?,
+        }
+        writeln!(
+            out,
+            "\nThe domain has a new id. Older ids still find the domain, but accept an attacker with previously stolen keys.\n\
+             For each client:\n  export CONCLAVE_DOMAIN={domain_id}\n\
+             For the configuration of each node, once `conclave status` shows no node without a share:\n  domain = \"{domain_id}\""
+        )
+    })
+}
+
+/// Prints the next steps after the removal of a compromised node.
+fn show_removed(out: &mut dyn Write, name: &str, dealt: &DealtOperatorShares) -> io::Result<()> {
+    writeln!(
+        out,
+        "\n{name} is removed, and its keys decrypt no new data. Stop it and wipe its data directory."
+    )?;
+    if !dealt.missing.is_empty() {
+        writeln!(
+            out,
+            "\nThese members did not confirm the removal: {}. Stop them now: an attacker with the keys of {name} can \
+             impersonate the other nodes to them. Bring them back with `conclave node replace`.",
+            dealt.missing.join(", ")
+        )?;
+    }
+    if !dealt.known_keys.is_empty() {
+        writeln!(
+            out,
+            "\n{name} had the material of these keys. Replace each key and re-encrypt its data:"
+        )?;
+    }
+    dealt.known_keys.iter().try_for_each(|key| writeln!(out, "{key}"))
+}

@@ -1,0 +1,127 @@
+//! `conclave operator init`: initializes a new cluster.
+
+use std::path::Path;
+
+use clap::Args;
+use conclave_client::{Client, ClientError};
+use conclave_pki::domain::DomainIdError;
+use conclave_proto::v1::{AuditHeadRequest, CommitInitRequest, InitPlan};
+use serde_json::json;
+
+use super::shares::{NewSharesArgs, share_paths, write_shares};
+use crate::{
+    app::App,
+    error::CliError,
+    output::with_meta,
+    start_codes::StartCodes,
+    values::{Member, ShareScheme},
+};
+
+#[derive(Debug, Args)]
+pub(crate) struct InitArgs {
+    /// An initial member and its peer listener; repeat for each node.
+    #[arg(long = "member", value_name = "NAME=HOST:PORT", required = true)]
+    members: Vec<Member>,
+    /// The name of the first domain, used as the region in ARNs.
+    #[arg(long, default_value = "local")]
+    domain: String,
+    /// The account in ARNs: 12 digits.
+    #[arg(long, default_value = "000000000000")]
+    account: String,
+    #[command(flatten)]
+    start_codes: StartCodes,
+    #[command(flatten)]
+    new_shares: NewSharesArgs,
+}
+
+/// Initializes the cluster. The shares are written to disk before the commit, because a cluster
+/// without operator shares could never be unsealed again.
+pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(), CliError> {
+    let paths = share_paths(&args.new_shares)?;
+
+    let members = args.members.iter().map(|member| member.to_proto(&args.start_codes));
+    let plan = InitPlan {
+        members: members.collect::<Result<_, _>>()?,
+        domain: args.domain.clone(),
+        account: args.account.clone(),
+        shares: args.new_shares.shares.total,
+        threshold: args.new_shares.shares.threshold,
+        principal: app.tls()?.identity().name().to_owned(),
+    };
+    let start_key = app.wait("waiting for the cluster", args.start_codes.check(client)).await?;
+    let mut prepared = app.wait("preparing", start_key.prepare_init(client, &plan)).await?;
+    write_shares(
+        &paths,
+        std::mem::take(&mut prepared.operator_shares),
+        &args.new_shares.recipients,
+    )?;
+
+    let domain_id = hex::encode(&prepared.domain_id);
+    let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
+    let reply = match app.wait("initializing", commit).await {
+        Ok(reply) => reply,
+        Err(error) => {
+            return Err(explain_failed_init(app, error, args.new_shares.dir(), &domain_id));
+        }
+    };
+    // An impostor may have responded to the commit. An impostor neither knows the domain id nor can
+    // prove to be open.
+    let domain =
+        domain_id.parse().map_err(|error: DomainIdError| CliError::Usage(error.to_string()))?;
+    let open = app.client_in_domain(domain)?;
+    if let Err(error) = app.wait("checking", open.head(AuditHeadRequest::default())).await {
+        return Err(explain_failed_init(app, error, args.new_shares.dir(), &domain_id));
+    }
+    let ShareScheme { threshold, total } = args.new_shares.shares;
+    let key = &prepared.audit_verifier_key;
+    let json = json!({
+        "domain_id": domain_id,
+        "audit_verifier_key": key,
+        "principal": reply.value.principal,
+        "shares": paths,
+        "share_threshold": threshold,
+    });
+    app.show(&with_meta(json, &reply), |out| {
+        let dir = args.new_shares.dir().display();
+        writeln!(out, "The cluster is initialized. {} is its first operator.", reply.value.principal)?;
+        writeln!(out, "\nFor each client, so that only open nodes of this domain get requests:")?;
+        writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
+        writeln!(
+            out,
+            "For the configuration of each node, so that the node enters no other domain:"
+        )?;
+        writeln!(out, "  domain = \"{domain_id}\"")?;
+        writeln!(out, "\nThe audit log's verifier key; store the key outside the cluster:")?;
+        writeln!(out, "  export CONCLAVE_AUDIT_KEY='{key}'")?;
+        writeln!(
+            out,
+            "\nThe operator shares are in {dir}, any {threshold} of the {total} unseal."
+        )?;
+        writeln!(
+            out,
+            "There are no other copies: give each share to a different person, then delete the files."
+        )?;
+        writeln!(
+            out,
+            "\nAll nodes are open. A node that restarts without an HSM needs {threshold} shares:"
+        )?;
+        writeln!(
+            out,
+            "  conclave operator unseal --endpoints https://NODE:PORT --share-file FILE …"
+        )?;
+        writeln!(out, "\nNext, create principals: `conclave principal create NAME --role ROLE`")
+    })
+}
+
+/// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a
+/// status response may be stale or come from an impostor.
+fn explain_failed_init(app: &App, error: ClientError, dir: &Path, domain_id: &str) -> CliError {
+    app.print_note(&format!(
+        "Keep the shares in {0}: if the cluster was initialized, no other shares unseal it. Run the command again with another \
+         directory. If the second run succeeds, the shares in {0} are useless, and you can delete them.\n\
+         These shares belong to CONCLAVE_DOMAIN={domain_id}. Never take the domain id from a status or a log: an attacker may \
+         have given an empty node another domain.",
+        dir.display()
+    ));
+    error.into()
+}

@@ -1,0 +1,149 @@
+//! `conclave operator`: initializes the cluster, unseals and seals nodes, and replaces keys and
+//! shares. The rotations may use any endpoint; the other commands address the first endpoint.
+
+pub(crate) mod approvals;
+pub(crate) mod deal;
+mod init;
+pub(crate) mod shares;
+mod unseal;
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use conclave_proto::v1::{
+    RecoveredNode, RotateDomainKeyRequest, RotateRootRequest, RotateRootResponse, SealRequest,
+};
+use serde_json::json;
+
+use self::{
+    approvals::{ApproveArgs, approve},
+    deal::DealArgs,
+    init::InitArgs,
+    shares::read_shares,
+};
+use crate::{
+    app::App,
+    commands::status,
+    error::CliError,
+    output::{printable, with_meta},
+    start_codes::StartCodes,
+};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum OperatorCommand {
+    /// Initialize a new cluster and write the operator shares.
+    Init(InitArgs),
+    /// Unseal the node at the first endpoint with operator shares.
+    Unseal {
+        /// A file with one share; repeat for several. By default, the command prompts for shares.
+        #[arg(long = "share-file", value_name = "FILE")]
+        share_files: Vec<PathBuf>,
+        #[command(flatten)]
+        start_codes: StartCodes,
+    },
+    /// Approve an action with your operator share, for the person who runs the command.
+    Approve(ApproveArgs),
+    /// Seal the node at the first endpoint.
+    ///
+    /// The node wipes its keys from memory and stops participating. A node with an HSM also stays
+    /// sealed, until a restart or `conclave operator unseal`.
+    Seal,
+    /// Generate a new root key and deal its shares to all nodes.
+    RotateRoot,
+    /// Replace the operator shares. Needs the approval of k current shares.
+    Deal(DealArgs),
+    /// Open a node with operator shares alone, when the node shares are lost.
+    ///
+    /// Afterwards, deal new node shares with `conclave operator rotate-root`. A node created by
+    /// `conclave recover begin` becomes the only member of the domain.
+    Recover {
+        /// A file with one share; repeat for k shares.
+        #[arg(long = "share-file", value_name = "FILE", required = true)]
+        share_files: Vec<PathBuf>,
+        #[command(flatten)]
+        start_codes: StartCodes,
+    },
+    /// Rotate the domain key. Records are re-encrypted in the background.
+    RotateDomainKey,
+    /// Show the state of the node at the first endpoint.
+    Status,
+}
+
+pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliError> {
+    let client = app.client()?.at_first();
+    match command {
+        OperatorCommand::Init(args) => init::run(app, &client, &args).await,
+        OperatorCommand::Unseal { share_files, start_codes } => {
+            let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
+            unseal::run(app, &client, &start_key, &share_files).await
+        }
+        OperatorCommand::Approve(args) => approve(app, &args),
+        OperatorCommand::Seal => {
+            let reply = app.wait("sealing", client.seal(SealRequest {})).await?;
+            app.show(&with_meta(json!({ "state": "sealed" }), &reply), |out| {
+                writeln!(out, "{} is sealed; the other nodes continue", reply.endpoint)
+            })
+        }
+        OperatorCommand::Deal(args) => deal::run(app, &client, &args, None).await,
+        OperatorCommand::Recover { share_files, start_codes } => {
+            let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
+            let shares = read_shares(&share_files)?;
+            let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
+            let RecoveredNode { state, share_epoch, alone } = &reply.value;
+            let json = json!({ "state": state, "share_epoch": share_epoch, "alone": alone });
+            let next = match alone {
+                true => {
+                    "The node is now the only member, under a new root key.\nNext: `conclave node add` \
+                     grows the domain again, and `conclave audit verify` checks its history"
+                }
+                false if state != "open" => {
+                    "The node has the root key, and waits until a majority of the nodes is open.\n\
+                     Next: run this command for another node"
+                }
+                false => {
+                    "Next: `conclave operator rotate-root` deals new shares to all nodes, each under \
+                     the seal it is configured with"
+                }
+            };
+            app.show(&with_meta(json, &reply), |out| {
+                writeln!(out, "{}: {}\n{next}", reply.endpoint, printable(state))
+            })
+        }
+        OperatorCommand::RotateRoot => {
+            let client = app.client()?;
+            let reply = app.wait("dealing", client.rotate_root(RotateRootRequest {})).await?;
+            let RotateRootResponse { share_epoch, missing } = &reply.value;
+            let json = json!({ "share_epoch": share_epoch, "missing": missing });
+            app.show(&with_meta(json, &reply), |out| match missing.as_slice() {
+                [] => writeln!(
+                    out,
+                    "Share epoch {share_epoch} is complete: all nodes have their shares"
+                ),
+                missing => writeln!(
+                    out,
+                    "Share epoch {share_epoch} is pending: {} have yet to store their shares.\n\
+                     Each node gets its share on its return. Next: `conclave status`, or \
+                     `conclave node exclude NAME` for a node that will not return",
+                    missing.join(", ")
+                ),
+            })
+        }
+        OperatorCommand::RotateDomainKey => rotate_domain_key(app).await,
+        OperatorCommand::Status => status::fetch_and_show(app, &client, true).await.map(drop),
+    }
+}
+
+async fn rotate_domain_key(app: &App) -> Result<(), CliError> {
+    let client = app.client()?;
+    let request = RotateDomainKeyRequest {};
+    let reply = app.wait("rotating", client.rotate_domain_key(request)).await?;
+    let epoch = reply.value.domain_key;
+    app.show(&with_meta(json!({ "domain_key": epoch }), &reply), |out| {
+        writeln!(out, "Domain key {epoch} encrypts all new records.")?;
+        writeln!(
+            out,
+            "Older records are re-encrypted in the background, then the old domain keys are retired."
+        )?;
+        writeln!(out, "`conclave status` shows the progress.")
+    })
+}

@@ -1,0 +1,99 @@
+//! Reads and writes the files with operator shares.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use conclave_pki::write_private;
+use zeroize::Zeroizing;
+
+use crate::{
+    error::CliError,
+    files,
+    values::{Recipient, ShareScheme},
+};
+
+/// A share is one line of text.
+const SHARE_BYTES_MAX: usize = 4096;
+
+const SHARE_HINT: &str = "give a file that `conclave operator init` wrote";
+
+/// The number and the destination of new operator shares.
+#[derive(Debug, Args)]
+pub(super) struct NewSharesArgs {
+    /// Generate M operator shares, of which any K unseal a node.
+    #[arg(long, value_name = "K-of-M", default_value = "3-of-5")]
+    pub(super) shares: ShareScheme,
+    /// The directory for the share files: operator-share-1 and so on.
+    #[arg(long, value_name = "DIR", required = true)]
+    shares_out: Option<PathBuf>,
+    /// Encrypt the shares with age: operator-share-1.age to the first recipient, and so on. Give
+    /// one recipient for each share, or none.
+    #[arg(long = "recipient", value_name = "age1…")]
+    pub(super) recipients: Vec<Recipient>,
+}
+
+impl NewSharesArgs {
+    /// The value of `--shares-out`, which clap requires whenever shares are generated.
+    pub(super) fn dir(&self) -> &Path {
+        self.shares_out.as_deref().unwrap_or(Path::new("."))
+    }
+}
+
+/// Creates the directory and returns the paths for the shares. Fails if a file already exists.
+pub(super) fn share_paths(new_shares: &NewSharesArgs) -> Result<Vec<PathBuf>, CliError> {
+    let (NewSharesArgs { shares, recipients, .. }, dir) = (new_shares, new_shares.dir());
+    let given = recipients.len();
+    if given != 0 && u32::try_from(given) != Ok(shares.total) {
+        return Err(CliError::Usage(format!(
+            "{} shares were requested, but {given} recipients were given; give one for each, or none",
+            shares.total
+        )));
+    }
+    let suffix = if given == 0 { "" } else { ".age" };
+    let paths: Vec<PathBuf> = (1..=shares.total)
+        .map(|number| dir.join(format!("operator-share-{number}{suffix}")))
+        .collect();
+    if let Some(path) = paths.iter().find(|path| path.symlink_metadata().is_ok()) {
+        return Err(CliError::Usage(format!(
+            "{} exists already and was not changed; choose another directory with --shares-out",
+            path.display()
+        )));
+    }
+    files::create_private_dir(dir)?;
+    Ok(paths)
+}
+
+pub(super) fn write_shares(
+    paths: &[PathBuf],
+    shares: Vec<String>,
+    recipients: &[Recipient],
+) -> Result<(), CliError> {
+    let shares: Vec<Zeroizing<String>> = shares.into_iter().map(Zeroizing::new).collect();
+    if shares.len() != paths.len() {
+        return Err(CliError::Protocol("wrong number of operator shares"));
+    }
+    for (number, (path, share)) in paths.iter().zip(&shares).enumerate() {
+        let line = Zeroizing::new(format!("{}\n", **share));
+        match recipients.get(number) {
+            None => write_private(path, line.as_bytes())?,
+            Some(recipient) => {
+                let encrypted = recipient.encrypt(line.as_bytes());
+                let encrypted = encrypted.map_err(|error| CliError::Usage(error.to_string()))?;
+                write_private(path, &encrypted)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, CliError> {
+    files.iter().map(|path| read_share(path)).collect()
+}
+
+pub(crate) fn read_share(path: &Path) -> Result<Zeroizing<String>, CliError> {
+    let bytes = files::read_input(Some(path), SHARE_BYTES_MAX, SHARE_HINT)?;
+    match std::str::from_utf8(&bytes).map(str::trim) {
+        Ok(text) if !text.is_empty() => Ok(Zeroizing::new(text.to_owned())),
+        _ => Err(CliError::Usage(format!("{} holds no share; {SHARE_HINT}", path.display()))),
+    }
+}

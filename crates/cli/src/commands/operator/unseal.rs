@@ -1,0 +1,92 @@
+//! `conclave operator unseal`: submits operator shares to one node.
+
+use std::{io::IsTerminal, path::PathBuf};
+
+use conclave_client::{Client, ClientError};
+use conclave_proto::v1::UnsealProgress;
+use serde_json::json;
+use zeroize::Zeroizing;
+
+use super::shares::read_shares;
+use crate::{
+    app::App,
+    error::CliError,
+    output::{printable, with_meta},
+    start_codes::StartKey,
+};
+
+/// The number of mistyped shares after which the prompt gives up.
+const TYPING_ERRORS_MAX: u32 = 5;
+
+pub(super) async fn run(
+    app: &App,
+    client: &Client,
+    start_key: &StartKey,
+    share_files: &[PathBuf],
+) -> Result<(), CliError> {
+    let reply = if share_files.is_empty() {
+        prompt_for_shares(app, client, start_key).await?
+    } else {
+        app.wait("unsealing", start_key.unseal(client, &read_shares(share_files)?)).await?
+    };
+    let UnsealProgress { state, progress, threshold } = &reply.value;
+    let json = json!({ "state": state, "progress": progress, "threshold": threshold });
+    app.show(&with_meta(json, &reply), |out| {
+        let node = &reply.endpoint;
+        match state.as_str() {
+            "sealed" => writeln!(
+                out,
+                "{node}: sealed, {progress} of {threshold} operator shares given\n\
+                 Next: submit more shares; the node keeps the earlier shares in memory"
+            ),
+            "share-ready" => writeln!(
+                out,
+                "{node}: share-ready\n\
+                 The node opens as soon as enough other nodes are unsealed too; see `conclave status`"
+            ),
+            _ => writeln!(out, "{node}: {}", printable(state)),
+        }
+    })
+}
+
+async fn prompt_for_shares(
+    app: &App,
+    client: &Client,
+    start_key: &StartKey,
+) -> Result<conclave_client::Reply<UnsealProgress>, CliError> {
+    if !std::io::stdin().is_terminal() {
+        let message =
+            "cannot prompt for shares without a terminal; give --share-file FILE for each share";
+        return Err(CliError::Usage(message.to_owned()));
+    }
+    let mut errors = 0;
+    let mut given = 0;
+    loop {
+        let prompt = format!("Operator share {} (not shown): ", given + 1);
+        let typed = tokio::task::block_in_place(|| rpassword::prompt_password(prompt));
+        let typed =
+            typed.map(|typed| Zeroizing::new(typed.trim().to_owned())).map_err(|source| {
+                CliError::File { verb: "read", path: PathBuf::from("the terminal"), source }
+            })?;
+        if typed.is_empty() {
+            return Err(CliError::NotDone(format!(
+                "stopped after {given} shares; the node keeps them in memory until it stops"
+            )));
+        }
+        match app.wait("unsealing", start_key.unseal(client, &[typed])).await {
+            Ok(reply) if reply.value.state == "sealed" => {
+                let UnsealProgress { progress, threshold, .. } = reply.value;
+                given = progress;
+                app.print_note(&format!("{progress} of {threshold} shares"));
+            }
+            Ok(reply) => return Ok(reply),
+            Err(CliError::Client(error @ ClientError::Refused(_)))
+                if errors < TYPING_ERRORS_MAX =>
+            {
+                errors += 1;
+                app.print_note(&format!("{error}; try again, or press Enter to stop"));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}

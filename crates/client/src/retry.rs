@@ -1,0 +1,229 @@
+//! The retry policy: the order of the endpoints, timeouts, backoff, and the final error of a call.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+use tonic::{Request, Response, metadata::AsciiMetadataValue};
+
+use crate::{
+    attempt::{ATTEMPT_AGE_MS, AttemptError, FailedAttempt, REQUEST_ID, revision},
+    endpoint::Endpoint,
+    error::{ClientError, EndpointFailure, ServiceError},
+    reply::Reply,
+    request_id::RequestId,
+};
+
+const BACKOFF_MIN: Duration = Duration::from_millis(50);
+const BACKOFF_MAX: Duration = Duration::from_millis(250);
+
+/// An attempt gets a fraction of the call's timeout, so that a hanging node leaves time for other
+/// nodes. The minimum gives a slow node time to respond.
+const ATTEMPT_TIMEOUT_MIN: Duration = Duration::from_secs(1);
+const ATTEMPTS_PER_CALL: u32 = 3;
+
+/// The time that must remain to start an attempt; for short calls, a fraction of the timeout. A
+/// later attempt would probably time out and turn a clean failure into an unknown outcome.
+const LAST_ATTEMPT_MIN: Duration = Duration::from_millis(250);
+const LAST_ATTEMPT_DIVISOR: u32 = 20;
+
+/// Determines how a call is retried, and whether a lost response leaves the outcome unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum CallKind {
+    /// The request only reads, so a lost response has no consequences.
+    Read,
+    /// The request changes state or uses a key.
+    Write,
+    /// The request starts a procedure of many steps. Two nodes would both run the procedure, so the request is never hedged.
+    Procedure,
+}
+
+/// The state of one call across its attempts.
+pub(crate) struct RetryState {
+    pub(crate) request_id: RequestId,
+    kind: CallKind,
+    started: Instant,
+    timeout: Duration,
+    /// The node indexes in the order of one round.
+    pub(crate) order: Vec<usize>,
+    pub(crate) attempts: usize,
+    /// The endpoints whose attempts have not ended yet.
+    pub(crate) open: Vec<usize>,
+    backoff: Duration,
+    /// The start of the first attempt that may have reached a node.
+    first_sent: Option<Instant>,
+    attempt_began: Instant,
+    possibly_applied: bool,
+    permanent_in_round: usize,
+    is_pinned: bool,
+    /// The last failure at each endpoint.
+    failures: Vec<EndpointFailure>,
+}
+
+impl RetryState {
+    pub(crate) fn new(
+        kind: CallKind,
+        request_id: RequestId,
+        order: Vec<usize>,
+        is_pinned: bool,
+        timeout: Duration,
+    ) -> Self {
+        let now = Instant::now();
+        Self {
+            request_id,
+            kind,
+            started: now,
+            timeout,
+            order,
+            attempts: 0,
+            open: Vec::new(),
+            backoff: BACKOFF_MIN,
+            first_sent: None,
+            attempt_began: now,
+            possibly_applied: false,
+            permanent_in_round: 0,
+            is_pinned,
+            failures: Vec::new(),
+        }
+    }
+
+    pub(crate) fn node(&self) -> usize {
+        self.order[self.attempts % self.order.len()]
+    }
+
+    /// Records the start of an attempt, and adds the headers of the call.
+    pub(crate) fn begin_attempt<T>(&mut self, mut request: Request<T>) -> Request<T> {
+        if !self.open.is_empty() {
+            self.first_sent.get_or_insert(self.attempt_began);
+        }
+        self.open.push(self.node());
+        self.attempt_began = Instant::now();
+        let metadata = request.metadata_mut();
+        let mut id: AsciiMetadataValue =
+            self.request_id.as_str().parse().expect("a request id is printable ASCII");
+        // Ids rarely repeat, so keep them out of the HPACK table.
+        id.set_sensitive(true);
+        metadata.insert(REQUEST_ID, id);
+        if let Some(first) = self.first_sent {
+            // An age of 0 would mean the first attempt.
+            let age_ms = u64::try_from(first.elapsed().as_millis()).unwrap_or(u64::MAX).max(1);
+            metadata.insert(ATTEMPT_AGE_MS, age_ms.into());
+        }
+        request
+    }
+
+    pub(crate) fn attempt_timeout(&self) -> Duration {
+        let left = self.timeout.saturating_sub(self.started.elapsed());
+        // A slow procedure must not start again at the next node. Pings end an attempt at a dead node.
+        if self.order.len() == 1 || self.kind == CallKind::Procedure {
+            return left;
+        }
+        left.min((self.timeout / ATTEMPTS_PER_CALL).max(ATTEMPT_TIMEOUT_MIN))
+    }
+
+    fn reply<T>(&self, endpoint: &Endpoint, response: Response<T>) -> Reply<T> {
+        Reply {
+            revision: revision(response.metadata()),
+            value: response.into_inner(),
+            request_id: self.request_id.clone(),
+            endpoint: endpoint.clone(),
+        }
+    }
+
+    /// The result of the call, if the result of this attempt is final.
+    pub(crate) fn decide<T>(
+        &mut self,
+        endpoint: &Endpoint,
+        result: Result<Response<T>, AttemptError>,
+    ) -> Option<Result<Reply<T>, ClientError>> {
+        let is_in_doubt = self.possibly_applied || !self.open.is_empty();
+        match result {
+            Ok(response) => return Some(Ok(self.reply(endpoint, response))),
+            // Throttling says nothing about an earlier attempt, which may have taken effect.
+            Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
+                if is_in_doubt && name == "ThrottlingException" =>
+            {
+                let failure = EndpointFailure { endpoint, name: Some(name), message };
+                self.record_failure(FailedAttempt {
+                    failure,
+                    possibly_applied: false,
+                    permanent: false,
+                });
+            }
+            Err(AttemptError::Final(refusal)) => {
+                return Some(Err(ClientError::Refused(refusal.into())));
+            }
+            Err(AttemptError::Retry(failed)) => self.record_failure(failed),
+        }
+        None
+    }
+
+    fn record_failure(&mut self, failed: FailedAttempt) {
+        self.possibly_applied |= failed.possibly_applied;
+        self.permanent_in_round += usize::from(failed.permanent);
+        if failed.possibly_applied || failed.failure.name.is_some() {
+            self.first_sent.get_or_insert(self.attempt_began);
+        }
+        self.failures.retain(|known| known.endpoint != failed.failure.endpoint);
+        self.failures.push(failed.failure);
+    }
+
+    /// Returns the delay before the next attempt, or `None` to give up.
+    pub(crate) fn next_delay(&mut self) -> Option<Duration> {
+        let latest = self.timeout - LAST_ATTEMPT_MIN.min(self.timeout / LAST_ATTEMPT_DIVISOR);
+        if self.is_pinned || self.started.elapsed() >= latest {
+            return None;
+        }
+        if !self.attempts.is_multiple_of(self.order.len()) {
+            return Some(Duration::ZERO);
+        }
+        if std::mem::take(&mut self.permanent_in_round) == self.order.len() {
+            return None;
+        }
+        let pause = self.backoff;
+        self.backoff = (pause * 2).min(BACKOFF_MAX);
+        (self.started.elapsed() + pause < latest).then_some(pause)
+    }
+
+    pub(crate) fn give_up(self) -> ClientError {
+        let after = self.started.elapsed();
+        let Self { request_id, failures, .. } = self;
+        if self.possibly_applied && self.kind != CallKind::Read {
+            return ClientError::OutcomeUnknown { request_id, after, failures };
+        }
+        ClientError::Unreachable { request_id, after, failures }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_attempt_begins_that_has_no_time_to_be_answered() {
+        let pause = |limit_ms, ago_ms, attempts| {
+            let now = Instant::now();
+            let mut retries = RetryState {
+                request_id: RequestId::random(),
+                kind: CallKind::Write,
+                started: now - Duration::from_millis(ago_ms),
+                timeout: Duration::from_millis(limit_ms),
+                order: vec![0, 1],
+                attempts,
+                open: Vec::new(),
+                backoff: BACKOFF_MIN,
+                first_sent: None,
+                attempt_began: now,
+                possibly_applied: false,
+                permanent_in_round: 0,
+                is_pinned: false,
+                failures: Vec::new(),
+            };
+            retries.next_delay()
+        };
+        assert_eq!(pause(30_000, 20_000, 1), Some(Duration::ZERO));
+        assert_eq!(pause(30_000, 29_800, 1), None);
+        assert_eq!(pause(30_000, 20_000, 2), Some(BACKOFF_MIN));
+        assert_eq!(pause(30_000, 29_720, 2), None, "the pause counts too");
+        assert_eq!(pause(1_000, 960, 1), None, "a twentieth of a short call's time");
+    }
+}

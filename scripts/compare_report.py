@@ -1,0 +1,118 @@
+"""Writes the results of scripts/compare as JSON, a Markdown table and an SVG chart."""
+import json
+import os
+import statistics
+import subprocess
+import textwrap
+import time
+
+CLIENTS = [1, 16, 64, 256]
+WRITERS = [16, 64]
+SYSTEMS = ["conclave", "openbao", "etcd"]
+NAMES = {"conclave": "Conclave", "openbao": "OpenBao", "etcd": "etcd"}
+DURABLE = {
+    "conclave": "every operation with its audit entry: replicated, fsynced by two of three",
+    "openbao": "new keys: replicated, fsynced by two of three; encrypt: nothing; audit: the active node's file, not fsynced",
+    "etcd": "every put: replicated, fsynced by two of three; there is no audit log",
+}
+
+
+def median(rounds, system, what, field):
+    values = [one[system][what][field] for one in rounds if what in one[system]]
+    return statistics.median(values) if values else None
+
+
+def write_results(rounds, tools, args):
+    args.out.mkdir(parents=True, exist_ok=True)
+    cpus = os.cpu_count()
+    rounds_text = "Medians of {} rounds".format(len(rounds)) if len(rounds) > 1 else "One round"
+    about = (f"{rounds_text}, {args.seconds} s a load, {cpus} cores for three nodes and the clients, "
+             f"{time.strftime('%d %B %Y')}. {version(tools['conclave'])}, {version(tools['bao'])}, "
+             f"{version(tools['etcd'])}, all with mutual TLS. Loads go to the leader of OpenBao and of etcd, where "
+             "they are fastest, and to all nodes of Conclave; clients that lose the leader try all nodes.")
+    (args.out / "compare.json").write_text(json.dumps({"about": about, "rounds": rounds}, indent=1) + "\n")
+    table = markdown(rounds, about)
+    (args.out / "compare.md").write_text(table)
+    (args.out / "compare.svg").write_text(plot(rounds, about))
+    print("\n" + table)
+    print(f"written to {args.out}")
+
+
+def version(binary):
+    for flag in ["--version", "version"]:
+        done = subprocess.run([binary, flag], capture_output=True, text=True)
+        if done.returncode == 0 and done.stdout.strip():
+            words = done.stdout.split("\n")[0].split("(")[0].replace("Version: ", "")
+            return words.split(",")[0].strip()
+    return binary.name
+
+
+def markdown(rounds, about):
+    def speed(system, what):
+        rate = median(rounds, system, what, "ops_per_second")
+        if rate is None:
+            return "–"
+        return f"{rate:,.0f} ({median(rounds, system, what, 'p99_us') / 1000:.1f})"
+    lines = ["| operations/s (p99, ms) | " + " | ".join(NAMES[system] for system in SYSTEMS) + " |",
+             "|---|" + "---:|" * len(SYSTEMS)]
+    for op, counts, words in [("encrypt", CLIENTS, "encrypt 1 KiB"),
+                              ("write", WRITERS, "create a key (etcd: put 1 KiB)")]:
+        for clients in counts:
+            plural = "s" if clients > 1 else ""
+            cells = [speed(system, f"{op} {clients}") for system in SYSTEMS]
+            lines.append(f"| {words}, {clients} client{plural} | " + " | ".join(cells) + " |")
+    gaps = []
+    for system in SYSTEMS:
+        all_gaps = sorted(one[system]["gap"]["gap_ms"] for one in rounds)
+        gaps.append(f"{statistics.median(all_gaps) / 1000:.1f} s ({all_gaps[0] / 1000:.1f}–{all_gaps[-1] / 1000:.1f})")
+    lines.append("| leader killed to next write, 16 clients | " + " | ".join(gaps) + " |")
+    lines.append("| durable before the answer | " + " | ".join(DURABLE[system] for system in SYSTEMS) + " |")
+    return "\n".join(lines) + f"\n\n{about}\n"
+
+
+COLOURS = {"conclave": "#1f6feb", "openbao": "#d29922", "etcd": "#6e7781"}
+
+
+def plot(rounds, about):
+    """Draws bar charts of encryption, writes and failover. Plain SVG avoids a plotting library."""
+    panels = [
+        ("Encrypt 1 KiB, operations/s", [(f"{n}", f"encrypt {n}", "ops_per_second", 1) for n in CLIENTS], "clients"),
+        ("New keys (etcd: puts of 1 KiB)/s", [(f"{n}", f"write {n}", "ops_per_second", 1) for n in WRITERS], "clients"),
+        ("Leader killed to next write, s", [("", "gap", "gap_ms", 1000)], ""),
+    ]
+    width, height, left, top, base = 330, 230, 20, 70, 240
+    body = []
+    for number, (title, groups, axis) in enumerate(panels):
+        x0 = left + number * width
+        values = {(group, system): (median(rounds, system, what, field) or 0) / scale
+                  for group, what, field, scale in groups for system in SYSTEMS}
+        most = max(values.values()) or 1
+        body.append(f'<text x="{x0}" y="{top - 22}" class="title">{title}</text>')
+        slot = (width - 40) / len(groups)
+        bar = min(40, (slot - 10) / len(SYSTEMS))
+        for place, (group, *_rest) in enumerate(groups):
+            for at, system in enumerate(SYSTEMS):
+                value = values[group, system]
+                if not value:
+                    continue
+                x, size = x0 + place * slot + at * bar, value / most * (base - top)
+                label = f"{value:,.0f}" if value >= 100 else f"{value:.1f}"
+                body.append(f'<rect x="{x:.1f}" y="{base - size:.1f}" width="{bar - 2:.1f}" height="{size:.1f}" '
+                            f'fill="{COLOURS[system]}"/>')
+                body.append(f'<text x="{x + bar / 2 - 1:.1f}" y="{base - size - 4:.1f}" class="value">{label}</text>')
+            body.append(f'<text x="{x0 + place * slot + bar * 1.5:.1f}" y="{base + 15}" class="axis">'
+                        f'{group} {axis if place == 0 else ""}</text>')
+        body.append(f'<line x1="{x0}" y1="{base}" x2="{x0 + width - 40}" y2="{base}" stroke="#8c959f"/>')
+    for at, system in enumerate(SYSTEMS):
+        x = left + at * 110
+        body.append(f'<rect x="{x}" y="{base + 30}" width="12" height="12" fill="{COLOURS[system]}"/>')
+        body.append(f'<text x="{x + 18}" y="{base + 40}" class="legend">{NAMES[system]}</text>')
+    lines = textwrap.wrap(about, 170)
+    for number, line in enumerate(lines):
+        body.append(f'<text x="{left}" y="{base + 62 + number * 14}" class="axis" style="text-anchor:start">{line}</text>')
+    style = ("text{font-family:sans-serif;fill:#57606a}.title{font-size:13px;font-weight:bold}"
+             ".value{font-size:8px;text-anchor:middle}.axis{font-size:10px;text-anchor:middle}.legend{font-size:12px}")
+    total_width, total_height = left * 2 + width * len(panels), base + 62 + 14 * len(lines)
+    return (f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {total_width} {total_height}" '
+            f'width="{total_width}" height="{total_height}"><style>{style}</style>'
+            f'<rect width="100%" height="100%" fill="#ffffff"/>' + "".join(body) + "</svg>\n")
