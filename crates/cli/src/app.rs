@@ -4,13 +4,14 @@ use std::{
     future::Future,
     io::{self, Write},
     path::PathBuf,
+    sync::Once,
     time::{Duration, SystemTime},
 };
 
 use conclave_audit::VerifierKey;
-use conclave_client::{Client, ClientConfig, Endpoint};
+use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure};
 use conclave_pki::{Kind, TlsFiles, TlsMaterial, domain::DomainId};
-use indicatif::ProgressBar;
+use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
 use crate::{error::CliError, global::GlobalOptions, output::Format};
@@ -21,11 +22,12 @@ const SPINNER_AFTER: Duration = Duration::from_millis(400);
 /// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
     global: GlobalOptions,
+    spinners: MultiProgress,
 }
 
 impl App {
     pub(crate) fn new(global: GlobalOptions) -> Self {
-        Self { global }
+        Self { global, spinners: MultiProgress::new() }
     }
 
     pub(crate) fn output(&self) -> Format {
@@ -77,7 +79,13 @@ impl App {
         domain: Option<DomainId>,
     ) -> Result<Client, CliError> {
         let timeout = Duration::from_secs(self.global.timeout);
-        Ok(Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?)
+        let client = Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?;
+        if self.output() == Format::Json {
+            // Scripts expect a single JSON object on stderr.
+            return Ok(client);
+        }
+        let spinners = self.spinners.clone();
+        Ok(client.on_retryable_failure(move |failure| warn_once(&spinners, failure, timeout)))
     }
 
     /// The domain id from `--domain-id`. If set, only open nodes of the domain get requests.
@@ -132,7 +140,7 @@ impl App {
 
     /// Starts a spinner on stderr. The spinner is hidden unless stderr is a terminal.
     pub(crate) fn spinner(&self, activity: &'static str) -> ProgressBar {
-        let spinner = ProgressBar::new_spinner().with_message(activity);
+        let spinner = self.spinners.add(ProgressBar::new_spinner()).with_message(activity);
         spinner.enable_steady_tick(Duration::from_millis(100));
         spinner
     }
@@ -156,4 +164,14 @@ impl App {
         };
         Ok(TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?)
     }
+}
+
+/// Prints the first failed attempt of the process, so that the user does not wait in silence.
+fn warn_once(spinners: &MultiProgress, failure: &EndpointFailure, timeout: Duration) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        let seconds = timeout.as_secs();
+        let warning = format!("warning: {failure}\nRetrying for up to {seconds} s (--timeout).");
+        let _ = spinners.suspend(|| writeln!(io::stderr(), "{warning}"));
+    });
 }

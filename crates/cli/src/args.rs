@@ -1,12 +1,12 @@
 //! The top level of the command line: the commands and their help texts.
 
-use clap::{Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use crate::{bench::BenchArgs, commands, dev::DevArgs, global::GlobalOptions, server::ServerArgs};
 
 /// A replicated key management service.
 #[derive(Debug, Parser)]
-#[command(name = "conclave", version, after_help = AFTER_HELP, subcommand_required = true)]
+#[command(name = "conclave", version, subcommand_required = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: GlobalOptions,
@@ -14,7 +14,38 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-const AFTER_HELP: &str = "\
+impl Cli {
+    /// Parses the arguments of the process. Exits after printing help or a usage error.
+    pub(crate) fn parse_or_exit() -> Self {
+        let command = hide_global_options(Self::command())
+            .after_help(format!("{OPTIONS_POINTER}\n\n{EXIT_CODES}"))
+            .mut_subcommand("options", |options| options.override_help(global_options_help()));
+        Self::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    }
+}
+
+/// The text of `conclave help options`.
+pub(crate) fn global_options_help() -> String {
+    GlobalOptions::augment_args(clap::Command::new("options"))
+        .disable_help_flag(true)
+        .next_line_help(true)
+        .help_template("Every command accepts these options.\n\n{all-args}")
+        .render_help()
+        .to_string()
+}
+
+/// Replaces the global options with [`OPTIONS_POINTER`] in the help of a whole command tree.
+fn hide_global_options(command: clap::Command) -> clap::Command {
+    command
+        .mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg })
+        .after_help(OPTIONS_POINTER)
+        .mut_subcommands(hide_global_options)
+}
+
+const OPTIONS_POINTER: &str =
+    "For endpoints, certificates, JSON output and timeouts, see `conclave help options`.";
+
+const EXIT_CODES: &str = "\
 Exit codes:
   0  success
   1  the service refused the request
@@ -59,6 +90,8 @@ pub(crate) enum Command {
     /// Encrypt up to 4096 bytes.
     Encrypt(commands::crypto::encrypt::EncryptArgs),
     /// Decrypt a ciphertext from `encrypt`, `re-encrypt` or `data-key`.
+    ///
+    /// The key is optional. If a key is given, ciphertexts of other keys are refused.
     Decrypt(commands::crypto::decrypt::DecryptArgs),
     /// Encrypt a ciphertext under another key or context, inside the cluster.
     ReEncrypt(commands::crypto::re_encrypt::ReEncryptArgs),
@@ -73,7 +106,11 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Audit(commands::audit::AuditCommand),
     /// Measure the throughput and latency of the cluster.
+    ///
+    /// Without a key, the command creates a key and schedules its deletion afterwards.
     Bench(BenchArgs),
     /// Print completions for a shell.
     Completions(commands::completions::CompletionsArgs),
+    /// Show the options that every command accepts.
+    Options,
 }

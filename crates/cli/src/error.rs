@@ -7,7 +7,7 @@ use std::{
 };
 
 use conclave_audit::Finding;
-use conclave_client::{ClientError, EndpointError};
+use conclave_client::{ClientError, EndpointError, ServiceError};
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
 use serde_json::json;
 use thiserror::Error;
@@ -104,7 +104,8 @@ impl CliError {
         }
     }
 
-    fn name(&self) -> &str {
+    /// A stable error name for scripts. A service error keeps the name from the service.
+    pub(crate) fn name(&self) -> &str {
         match self {
             Self::Client(error) => error.name(),
             Self::File { .. } | Self::PkiFile(_) | Self::Stdout(_) => "File",
@@ -126,19 +127,15 @@ impl CliError {
         }
     }
 
-    /// The next step for the user. AWS error texts cannot mention our commands.
-    fn hint(&self) -> Option<&'static str> {
-        match self.name() {
-            "AccessDeniedException" => Some(
-                "An operator can give the role that is missing: \
-                 conclave principal create NAME --role ROLE (roles: see --help there)",
-            ),
-            "NotFoundException" => Some("See what there is: conclave key list"),
-            "DisabledException" => Some("To use it again: conclave key enable KEY"),
-            "InvalidCiphertextException" => Some(
-                "The bytes were altered or made elsewhere, or the encryption context is another: \
-                 give each --context NAME=VALUE that it was encrypted with",
-            ),
+    /// The next step for the user, if the message names none.
+    fn hint(&self) -> Option<String> {
+        match self {
+            Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
+            Self::Client(ClientError::Unreachable { .. }) => Some(UNREACHABLE_HINT.to_owned()),
+            Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
+                "Encrypting, decrypting and signing are safe to repeat. After a command that changes \
+                 state, check the state, or repeat the command with --request-id {request_id}"
+            )),
             _ => None,
         }
     }
@@ -149,4 +146,36 @@ impl CliError {
             _ => None,
         }
     }
+}
+
+const UNREACHABLE_HINT: &str =
+    "Check CONCLAVE_ENDPOINTS, and that a majority of the nodes is running and unsealed.";
+
+/// The next step after an error from the service, whose AWS texts do not mention our commands.
+/// AWS uses one error name for several causes, so the hint also depends on the message.
+fn service_hint(ServiceError { name, message, .. }: &ServiceError) -> Option<&'static str> {
+    if message.contains("`conclave ") {
+        return None;
+    }
+    let subject = |text| message.starts_with(text);
+    Some(match name.as_str() {
+        "AccessDeniedException" if message.contains("not authorized to perform") => {
+            "An operator can look up your roles with `conclave principal list`, and change them \
+             with `conclave principal set-roles`."
+        }
+        "NotFoundException" if subject("Principal") => "See `conclave principal list`.",
+        "NotFoundException" if subject("Alias") => "See `conclave alias list`.",
+        "NotFoundException" if subject("Grant") => "See `conclave grant list KEY`.",
+        "NotFoundException" if subject("Key material") => "See `conclave key rotation list KEY`.",
+        "NotFoundException" if subject("Key") || subject("Invalid") => "See `conclave key list`.",
+        "AlreadyExistsException" if subject("Principal") => {
+            "To change the roles, use `conclave principal set-roles`."
+        }
+        "DisabledException" => "A key administrator can run `conclave key enable KEY`.",
+        "InvalidCiphertextException" => {
+            "The ciphertext is damaged or from another cluster, or the encryption context differs. \
+             Give each --context NAME=VALUE that was used to encrypt."
+        }
+        _ => return None,
+    })
 }

@@ -1,31 +1,97 @@
-//! How a command names a key.
+//! The naming of keys on the command line.
+//!
+//! Every command takes its key as a positional argument or as `--key`. The value is an id, an ARN,
+//! or an alias with or without `alias/`.
 
 use clap::Args;
 use conclave_client::Client;
-use conclave_proto::v1::DescribeKeyRequest;
+use conclave_proto::v1::{DescribeKeyRequest, KeyMetadata};
+use uuid::fmt::Hyphenated;
 
 use crate::{app::App, error::CliError};
 
-#[derive(Debug, Args)]
+const ALIAS_PREFIX: &str = "alias/";
+
+#[derive(Clone, Debug, Args)]
+#[group(required = true, multiple = false)]
 pub(crate) struct KeyArg {
-    /// The key: its id, ARN or alias (alias/NAME).
-    pub(crate) key: String,
+    /// The key: an id, an ARN, or an alias with or without `alias/`.
+    #[arg(value_parser = parse_key)]
+    key: Option<String>,
+    /// The same as the argument KEY.
+    #[arg(long = "key", value_name = "KEY", value_parser = parse_key)]
+    key_option: Option<String>,
 }
 
-pub(crate) fn described(key_id: String) -> DescribeKeyRequest {
-    DescribeKeyRequest { key_id, ..DescribeKeyRequest::default() }
+impl KeyArg {
+    /// The key's name in the form that the service accepts.
+    pub(crate) fn name(self) -> String {
+        self.key.or(self.key_option).expect("clap requires one argument of the group")
+    }
+
+    /// The key's id or ARN, for operations that accept no alias.
+    pub(crate) async fn resolve(self, app: &App, client: &Client) -> Result<String, CliError> {
+        resolve_alias(app, client, self.name()).await
+    }
 }
 
-/// A key is changed by its id alone: the service takes no alias then, so it is asked for the key first.
-pub(crate) async fn resolve_alias(
-    app: &App,
-    client: &Client,
-    key: String,
-) -> Result<String, CliError> {
-    if !key.contains("alias/") {
+#[derive(Clone, Debug, Args)]
+#[group(id = "any_key", multiple = false)]
+pub(crate) struct OptionalKeyArg {
+    /// The key: an id, an ARN, or an alias with or without `alias/`.
+    #[arg(value_parser = parse_key)]
+    key: Option<String>,
+    /// The same as the argument KEY.
+    #[arg(long = "key", value_name = "KEY", value_parser = parse_key)]
+    key_option: Option<String>,
+}
+
+impl OptionalKeyArg {
+    /// The key's name in the form that the service accepts.
+    pub(crate) fn name(self) -> Option<String> {
+        self.key.or(self.key_option)
+    }
+
+    /// The key's id or ARN. Empty without a key, like an absent field of a request.
+    pub(crate) async fn resolve(self, app: &App, client: &Client) -> Result<String, CliError> {
+        resolve_alias(app, client, self.name().unwrap_or_default()).await
+    }
+}
+
+/// Parses the name of a key. Any text except an id or an ARN is an alias.
+pub(crate) fn parse_key(text: &str) -> Result<String, String> {
+    if text.starts_with("arn:") || text.parse::<Hyphenated>().is_ok() {
+        return Ok(text.to_owned());
+    }
+    parse_alias(text).map_err(|_| "not a key id, ARN or alias; name files with --in".to_owned())
+}
+
+/// Adds `alias/` if the prefix is missing. The service validates the complete name.
+pub(crate) fn parse_alias(text: &str) -> Result<String, String> {
+    if is_alias(text) {
+        return Ok(text.to_owned());
+    }
+    // Catches a file name in the place of a key, before the command waits for standard input.
+    if text.is_empty() || !text.chars().all(|c| c.is_ascii_alphanumeric() || "/_-".contains(c)) {
+        return Err("an alias consists of letters, digits, '/', '_' and '-'".to_owned());
+    }
+    Ok(format!("{ALIAS_PREFIX}{text}"))
+}
+
+/// Whether `key` is an alias with its prefix, or the ARN of an alias.
+pub(crate) fn is_alias(key: &str) -> bool {
+    key.starts_with(ALIAS_PREFIX) || key.contains(":alias/")
+}
+
+pub(crate) async fn describe_key(client: &Client, key: &str) -> Result<KeyMetadata, CliError> {
+    let request = DescribeKeyRequest { key_id: key.to_owned(), ..Default::default() };
+    let reply = client.describe_key(request).await?;
+    reply.value.key_metadata.ok_or(CliError::Protocol("the key is missing"))
+}
+
+async fn resolve_alias(app: &App, client: &Client, key: String) -> Result<String, CliError> {
+    if !is_alias(&key) {
         return Ok(key);
     }
-    let reply = app.wait("waiting for the cluster", client.describe_key(described(key))).await?;
-    let metadata = reply.value.key_metadata.ok_or(CliError::Protocol("the key is missing"))?;
-    Ok(metadata.arn)
+    Ok(app.wait("resolving the alias", describe_key(client, &key)).await?.arn)
 }

@@ -21,7 +21,7 @@ mod values;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use conclave_memory::Confinement;
 
 use crate::{
@@ -34,7 +34,7 @@ use crate::{
 static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::parse_or_exit();
     let app = App::new(cli.global);
     let done = match cli.command {
         // Both commands build their own runtime. `dev` returns the exit code of `--exec`.
@@ -79,5 +79,8 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Audit(command) => commands::audit::run(app, command).await,
         Command::Bench(args) => bench::run(app, &args).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),
+        Command::Options => {
+            files::write_output(None, args::global_options_help().as_bytes(), files::PUBLIC)
+        }
     }
 }

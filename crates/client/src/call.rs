@@ -26,7 +26,7 @@ use crate::{
     channel::{AttemptChannel, SendGate},
     connect::{ConnectError, Link, NodeRequirements, Tls, link, node_name},
     endpoint::Endpoint,
-    error::ClientError,
+    error::{ClientError, EndpointFailure},
     reply::Reply,
     request_id::RequestId,
     retry::{CallKind, RetryState},
@@ -57,7 +57,10 @@ pub struct Client {
     timeout: Duration,
     allow_sealed: bool,
     pub(crate) only_open: bool,
+    on_failure: Option<FailureObserver>,
 }
+
+type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
 
 struct Node {
     endpoint: Endpoint,
@@ -103,6 +106,7 @@ impl Client {
             timeout: config.timeout,
             allow_sealed: false,
             only_open: false,
+            on_failure: None,
         })
     }
 
@@ -159,6 +163,15 @@ impl Client {
     /// Returns a client that also accepts sealed nodes.
     pub(crate) fn allow_sealed(&self) -> Self {
         Self { allow_sealed: true, ..self.clone() }
+    }
+
+    /// Returns a client that reports each retryable failure to `observer` at once. Otherwise, the
+    /// caller learns about failures only when the call gives up.
+    pub fn on_retryable_failure(
+        &self,
+        observer: impl Fn(&EndpointFailure) + Send + Sync + 'static,
+    ) -> Self {
+        Self { on_failure: Some(Arc::new(observer)), ..self.clone() }
     }
 
     /// Returns a client with a different timeout.
@@ -252,6 +265,12 @@ impl Client {
         loop {
             let (node, result) = open.next().await?;
             retries.open.retain(|other| *other != node);
+            if let (Some(observer), Err(AttemptError::Retry(failed))) = (&self.on_failure, &result)
+                && self.pinned.is_none()
+                && !failed.permanent
+            {
+                observer(&failed.failure);
+            }
             if let Some(decided) = retries.decide(&self.nodes.list[node].endpoint, result) {
                 self.nodes.preferred.store(node, Ordering::Relaxed);
                 return Some(decided);

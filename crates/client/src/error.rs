@@ -18,8 +18,7 @@ pub enum ClientError {
     Refused(Box<ServiceError>),
     /// The request was sent, but no node reported the outcome.
     #[error(
-        "the outcome of request {request_id} is unknown after {:.1} s ({}); the request may still be \
-         applied: check the affected state, or repeat the request with the same request id",
+        "the outcome of request {request_id} is unknown after {:.1} s ({}); the request may still be applied",
         after.as_secs_f64(), list(failures)
     )]
     OutcomeUnknown {
@@ -32,7 +31,7 @@ pub enum ClientError {
     },
     /// No node accepted the request, so nothing was changed.
     #[error(
-        "no node accepted the request within {:.1} s: {}; see `conclave status`",
+        "no node accepted the request within {:.1} s: {}",
         after.as_secs_f64(), list(failures)
     )]
     Unreachable {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, ValueEnum};
 
 use super::operation::Operation;
+use crate::key_arg::OptionalKeyArg;
 
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BenchArgs {
@@ -23,8 +24,8 @@ pub(crate) struct BenchArgs {
     /// Bytes of plaintext.
     #[arg(long, default_value_t = 1024, value_parser = clap::value_parser!(u16).range(0..=4096))]
     pub(crate) size: u16,
-    #[arg(long)]
-    pub(crate) key: Option<String>,
+    #[command(flatten)]
+    pub(crate) key: OptionalKeyArg,
     /// Also measure the disk and an echo server. PROGRAM is the path of `conclave-echo`.
     #[arg(long, value_name = "PROGRAM")]
     pub(crate) compare: Option<PathBuf>,

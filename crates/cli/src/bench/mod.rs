@@ -23,7 +23,7 @@ use crate::error::CliError;
 /// Runs the measurements and prints the report.
 pub(crate) async fn run(app: &App, args: &BenchArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let given_key = args.key.clone();
+    let given_key = args.key.clone().name();
     let is_temporary_key = given_key.is_none();
     let key_id = match given_key {
         Some(key) => key,

@@ -7,10 +7,10 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::key_arg::resolve_alias;
 use crate::{
     app::App,
     error::CliError,
+    key_arg::{KeyArg, OptionalKeyArg, parse_alias},
     output::{printable, table, with_meta},
     time::utc,
 };
@@ -21,15 +21,17 @@ const PAGE_MAX: i32 = 100;
 #[derive(Debug, Subcommand)]
 pub(crate) enum AliasCommand {
     /// Create an alias for a key.
+    #[command(override_usage = "conclave alias create <ALIAS> <KEY|--key <KEY>>")]
     Create(AliasTargetArgs),
     /// Point an alias to another key of the same type. Takes effect on all nodes at once.
+    #[command(override_usage = "conclave alias update <ALIAS> <KEY|--key <KEY>>")]
     Update(AliasTargetArgs),
     /// Delete an alias. The key does not change.
     Delete(AliasArg),
     /// List all aliases, or the aliases of one key.
     List {
-        #[arg(long)]
-        key: Option<String>,
+        #[command(flatten)]
+        key: OptionalKeyArg,
     },
 }
 
@@ -37,14 +39,14 @@ pub(crate) enum AliasCommand {
 pub(crate) struct AliasTargetArgs {
     #[command(flatten)]
     alias: AliasArg,
-    #[arg(long)]
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct AliasArg {
     /// The alias, with or without `alias/`.
-    #[arg(value_name = "alias/NAME")]
+    #[arg(value_parser = parse_alias)]
     alias: String,
 }
 
@@ -52,7 +54,7 @@ pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError
     let client = app.client()?;
     match command {
         AliasCommand::Create(AliasTargetArgs { alias: AliasArg { alias }, key }) => {
-            let target_key_id = resolve_alias(app, &client, key).await?;
+            let target_key_id = key.resolve(app, &client).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
             let message = format!("{alias} points to {target_key_id}");
             let call = client.create_alias(CreateAliasRequest { alias_name: alias, target_key_id });
@@ -60,7 +62,7 @@ pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError
             show(app, with_meta(json, &reply), &message)
         }
         AliasCommand::Update(AliasTargetArgs { alias: AliasArg { alias }, key }) => {
-            let target_key_id = resolve_alias(app, &client, key).await?;
+            let target_key_id = key.resolve(app, &client).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
             let message = format!("{alias} now points to {target_key_id}");
             let call = client.update_alias(UpdateAliasRequest { alias_name: alias, target_key_id });
@@ -77,11 +79,8 @@ pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError
     }
 }
 
-async fn list(app: &App, client: &Client, key: Option<String>) -> Result<(), CliError> {
-    let key_id = match key {
-        Some(key) => resolve_alias(app, client, key).await?,
-        None => String::new(),
-    };
+async fn list(app: &App, client: &Client, key: OptionalKeyArg) -> Result<(), CliError> {
+    let key_id = key.resolve(app, client).await?;
     let mut aliases: Vec<AliasListEntry> = Vec::new();
     let mut marker = String::new();
     let read_index = loop {

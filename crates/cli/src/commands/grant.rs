@@ -8,10 +8,10 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::key_arg::resolve_alias;
 use crate::{
     app::App,
     error::CliError,
+    key_arg::{KeyArg, OptionalKeyArg},
     output::{lines, or_dash, table, with_meta},
     time::utc,
     values::{Pair, context},
@@ -26,36 +26,41 @@ pub(crate) enum GrantCommand {
     Create(CreateArgs),
     /// List the grants of a key, or the grants that a principal may retire.
     List {
-        #[arg(required_unless_present = "retirable_by", conflicts_with = "retirable_by")]
-        key: Option<String>,
+        #[command(flatten)]
+        key: OptionalKeyArg,
         /// Only grants for this grantee.
         #[arg(long, value_name = "PRINCIPAL", conflicts_with = "retirable_by")]
         grantee: Option<String>,
         /// List the grants that this principal may retire, across all keys.
         #[arg(long, value_name = "PRINCIPAL")]
+        #[arg(required_unless_present = "any_key", conflicts_with = "any_key")]
         retirable_by: Option<String>,
     },
     /// Retire a grant, as its retiring principal or grantee.
     Retire {
         /// The grant token from `grant create`, instead of a key and --grant.
-        #[arg(long, conflicts_with_all = ["key", "grant"])]
+        #[arg(long, conflicts_with_all = ["any_key", "grant"])]
         token: Option<String>,
-        #[arg(required_unless_present = "token", requires = "grant")]
-        key: Option<String>,
+        #[command(flatten)]
+        key: OptionalKeyArg,
         /// The grant's id.
+        #[arg(long, value_name = "ID", required_unless_present = "token", requires = "any_key")]
         grant: Option<String>,
     },
     /// Revoke a grant, as a key administrator.
     Revoke {
-        key: String,
+        #[command(flatten)]
+        key: KeyArg,
         /// The grant's id.
+        #[arg(long, value_name = "ID")]
         grant: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
     /// The name or ARN of the principal that receives the grant.
     #[arg(long, value_name = "PRINCIPAL")]
     grantee: String,
@@ -84,14 +89,11 @@ pub(crate) async fn run(app: &App, command: GrantCommand) -> Result<(), CliError
             list_retirable(app, &client, principal).await
         }
         GrantCommand::List { key, grantee, retirable_by: None } => {
-            let key_id = resolve_alias(app, &client, key.unwrap_or_default()).await?;
+            let key_id = key.resolve(app, &client).await?;
             list(app, &client, key_id, grantee.unwrap_or_default()).await
         }
         GrantCommand::Retire { token, key, grant } => {
-            let key_id = match key {
-                Some(key) => resolve_alias(app, &client, key).await?,
-                None => String::new(),
-            };
+            let key_id = key.resolve(app, &client).await?;
             let request = RetireGrantRequest {
                 grant_token: token.unwrap_or_default(),
                 key_id,
@@ -102,7 +104,7 @@ pub(crate) async fn run(app: &App, command: GrantCommand) -> Result<(), CliError
             app.show(&with_meta(json!({}), &reply), |out| writeln!(out, "the grant is retired"))
         }
         GrantCommand::Revoke { key, grant } => {
-            let key_id = resolve_alias(app, &client, key).await?;
+            let key_id = key.resolve(app, &client).await?;
             let request = RevokeGrantRequest { key_id, grant_id: grant, dry_run: false };
             let reply = app.wait("revoking", client.revoke_grant(request)).await?;
             app.show(&with_meta(json!({}), &reply), |out| writeln!(out, "the grant is revoked"))
@@ -117,7 +119,7 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
         source_arn: None,
     };
     let request = CreateGrantRequest {
-        key_id: resolve_alias(app, client, args.key).await?,
+        key_id: args.key.resolve(app, client).await?,
         grantee_principal: args.grantee,
         retiring_principal: args.retiring.unwrap_or_default(),
         operations: args.operations,

@@ -43,6 +43,7 @@ pub(crate) enum PkiCommand {
     /// Show the contents of a certificate file, without verification.
     Inspect {
         /// A PEM file.
+        #[arg(long = "in", value_name = "FILE")]
         file: PathBuf,
     },
 }
@@ -87,7 +88,7 @@ pub(crate) struct IssueArgs {
 #[derive(Debug, Args)]
 pub(crate) struct BundleArgs {
     /// The ca.pem of a CA; repeat for each CA.
-    #[arg(required = true, value_name = "FILE")]
+    #[arg(long = "in", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
     /// The file to write. An existing file is replaced atomically.
     #[arg(long, value_name = "FILE")]

@@ -187,7 +187,8 @@ impl Layout {
         write_public(&self.staging.join("cluster.json"), cluster.as_bytes())?;
         let mut env = String::new();
         for (key, value) in self.environment() {
-            let _ = writeln!(env, "{key}={value}");
+            let escaped = value.replace('\'', r"'\''");
+            let _ = writeln!(env, "export {key}='{escaped}'");
         }
         write_public(&self.staging.join("env"), env.as_bytes())?;
         for name in ["pki", "operator-shares", "env", "cluster.json"] {

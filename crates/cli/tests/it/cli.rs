@@ -13,6 +13,8 @@ use prost::Message;
 use serde_json::Value;
 use tonic::Code;
 
+const KEY_ID: &str = "92a95ed3-b7e6-4864-8657-2298c70d414a";
+
 #[test]
 fn pki_writes_a_working_authority_and_overwrites_nothing() {
     let world = World::alone();
@@ -21,7 +23,7 @@ fn pki_writes_a_working_authority_and_overwrites_nothing() {
     Authority::load(&pem, &fs::read_to_string(&key).unwrap()).unwrap();
     assert_eq!((mode(&key), mode(&world.path("pki/ops.key"))), (0o600, 0o600));
 
-    let node = world.json(&["pki", "inspect", "pki/n1.pem"]);
+    let node = world.json(&["pki", "inspect", "--in", "pki/n1.pem"]);
     let node = &node["certificates"][0];
     assert_eq!(node["identity"], "spiffe://test/node/n1");
     assert_eq!(node["hosts"], serde_json::json!(["127.0.0.1"]));
@@ -37,7 +39,7 @@ fn pki_writes_a_working_authority_and_overwrites_nothing() {
 fn each_failure_has_its_exit_code() {
     let alone = World::alone();
     alone.fails(2, &["key", "create", "--tag", "nonsense"]);
-    alone.fails(2, &["pki", "inspect", "nothing.pem"]);
+    alone.fails(2, &["pki", "inspect", "--in", "nothing.pem"]);
     let error = alone.fails(2, &["audit", "verify", "--in", "x"]);
     assert!(error.contains("CONCLAVE_AUDIT_KEY"), "{error}");
     let error = alone.fails(3, &["status", "--timeout", "1", "--output", "json"]);
@@ -54,9 +56,9 @@ fn each_failure_has_its_exit_code() {
     assert_eq!(error["error"]["request_id"], "mine");
 
     let silent = World::with_node(|_| Answer::Silence);
-    silent.fails(4, &["key", "disable", "a", "--timeout", "1"]);
+    silent.fails(4, &["key", "disable", KEY_ID, "--timeout", "1"]);
     let sealed = World::with_node(|_| Answer::Error(Code::Unavailable, "KMSInternalException", ""));
-    sealed.fails(3, &["key", "disable", "a", "--timeout", "5"]);
+    sealed.fails(3, &["key", "disable", KEY_ID, "--timeout", "5"]);
 }
 
 #[test]
@@ -83,7 +85,7 @@ fn bytes_go_in_and_out_as_they_are() {
         }
     });
     let mut child = world
-        .command(&["encrypt", "--key", "k", "--context", "app=a=b"])
+        .command(&["encrypt", "--key", KEY_ID, "--context", "app=a=b"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -92,9 +94,9 @@ fn bytes_go_in_and_out_as_they_are() {
     assert_eq!(child.wait_with_output().unwrap().stdout, b"ba\xff\x00");
 
     fs::write(world.path("plain"), b"abc").unwrap();
-    let args = ["encrypt", "--key", "k", "--context", "app=a=b", "--in", "plain"];
+    let args = ["encrypt", "--key", KEY_ID, "--context", "app=a=b", "--in", "plain"];
     let json = world.json(&args);
-    assert_eq!((&json["ciphertext"], &json["key_id"]), (&"Y2Jh".into(), &"k".into()));
+    assert_eq!((&json["ciphertext"], &json["key_id"]), (&"Y2Jh".into(), &KEY_ID.into()));
     assert_eq!(json["revision"], "eu:42:7");
     world.ok(&[&args[..], &["--out", "sealed"]].concat());
     world.ok(&["decrypt", "--in", "sealed", "--out", "again"]);
@@ -102,7 +104,7 @@ fn bytes_go_in_and_out_as_they_are() {
     assert_eq!(mode(&world.path("again")), 0o600);
 
     fs::write(world.path("large"), [0; 4097]).unwrap();
-    let error = world.fails(2, &["encrypt", "--key", "k", "--in", "large"]);
+    let error = world.fails(2, &["encrypt", "--key", KEY_ID, "--in", "large"]);
     assert!(error.contains("data-key"), "{error}");
 }
 
@@ -127,8 +129,8 @@ fn lists_follow_their_pages() {
         let keys = json["keys"].as_array().unwrap().clone();
         keys.iter().map(|key| key["key_id"].as_str().unwrap().to_owned()).collect()
     };
-    assert_eq!(ids(world.json(&["key", "list"])), ["a", "b", "c"]);
-    assert_eq!(ids(world.json(&["key", "list", "--limit", "1"])), ["a"]);
+    assert_eq!(ids(world.json(&["key", "list", "--ids-only"])), ["a", "b", "c"]);
+    assert_eq!(ids(world.json(&["key", "list", "--ids-only", "--limit", "1"])), ["a"]);
 }
 
 /// Also checks that aliases are resolved before a change, and listed in alphabetical order.
@@ -190,17 +192,21 @@ fn aliases_tags_and_descriptions_reach_the_named_key() {
     let moved = world.json(&["alias", "update", "alias/a", "--key", "alias/old"]);
     assert_eq!((&moved["alias"], &moved["key_id"]), (&"alias/a".into(), &"arn".into()));
     assert_eq!(moved["revision"], "eu:42:7");
-    let listed = world.json(&["alias", "list", "--key", "k"]);
+    let listed = world.json(&["alias", "list", "--key", KEY_ID]);
     let names: Vec<_> =
         listed["aliases"].as_array().unwrap().iter().map(|it| &it["alias"]).collect();
     assert_eq!(names, ["alias/a", "alias/b", "alias/c"]);
-    assert_eq!(listed["aliases"][0]["key_id"], "k");
-    let tagged = world.json(&["key", "tag", "k", "a=1", "b=x=y"]);
+    assert_eq!(listed["aliases"][0]["key_id"], KEY_ID);
+    let tagged = world.json(&["key", "tag", KEY_ID, "--tag", "a=1", "--tag", "b=x=y"]);
     assert_eq!(tagged["tags"][0], serde_json::json!({ "key": "a", "value": "1" }));
-    assert_eq!(world.json(&["key", "untag", "k", "a", "b"])["removed"][1], "b");
-    let described = world.json(&["key", "update-description", "k", "what it is for"]);
-    assert_eq!(described["key_id"], "k");
-    world.fails(2, &["key", "tag", "k"]);
+    assert_eq!(
+        world.json(&["key", "untag", KEY_ID, "--tag", "a", "--tag", "b"])["removed"][1],
+        "b"
+    );
+    let described =
+        world.json(&["key", "update-description", KEY_ID, "--description", "what it is for"]);
+    assert_eq!(described["key_id"], KEY_ID);
+    world.fails(2, &["key", "tag", KEY_ID]);
     world.fails(2, &["alias", "create", "alias/a"]);
 }
 

@@ -98,7 +98,7 @@ fn ready_is_said_only_when_everything_is_in_place() {
     let cluster: Value =
         serde_json::from_slice(&fs::read(dir.join("cluster.json")).unwrap()).unwrap();
     assert_eq!(cluster["cluster"], "dev");
-    let env = fs::read_to_string(dir.join("env")).unwrap();
+    let env = fs::read_to_string(dir.join("env")).unwrap().replace("export ", "").replace('\'', "");
     let env: Vec<(&str, &str)> = env.lines().map(|line| line.split_once('=').unwrap()).collect();
     assert!(env.iter().all(|(_, value)| !value.is_empty()), "{env:?}");
     assert_eq!(fs::read_dir(dir.join("operator-shares")).unwrap().count(), 5);

@@ -41,7 +41,7 @@ impl Imported {
     }
 
     fn import(&self, cluster: &Cluster, expires: Option<&str>) -> Result<(), String> {
-        let mut args = vec!["import", &self.id, self.material.to_str().unwrap()];
+        let mut args = vec!["import", &self.id, "--in", self.material.to_str().unwrap()];
         args.extend(expires.iter().flat_map(|expires| ["--expires", expires]));
         key(cluster, &args).map(drop)
     }
@@ -50,7 +50,8 @@ impl Imported {
     fn assert_other_material_is_refused(&self, cluster: &Cluster) {
         let other = cluster.dir.path().join("other");
         fs::write(&other, [0xAB; 32]).unwrap();
-        let refused = key(cluster, &["import", &self.id, other.to_str().unwrap()]).unwrap_err();
+        let refused =
+            key(cluster, &["import", &self.id, "--in", other.to_str().unwrap()]).unwrap_err();
         assert!(refused.contains("IncorrectKeyMaterialException"), "{refused}");
     }
 

@@ -58,3 +58,4 @@ mod tls;
 mod tls_crowd;
 mod tls_resets;
 mod tls_rotation;
+mod usability;

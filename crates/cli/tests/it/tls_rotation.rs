@@ -212,7 +212,7 @@ fn bundle(pkis: &[&Path], out: &Path) {
     let mut command = conclave();
     command.args(["--output", "json", "pki", "bundle"]);
     pkis.iter().for_each(|pki| {
-        command.arg(pki.join("ca.pem"));
+        command.arg("--in").arg(pki.join("ca.pem"));
     });
     let made: Value = json(command.arg("--out").arg(out)).unwrap();
     assert_eq!(made["certificates"].as_array().unwrap().len(), pkis.len());

@@ -1,23 +1,27 @@
 //! `conclave audit list`: searches the audit log.
 
-use std::time::SystemTime;
+use std::{collections::BTreeMap, time::SystemTime};
 
 use clap::{Args, ValueEnum};
+use conclave_client::Client;
 use conclave_proto::{
     audit::{Entry, Outcome, Pair},
-    v1::{ListAuditRequest, ListAuditResponse},
+    v1::{GetKeyTombstoneRequest, ListAuditRequest, ListAuditResponse},
 };
 use serde_json::{Value, json};
 
 use crate::{
     app::App,
     error::CliError,
-    output::{or_dash, table},
+    key_arg::{OptionalKeyArg, describe_key, is_alias},
+    output::{Format, or_dash, table},
     time::{PastTime, utc},
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
+    #[command(flatten)]
+    key: OptionalKeyArg,
     /// Only entries of this principal.
     #[arg(long, value_name = "NAME")]
     principal: Option<String>,
@@ -25,7 +29,7 @@ pub(crate) struct ListArgs {
     #[arg(long)]
     action: Option<String>,
     /// Only entries with exactly this text under RESOURCES, such as n1 or principal/alice.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "any_key")]
     resource: Option<String>,
     /// Only entries with this outcome.
     #[arg(long, value_enum)]
@@ -62,26 +66,29 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
     let now = SystemTime::now();
     let request = ListAuditRequest {
         first: 0,
-        limit: args.limit,
+        // The extra entry reveals whether more entries match.
+        limit: args.limit + 1,
         principal: args.principal.unwrap_or_default(),
         action: args.action.unwrap_or_default(),
-        resource: args.resource.unwrap_or_default(),
+        resource: String::new(),
         request_id: app.request_id_filter(),
         outcome: args.outcome.map(|outcome| outcome.name().to_owned()).unwrap_or_default(),
         since_ms: args.since.map_or(0, |since| since.ms(now)),
         until_ms: args.until.map_or(0, |until| until.ms(now)),
         newest_first: true,
     };
-    // Here the global --request-id says what to look for, so this call takes an id of its own.
+    // `--request-id` is a search filter here, so the calls get random ids.
     let client = app.client_without_request_id()?;
-    let mut found = app.wait("reading the log", client.list_audit(request)).await?.value;
-    let mut items = Vec::new();
-    while let Some(item) = app.wait("reading the log", found.next()).await? {
-        items.push(item);
-    }
-    items.reverse();
+    let resources = match args.key.name() {
+        Some(key) => app.wait("looking up the key", key_resources(&client, key)).await?,
+        None => vec![args.resource.unwrap_or_default()],
+    };
+    let mut items = app.wait("reading the log", search(&client, &request, resources)).await?;
+    let excess = items.len().saturating_sub(args.limit as usize);
+    items.drain(..excess);
+    let truncated = excess > 0;
     let entries: Vec<Value> = items.iter().map(to_json).collect();
-    app.show(&json!({ "entries": entries }), |out| {
+    app.show(&json!({ "entries": entries, "truncated": truncated }), |out| {
         let header = [
             "INDEX",
             "TIME",
@@ -93,7 +100,48 @@ pub(super) async fn run(app: &App, args: ListArgs) -> Result<(), CliError> {
             "REQUEST ID",
         ];
         writeln!(out, "{}", table(header, items.iter().map(to_row)))
-    })
+    })?;
+    if truncated && app.output() == Format::Table {
+        app.print_note(&format!(
+            "More entries match; showing the newest {}. Raise --limit, or go back with --until.",
+            args.limit
+        ));
+    }
+    Ok(())
+}
+
+/// Returns the ARNs of a key and of its current aliases. A denied request is logged under the
+/// alias that the caller used, so the key's ARN alone would miss denials.
+async fn key_resources(client: &Client, key: String) -> Result<Vec<String>, CliError> {
+    let metadata = match describe_key(client, &key).await {
+        // The history of a key outlives the key.
+        Err(error) if error.name() == "NotFoundException" && !is_alias(&key) => {
+            let request = GetKeyTombstoneRequest { key_id: key };
+            return Ok(vec![client.get_key_tombstone(request).await?.value.key_id]);
+        }
+        result => result?,
+    };
+    let (prefix, _) = metadata.arn.rsplit_once(':').ok_or(CliError::Protocol("malformed ARN"))?;
+    let mut arns = vec![metadata.arn.clone()];
+    arns.extend(metadata.aliases.iter().map(|alias| format!("{prefix}:{alias}")));
+    Ok(arns)
+}
+
+/// Sends `request` once for each resource, and merges the entries in commit order.
+async fn search(
+    client: &Client,
+    request: &ListAuditRequest,
+    resources: Vec<String>,
+) -> Result<Vec<ListAuditResponse>, CliError> {
+    let mut by_index = BTreeMap::new();
+    for resource in resources {
+        let request = ListAuditRequest { resource, ..request.clone() };
+        let mut stream = client.list_audit(request).await?.value;
+        while let Some(item) = stream.next().await? {
+            by_index.insert(item.index, item);
+        }
+    }
+    Ok(by_index.into_values().collect())
 }
 
 fn to_row(item: &ListAuditResponse) -> [String; 8] {

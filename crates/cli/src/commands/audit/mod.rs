@@ -14,8 +14,8 @@ use crate::{app::App, error::CliError};
 pub(crate) enum AuditCommand {
     /// List the newest matching entries, in commit order.
     ///
-    /// With a key, lists only the entries about that key. With --request-id, lists only the entries
-    /// of that request.
+    /// With a key, lists only the entries about the key and its current aliases; the lookup of the
+    /// key adds a DescribeKey entry. With --request-id, lists only the entries of one request.
     List(list::ListArgs),
     /// Export the whole log to a file for offline verification.
     Export(export::ExportArgs),

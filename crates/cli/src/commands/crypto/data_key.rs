@@ -9,14 +9,15 @@ use zeroize::Zeroizing;
 use crate::{
     app::App,
     error::CliError,
+    key_arg::KeyArg,
     output::revision,
     values::{Pair, context},
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct DataKeyArgs {
-    #[arg(long)]
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
     /// The length of the data key.
     #[arg(long, default_value_t = 32, value_parser = clap::value_parser!(i32).range(1..=1024))]
     bytes: i32,
@@ -40,7 +41,7 @@ struct DataKey<'a> {
 
 pub(crate) async fn run(app: &App, args: DataKeyArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let (key, bytes, context) = (args.key, args.bytes, context(args.context));
+    let (key, bytes, context) = (args.key.name(), args.bytes, context(args.context));
     if args.without_plaintext {
         let request = GenerateDataKeyWithoutPlaintextRequest {
             key_id: key,

@@ -12,6 +12,7 @@ use crate::{
     app::App,
     error::CliError,
     files,
+    key_arg::OptionalKeyArg,
     output::{Format, revision},
     values::{Pair, context},
 };
@@ -22,8 +23,8 @@ pub(crate) const CIPHERTEXT_HINT: &str = "`conclave encrypt` produces no such ci
 
 #[derive(Debug, Args)]
 pub(crate) struct DecryptArgs {
-    #[arg(long)]
-    key: Option<String>,
+    #[command(flatten)]
+    key: OptionalKeyArg,
     /// A pair of the original encryption context; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     context: Vec<Pair>,
@@ -53,7 +54,7 @@ pub(crate) async fn run(app: &App, args: DecryptArgs) -> Result<(), CliError> {
     let request = DecryptRequest {
         ciphertext_blob: ciphertext.to_vec(),
         encryption_context: context(args.context),
-        key_id: args.key.unwrap_or_default(),
+        key_id: args.key.name().unwrap_or_default(),
         ..Default::default()
     };
     let mut reply = app.wait("decrypting", client.decrypt(request)).await?;

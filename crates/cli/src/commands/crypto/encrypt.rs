@@ -12,14 +12,15 @@ use crate::{
     app::App,
     error::CliError,
     files,
+    key_arg::KeyArg,
     output::{Format, with_meta},
     values::{Pair, context},
 };
 
 #[derive(Debug, Args)]
 pub(crate) struct EncryptArgs {
-    #[arg(long)]
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
     /// A pair of the encryption context, which must be given again to decrypt; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     context: Vec<Pair>,
@@ -37,7 +38,7 @@ pub(crate) async fn run(app: &App, args: EncryptArgs) -> Result<(), CliError> {
     let client = app.client()?;
     let mut plaintext = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
     let request = EncryptRequest {
-        key_id: args.key,
+        key_id: args.key.name(),
         plaintext: std::mem::take(&mut *plaintext),
         encryption_context: context(args.context),
         ..Default::default()

@@ -13,6 +13,7 @@ use crate::{
     commands::crypto::decrypt::{CIPHERTEXT_BYTES_MAX, CIPHERTEXT_HINT},
     error::CliError,
     files,
+    key_arg::parse_key,
     output::{Format, with_meta},
     values::{Pair, context},
 };
@@ -20,7 +21,7 @@ use crate::{
 #[derive(Debug, Args)]
 pub(crate) struct ReEncryptArgs {
     /// The new key: an id, an ARN, or an alias with or without `alias/`.
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", value_parser = parse_key)]
     to: String,
     /// A pair of the original encryption context; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]

@@ -19,7 +19,7 @@ use crate::{
     app::App,
     error::CliError,
     files,
-    key_arg::resolve_alias,
+    key_arg::KeyArg,
     output::{lines, or_dash, with_meta},
     time::FutureTime,
 };
@@ -36,8 +36,10 @@ const WRAPPING_KEY: &str = "RSA_3072";
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
     /// The material: the raw bytes of a symmetric or HMAC key, or a private key as PKCS #8 DER.
+    #[arg(long = "in", value_name = "FILE")]
     file: PathBuf,
     /// The expiry of the material, at most 365 days ahead: 2027-01-01, 2027-01-01T12:00:00Z (UTC),
     /// or 12h, 30d from now. By default, the material never expires.
@@ -53,7 +55,8 @@ pub(crate) struct ImportArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct DeleteMaterialArgs {
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
     /// The id of the material to delete; the current material by default.
     #[arg(long, value_name = "ID")]
     material: Option<String>,
@@ -65,7 +68,7 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
     if material.is_empty() {
         return Err(CliError::Usage(format!("{} is empty; {HINT}", args.file.display())));
     }
-    let key_id = resolve_alias(app, &client, args.key).await?;
+    let key_id = args.key.resolve(app, &client).await?;
     let request = GetParametersForImportRequest {
         key_id: key_id.clone(),
         wrapping_algorithm: ALGORITHM.to_owned(),
@@ -98,7 +101,7 @@ pub(crate) async fn import(app: &App, args: ImportArgs) -> Result<(), CliError> 
 pub(crate) async fn delete(app: &App, args: DeleteMaterialArgs) -> Result<(), CliError> {
     let client = app.client()?;
     let request = DeleteImportedKeyMaterialRequest {
-        key_id: resolve_alias(app, &client, args.key).await?,
+        key_id: args.key.resolve(app, &client).await?,
         key_material_id: args.material.unwrap_or_default(),
     };
     let reply = app.wait("deleting", client.delete_imported_key_material(request)).await?;

@@ -2,6 +2,7 @@
 
 mod import;
 mod labels;
+mod list;
 mod policy;
 mod rotation;
 mod signing;
@@ -9,39 +10,32 @@ mod signing;
 use clap::{Args, Subcommand};
 use conclave_client::Reply;
 use conclave_proto::v1::{
-    CancelKeyDeletionRequest, CreateKeyRequest, DisableKeyRequest, EnableKeyRequest,
-    GetKeyTombstoneRequest, GetKeyTombstoneResponse, KeyChange, KeyListEntry, KeyMetadata,
-    ListKeysRequest, RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest,
+    CancelKeyDeletionRequest, CreateKeyRequest, DescribeKeyRequest, DisableKeyRequest,
+    EnableKeyRequest, GetKeyTombstoneRequest, GetKeyTombstoneResponse, KeyChange, KeyMetadata,
+    RotateKeyOnDemandRequest, ScheduleKeyDeletionRequest,
 };
 use serde_json::{Value, json};
 
 use self::import::{DeleteMaterialArgs, ImportArgs};
 use self::policy::KeyPolicyCommand;
-use crate::key_arg::{KeyArg, described, resolve_alias};
 
 use self::rotation::RotationCommand;
 use self::signing::{MacArgs, PublicKeyArgs, SignArgs, SignatureInput, SignatureOutput};
 use crate::{
     app::App,
     error::CliError,
-    output::{lines, or_dash, table, with_meta},
+    key_arg::{KeyArg, parse_alias},
+    output::{lines, or_dash, with_meta},
     time::utc,
     values::{Pair, tags},
 };
-
-/// The largest page that the service gives.
-const PAGE_MAX: i32 = 1000;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeyCommand {
     /// Create a key.
     Create(CreateArgs),
     /// List keys with their aliases, state and description.
-    List {
-        /// At most this many; by default all.
-        #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
-        limit: Option<u64>,
-    },
+    List(list::ListArgs),
     /// Show the details of a key.
     Describe(KeyArg),
     /// Enable a disabled key.
@@ -107,7 +101,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         key: KeyArg,
         /// A tag; repeat for several.
-        #[arg(value_name = "NAME=VALUE", required = true)]
+        #[arg(long = "tag", value_name = "NAME=VALUE", required = true)]
         tags: Vec<Pair>,
     },
     /// Remove tags from a key.
@@ -115,7 +109,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         key: KeyArg,
         /// The name of a tag; repeat for several.
-        #[arg(value_name = "NAME", required = true)]
+        #[arg(long = "tag", value_name = "NAME", required = true)]
         tags: Vec<String>,
     },
     /// List a key's tags.
@@ -125,7 +119,7 @@ pub(crate) enum KeyCommand {
         #[command(flatten)]
         key: KeyArg,
         /// The new description. An empty text removes the description.
-        #[arg(value_name = "TEXT")]
+        #[arg(long, value_name = "TEXT")]
         description: String,
     },
 }
@@ -133,7 +127,7 @@ pub(crate) enum KeyCommand {
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
     /// An alias for the key, with or without `alias/`.
-    #[arg(long, value_name = "alias/NAME")]
+    #[arg(long, value_parser = parse_alias)]
     alias: Option<String>,
     /// The AWS KMS key spec, such as RSA_2048 or HMAC_256; SYMMETRIC_DEFAULT by default.
     #[arg(long, value_name = "SPEC")]
@@ -168,34 +162,35 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
             let reply = app.wait("creating the key", client.create_key(request)).await?;
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
-        KeyCommand::List { limit } => list(app, limit).await,
-        KeyCommand::Describe(KeyArg { key }) => {
-            let call = client.describe_key(described(key));
+        KeyCommand::List(args) => list::run(app, &client, &args).await,
+        KeyCommand::Describe(key) => {
+            let request = DescribeKeyRequest { key_id: key.name(), ..Default::default() };
+            let call = client.describe_key(request);
             let reply = app.wait("waiting for the cluster", call).await?;
             show_metadata(app, &reply.map(|response| response.key_metadata))
         }
-        KeyCommand::Enable(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::Enable(key) => {
+            let key_id = key.resolve(app, &client).await?;
             let call = client.enable_key(EnableKeyRequest { key_id });
             let reply = app.wait("enabling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
-        KeyCommand::Disable(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::Disable(key) => {
+            let key_id = key.resolve(app, &client).await?;
             let call = client.disable_key(DisableKeyRequest { key_id });
             let reply = app.wait("disabling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
-        KeyCommand::Rotate(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::Rotate(key) => {
+            let key_id = key.resolve(app, &client).await?;
             let call = client.rotate_key_on_demand(RotateKeyOnDemandRequest { key_id });
             let reply = app.wait("rotating", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
         KeyCommand::Import(args) => import::import(app, args).await,
         KeyCommand::DeleteMaterial(args) => import::delete(app, args).await,
-        KeyCommand::ScheduleDeletion { key: KeyArg { key }, days } => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::ScheduleDeletion { key, days } => {
+            let key_id = key.resolve(app, &client).await?;
             let call = client.schedule_key_deletion(ScheduleKeyDeletionRequest {
                 key_id,
                 pending_window_in_days: Some(days),
@@ -203,14 +198,15 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
             let reply = app.wait("scheduling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
-        KeyCommand::CancelDeletion(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::CancelDeletion(key) => {
+            let key_id = key.resolve(app, &client).await?;
             let call = client.cancel_key_deletion(CancelKeyDeletionRequest { key_id });
             let reply = app.wait("cancelling", call).await?;
             show_change(app, &reply.map(|response| response.key))
         }
-        KeyCommand::Tombstone(KeyArg { key }) => {
-            let call = client.get_key_tombstone(GetKeyTombstoneRequest { key_id: key });
+        KeyCommand::Tombstone(key) => {
+            let key_id = key.resolve(app, &client).await?;
+            let call = client.get_key_tombstone(GetKeyTombstoneRequest { key_id });
             show_tombstone(app, &app.wait("waiting for the cluster", call).await?)
         }
         KeyCommand::Rotation(command) => rotation::run(app, command).await,
@@ -220,47 +216,23 @@ pub(crate) async fn run(app: &App, command: KeyCommand) -> Result<(), CliError> 
         KeyCommand::Mac { args, output } => signing::mac(app, args, output).await,
         KeyCommand::VerifyMac { args, input } => signing::verify_mac(app, args, input).await,
         KeyCommand::Policy(command) => policy::run(app, command).await,
-        KeyCommand::Tag { key: KeyArg { key }, tags } => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::Tag { key, tags } => {
+            let key_id = key.resolve(app, &client).await?;
             labels::tag(app, &client, key_id, tags).await
         }
-        KeyCommand::Untag { key: KeyArg { key }, tags } => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::Untag { key, tags } => {
+            let key_id = key.resolve(app, &client).await?;
             labels::untag(app, &client, key_id, tags).await
         }
-        KeyCommand::Tags(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::Tags(key) => {
+            let key_id = key.resolve(app, &client).await?;
             labels::list(app, &client, key_id).await
         }
-        KeyCommand::UpdateDescription { key: KeyArg { key }, description } => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyCommand::UpdateDescription { key, description } => {
+            let key_id = key.resolve(app, &client).await?;
             labels::update_description(app, &client, key_id, description).await
         }
     }
-}
-
-async fn list(app: &App, limit: Option<u64>) -> Result<(), CliError> {
-    let client = app.client()?;
-    let mut left = limit.unwrap_or(u64::MAX);
-    let mut keys: Vec<KeyListEntry> = Vec::new();
-    let mut marker = String::new();
-    let read_index = loop {
-        let limit = i32::try_from(left).unwrap_or(PAGE_MAX).min(PAGE_MAX);
-        let request = ListKeysRequest { limit: Some(limit), marker: std::mem::take(&mut marker) };
-        let page = app.wait("listing", client.list_keys(request)).await?.value;
-        left = left.saturating_sub(page.keys.len() as u64);
-        keys.extend(page.keys);
-        match page.next_marker {
-            Some(next) if left > 0 => marker = next,
-            _ => break page.read_index,
-        }
-    };
-    let listed: Vec<Value> =
-        keys.iter().map(|key| json!({ "key_id": key.key_id, "arn": key.key_arn })).collect();
-    app.show(&json!({ "keys": listed, "read_index": read_index }), |out| {
-        let rows = keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
-        writeln!(out, "{}", table(["KEY ID", "ARN"], rows))
-    })
 }
 
 fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), CliError> {

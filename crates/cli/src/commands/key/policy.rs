@@ -6,8 +6,7 @@ use clap::Subcommand;
 use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
 use serde_json::{Value, json};
 
-use crate::key_arg::{KeyArg, resolve_alias};
-use crate::{app::App, error::CliError, files::read_input, output::with_meta};
+use crate::{app::App, error::CliError, files::read_input, key_arg::KeyArg, output::with_meta};
 
 /// The same limit as in the service.
 const POLICY_BYTES_MAX: usize = 32 << 10;
@@ -21,7 +20,7 @@ pub(crate) enum KeyPolicyCommand {
         #[command(flatten)]
         key: KeyArg,
         /// The policy in AWS IAM JSON; standard input by default.
-        #[arg(long, value_name = "FILE")]
+        #[arg(long = "in", value_name = "FILE")]
         file: Option<PathBuf>,
         /// Accept a policy that forbids you to replace the policy again.
         #[arg(long)]
@@ -32,20 +31,20 @@ pub(crate) enum KeyPolicyCommand {
 pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        KeyPolicyCommand::Get(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        KeyPolicyCommand::Get(key) => {
+            let key_id = key.resolve(app, &client).await?;
             let request = GetKeyPolicyRequest { key_id, ..GetKeyPolicyRequest::default() };
             let reply = app.wait("waiting for the cluster", client.get_key_policy(request)).await?;
             let text = &reply.value.policy;
             let policy: Value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
             app.show(&with_meta(json!({ "policy": policy }), &reply), |out| writeln!(out, "{text}"))
         }
-        KeyPolicyCommand::Put { key: KeyArg { key }, file, bypass_lockout_check } => {
+        KeyPolicyCommand::Put { key, file, bypass_lockout_check } => {
             let hint = "shorten the policy";
             let bytes = read_input(file.as_deref(), POLICY_BYTES_MAX, hint)?;
             let policy = std::str::from_utf8(&bytes)
                 .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))?;
-            let key_id = resolve_alias(app, &client, key).await?;
+            let key_id = key.resolve(app, &client).await?;
             let request = PutKeyPolicyRequest {
                 key_id: key_id.clone(),
                 policy: policy.to_owned(),

@@ -7,10 +7,10 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use crate::key_arg::{KeyArg, resolve_alias};
 use crate::{
     app::App,
     error::CliError,
+    key_arg::KeyArg,
     output::{lines, or_dash, table, with_meta},
     time::utc,
 };
@@ -36,26 +36,26 @@ pub(crate) enum RotationCommand {
 pub(crate) async fn run(app: &App, command: RotationCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        RotationCommand::Enable { key: KeyArg { key }, days } => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        RotationCommand::Enable { key, days } => {
+            let key_id = key.resolve(app, &client).await?;
             let rotation_period_in_days = Some(days);
             let request =
                 EnableKeyRotationRequest { key_id: key_id.clone(), rotation_period_in_days };
             app.wait("turning rotation on", client.enable_key_rotation(request)).await?;
             status(app, key_id).await
         }
-        RotationCommand::Disable(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        RotationCommand::Disable(key) => {
+            let key_id = key.resolve(app, &client).await?;
             let request = DisableKeyRotationRequest { key_id: key_id.clone() };
             app.wait("turning rotation off", client.disable_key_rotation(request)).await?;
             status(app, key_id).await
         }
-        RotationCommand::Status(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        RotationCommand::Status(key) => {
+            let key_id = key.resolve(app, &client).await?;
             status(app, key_id).await
         }
-        RotationCommand::List(KeyArg { key }) => {
-            let key_id = resolve_alias(app, &client, key).await?;
+        RotationCommand::List(key) => {
+            let key_id = key.resolve(app, &client).await?;
             list(app, key_id).await
         }
     }

@@ -10,11 +10,11 @@ use conclave_proto::v1::{
 };
 use serde_json::json;
 
-use crate::key_arg::KeyArg;
 use crate::{
     app::App,
     error::CliError,
     files,
+    key_arg::KeyArg,
     output::{Format, with_meta},
 };
 
@@ -78,7 +78,7 @@ pub(crate) struct SignatureInput {
 
 pub(crate) async fn public_key(app: &App, args: PublicKeyArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let request = GetPublicKeyRequest { key_id: args.key.key, ..Default::default() };
+    let request = GetPublicKeyRequest { key_id: args.key.name(), ..Default::default() };
     let reply = app.wait("waiting for the cluster", client.get_public_key(request)).await?;
     let der = &reply.value.public_key;
     let written = if args.der {
@@ -103,7 +103,7 @@ pub(crate) async fn sign(
     let client = app.client()?;
     let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
     let request = SignRequest {
-        key_id: args.key.key,
+        key_id: args.key.name(),
         message: message.to_vec(),
         message_type: args.message_type,
         signing_algorithm: args.algorithm,
@@ -125,7 +125,7 @@ pub(crate) async fn verify(
     let signature =
         files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
     let request = VerifyRequest {
-        key_id: args.key.key,
+        key_id: args.key.name(),
         message: message.to_vec(),
         message_type: args.message_type,
         signing_algorithm: args.algorithm,
@@ -142,7 +142,7 @@ pub(crate) async fn mac(app: &App, args: MacArgs, output: SignatureOutput) -> Re
     let message =
         files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
     let request = GenerateMacRequest {
-        key_id: args.key.key,
+        key_id: args.key.name(),
         message: message.to_vec(),
         mac_algorithm: args.algorithm,
         ..Default::default()
@@ -163,7 +163,7 @@ pub(crate) async fn verify_mac(
         files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
     let mac = files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
     let request = VerifyMacRequest {
-        key_id: args.key.key,
+        key_id: args.key.name(),
         message: message.to_vec(),
         mac_algorithm: args.algorithm,
         mac: mac.to_vec(),

@@ -123,8 +123,8 @@ impl Cluster {
         let env = std::fs::read_to_string(dir.path().join("env"))
             .unwrap()
             .lines()
-            .map(|line| line.split_once('=').unwrap())
-            .map(|(k, v)| (k.to_owned(), v.to_owned()))
+            .map(|line| line.strip_prefix("export ").unwrap().split_once('=').unwrap())
+            .map(|(k, v)| (k.to_owned(), v.trim_matches('\'').to_owned()))
             .collect();
         let operator_shares = dir.path().join("operator-shares");
         let memory_dir = tempfile::tempdir_in("/dev/shm").unwrap();

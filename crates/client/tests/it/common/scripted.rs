@@ -31,6 +31,7 @@ impl Call {
 }
 
 /// The reaction of the node to a request.
+//> Answer ScriptedResponse
 pub(crate) enum Answer {
     /// Messages, one if the call is unary, and a revision.
     Messages(Vec<Vec<u8>>, &'static str),
@@ -50,6 +51,7 @@ impl Answer {
     }
 }
 
+//> AnswerFn ResponseFn
 pub(crate) type AnswerFn = Arc<dyn Fn(&Call) -> Answer + Send + Sync>;
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 

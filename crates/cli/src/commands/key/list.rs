@@ -1,0 +1,117 @@
+//! `conclave key list`. As in AWS KMS, ListKeys returns only ids, so the details of each key need
+//! a DescribeKey call.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use conclave_client::Client;
+use conclave_proto::v1::{KeyListEntry, KeyMetadata, ListKeysRequest};
+use futures::{StreamExt, stream};
+use serde_json::{Value, json};
+
+use crate::{
+    app::App,
+    error::CliError,
+    key_arg::describe_key,
+    output::{or_dash, table},
+};
+
+/// The largest page size that the service accepts.
+const PAGE_MAX: i32 = 1000;
+/// Each call waits for the commit of its audit entry, and concurrent calls share a commit.
+const CONCURRENT_CALLS: usize = 16;
+const DELAY_WHEN_THROTTLED: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Args)]
+pub(crate) struct ListArgs {
+    /// The maximum number of keys; all keys by default.
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    limit: Option<u64>,
+    /// Show only ids and ARNs. Saves one call and one audit entry per key.
+    #[arg(long)]
+    ids_only: bool,
+}
+
+pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(), CliError> {
+    let (keys, read_index) = app.wait("listing", list_ids(client, args.limit)).await?;
+    if args.ids_only {
+        let listed: Vec<Value> =
+            keys.iter().map(|key| json!({ "key_id": key.key_id, "arn": key.key_arn })).collect();
+        return app.show(&json!({ "keys": listed, "read_index": read_index }), |out| {
+            let rows = keys.iter().map(|key| [key.key_id.clone(), key.key_arn.clone()]);
+            writeln!(out, "{}", table(["KEY ID", "ARN"], rows))
+        });
+    }
+    let client = app.client_without_request_id()?;
+    let keys = app.wait("describing the keys", describe_all(&client, &keys)).await?;
+    let listed: Vec<Value> = keys.iter().map(to_json).collect();
+    app.show(&json!({ "keys": listed, "read_index": read_index }), |out| {
+        let header = ["KEY ID", "ALIASES", "STATE", "DESCRIPTION"];
+        writeln!(out, "{}", table(header, keys.iter().map(to_row)))
+    })
+}
+
+/// Returns the keys of all pages, and the read index of the last page.
+async fn list_ids(
+    client: &Client,
+    limit: Option<u64>,
+) -> Result<(Vec<KeyListEntry>, u64), CliError> {
+    let mut left = limit.unwrap_or(u64::MAX);
+    let mut keys = Vec::new();
+    let mut marker = String::new();
+    loop {
+        let limit = Some(i32::try_from(left).unwrap_or(PAGE_MAX).min(PAGE_MAX));
+        let page = client.list_keys(ListKeysRequest { limit, marker }).await?.value;
+        left = left.saturating_sub(page.keys.len() as u64);
+        keys.extend(page.keys);
+        match page.next_marker {
+            Some(next) if left > 0 => marker = next,
+            _ => return Ok((keys, page.read_index)),
+        }
+    }
+}
+
+async fn describe_all(
+    client: &Client,
+    keys: &[KeyListEntry],
+) -> Result<Vec<KeyMetadata>, CliError> {
+    let calls = keys.iter().map(|key| describe_with_retries(client, &key.key_id));
+    let mut results = stream::iter(calls).buffered(CONCURRENT_CALLS);
+    let mut described = Vec::new();
+    while let Some(result) = results.next().await {
+        match result {
+            // The key was destroyed after the listing.
+            Err(error) if error.name() == "NotFoundException" => {}
+            result => described.push(result?),
+        }
+    }
+    Ok(described)
+}
+
+/// Waits out throttling, because a long list can exceed the rate limit of the principal.
+async fn describe_with_retries(client: &Client, key_id: &str) -> Result<KeyMetadata, CliError> {
+    let deadline = Instant::now() + client.timeout();
+    loop {
+        match describe_key(client, key_id).await {
+            Err(error) if error.name() == "ThrottlingException" && Instant::now() < deadline => {
+                tokio::time::sleep(DELAY_WHEN_THROTTLED).await;
+            }
+            result => return result,
+        }
+    }
+}
+
+fn to_row(key: &KeyMetadata) -> [String; 4] {
+    let aliases = or_dash(&key.aliases.join(", "));
+    [key.key_id.clone(), aliases, key.key_state.clone(), or_dash(&key.description)]
+}
+
+fn to_json(key: &KeyMetadata) -> Value {
+    json!({
+        "key_id": key.key_id,
+        "arn": key.arn,
+        "aliases": key.aliases,
+        "state": key.key_state,
+        "description": key.description,
+    })
+}

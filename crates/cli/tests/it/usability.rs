@@ -1,0 +1,212 @@
+//! The conventions and hints that make the command line easy to learn.
+
+use std::fs;
+use std::io::{BufRead, BufReader};
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use conclave_proto::v1;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use crate::common::{Answer, World};
+use crate::harness::{Cluster, conclave, run};
+
+#[test]
+fn global_options_are_shown_once() {
+    for line in ["help options", "options"] {
+        let help = stdout(conclave(), line);
+        assert!(help.contains("--ca-cert") && help.contains("CONCLAVE_ENDPOINTS"), "{help}");
+    }
+    for (command, help) in help_texts("") {
+        assert!(!help.contains("--ca-cert"), "{command}: {help}");
+        assert!(help.contains("conclave help options"), "{command}: {help}");
+    }
+}
+
+#[test]
+fn every_command_names_a_key_in_the_same_ways() {
+    for (command, help) in help_texts("") {
+        let is_positional = section(&help, "Arguments:").any(|name| name.contains("KEY"));
+        assert_eq!(is_positional, help.contains("--key <KEY>"), "{command}: {help}");
+    }
+    let cluster = Cluster::start(1);
+    let call = |line: &str| call_json(cluster.cli(), line);
+    let key = call("key create --alias demo");
+    for name in names_of(&key) {
+        for form in [name.clone(), format!("--key {name}")] {
+            assert_eq!(call(&format!("key enable {form}"))["arn"], key["arn"]);
+            assert_eq!(call(&format!("data-key {form}"))["key_id"], key["arn"]);
+        }
+    }
+    assert_eq!(call("alias create second demo")["alias"], "alias/second");
+    for end in ["retire second", "retire --key second", "revoke second"] {
+        let grant = call("grant create --key demo --grantee dev --operation Encrypt");
+        call(&format!("grant {end} --grant {}", grant["grant_id"].as_str().unwrap()));
+    }
+    for line in ["grant list demo", "grant list --key demo", "grant list --retirable-by dev"] {
+        assert_eq!(call(line)["grants"], json!([]));
+    }
+    for line in ["key disable", "key disable demo --key second", "decrypt a --key b", "grant list"]
+    {
+        stderr(cluster.cli(), line, 2);
+    }
+}
+
+#[test]
+fn files_are_named_with_options() {
+    for (command, help) in help_texts("") {
+        assert!(!section(&help, "Arguments:").any(|name| name.contains("FILE")), "{command}");
+    }
+    for command in ["encrypt", "key import", "key policy put", "pki inspect", "pki bundle"] {
+        assert!(stdout(conclave(), &format!("{command} -h")).contains("--in <FILE>"), "{command}");
+    }
+    assert!(stderr(conclave(), "decrypt secret.enc", 2).contains("name files with --in"));
+}
+
+/// The list also survives throttling, and a key that is destroyed during the listing.
+#[test]
+fn key_list_shows_aliases_state_and_description() {
+    let throttle = AtomicBool::new(true);
+    let world = World::with_node(move |call| {
+        if call.path.ends_with("/ListKeys") {
+            let entry = |id: &str| v1::KeyListEntry { key_id: id.into(), key_arn: id.into() };
+            let keys = vec![entry("destroyed"), entry("k1")];
+            return Answer::of(&v1::ListKeysResponse { keys, ..Default::default() });
+        }
+        let key_id = call.decode::<v1::DescribeKeyRequest>().key_id;
+        if key_id == "destroyed" {
+            return Answer::Error(Code::NotFound, "NotFoundException", "");
+        }
+        if throttle.swap(false, Ordering::Relaxed) {
+            return Answer::Error(Code::ResourceExhausted, "ThrottlingException", "");
+        }
+        let key = v1::KeyMetadata {
+            key_id,
+            aliases: vec!["alias/demo".into()],
+            key_state: "Disabled".into(),
+            description: "invoices".into(),
+            ..Default::default()
+        };
+        Answer::of(&v1::DescribeKeyResponse { key_metadata: Some(key) })
+    });
+    let table = world.ok(&["key", "list"]);
+    let cells: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).collect();
+    assert_eq!(cells, ["k1", "alias/demo", "Disabled", "invoices"]);
+    assert_eq!(world.json(&["key", "list"])["keys"][0]["aliases"], json!(["alias/demo"]));
+}
+
+#[test]
+fn audit_list_takes_every_name_of_a_key_and_says_when_more_entries_match() {
+    let cluster = Cluster::start(1);
+    let key = call_json(cluster.cli(), "key create --alias demo");
+    for line in ["key create --alias other", "data-key other", "data-key demo"] {
+        stdout(cluster.cli(), line);
+    }
+    stderr(cluster.cli_as("operator"), "data-key demo", 1);
+
+    let auditor = || cluster.cli_as("auditor");
+    let list = "audit list --action GenerateDataKey";
+    for name in names_of(&key) {
+        let found = call_json(auditor(), &format!("{list} --key {name} --limit 2"));
+        let entries = found["entries"].as_array().unwrap();
+        let outcomes: Vec<_> = entries.iter().map(|entry| &entry["outcome"]).collect();
+        assert_eq!(outcomes, ["success", "denied"], "{name}");
+        assert_eq!(found["truncated"], false);
+    }
+    let newest = call_json(auditor(), &format!("{list} --key demo --limit 1"));
+    assert_eq!(newest["entries"][0]["outcome"], "denied");
+    assert_eq!(newest["truncated"], true);
+    assert!(stderr(auditor(), &format!("{list} --limit 2"), 0).contains("More entries match"));
+    assert_eq!(stderr(auditor(), &format!("{list} --limit 3"), 0), "");
+}
+
+#[test]
+fn audit_list_finds_a_destroyed_key() {
+    let world = World::with_node(|call| match call.path.rsplit('/').next().unwrap() {
+        "DescribeKey" => Answer::Error(Code::NotFound, "NotFoundException", ""),
+        "GetKeyTombstone" => {
+            Answer::of(&v1::GetKeyTombstoneResponse { key_id: "arn".into(), ..Default::default() })
+        }
+        _ => {
+            assert_eq!(call.decode::<v1::ListAuditRequest>().resource, "arn");
+            Answer::of(&v1::ListAuditResponse { index: 7, ..Default::default() })
+        }
+    });
+    let found = world.json(&["audit", "list", "--key", "92a95ed3-b7e6-4864-8657-2298c70d414a"]);
+    assert_eq!(found["entries"][0]["index"], 7);
+}
+
+#[test]
+fn the_first_failure_appears_while_the_command_still_retries() {
+    let world = World::alone();
+    let mut child = world.command(&["key", "list"]).stderr(Stdio::piped()).spawn().unwrap();
+    let mut line = String::new();
+    BufReader::new(child.stderr.as_mut().unwrap()).read_line(&mut line).unwrap();
+    child.kill().unwrap();
+    assert_eq!(child.wait().unwrap().code(), None, "the command had already given up");
+    assert!(line.starts_with(&format!("warning: {}: cannot connect", world.endpoint)), "{line}");
+}
+
+#[test]
+fn hints_name_the_command_that_helps() {
+    let cluster = Cluster::start(1);
+    for (principal, line, right, wrong) in [
+        ("operator", "key create", "principal set-roles", "principal create"),
+        ("dev", "principal create dev --role auditor", "principal set-roles", "principal create"),
+        ("dev", "principal remove dev", "another operator", "conclave principal"),
+        ("dev", "principal remove nobody", "principal list", "key list"),
+        ("dev", "alias delete missing", "alias list", "key list"),
+    ] {
+        let error = stderr(cluster.cli_as(principal), line, 1);
+        assert!(error.contains(right) && !error.contains(wrong), "{line}: {error}");
+    }
+    let error = stderr(cluster.cli(), "status --endpoints 127.0.0.1:1 --timeout 1", 3);
+    assert!(!error.contains("conclave status"), "{error}");
+}
+
+#[test]
+fn the_env_file_of_dev_works_with_a_plain_dot() {
+    let root = tempfile::tempdir().unwrap();
+    fs::write(root.path().join("script"), ". \"$1/env\" && conclave key create").unwrap();
+    let in_clean_shell = "env -i PATH=\"$PATH\" sh script \"$CONCLAVE_DEV_DIR\"";
+    let args = ["dev", "--nodes", "1", "--dir", "ann's $cluster", "--exec", in_clean_shell];
+    run(conclave().current_dir(root.path()).args(args));
+}
+
+fn stdout(mut command: Command, line: &str) -> String {
+    String::from_utf8(run(command.args(line.split_whitespace()))).unwrap()
+}
+
+fn stderr(mut command: Command, line: &str, exit_code: i32) -> String {
+    let output = command.args(line.split_whitespace()).output().unwrap();
+    assert_eq!(output.status.code(), Some(exit_code), "{line}: {output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+fn call_json(command: Command, line: &str) -> Value {
+    serde_json::from_str(&stdout(command, &format!("{line} --output json"))).unwrap()
+}
+
+/// All names of a key with the alias `demo`.
+fn names_of(key: &Value) -> [String; 5] {
+    let (id, arn) = (key["key_id"].as_str().unwrap(), key["arn"].as_str().unwrap());
+    let alias_arn = arn.replace(&format!("key/{id}"), "alias/demo");
+    [id, arn, "demo", "alias/demo", &alias_arn].map(str::to_owned)
+}
+
+/// The names and help texts of `command` and all its subcommands.
+fn help_texts(command: &str) -> Vec<(String, String)> {
+    let help = stdout(conclave(), &format!("{command} -h"));
+    let mut texts = vec![(command.to_owned(), help.clone())];
+    for name in section(&help, "Commands:").filter(|name| !["help", "options"].contains(name)) {
+        texts.extend(help_texts(&format!("{command} {name}")));
+    }
+    texts
+}
+
+/// The first word of each line under a heading of a help text.
+fn section<'a>(help: &'a str, heading: &'a str) -> impl Iterator<Item = &'a str> {
+    let lines = help.lines().skip_while(move |line| *line != heading).skip(1);
+    lines.map_while(|line| line.split_whitespace().next())
+}
