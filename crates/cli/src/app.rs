@@ -1,31 +1,33 @@
-//! What every command needs: a client when it calls the cluster, and a place to print.
+//! The services that all commands share: clients for the cluster, and output.
 
 use std::{
     future::Future,
     io::{self, Write},
     path::PathBuf,
+    sync::Once,
     time::{Duration, SystemTime},
 };
 
 use conclave_audit::VerifierKey;
-use conclave_client::{Client, ClientConfig, Endpoint};
+use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure};
 use conclave_pki::{Kind, TlsFiles, TlsMaterial, domain::DomainId};
-use indicatif::ProgressBar;
+use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
-use crate::{error::CliError, global::Global, output::Format};
+use crate::{error::CliError, global::GlobalOptions, output::Format};
 
-/// A wait shorter than this needs no words.
+/// Shorter waits show no spinner.
 const SPINNER_AFTER: Duration = Duration::from_millis(400);
 
-/// The global flags at work.
+/// Creates clients and prints results as the global options specify.
 pub(crate) struct App {
-    global: Global,
+    global: GlobalOptions,
+    spinners: MultiProgress,
 }
 
 impl App {
-    pub(crate) fn new(global: Global) -> Self {
-        Self { global }
+    pub(crate) fn new(global: GlobalOptions) -> Self {
+        Self { global, spinners: MultiProgress::new() }
     }
 
     pub(crate) fn output(&self) -> Format {
@@ -41,18 +43,18 @@ impl App {
         })
     }
 
-    /// The global `--request-id`, where it says what to look for; else empty.
-    pub(crate) fn filtered_request_id(&self) -> String {
+    /// The value of `--request-id` as a search filter. Empty if the option is absent.
+    pub(crate) fn request_id_filter(&self) -> String {
         self.global.request_id.as_ref().map(ToString::to_string).unwrap_or_default()
     }
 
-    /// [`App::client`], but each of its calls takes a new id.
+    /// Like [`App::client`], but ignores `--request-id`: each call gets a new id.
     pub(crate) fn client_without_request_id(&self) -> Result<Client, CliError> {
-        self.client_of(self.endpoints()?)
+        self.client_for(self.endpoints()?)
     }
 
     /// A client that calls only nodes that are open in this domain.
-    pub(crate) fn client_in(&self, domain: DomainId) -> Result<Client, CliError> {
+    pub(crate) fn client_in_domain(&self, domain: DomainId) -> Result<Client, CliError> {
         self.connect(self.endpoints()?, Some(domain))
     }
 
@@ -67,7 +69,7 @@ impl App {
     }
 
     /// A client of other endpoints, with the configured certificate.
-    pub(crate) fn client_of(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
+    pub(crate) fn client_for(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
         self.connect(endpoints, self.global.domain_id)
     }
 
@@ -77,15 +79,21 @@ impl App {
         domain: Option<DomainId>,
     ) -> Result<Client, CliError> {
         let timeout = Duration::from_secs(self.global.timeout);
-        Ok(Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?)
+        let client = Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?;
+        if self.output() == Format::Json {
+            // Scripts expect a single JSON object on stderr.
+            return Ok(client);
+        }
+        let spinners = self.spinners.clone();
+        Ok(client.on_retryable_failure(move |failure| warn_once(&spinners, failure, timeout)))
     }
 
-    /// The domain whose open nodes get requests, and no others, if the caller named one.
+    /// The domain id from `--domain-id`. If set, only open nodes of the domain get requests.
     pub(crate) fn domain(&self) -> Option<DomainId> {
         self.global.domain_id
     }
 
-    /// The audit key that the caller keeps.
+    /// The audit verifier key from `--audit-key`.
     pub(crate) fn audit_key(&self) -> Result<VerifierKey, CliError> {
         let text = self.global.audit_key.as_deref().unwrap_or_default().trim();
         if text.is_empty() {
@@ -98,7 +106,7 @@ impl App {
         text.parse().map_err(|error| CliError::Usage(format!("the audit key is unusable: {error}")))
     }
 
-    /// Prints a result: `json` for scripts, or what `table` writes for people.
+    /// Prints a result as `json` or with `table`, depending on `--output`.
     pub(crate) fn show(
         &self,
         json: &impl Serialize,
@@ -111,39 +119,39 @@ impl App {
                 .and_then(|()| out.write_all(b"\n")),
             Format::Table => table(&mut out),
         };
-        // Whoever stopped reading has what they wanted.
+        // A broken pipe is not an error: a reader such as `head` has read enough.
         match written.and_then(|()| out.flush()) {
             Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(CliError::Stdout(error)),
             _ => Ok(()),
         }
     }
 
-    /// Awaits, with a spinner on a terminal's stderr if it takes a while.
-    pub(crate) async fn wait<T>(&self, what: &'static str, work: impl Future<Output = T>) -> T {
+    /// Awaits `work`, and shows a spinner if the wait is noticeable.
+    pub(crate) async fn wait<T>(&self, activity: &'static str, work: impl Future<Output = T>) -> T {
         tokio::pin!(work);
-        if let Ok(done) = tokio::time::timeout(SPINNER_AFTER, &mut work).await {
-            return done;
+        if let Ok(result) = tokio::time::timeout(SPINNER_AFTER, &mut work).await {
+            return result;
         }
-        let spinner = self.spinner(what);
-        let done = work.await;
+        let spinner = self.spinner(activity);
+        let result = work.await;
         spinner.finish_and_clear();
-        done
+        result
     }
 
-    /// A spinner on stderr; indicatif hides it where that is no terminal.
-    pub(crate) fn spinner(&self, what: &'static str) -> ProgressBar {
-        let spinner = ProgressBar::new_spinner().with_message(what);
+    /// Starts a spinner on stderr. The spinner is hidden unless stderr is a terminal.
+    pub(crate) fn spinner(&self, activity: &'static str) -> ProgressBar {
+        let spinner = self.spinners.add(ProgressBar::new_spinner()).with_message(activity);
         spinner.enable_steady_tick(Duration::from_millis(100));
         spinner
     }
 
-    /// Says something beside the result, on stderr.
-    pub(crate) fn say(&self, text: &str) {
-        // Where stderr is gone, nobody listens.
+    /// Prints a note on stderr, so that stdout contains only the result.
+    pub(crate) fn print_note(&self, text: &str) {
+        // A failure of stderr cannot be reported anywhere.
         let _ = writeln!(io::stderr(), "{text}");
     }
 
-    /// The configured certificate.
+    /// Loads the CA certificate, the client certificate and the client key.
     pub(crate) fn tls(&self) -> Result<TlsMaterial, CliError> {
         let given = |path: &Option<PathBuf>, variable: &str, flag: &str| {
             let missing = || CliError::Usage(format!("no {flag}; set {variable} or --{flag}"));
@@ -156,4 +164,14 @@ impl App {
         };
         Ok(TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?)
     }
+}
+
+/// Prints the first failed attempt of the process, so that the user does not wait in silence.
+fn warn_once(spinners: &MultiProgress, failure: &EndpointFailure, timeout: Duration) {
+    static WARNED: Once = Once::new();
+    WARNED.call_once(|| {
+        let seconds = timeout.as_secs();
+        let warning = format!("warning: {failure}\nRetrying for up to {seconds} s (--timeout).");
+        let _ = spinners.suspend(|| writeln!(io::stderr(), "{warning}"));
+    });
 }

@@ -1,88 +1,116 @@
-//! The command line's top: all commands, and beside them the flags of `global`.
+//! The top level of the command line: the commands and their help texts.
 
-use clap::{Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
-use crate::{
-    bench::{BenchArgs, EchoArgs},
-    commands,
-    dev::DevArgs,
-    global::Global,
-    server::ServerArgs,
-};
+use crate::{bench::BenchArgs, commands, dev::DevArgs, global::GlobalOptions, server::ServerArgs};
 
 /// A replicated key management service.
 #[derive(Debug, Parser)]
-#[command(name = "conclave", version, after_help = AFTER_HELP, subcommand_required = true)]
+#[command(name = "conclave", version, subcommand_required = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
-    pub(crate) global: Global,
+    pub(crate) global: GlobalOptions,
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-const AFTER_HELP: &str = "\
-Exit codes:
-  0  done
-  1  refused: the service said no
-  2  usage: wrong flags, or a local file that cannot be read or written
-  3  no node took the request: unreachable, sealed or without a quorum; nothing was done
-  4  outcome unknown: the request was sent and may have been done
-  5  verification failed
-  6  no quorum: `status` got an answer, but the domain cannot serve
+impl Cli {
+    /// Parses the arguments of the process. Exits after printing help or a usage error.
+    pub(crate) fn parse_or_exit() -> Self {
+        let command = hide_global_options(Self::command())
+            .after_help(format!("{OPTIONS_POINTER}\n\n{EXIT_CODES}"))
+            .mut_subcommand("options", |options| options.override_help(global_options_help()));
+        Self::from_arg_matches(&command.get_matches()).unwrap_or_else(|error| error.exit())
+    }
+}
 
-With --output json, results are one JSON object on stdout and errors one on stderr:
+/// The text of `conclave help options`.
+pub(crate) fn global_options_help() -> String {
+    GlobalOptions::augment_args(clap::Command::new("options"))
+        .disable_help_flag(true)
+        .next_line_help(true)
+        .help_template("Every command accepts these options.\n\n{all-args}")
+        .render_help()
+        .to_string()
+}
+
+/// Replaces the global options with [`OPTIONS_POINTER`] in the help of a whole command tree.
+fn hide_global_options(command: clap::Command) -> clap::Command {
+    command
+        .mut_args(|arg| if arg.is_global_set() { arg.hide(true) } else { arg })
+        .after_help(OPTIONS_POINTER)
+        .mut_subcommands(hide_global_options)
+}
+
+const OPTIONS_POINTER: &str =
+    "For endpoints, certificates, JSON output and timeouts, see `conclave help options`.";
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  success
+  1  the service refused the request
+  2  usage: wrong flags, or a local file that cannot be read or written
+  3  no node accepted the request: unreachable, sealed or without a quorum; nothing was changed
+  4  outcome unknown: the request was sent and may have been applied
+  5  verification failed
+  6  no quorum: `status` got a response, but the domain cannot serve
+
+With --output json, results are one JSON object on stdout and errors are one JSON object on stderr:
   {\"error\":{\"name\":…,\"message\":…,\"request_id\":…}}";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run a whole cluster on this machine, to try things out.
+    /// Run a throw-away cluster on this machine.
     Dev(DevArgs),
     /// Run one node.
     Server(ServerArgs),
-    /// Make a certificate authority and issue certificates.
+    /// Create a certificate authority (CA) and issue certificates.
     #[command(subcommand)]
     Pki(commands::pki::PkiCommand),
-    /// Found, unseal and seal: what operators do.
+    /// Initialize the cluster, unseal and seal nodes, and replace shares.
     #[command(subcommand)]
     Operator(commands::operator::OperatorCommand),
-    /// Admit, remove and list nodes.
+    /// Add, remove, drain and list nodes.
     #[command(subcommand)]
     Node(commands::node::NodeCommand),
-    /// Take a domain out of one disk or a snapshot, when its quorum is lost for good.
+    /// Recover a cluster that has lost its majority, from one disk or a snapshot.
     #[command(subcommand)]
     Recover(commands::recover::RecoverCommand),
-    /// Show how the cluster stands.
+    /// Show the health of the cluster and its nodes.
     Status,
-    /// Make and manage keys.
+    /// Create and manage keys; sign and verify.
     #[command(subcommand)]
     Key(commands::key::KeyCommand),
-    /// Say who may use a key, besides what follows from roles.
+    /// Manage grants (stored, but not enforced yet).
     #[command(subcommand)]
     Grant(commands::grant::GrantCommand),
-    /// Give keys names, and move the names from key to key.
+    /// Manage the aliases of keys.
     #[command(subcommand)]
     Alias(commands::alias::AliasCommand),
     /// Encrypt up to 4096 bytes.
-    Encrypt(commands::encrypt::EncryptArgs),
-    /// Decrypt what `encrypt`, `re-encrypt` or `data-key` made.
-    Decrypt(commands::decrypt::DecryptArgs),
+    Encrypt(commands::crypto::encrypt::EncryptArgs),
+    /// Decrypt a ciphertext from `encrypt`, `re-encrypt` or `data-key`.
+    ///
+    /// The key is optional. If a key is given, ciphertexts of other keys are refused.
+    Decrypt(commands::crypto::decrypt::DecryptArgs),
     /// Encrypt a ciphertext under another key or context, inside the cluster.
-    ReEncrypt(commands::re_encrypt::ReEncryptArgs),
-    /// Make a data key: encrypt any amount of data with it, keep its ciphertext.
-    DataKey(commands::data_key::DataKeyArgs),
-    /// Random bytes from the cluster.
-    Random(commands::random::RandomArgs),
-    /// Say who may call, and in which roles.
+    ReEncrypt(commands::crypto::re_encrypt::ReEncryptArgs),
+    /// Generate a data key, to encrypt any amount of data locally.
+    DataKey(commands::crypto::data_key::DataKeyArgs),
+    /// Generate random bytes.
+    Random(commands::crypto::random::RandomArgs),
+    /// Manage principals and their roles.
     #[command(subcommand)]
     Principal(commands::principal::PrincipalCommand),
     /// Read, export and verify the audit log.
     #[command(subcommand)]
     Audit(commands::audit::AuditCommand),
-    /// Measure the cluster.
+    /// Measure the throughput and latency of the cluster.
+    ///
+    /// Without a key, the command creates a key and schedules its deletion afterwards.
     Bench(BenchArgs),
-    /// The echo that `bench --compare` measures against.
-    #[command(hide = true)]
-    BenchEcho(EchoArgs),
     /// Print completions for a shell.
     Completions(commands::completions::CompletionsArgs),
+    /// Show the options that every command accepts.
+    Options,
 }

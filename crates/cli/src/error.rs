@@ -1,4 +1,4 @@
-//! Every way a command ends badly, and the exit code that says which.
+//! The errors of all commands, with their exit codes and hints.
 
 use std::{
     io::{self, Write},
@@ -7,20 +7,18 @@ use std::{
 };
 
 use conclave_audit::Finding;
-use conclave_client::{ClientError, EndpointError};
+use conclave_client::{ClientError, EndpointError, ServiceError};
 use conclave_pki::{BundleError, FileError, InspectError, IssueError, MaterialError, NameError};
 use serde_json::json;
 use thiserror::Error;
 
 use crate::output::Format;
 
-/// Why a command failed.
 #[derive(Debug, Error)]
 pub(crate) enum CliError {
-    /// A call failed.
     #[error(transparent)]
     Client(#[from] ClientError),
-    /// Flags that do not fit together, or something needed that was not given.
+    /// Conflicting or missing options.
     #[error("{0}")]
     Usage(String),
     #[error(transparent)]
@@ -37,41 +35,42 @@ pub(crate) enum CliError {
     Bundle(#[from] BundleError),
     #[error("{}: {source}", path.display())]
     Inspect { path: PathBuf, source: InspectError },
-    /// A local file or standard input.
+    /// An I/O error on a local file or standard input.
     #[error("cannot {verb} {}: {source}; check the path and its permissions", path.display())]
     File { verb: &'static str, path: PathBuf, source: io::Error },
-    /// An input that is larger than anything valid.
     #[error("the input is larger than {bytes_max} bytes; {hint}")]
     InputTooLarge { bytes_max: usize, hint: &'static str },
-    #[error("cannot write the result to standard output: {0}; give it somewhere to go")]
+    #[error("cannot write the result to standard output: {0}; check the pipe or the target file")]
     Stdout(io::Error),
     #[error("the runtime cannot start: {0}; check the limits on threads and files")]
     Runtime(io::Error),
     /// The node could not run.
     #[error("{0}")]
     Server(String),
-    /// The log is not what it should be.
+    /// The audit log is invalid.
     #[error("{0}")]
     Verification(#[from] Finding),
-    /// Nodes say different things.
+    /// Nodes have different audit logs.
     #[error("{0}")]
     Disagreement(String),
-    /// Too few nodes say anything: nothing wrong was found, but not enough was seen.
+    /// Too few nodes confirmed the audit log, although no mismatch was found.
     #[error("{0}")]
     NoMajority(String),
     /// `status` found no node that can commit.
     #[error("no quorum: {0}")]
     NoQuorum(String),
-    /// The service broke its own protocol.
-    #[error("the service's answer makes no sense ({0}); check that its version is this command's")]
+    /// The service sent an invalid response.
+    #[error(
+        "invalid response from the service ({0}); check that the nodes and this command have the same version"
+    )]
     Protocol(&'static str),
-    /// A result that is not what was asked for.
+    /// The command stopped for another reason, such as a wrong start code.
     #[error("{0}")]
     NotDone(String),
 }
 
 impl CliError {
-    /// Prints to stderr, in the form asked for.
+    /// Prints the error to stderr and returns the exit code.
     pub(crate) fn report(&self, format: Format) -> ExitCode {
         let line = match format {
             Format::Table => match self.hint() {
@@ -85,12 +84,12 @@ impl CliError {
             }})
             .to_string(),
         };
-        // Where stderr is gone, the exit code still speaks.
+        // If stderr fails, the exit code still reports the error.
         let _ = writeln!(io::stderr(), "{line}");
         ExitCode::from(self.exit_code())
     }
 
-    /// As documented in `--help`.
+    /// The exit code, as documented in `--help`.
     fn exit_code(&self) -> u8 {
         match self {
             Self::Client(ClientError::Refused(_) | ClientError::PlaintextTooLarge { .. })
@@ -105,7 +104,8 @@ impl CliError {
         }
     }
 
-    fn name(&self) -> &str {
+    /// A stable error name for scripts. A service error keeps the name from the service.
+    pub(crate) fn name(&self) -> &str {
         match self {
             Self::Client(error) => error.name(),
             Self::File { .. } | Self::PkiFile(_) | Self::Stdout(_) => "File",
@@ -119,7 +119,7 @@ impl CliError {
         }
     }
 
-    /// The words without the name, which stands beside them.
+    /// The message without the error name, which has its own JSON field.
     fn message(&self) -> String {
         match self {
             Self::Client(ClientError::Refused(refusal)) => refusal.message.clone(),
@@ -127,19 +127,15 @@ impl CliError {
         }
     }
 
-    /// What to do about a refusal whose words are AWS's.
-    fn hint(&self) -> Option<&'static str> {
-        match self.name() {
-            "AccessDeniedException" => Some(
-                "An operator can give the role that is missing: \
-                 conclave principal create NAME --role ROLE (roles: see --help there)",
-            ),
-            "NotFoundException" => Some("See what there is: conclave key list"),
-            "DisabledException" => Some("To use it again: conclave key enable KEY"),
-            "InvalidCiphertextException" => Some(
-                "The bytes were altered or made elsewhere, or the encryption context is another: \
-                 give each --context NAME=VALUE that it was encrypted with",
-            ),
+    /// The next step for the user, if the message names none.
+    fn hint(&self) -> Option<String> {
+        match self {
+            Self::Client(ClientError::Refused(error)) => service_hint(error).map(str::to_owned),
+            Self::Client(ClientError::Unreachable { .. }) => Some(UNREACHABLE_HINT.to_owned()),
+            Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
+                "Encrypting, decrypting and signing are safe to repeat. After a command that changes \
+                 state, check the state, or repeat the command with --request-id {request_id}"
+            )),
             _ => None,
         }
     }
@@ -150,4 +146,36 @@ impl CliError {
             _ => None,
         }
     }
+}
+
+const UNREACHABLE_HINT: &str =
+    "Check CONCLAVE_ENDPOINTS, and that a majority of the nodes is running and unsealed.";
+
+/// The next step after an error from the service, whose AWS texts do not mention our commands.
+/// AWS uses one error name for several causes, so the hint also depends on the message.
+fn service_hint(ServiceError { name, message, .. }: &ServiceError) -> Option<&'static str> {
+    if message.contains("`conclave ") {
+        return None;
+    }
+    let subject = |text| message.starts_with(text);
+    Some(match name.as_str() {
+        "AccessDeniedException" if message.contains("not authorized to perform") => {
+            "An operator can look up your roles with `conclave principal list`, and change them \
+             with `conclave principal set-roles`."
+        }
+        "NotFoundException" if subject("Principal") => "See `conclave principal list`.",
+        "NotFoundException" if subject("Alias") => "See `conclave alias list`.",
+        "NotFoundException" if subject("Grant") => "See `conclave grant list KEY`.",
+        "NotFoundException" if subject("Key material") => "See `conclave key rotation list KEY`.",
+        "NotFoundException" if subject("Key") || subject("Invalid") => "See `conclave key list`.",
+        "AlreadyExistsException" if subject("Principal") => {
+            "To change the roles, use `conclave principal set-roles`."
+        }
+        "DisabledException" => "A key administrator can run `conclave key enable KEY`.",
+        "InvalidCiphertextException" => {
+            "The ciphertext is damaged or from another cluster, or the encryption context differs. \
+             Give each --context NAME=VALUE that was used to encrypt."
+        }
+        _ => return None,
+    })
 }

@@ -1,8 +1,8 @@
-//! The `conclave` command: parse, connect, do one thing, say what happened in the exit code.
+//! The `conclave` command.
 //!
-//! Each command is a module under `commands` with its arguments and a `run`. What they share is in
-//! `app` (whom to call, by the flags of `global`), `error` (exit codes), `output`, `files` and `values`
-//! (what flags hold).
+//! Each command is a module with its arguments and a `run` function. The commands share `app`
+//! (clients and printing), `error` (exit codes and hints), `output`, `files` and `values` (parsers
+//! for option values).
 
 mod app;
 mod args;
@@ -12,6 +12,7 @@ mod dev;
 mod error;
 mod files;
 mod global;
+mod key_arg;
 mod output;
 mod server;
 mod start_codes;
@@ -20,7 +21,7 @@ mod values;
 
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::CommandFactory;
 use conclave_memory::Confinement;
 
 use crate::{
@@ -33,10 +34,10 @@ use crate::{
 static HEAP: conclave_memory::Heap = conclave_memory::HEAP;
 
 fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let cli = Cli::parse_or_exit();
     let app = App::new(cli.global);
     let done = match cli.command {
-        // Both have a runtime of their own, and `dev` ends with the exit code of its command.
+        // Both commands build their own runtime. `dev` returns the exit code of `--exec`.
         Command::Dev(args) => dev::run(&args),
         Command::Server(args) => server::run(&args).map(|()| ExitCode::SUCCESS),
         command => tokio::runtime::Builder::new_multi_thread()
@@ -59,7 +60,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         }
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Operator(command) => {
-            // Operators' shares pass through it.
+            // Protect the process memory, which will hold operator shares.
             let _ = Confinement::enter();
             commands::operator::run(app, command).await
         }
@@ -69,15 +70,17 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Key(command) => commands::key::run(app, command).await,
         Command::Grant(command) => commands::grant::run(app, command).await,
         Command::Alias(command) => commands::alias::run(app, command).await,
-        Command::Encrypt(args) => commands::encrypt::run(app, args).await,
-        Command::Decrypt(args) => commands::decrypt::run(app, args).await,
-        Command::ReEncrypt(args) => commands::re_encrypt::run(app, args).await,
-        Command::DataKey(args) => commands::data_key::run(app, args).await,
-        Command::Random(args) => commands::random::run(app, args).await,
+        Command::Encrypt(args) => commands::crypto::encrypt::run(app, args).await,
+        Command::Decrypt(args) => commands::crypto::decrypt::run(app, args).await,
+        Command::ReEncrypt(args) => commands::crypto::re_encrypt::run(app, args).await,
+        Command::DataKey(args) => commands::crypto::data_key::run(app, args).await,
+        Command::Random(args) => commands::crypto::random::run(app, args).await,
         Command::Principal(command) => commands::principal::run(app, command).await,
         Command::Audit(command) => commands::audit::run(app, command).await,
         Command::Bench(args) => bench::run(app, &args).await,
-        Command::BenchEcho(args) => bench::serve_echo(&args).await,
         Command::Completions(args) => commands::completions::run(&args, Cli::command()),
+        Command::Options => {
+            files::write_output(None, args::global_options_help().as_bytes(), files::PUBLIC)
+        }
     }
 }

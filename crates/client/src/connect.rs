@@ -1,7 +1,7 @@
-//! Reaching one node: TCP without delay, then mutual TLS, all within one time limit.
+//! Connects to one node: TCP, mutual TLS and the domain proof, within a single timeout.
 //!
-//! Whatever fails here failed before a byte of a request was sent, which is why these errors have
-//! a type of their own: the retry loop looks for it.
+//! A [`ConnectError`] means that no byte of a request was sent. The retry loop relies on this type
+//! to rule out an unknown outcome.
 
 use std::{
     io,
@@ -32,38 +32,37 @@ use tonic::{
 use tower::service_fn;
 
 use crate::{
+    channel::{AttemptChannel, SendGate},
     endpoint::Endpoint,
     error::ClientError,
-    whole::{SendGate, Whole},
 };
 
-/// TCP and TLS together.
+/// Covers TCP, TLS and the domain proof together.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A connection that says nothing for this long while an answer is due is asked whether it still
-/// lives ...
+/// The silence after which a connection with a pending request gets an HTTP/2 ping.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// ... and is given up after this long without an answer. A node that is merely slow answers this
-/// at once; one that hangs does not, and its requests go elsewhere.
+/// The timeout of a ping. A slow node acknowledges pings at once; a hanging node does not, so its
+/// requests move to other nodes.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// While an answer is due, the node gets a health check after each such wait.
+/// The interval between health checks while a response is pending.
 const HEALTH_CHECK_AFTER: Duration = Duration::from_millis(200);
 /// Longer than a round trip between continents.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(450);
 
-/// What new connections are made with. It can be replaced; connections that are open go on.
+/// The replaceable TLS configuration for new connections.
 #[derive(Clone)]
 pub(crate) struct Tls(Arc<RwLock<Arc<ClientConfig>>>);
 
 impl Tls {
     pub(crate) fn new(config: Arc<ClientConfig>) -> Self {
-        Self(Arc::new(RwLock::new(asking_for_proof(config))))
+        Self(Arc::new(RwLock::new(with_domain_alpn(config))))
     }
 
     pub(crate) fn replace(&self, config: Arc<ClientConfig>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = asking_for_proof(config);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = with_domain_alpn(config);
     }
 
     fn connector(&self) -> TlsConnector {
@@ -71,26 +70,26 @@ impl Tls {
     }
 }
 
-/// Nodes then prove that they belong to their domain, before HTTP/2 begins.
-fn asking_for_proof(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
+/// Adds the ALPN protocol that makes a node send its domain proof before HTTP/2 begins.
+fn with_domain_alpn(config: Arc<ClientConfig>) -> Arc<ClientConfig> {
     let mut config = Arc::unwrap_or_clone(config);
     config.alpn_protocols.insert(0, domain::ALPN.to_vec());
     Arc::new(config)
 }
 
-/// Which nodes a channel is for.
+/// The conditions that a node must meet before receiving requests.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wanted {
-    /// The domain, if the client knows it.
+pub(crate) struct NodeRequirements {
+    /// The domain that the node must prove to belong to.
     pub(crate) domain: Option<DomainId>,
-    /// Whether a sealed node will do, which cannot prove that it belongs to the domain.
-    pub(crate) or_sealed: bool,
+    /// Whether to accept a sealed node, which cannot send a proof.
+    pub(crate) allow_sealed: bool,
 }
 
-/// A channel that connects when it is first used, and again after it was cut.
+/// A channel to one node that connects on first use and reconnects after a failure.
 pub(crate) struct Link {
     pub(crate) channel: Channel,
-    /// Of the newest connection.
+    /// The clock of the newest connection.
     clock: Arc<RwLock<Option<ConnectionClock>>>,
 }
 
@@ -111,7 +110,7 @@ impl Link {
         loop {
             tokio::time::sleep(HEALTH_CHECK_AFTER).await;
             let path = PathAndQuery::from_static("/grpc.health.v1.Health/Check");
-            let channel = Whole(self.channel.clone(), SendGate::default());
+            let channel = AttemptChannel(self.channel.clone(), SendGate::default());
             let check = Box::pin(channel.unary(path, self.request(Bytes::new())));
             if tokio::time::timeout(HEALTH_CHECK_TIMEOUT, check).await.is_err() {
                 return;
@@ -120,10 +119,14 @@ impl Link {
     }
 }
 
-/// The link to a node.
-pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Link, ClientError> {
+/// Creates the link to a node, without connecting.
+pub(crate) fn link(
+    endpoint: &Endpoint,
+    tls: &Tls,
+    requirements: NodeRequirements,
+) -> Result<Link, ClientError> {
     let unusable = || ClientError::Endpoint(endpoint.clone());
-    // TLS is ours, so tonic is not told of it; requests name https all the same.
+    // The connector handles TLS, so tonic dials plain http. Requests still use the https scheme.
     let dialled = endpoint.uri("http").map_err(|_| unusable())?;
     let origin = endpoint.uri("https").map_err(|_| unusable())?;
     let target = Target::new(dialled)
@@ -140,7 +143,7 @@ pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Lin
         let (endpoint, name, connector) = (endpoint.clone(), server_name.clone(), tls.connector());
         let newest = Arc::clone(&newest);
         async move {
-            let (stream, clock) = connect(&endpoint, name, &connector, wanted).await?;
+            let (stream, clock) = connect(&endpoint, name, &connector, requirements).await?;
             *newest.write().unwrap_or_else(PoisonError::into_inner) = Some(clock);
             Ok::<_, ConnectError>(TokioIo::new(stream))
         }
@@ -148,18 +151,18 @@ pub(crate) fn link(endpoint: &Endpoint, tls: &Tls, wanted: Wanted) -> Result<Lin
     Ok(Link { channel, clock })
 }
 
-/// Why a node could not be reached; no request was sent.
+/// A failure to connect to a node. No request was sent.
 #[derive(Debug, Error)]
 pub enum ConnectError {
-    /// No TCP connection.
+    /// The TCP connection failed.
     #[error("cannot connect ({0}); check that the node runs and that its address is right")]
     Tcp(#[source] io::Error),
-    /// The two sides do not accept one another.
+    /// The TLS handshake failed.
     #[error("TLS was refused: {0}")]
     Tls(String),
     /// The node does not accept the certificate of this client.
     #[error(
-        "the node refused this client's certificate ({0}); check that it is of the node's cluster and has not expired (`conclave pki inspect`)"
+        "the node refused this client's certificate ({0}); check that the cluster's CA issued the certificate, and that it has not expired (`conclave pki inspect`)"
     )]
     Refused(String),
     /// The node is not an open node of the client's domain.
@@ -174,7 +177,7 @@ async fn connect(
     endpoint: &Endpoint,
     name: ServerName<'static>,
     connector: &TlsConnector,
-    wanted: Wanted,
+    requirements: NodeRequirements,
 ) -> Result<(TlsStream<TcpStream>, ConnectionClock), ConnectError> {
     let connecting = async {
         let stream = TcpStream::connect((endpoint.host(), endpoint.port()))
@@ -182,7 +185,7 @@ async fn connect(
             .map_err(ConnectError::Tcp)?;
         stream.set_nodelay(true).map_err(ConnectError::Tcp)?;
         let mut stream = connector.connect(name, stream).await.map_err(tls_error)?;
-        let clock = check_domain(&mut stream, wanted).await?;
+        let clock = check_domain(&mut stream, requirements).await?;
         Ok((stream, clock))
     };
     tokio::time::timeout(CONNECT_TIMEOUT, connecting).await.unwrap_or(Err(ConnectError::Timeout))
@@ -193,17 +196,18 @@ pub(crate) async fn node_name(endpoint: &Endpoint, tls: &Tls) -> Result<String, 
     let refused = |error: String| ConnectError::Tls(error);
     let name = endpoint.host().trim_matches(['[', ']']).to_owned();
     let name = ServerName::try_from(name).map_err(|error| refused(error.to_string()))?;
-    let any = Wanted { domain: None, or_sealed: true };
+    let any = NodeRequirements { domain: None, allow_sealed: true };
     let (stream, _) = connect(endpoint, name, &tls.connector(), any).await?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default().to_vec();
     let identity = peer_identity(&chain).map_err(|error| refused(error.to_string()))?;
     Ok(identity.name().to_owned())
 }
 
-/// Reads the proof that comes before HTTP/2, and checks the proof if the client knows its domain. The connection begins then.
+/// Reads the proof that precedes HTTP/2, verifies the proof if a domain is required, and starts the
+/// connection clock.
 async fn check_domain(
     stream: &mut TlsStream<TcpStream>,
-    Wanted { domain, or_sealed }: Wanted,
+    NodeRequirements { domain, allow_sealed }: NodeRequirements,
 ) -> Result<ConnectionClock, ConnectError> {
     let mut proof = Vec::new();
     let session = stream.get_ref().1;
@@ -220,12 +224,12 @@ async fn check_domain(
     }
     let clock = ConnectionClock::start(&exporter);
     match domain.map_or(Ok(()), |domain| domain.check(&proof, &domain::proof_message(&exporter))) {
-        Err(NotProven::Sealed) if or_sealed => Ok(clock),
+        Err(NotProven::Sealed) if allow_sealed => Ok(clock),
         checked => checked.map(|()| clock).map_err(ConnectError::Domain),
     }
 }
 
-/// A handshake that breaks off is the network's doing; one that fails is the certificates'.
+/// Separates TLS errors, such as a rejected certificate, from network errors during the handshake.
 fn tls_error(error: io::Error) -> ConnectError {
     let refused = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match refused {

@@ -1,4 +1,4 @@
-//! etcd's `KV.Put` over gRPC, written down by hand: two messages of its v3 API are all it takes.
+//! A client for etcd's `KV.Put`. The two gRPC messages of the v3 API are written by hand.
 
 use std::sync::Arc;
 
@@ -8,8 +8,7 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic_prost::ProstCodec;
 use tower::service_fn;
 
-use crate::Failure;
-use crate::system::{Op, PAYLOAD_BYTES, Reach};
+use crate::target::{BoxError, Operation, PAYLOAD_BYTES, Target};
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct PutRequest {
@@ -23,48 +22,49 @@ struct PutRequest {
 struct PutResponse {}
 
 pub(crate) struct Client {
-    reach: Arc<Reach>,
-    /// Which endpoint it is at.
-    at: usize,
+    target: Arc<Target>,
+    /// The index of the current endpoint, modulo the number of endpoints.
+    endpoint_index: usize,
     connection: Option<tonic::client::Grpc<Channel>>,
 }
 
 impl Client {
-    pub(crate) fn new(reach: Arc<Reach>, at: usize) -> Self {
-        Self { reach, at, connection: None }
+    pub(crate) fn new(target: Arc<Target>, endpoint_index: usize) -> Self {
+        Self { target, endpoint_index, connection: None }
     }
 
-    pub(crate) async fn once(&mut self, op: Op) -> Result<(), Failure> {
-        if op == Op::Encrypt {
+    pub(crate) async fn call(&mut self, op: Operation) -> Result<(), BoxError> {
+        if op == Operation::Encrypt {
             return Err("etcd does not encrypt".into());
         }
-        let outcome = tokio::time::timeout(self.reach.attempt(), self.put()).await;
-        let outcome = outcome.map_err(Failure::from).and_then(|outcome| outcome);
+        let outcome = tokio::time::timeout(self.target.timeout(), self.put()).await;
+        let outcome = outcome.map_err(BoxError::from).and_then(|outcome| outcome);
         if outcome.is_err() {
-            // On to the next node, with a new connection.
+            // The next call connects to the next node.
             self.connection = None;
-            self.at += 1;
+            self.endpoint_index += 1;
         }
         outcome
     }
 
-    async fn put(&mut self) -> Result<(), Failure> {
+    async fn put(&mut self) -> Result<(), BoxError> {
         let connection = match &mut self.connection {
             Some(connection) => connection,
             none => {
-                let (reach, at) = (Arc::clone(&self.reach), self.at);
-                // TLS is ours, so tonic is not told of it; requests name https all the same.
-                let target =
+                let (target, endpoint_index) = (Arc::clone(&self.target), self.endpoint_index);
+                // The connector handles TLS, so tonic dials plain http. Requests still use the
+                // https scheme.
+                let endpoint =
                     Endpoint::from_static("http://etcd").origin(Uri::from_static("https://etcd"));
                 let dial = service_fn(move |_: Uri| {
-                    let reach = Arc::clone(&reach);
-                    async move { reach.connect(at).await.map(TokioIo::new) }
+                    let target = Arc::clone(&target);
+                    async move { target.connect(endpoint_index).await.map(TokioIo::new) }
                 });
-                let channel = target.connect_with_connector(dial).await?;
+                let channel = endpoint.connect_with_connector(dial).await?;
                 none.insert(tonic::client::Grpc::new(channel))
             }
         };
-        let key = self.reach.name().into_bytes();
+        let key = self.target.unique_name().into_bytes();
         let request = PutRequest { key, value: vec![b'x'; PAYLOAD_BYTES] };
         connection.ready().await?;
         let path = PathAndQuery::from_static("/etcdserverpb.KV/Put");

@@ -1,13 +1,13 @@
-//! The clients of `scripts/compare`: the same loop, the same TLS and one connection a client for
-//! Conclave, OpenBao and etcd. What it measures goes to standard output as one line of JSON.
+//! The load program of `scripts/compare`. Users measure a cluster with `conclave bench` instead.
 //!
-//! Not a tool for users, who have `conclave bench`.
+//! Conclave, OpenBao and etcd get the same load generator, the same TLS and one connection per
+//! client. The result is one line of JSON on standard output.
 
+mod client;
 mod etcd;
 mod gap;
-mod load;
 mod openbao;
-mod system;
+mod target;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -16,38 +16,39 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 
-use crate::system::{ATTEMPT_AFTER_KILL, ATTEMPT_OF_LOAD, Op, Reach, System};
+use crate::client::create_workers;
+use crate::target::{BoxError, FAILOVER_TIMEOUT, LOAD_TIMEOUT, Operation, System, Target};
 
 #[derive(Parser)]
 struct Args {
-    /// Which system.
+    /// The system to measure.
     #[arg(long, value_enum)]
     system: System,
-    /// host:port of its nodes, the leader first; clients begin at different ones.
+    /// The host:port of each node, the leader first. Clients start at different nodes.
     #[arg(long, value_delimiter = ',', required = true)]
     endpoints: Vec<String>,
-    /// A folder with ca.pem, client.pem and client.key.
+    /// A directory with ca.pem, client.pem and client.key.
     #[arg(long)]
     tls: PathBuf,
     /// OpenBao's token.
     #[arg(long, default_value = "", hide_default_value = true)]
     token: String,
     #[command(subcommand)]
-    what: What,
+    measurement: Measurement,
 }
 
 #[derive(Subcommand)]
-enum What {
-    /// Throughput and latency.
+enum Measurement {
+    /// Measure throughput and latency.
     Load {
         #[arg(long, value_enum)]
-        op: Op,
+        op: Operation,
         #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1024))]
         clients: u16,
         #[arg(long, value_parser = clap::value_parser!(u64).range(1..=600))]
         seconds: u64,
     },
-    /// Kills a process with `kill -9` under load: how long until a write succeeds again.
+    /// Kill a process under load with SIGKILL, and measure the time until a write succeeds.
     Gap {
         #[arg(long)]
         kill: i32,
@@ -56,9 +57,6 @@ enum What {
     },
 }
 
-/// Anything that ends the measurement; the script shows it.
-type Failure = Box<dyn std::error::Error + Send + Sync>;
-
 #[tokio::main]
 async fn main() -> ExitCode {
     match run(Args::parse()).await {
@@ -66,23 +64,33 @@ async fn main() -> ExitCode {
             let _ = writeln!(std::io::stdout(), "{measured}");
             ExitCode::SUCCESS
         }
-        Err(failure) => {
-            let _ = writeln!(std::io::stderr(), "{failure}");
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "{error}");
             ExitCode::FAILURE
         }
     }
 }
 
-async fn run(args: Args) -> Result<serde_json::Value, Failure> {
-    let attempt = match args.what {
-        What::Load { .. } => ATTEMPT_OF_LOAD,
-        What::Gap { .. } => ATTEMPT_AFTER_KILL,
+async fn run(args: Args) -> Result<serde_json::Value, BoxError> {
+    let timeout = match args.measurement {
+        Measurement::Load { .. } => LOAD_TIMEOUT,
+        Measurement::Gap { .. } => FAILOVER_TIMEOUT,
     };
-    let reach = Reach::new(args.system, args.endpoints, &args.tls, args.token, attempt)?;
-    match args.what {
-        What::Load { op, clients, seconds } => {
-            load::run(reach, op, clients.into(), Duration::from_secs(seconds)).await
+    let target = Target::new(args.system, args.endpoints, &args.tls, args.token, timeout)?;
+    match args.measurement {
+        Measurement::Load { op, clients, seconds } => {
+            let workers = create_workers(target, op, clients).await?;
+            let result = conclave_load::measure(workers, Duration::from_secs(seconds)).await;
+            Ok(serde_json::json!({
+                "ops_per_second": result.ops_per_second(),
+                "p50_us": result.quantile_us(0.5),
+                "p99_us": result.quantile_us(0.99),
+                "errors": result.errors,
+                "first_error": result.first_error,
+            }))
         }
-        What::Gap { kill, clients } => gap::run(reach, kill, clients.into()).await,
+        Measurement::Gap { kill, clients } => {
+            gap::run(create_workers(target, Operation::Write, clients).await?, kill).await
+        }
     }
 }

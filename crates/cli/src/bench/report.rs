@@ -1,18 +1,18 @@
-//! What a run measured, for people and for scripts.
+//! The output of `conclave bench`.
 
+use conclave_load::Measurement;
 use serde::Serialize;
 
-use super::BenchArgs;
-use super::compare::Compared;
-use super::load::Measured;
+use super::args::BenchArgs;
+use super::baseline::Baseline;
 use crate::app::App;
 use crate::error::CliError;
 
-/// One run. The names are what scripts rely on.
+/// The results of one run. Scripts rely on the field names.
 #[derive(Serialize)]
 pub(super) struct Report {
     op: String,
-    face: String,
+    api: String,
     clients: u16,
     size: u16,
     seconds: u64,
@@ -36,13 +36,13 @@ pub(super) struct Report {
 impl Report {
     pub(super) fn new(
         args: &BenchArgs,
-        measured: &Measured,
-        compared: Option<Compared>,
+        measured: &Measurement,
+        baseline: Option<Baseline>,
         primitive_per_second: Option<f64>,
     ) -> Self {
         Self {
             op: format!("{:?}", args.op),
-            face: format!("{:?}", args.face),
+            api: format!("{:?}", args.api),
             clients: args.clients,
             size: args.size,
             seconds: args.seconds,
@@ -52,9 +52,9 @@ impl Report {
             p999_us: measured.quantile_us(0.999),
             errors: measured.errors,
             first_error: measured.first_error.clone(),
-            echo_ops_per_second: compared.as_ref().map(|c| c.echo.ops_per_second()),
-            echo_p50_us: compared.as_ref().map(|c| c.echo.quantile_us(0.5)),
-            fdatasync_p50_us: compared.as_ref().map(|c| c.fdatasync_p50_us),
+            echo_ops_per_second: baseline.as_ref().map(|c| c.echo.ops_per_second()),
+            echo_p50_us: baseline.as_ref().map(|c| c.echo.quantile_us(0.5)),
+            fdatasync_p50_us: baseline.as_ref().map(|c| c.fdatasync_p50_us),
             primitive_per_second,
         }
     }
@@ -64,7 +64,7 @@ impl Report {
             writeln!(
                 out,
                 "{} over {} by {} clients, {} bytes, {} s",
-                self.op, self.face, self.clients, self.size, self.seconds
+                self.op, self.api, self.clients, self.size, self.seconds
             )?;
             writeln!(out, "throughput  {:.0} operations/s", self.ops_per_second)?;
             writeln!(
@@ -80,7 +80,7 @@ impl Report {
                 let share = 100.0 * self.ops_per_second / ops.max(1.0);
                 writeln!(
                     out,
-                    "bare echo   {ops:.0} operations/s, p50 {p50} µs; {share:.0} % of it reached"
+                    "bare echo   {ops:.0} operations/s, p50 {p50} µs; the cluster reaches {share:.0} %"
                 )?;
             }
             if let Some(disk) = self.fdatasync_p50_us {

@@ -1,4 +1,4 @@
-//! `conclave alias`: names for keys, and which key each is for.
+//! `conclave alias`: manages the aliases of keys.
 
 use clap::{Args, Subcommand};
 use conclave_client::Client;
@@ -7,83 +7,80 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::by_id;
 use crate::{
     app::App,
     error::CliError,
+    key_arg::{KeyArg, OptionalKeyArg, parse_alias},
     output::{printable, table, with_meta},
     time::utc,
 };
 
-/// The largest page that the service gives.
+/// The largest page size that the service accepts.
 const PAGE_MAX: i32 = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AliasCommand {
-    /// Give a key a name to call it by.
-    Create(NamingArgs),
-    /// Make a name stand for another key of the same kind, at once and everywhere.
-    Update(NamingArgs),
-    /// Take a name away; its key stays as it is.
+    /// Create an alias for a key.
+    #[command(override_usage = "conclave alias create <ALIAS> <KEY|--key <KEY>>")]
+    Create(AliasTargetArgs),
+    /// Point an alias to another key of the same type. Takes effect on all nodes at once.
+    #[command(override_usage = "conclave alias update <ALIAS> <KEY|--key <KEY>>")]
+    Update(AliasTargetArgs),
+    /// Delete an alias. The key does not change.
     Delete(AliasArg),
-    /// List names.
+    /// List all aliases, or the aliases of one key.
     List {
-        /// Of this key alone.
-        #[arg(long)]
-        key: Option<String>,
+        #[command(flatten)]
+        key: OptionalKeyArg,
     },
 }
 
 #[derive(Debug, Args)]
-pub(crate) struct NamingArgs {
+pub(crate) struct AliasTargetArgs {
     #[command(flatten)]
     alias: AliasArg,
-    /// The key: its id, ARN or another alias.
-    #[arg(long)]
-    key: String,
+    #[command(flatten)]
+    key: KeyArg,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct AliasArg {
-    /// The name.
-    #[arg(value_name = "alias/NAME")]
+    /// The alias, with or without `alias/`.
+    #[arg(value_parser = parse_alias)]
     alias: String,
 }
 
 pub(crate) async fn run(app: &App, command: AliasCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        AliasCommand::Create(NamingArgs { alias: AliasArg { alias }, key }) => {
-            let target_key_id = by_id(app, &client, key).await?;
+        AliasCommand::Create(AliasTargetArgs { alias: AliasArg { alias }, key }) => {
+            let target_key_id = key.resolve(app, &client).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
-            let said = format!("{alias} is a name of {target_key_id}");
+            let message = format!("{alias} points to {target_key_id}");
             let call = client.create_alias(CreateAliasRequest { alias_name: alias, target_key_id });
-            let reply = app.wait("making an alias", call).await?;
-            show(app, with_meta(json, &reply), &said)
+            let reply = app.wait("creating the alias", call).await?;
+            show(app, with_meta(json, &reply), &message)
         }
-        AliasCommand::Update(NamingArgs { alias: AliasArg { alias }, key }) => {
-            let target_key_id = by_id(app, &client, key).await?;
+        AliasCommand::Update(AliasTargetArgs { alias: AliasArg { alias }, key }) => {
+            let target_key_id = key.resolve(app, &client).await?;
             let json = json!({ "alias": alias, "key_id": target_key_id });
-            let said = format!("{alias} is a name of {target_key_id} now");
+            let message = format!("{alias} now points to {target_key_id}");
             let call = client.update_alias(UpdateAliasRequest { alias_name: alias, target_key_id });
             let reply = app.wait("moving the alias", call).await?;
-            show(app, with_meta(json, &reply), &said)
+            show(app, with_meta(json, &reply), &message)
         }
         AliasCommand::Delete(AliasArg { alias }) => {
-            let (json, said) = (json!({ "alias": alias }), format!("{alias} is deleted"));
+            let (json, message) = (json!({ "alias": alias }), format!("{alias} is deleted"));
             let call = client.delete_alias(DeleteAliasRequest { alias_name: alias });
             let reply = app.wait("deleting the alias", call).await?;
-            show(app, with_meta(json, &reply), &said)
+            show(app, with_meta(json, &reply), &message)
         }
         AliasCommand::List { key } => list(app, &client, key).await,
     }
 }
 
-async fn list(app: &App, client: &Client, key: Option<String>) -> Result<(), CliError> {
-    let key_id = match key {
-        Some(key) => by_id(app, client, key).await?,
-        None => String::new(),
-    };
+async fn list(app: &App, client: &Client, key: OptionalKeyArg) -> Result<(), CliError> {
+    let key_id = key.resolve(app, client).await?;
     let mut aliases: Vec<AliasListEntry> = Vec::new();
     let mut marker = String::new();
     let read_index = loop {
@@ -99,7 +96,7 @@ async fn list(app: &App, client: &Client, key: Option<String>) -> Result<(), Cli
             None => break page.read_index,
         }
     };
-    // The service has them in the order of what they are found by, which tells nobody anything.
+    // The service returns aliases in storage order, which looks random.
     aliases.sort_by(|a, b| a.alias_name.cmp(&b.alias_name));
     let listed: Vec<Value> = aliases.iter().map(to_json).collect();
     app.show(&json!({ "aliases": listed, "read_index": read_index }), |out| {
@@ -121,6 +118,6 @@ fn to_json(alias: &AliasListEntry) -> Value {
     })
 }
 
-fn show(app: &App, json: Value, said: &str) -> Result<(), CliError> {
-    app.show(&json, |out| writeln!(out, "{}", printable(said)))
+fn show(app: &App, json: Value, message: &str) -> Result<(), CliError> {
+    app.show(&json, |out| writeln!(out, "{}", printable(message)))
 }

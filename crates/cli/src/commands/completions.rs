@@ -1,4 +1,4 @@
-//! `conclave completions`: for a shell to complete this command with.
+//! `conclave completions`: prints a shell completion script.
 
 use clap::{Args, Command, ValueEnum};
 use clap_complete::{Shell, generate};
@@ -19,14 +19,14 @@ enum ShellName {
     Fish,
 }
 
-/// Prints the completions of `whole`, the command line's top.
-pub(crate) fn run(args: &CompletionsArgs, mut whole: Command) -> Result<(), CliError> {
+/// Prints the completion script for the command tree `root`.
+pub(crate) fn run(args: &CompletionsArgs, mut root: Command) -> Result<(), CliError> {
     let shell = match args.shell {
         ShellName::Bash => Shell::Bash,
         ShellName::Zsh => Shell::Zsh,
         ShellName::Fish => Shell::Fish,
     };
     let mut script = Vec::new();
-    generate(shell, &mut whole, "conclave", &mut script);
+    generate(shell, &mut root, "conclave", &mut script);
     files::write_output(None, &script, files::PUBLIC)
 }

@@ -1,4 +1,4 @@
-//! `conclave grant`: what somebody may do with one key.
+//! `conclave grant`: manages the grants of keys.
 
 use clap::{Args, Subcommand};
 use conclave_client::Client;
@@ -8,74 +8,75 @@ use conclave_proto::v1::{
 };
 use serde_json::{Value, json};
 
-use super::key_arg::by_id;
 use crate::{
     app::App,
     error::CliError,
+    key_arg::{KeyArg, OptionalKeyArg},
     output::{lines, or_dash, table, with_meta},
     time::utc,
     values::{Pair, context},
 };
 
-/// The largest page that the service gives.
+/// The largest page size that the service accepts.
 const PAGE_MAX: i32 = 100;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum GrantCommand {
-    /// Grant somebody the use of a key. It is checked and kept; roles alone decide so far.
+    /// Create a grant for a key (stored, but not enforced yet).
     Create(CreateArgs),
-    /// List the grants of a key, or those that somebody may retire.
+    /// List the grants of a key, or the grants that a principal may retire.
     List {
-        /// The key: its id, ARN or alias (alias/NAME).
-        #[arg(required_unless_present = "retirable_by", conflicts_with = "retirable_by")]
-        key: Option<String>,
-        /// Only those of this grantee.
+        #[command(flatten)]
+        key: OptionalKeyArg,
+        /// Only grants for this grantee.
         #[arg(long, value_name = "PRINCIPAL", conflicts_with = "retirable_by")]
         grantee: Option<String>,
-        /// Those of all keys that this principal may retire.
+        /// List the grants that this principal may retire, across all keys.
         #[arg(long, value_name = "PRINCIPAL")]
+        #[arg(required_unless_present = "any_key", conflicts_with = "any_key")]
         retirable_by: Option<String>,
     },
-    /// End a grant that is for you to end.
+    /// Retire a grant, as its retiring principal or grantee.
     Retire {
-        /// What `create` printed; or give key and grant.
-        #[arg(long, conflicts_with_all = ["key", "grant"])]
+        /// The grant token from `grant create`, instead of a key and --grant.
+        #[arg(long, conflicts_with_all = ["any_key", "grant"])]
         token: Option<String>,
-        /// The key: its id, ARN or alias (alias/NAME).
-        #[arg(required_unless_present = "token", requires = "grant")]
-        key: Option<String>,
+        #[command(flatten)]
+        key: OptionalKeyArg,
         /// The grant's id.
+        #[arg(long, value_name = "ID", required_unless_present = "token", requires = "any_key")]
         grant: Option<String>,
     },
-    /// End a grant of a key that you administer.
+    /// Revoke a grant, as a key administrator.
     Revoke {
-        /// The key: its id, ARN or alias (alias/NAME).
-        key: String,
+        #[command(flatten)]
+        key: KeyArg,
         /// The grant's id.
+        #[arg(long, value_name = "ID")]
         grant: String,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// The key: its id, ARN or alias (alias/NAME).
-    key: String,
-    /// To whom: a principal's name or ARN.
+    #[command(flatten)]
+    key: KeyArg,
+    /// The name or ARN of the principal that receives the grant.
     #[arg(long, value_name = "PRINCIPAL")]
     grantee: String,
-    /// Who may end it, besides those who administer the key.
+    /// The principal that may retire the grant, in addition to key administrators.
     #[arg(long, value_name = "PRINCIPAL")]
     retiring: Option<String>,
-    /// What for, as AWS KMS names it (Encrypt, ReEncryptFrom, …); repeat for several.
+    /// An operation to allow (Encrypt, ReEncryptFrom, …); repeat for several.
     #[arg(long = "operation", value_name = "OPERATION", required = true)]
     operations: Vec<String>,
-    /// The encryption context has to be these pairs; repeat for several.
+    /// Require an encryption context with exactly these pairs; repeat for several.
     #[arg(long = "context", value_name = "NAME=VALUE")]
     equals: Vec<Pair>,
-    /// The encryption context has to have these pairs among others; repeat for several.
+    /// Require an encryption context that includes this pair; repeat for several.
     #[arg(long = "context-subset", value_name = "NAME=VALUE")]
     subset: Vec<Pair>,
-    /// The same request under the same name makes no second grant.
+    /// A name for the grant. Repeating a request with the same name creates no second grant.
     #[arg(long)]
     name: Option<String>,
 }
@@ -88,14 +89,11 @@ pub(crate) async fn run(app: &App, command: GrantCommand) -> Result<(), CliError
             list_retirable(app, &client, principal).await
         }
         GrantCommand::List { key, grantee, retirable_by: None } => {
-            let key_id = by_id(app, &client, key.unwrap_or_default()).await?;
+            let key_id = key.resolve(app, &client).await?;
             list(app, &client, key_id, grantee.unwrap_or_default()).await
         }
         GrantCommand::Retire { token, key, grant } => {
-            let key_id = match key {
-                Some(key) => by_id(app, &client, key).await?,
-                None => String::new(),
-            };
+            let key_id = key.resolve(app, &client).await?;
             let request = RetireGrantRequest {
                 grant_token: token.unwrap_or_default(),
                 key_id,
@@ -106,7 +104,7 @@ pub(crate) async fn run(app: &App, command: GrantCommand) -> Result<(), CliError
             app.show(&with_meta(json!({}), &reply), |out| writeln!(out, "the grant is retired"))
         }
         GrantCommand::Revoke { key, grant } => {
-            let key_id = by_id(app, &client, key).await?;
+            let key_id = key.resolve(app, &client).await?;
             let request = RevokeGrantRequest { key_id, grant_id: grant, dry_run: false };
             let reply = app.wait("revoking", client.revoke_grant(request)).await?;
             app.show(&with_meta(json!({}), &reply), |out| writeln!(out, "the grant is revoked"))
@@ -121,7 +119,7 @@ async fn create(app: &App, client: &Client, args: CreateArgs) -> Result<(), CliE
         source_arn: None,
     };
     let request = CreateGrantRequest {
-        key_id: by_id(app, client, args.key).await?,
+        key_id: args.key.resolve(app, client).await?,
         grantee_principal: args.grantee,
         retiring_principal: args.retiring.unwrap_or_default(),
         operations: args.operations,

@@ -1,4 +1,4 @@
-//! `conclave node`: who belongs to the cluster.
+//! `conclave node`: manages the members of the cluster.
 
 use std::path::{Path, PathBuf};
 
@@ -15,8 +15,8 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::approvals::{self, Approvals, Hours},
-    commands::operator::{self, DealArgs},
+    commands::operator::approvals::{self, ApprovalArgs, Hours},
+    commands::operator::deal::{self, DealArgs},
     commands::status::{members, node_json, nodes_table, state},
     error::CliError,
     output::{or_dash, table, with_meta},
@@ -26,64 +26,70 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum NodeCommand {
-    /// Admit nodes that run with an empty data folder; several at once go in as one change.
+    /// Add running nodes with empty data directories, all in one membership change.
     Add {
         /// The node's name and its peer listener.
         #[arg(value_name = "NAME=HOST:PORT", required = true)]
         nodes: Vec<Member>,
         #[command(flatten)]
-        trust: Trust,
+        admission: AdmissionArgs,
     },
-    /// Remove a node: it is refused from then on, and the others get shares of a new root key.
-    #[command(mut_args(only_after_theft))]
+    /// Remove a node. The other nodes refuse its connections and get shares of a new root key.
+    #[command(mut_args(require_compromised))]
     Remove {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
-        /// The node is in wrong hands. This replaces all keys that it had, the operator shares too, and needs the approvals
-        /// of k operators and the start codes of the other nodes. A member that does not answer must be replaced.
+        /// Also replace all keys that an attacker found on the node, and the operator shares. Needs
+        /// the approvals of k operators and the start codes of the other nodes. Unreachable members
+        /// must be replaced afterwards.
         #[arg(long, requires = "shares_out")]
         compromised: bool,
         #[command(flatten)]
         deal: DealArgs,
     },
-    /// No longer wait for a member that has not stored its share of a pending share epoch. It stays a
-    /// member without a share, until `conclave operator rotate-root` gives it one.
+    /// Complete a pending share epoch without a node.
+    ///
+    /// The node remains a member, but has no share until `conclave operator rotate-root`.
     Exclude {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
     },
-    /// Take a node out of service before work on it: it hands leadership over, finishes what it has
-    /// begun and sends clients elsewhere. It goes on replicating and voting.
+    /// Take a node out of service for maintenance.
+    ///
+    /// The node transfers leadership, finishes its requests and sends clients to other nodes.
+    /// Replication and voting continue.
     Drain {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
     },
     /// Put a drained node back into service; a restart does the same.
     Undrain {
-        /// Its name.
+        /// The name of the node.
         name: NodeName,
     },
-    /// Have a node that lost its disk come back as a new member of the same name. Start it with an
-    /// empty data folder first. Repeated, the command goes on where it stopped.
+    /// Replace a node that lost its disk with a new member of the same name.
+    ///
+    /// Start the node with an empty data directory first. After an interruption, repeat the command
+    /// to resume.
     Replace {
         /// The node's name and its peer listener.
         #[arg(value_name = "NAME=HOST:PORT")]
         node: Member,
         #[command(flatten)]
-        trust: Trust,
+        admission: AdmissionArgs,
     },
-    /// Write a join token: a new machine that has this file gets into the domain, and nobody has to read its start
-    /// code. For orchestrators.
+    /// Create a join token, so that an orchestrator can add a node without reading its start code.
     Token {
         /// The node's name, as in its certificate.
         name: NodeName,
-        /// The new file. Whoever has it, and the certificate of the node, can become this node once.
+        /// The file to create. Anyone with the file and the node's certificate can join as the
+        /// node, once.
         #[arg(long, value_name = "FILE")]
         out: PathBuf,
-        /// A file with an operator share, which approves this and is not sent anywhere; repeat for k of them.
+        /// Approve with the operator share in this file; repeat for k shares. Shares are not sent.
         #[arg(long = "share-file", value_name = "FILE")]
         share_files: Vec<PathBuf>,
-        /// How long the token counts, 1 to 168 hours.
+        /// The validity period of the join token, 1 to 168 hours.
         #[arg(long, value_name = "HOURS", default_value = "24")]
         valid_hours: Hours,
     },
@@ -91,11 +97,11 @@ pub(crate) enum NodeCommand {
     List,
 }
 
-/// Why the new machine may have a share of the root key.
+/// The proof that a new machine may receive a share of the root key.
 #[derive(Debug, Args)]
-pub(crate) struct Trust {
+pub(crate) struct AdmissionArgs {
     #[command(flatten)]
-    approvals: Approvals,
+    approvals: ApprovalArgs,
     #[command(flatten)]
     start_codes: StartCodes,
 }
@@ -103,23 +109,24 @@ pub(crate) struct Trust {
 pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError> {
     let client = app.client()?;
     match command {
-        NodeCommand::Add { nodes, trust } => add(app, &client, &nodes, &trust, false).await,
+        NodeCommand::Add { nodes, admission } => add(app, &client, &nodes, &admission, false).await,
         NodeCommand::Remove { name, compromised: true, deal } => {
-            let client = app.wait("asking", first_but(&client, &name)).await?;
-            operator::deal(app, &client, &deal, Some(&name)).await
+            let client =
+                app.wait("waiting for the cluster", pin_to_other_node(&client, &name)).await?;
+            deal::run(app, &client, &deal, Some(&name)).await
         }
         NodeCommand::Remove { name, .. } => {
             let request = RemoveNodeRequest { name: name.to_string() };
             let reply = app.wait("removing", client.remove_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
-                writeln!(out, "{name} is removed; stop it and wipe its data folder")
+                writeln!(out, "{name} is removed; stop it and wipe its data directory")
             })
         }
         NodeCommand::Exclude { name } => {
             let request = ExcludeNodeRequest { name: name.to_string() };
             let reply = app.wait("excluding", client.exclude_node(request)).await?;
             app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
-                writeln!(out, "{name} is not waited for any more, and holds no share")
+                writeln!(out, "{name} is excluded from the pending share epoch and has no share")
             })
         }
         NodeCommand::Drain { name } => {
@@ -140,7 +147,7 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             app.show(&with_meta(json, &reply), |out| {
                 writeln!(
                     out,
-                    "{name} serves nobody until it is restarted or `conclave node undrain {name}`.\n{next}"
+                    "{name} is drained until a restart or `conclave node undrain {name}`.\n{next}"
                 )
             })
         }
@@ -150,9 +157,11 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
             let json = json!({ "name": name.as_ref(), "drained": false });
             app.show(&with_meta(json, &reply), |out| writeln!(out, "{name} serves again"))
         }
-        NodeCommand::Replace { node, trust } => add(app, &client, &[node], &trust, true).await,
+        NodeCommand::Replace { node, admission } => {
+            add(app, &client, &[node], &admission, true).await
+        }
         NodeCommand::Token { name, out, share_files, valid_hours } => {
-            token(app, &client, &name, &out, &share_files, valid_hours).await
+            create_join_token(app, &client, &name, &out, &share_files, valid_hours).await
         }
         NodeCommand::List => {
             let nodes = members(app, &client).await?;
@@ -177,16 +186,16 @@ pub(crate) async fn run(app: &App, command: NodeCommand) -> Result<(), CliError>
     }
 }
 
-/// The arguments of `conclave operator deal` mean something only with `--compromised`.
-fn only_after_theft(arg: Arg) -> Arg {
+/// Restricts the options borrowed from `conclave operator deal` to `--compromised`.
+fn require_compromised(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "shares_out" | "share_files" | "approvals" => arg.required(false).requires("compromised"),
         _ => arg,
     }
 }
 
-/// The client at the first endpoint that another node than `name` answers.
-async fn first_but(client: &Client, name: &NodeName) -> Result<Client, CliError> {
+/// Pins the client to the first reachable endpoint that does not belong to the node `name`.
+async fn pin_to_other_node(client: &Client, name: &NodeName) -> Result<Client, CliError> {
     for endpoint in client.endpoints() {
         let client = client.at(endpoint)?;
         if client.node_name().await.is_ok_and(|found| found != name.as_ref()) {
@@ -198,7 +207,7 @@ async fn first_but(client: &Client, name: &NodeName) -> Result<Client, CliError>
     )))
 }
 
-async fn token(
+async fn create_join_token(
     app: &App,
     client: &Client,
     name: &NodeName,
@@ -212,7 +221,8 @@ async fn token(
         )
     })?;
     let request = StatusRequest { local_only: false };
-    let status = app.wait("asking", client.only_open().status(request)).await?.value;
+    let status =
+        app.wait("waiting for the cluster", client.only_open().status(request)).await?.value;
     let members = status.nodes.into_iter().filter(|node| node.role == "voter");
     let peers = members.map(|node| JoinPeer { name: node.id, peer: node.peer }).collect();
     let name = name.to_string();
@@ -237,11 +247,11 @@ async fn token(
     });
     app.show(&json, |out| {
         let file = file.display();
-        writeln!(out, "{file} is the join token of {name}: keep it secret, it is good for one node.")?;
+        writeln!(out, "{file} is the join token of {name}: keep the file secret, and use it for one node only.")?;
         if approved < threshold as usize {
             writeln!(out, "{approved} of {threshold} operators approved it. Each of the others runs")?;
             writeln!(out, "  conclave operator approve --add-node {name} --start-code {name}={start_code} --valid-hours … --share-file …")?;
-            writeln!(out, "and the line that this prints goes to the end of {file}.")?;
+            writeln!(out, "and appends the printed line to {file}.")?;
         }
         writeln!(out, "Put the file on a tmpfs of the new node, such as /run, never on its disk.")?;
         writeln!(out, "Configure the node with `join_token = \"FILE\"`, and start it.")
@@ -252,24 +262,24 @@ async fn add(
     app: &App,
     client: &Client,
     nodes: &[Member],
-    trust: &Trust,
+    admission: &AdmissionArgs,
     replace: bool,
 ) -> Result<(), CliError> {
-    let codes = &trust.start_codes;
+    let codes = &admission.start_codes;
     let actions = nodes.iter().map(|node| approvals::add_node(node.name(), codes));
     let request = AddNodesRequest {
         nodes: nodes.iter().map(|node| node.to_proto(codes)).collect::<Result<_, _>>()?,
-        approvals: trust.approvals.of(&actions.collect::<Result<Vec<_>, _>>()?)?,
+        approvals: admission.approvals.collect_for(&actions.collect::<Result<Vec<_>, _>>()?)?,
         replace,
     };
-    let reply = app.wait("admitting", client.add_nodes(request)).await?;
+    let reply = app.wait("adding nodes", client.add_nodes(request)).await?;
     let nodes = &reply.value.nodes;
     let listed: Vec<Value> = nodes.iter().map(node_json).collect();
     app.show(&with_meta(json!({ "nodes": listed }), &reply), |out| {
         writeln!(out, "{}", nodes_table(nodes))?;
         writeln!(
             out,
-            "Next: `conclave operator unseal` at each new node that is sealed, so that it can take \
+            "Next: `conclave operator unseal` at each new node that is sealed, so that the node can store \
              its share; see `conclave status`"
         )
     })

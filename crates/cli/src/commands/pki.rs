@@ -1,4 +1,4 @@
-//! `conclave pki`: the cluster's authority and the certificates that it issues. All offline.
+//! `conclave pki`: creates the cluster's CA and issues certificates. All commands work offline.
 
 use std::{
     path::{Path, PathBuf},
@@ -24,71 +24,73 @@ const PEM_HINT: &str = "give a PEM file";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PkiCommand {
-    /// Make a cluster's certificate authority: ca.pem and ca.key.
+    /// Create the CA of a cluster: ca.pem and ca.key.
     Init(InitArgs),
-    /// Make a private key and a request for its certificate: NAME.key and NAME.csr. Run this on the machine that
-    /// uses the key, so that the key never travels.
+    /// Generate a private key and a certificate request: NAME.key and NAME.csr.
+    ///
+    /// Run the command on the machine that uses the key, so that the key is never copied.
     Request {
         /// The client's or node's name.
         name: String,
-        /// The folder to write to.
+        /// The directory to write to.
         #[arg(long, default_value = ".")]
         dir: PathBuf,
     },
     /// Issue a certificate: NAME.pem, and NAME.key unless a request is given.
     Issue(IssueArgs),
-    /// Put several authorities of one cluster into one file, to be trusted while one replaces the other.
+    /// Combine several CA certificates of a cluster, to trust all of them during a CA rotation.
     Bundle(BundleArgs),
-    /// Show what stands in a certificate file; nothing is verified.
+    /// Show the contents of a certificate file, without verification.
     Inspect {
         /// A PEM file.
+        #[arg(long = "in", value_name = "FILE")]
         file: PathBuf,
     },
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
-    /// The cluster's name; its certificates are good for this cluster alone.
+    /// The name of the cluster. Certificates are valid only in this cluster.
     #[arg(long, value_name = "NAME")]
     cluster: ClusterName,
-    /// The folder to write to; made if it is not there.
+    /// The directory to write to; created if missing.
     #[arg(long)]
     dir: PathBuf,
-    /// How long the authority is valid.
+    /// The validity period of the CA.
     #[arg(long, default_value_t = 3650, value_parser = days())]
     days: u32,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct IssueArgs {
-    /// For whom: a client calls the API, a node serves it.
+    /// The type of certificate: clients call the API, nodes serve the API.
     #[arg(value_enum)]
     kind: IssueKind,
     /// The client's or node's name.
     name: String,
-    /// The folder of ca.pem and ca.key.
+    /// The directory with ca.pem and ca.key.
     #[arg(long)]
     dir: PathBuf,
-    /// The folder to write to, if not that of the authority.
+    /// The directory to write to; the directory of the CA by default.
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// The request of `conclave pki request`, whose key is to be certified.
+    /// A certificate request from `conclave pki request`.
     #[arg(long, value_name = "FILE")]
     request: Option<PathBuf>,
     /// A DNS name or address that clients reach the node by; repeat for several.
     #[arg(long = "host", value_name = "HOST")]
     hosts: Vec<String>,
-    /// How long the certificate is valid.
+    /// The validity period of the certificate.
     #[arg(long, default_value_t = 365, value_parser = days())]
     days: u32,
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct BundleArgs {
-    /// The authorities' certificates: ca.pem of each.
-    #[arg(required = true, value_name = "FILE")]
+    /// The ca.pem of a CA; repeat for each CA.
+    #[arg(long = "in", required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The file to write or replace, whole or not at all.
+    /// The file to write. An existing file is replaced atomically.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
@@ -111,7 +113,7 @@ pub(crate) fn run(app: &App, command: PkiCommand) -> Result<(), CliError> {
 
 fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
     let issued = new_authority(&args.cluster, args.days, SystemTime::now())?;
-    files::make_private_folder(&args.dir)?;
+    files::create_private_dir(&args.dir)?;
     let cert = args.dir.join(CA_CERT);
     let key = args.dir.join(CA_KEY);
     write_pair(&issued.certificate_pem, &issued.key_pem, &cert, &key)?;
@@ -119,13 +121,13 @@ fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
     app.show(&json, |out| {
         writeln!(
             out,
-            "{}  the authority of {}: every node and client needs it",
+            "{}  the CA certificate of {}, for every node and client",
             cert.display(),
             args.cluster
         )?;
         writeln!(
             out,
-            "{}  its key: keep it offline, whoever has it can issue certificates",
+            "{}  the CA key, which issues certificates: keep the key offline",
             key.display()
         )?;
         let dir = args.dir.display();
@@ -135,14 +137,14 @@ fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
 }
 
 fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
-    // Any name that a client or a node may have also names a file.
+    // A valid client or node name is also a safe file name.
     let _: PrincipalName = name.parse()?;
     let requested = new_request()?;
     let (csr, key) = (dir.join(format!("{name}.csr")), dir.join(format!("{name}.key")));
     write_pair(&requested.request_pem, &requested.key_pem, &csr, &key)?;
     app.show(&json!({ "request": csr, "key": key }), |out| {
         writeln!(out, "{}  stays on this machine", key.display())?;
-        writeln!(out, "{}  goes to the machine of the authority", csr.display())?;
+        writeln!(out, "{}  goes to the machine with the CA key", csr.display())?;
         writeln!(
             out,
             "Next, there: conclave pki issue node {name} --request {name}.csr --dir DIR --host HOST"
@@ -180,24 +182,24 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
             (issued.certificate_pem, Some(issued.key_pem))
         }
     };
-    let folder = args.out.as_deref().unwrap_or(&args.dir);
+    let dir = args.out.as_deref().unwrap_or(&args.dir);
     if args.out.is_some() {
-        files::make_private_folder(folder)?;
+        files::create_private_dir(dir)?;
     }
-    let cert = folder.join(format!("{}.pem", args.name));
-    let key = key_pem.as_ref().map(|_| folder.join(format!("{}.key", args.name)));
+    let cert = dir.join(format!("{}.pem", args.name));
+    let key = key_pem.as_ref().map(|_| dir.join(format!("{}.key", args.name)));
     match (&key, &key_pem) {
         (Some(key), Some(key_pem)) => write_pair(&certificate, key_pem, &cert, key)?,
         _ => write_public(&cert, certificate.as_bytes())?,
     }
-    let described = describe(&certificate, &cert)?;
-    let json = json!({ "cert": cert, "key": key, "certificates": described.iter().map(summary_json).collect::<Vec<_>>() });
+    let summaries = describe(&certificate, &cert)?;
+    let json = json!({ "cert": cert, "key": key, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
         writeln!(out, "{}", cert.display())?;
         if let Some(key) = &key {
             writeln!(out, "{}", key.display())?;
         }
-        described.iter().try_for_each(|summary| write!(out, "{}", summary_lines(summary)))
+        summaries.iter().try_for_each(|summary| write!(out, "{}", summary_lines(summary)))
     })
 }
 
@@ -208,19 +210,19 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
     }
     let bundle = bundle_authorities(&pems)?;
     files::write_output(Some(&args.out), bundle.as_bytes(), files::PUBLIC)?;
-    let described = describe(&bundle, &args.out)?;
-    let json = json!({ "ca_cert": args.out, "certificates": described.iter().map(summary_json).collect::<Vec<_>>() });
+    let summaries = describe(&bundle, &args.out)?;
+    let json = json!({ "ca_cert": args.out, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
         writeln!(out, "{}", args.out.display())?;
-        described.iter().try_for_each(|summary| write!(out, "\n{}", summary_lines(summary)))
+        summaries.iter().try_for_each(|summary| write!(out, "\n{}", summary_lines(summary)))
     })
 }
 
 fn show(app: &App, file: &Path) -> Result<(), CliError> {
-    let described = describe(text(&read(file)?)?, file)?;
-    let json = json!({ "certificates": described.iter().map(summary_json).collect::<Vec<_>>() });
+    let summaries = describe(text(&read(file)?)?, file)?;
+    let json = json!({ "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });
     app.show(&json, |out| {
-        for (number, summary) in described.iter().enumerate() {
+        for (number, summary) in summaries.iter().enumerate() {
             if number > 0 {
                 writeln!(out)?;
             }
@@ -230,7 +232,8 @@ fn show(app: &App, file: &Path) -> Result<(), CliError> {
     })
 }
 
-/// The key first: a certificate without its key would stand in the way of the next try.
+/// Writes a private key and its certificate or request. The key comes first, because a leftover
+/// certificate would block the next attempt.
 fn write_pair(
     public_pem: &str,
     key_pem: &PrivateKeyPem,
@@ -239,7 +242,7 @@ fn write_pair(
 ) -> Result<(), CliError> {
     write_private(key, key_pem.expose().as_bytes())?;
     write_public(public, public_pem.as_bytes()).inspect_err(|_| {
-        // The key of no certificate is of no use to anybody.
+        // The key is useless without its certificate.
         let _ = std::fs::remove_file(key);
     })?;
     Ok(())
@@ -250,7 +253,7 @@ fn read(path: &Path) -> Result<zeroize::Zeroizing<Vec<u8>>, CliError> {
 }
 
 fn text(bytes: &[u8]) -> Result<&str, CliError> {
-    let not_text = |_| CliError::Usage("the file is no text; give a PEM file".to_owned());
+    let not_text = |_| CliError::Usage("the file is not text; give a PEM file".to_owned());
     std::str::from_utf8(bytes).map_err(not_text)
 }
 
@@ -281,7 +284,7 @@ fn summary_lines(summary: &CertificateSummary) -> String {
         ("valid from", utc_secs(summary.not_before)),
         ("valid until", utc_secs(summary.not_after)),
         ("hosts", hosts),
-        ("authority", if summary.is_ca { "yes" } else { "no" }.to_owned()),
+        ("CA", if summary.is_ca { "yes" } else { "no" }.to_owned()),
         ("sha256", summary.sha256_fingerprint.clone()),
     ])
 }

@@ -1,4 +1,4 @@
-//! `conclave principal`: who may call, and in which roles.
+//! `conclave principal`: manages principals and their roles.
 
 use clap::{Subcommand, ValueEnum};
 use conclave_pki::PrincipalName;
@@ -16,32 +16,32 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrincipalCommand {
-    /// Let the holder of a client certificate with this name in.
+    /// Create a principal for a client certificate.
     Create {
         /// The name in the certificate (`conclave pki issue client NAME`).
         name: PrincipalName,
-        /// What it may do; repeat for several.
+        /// A role of the principal; repeat for several.
         #[arg(long = "role", value_enum, required = true)]
         roles: Vec<Role>,
     },
     /// List principals.
     List,
-    /// Shut a principal out, at once and everywhere.
+    /// Remove a principal. Takes effect on all nodes at once.
     Remove {
-        /// Its name.
+        /// The name of the principal.
         name: PrincipalName,
     },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Role {
-    /// Nodes, seals and principals.
+    /// Manages nodes, seals and principals.
     Operator,
-    /// Keys, but not their use.
+    /// Manages keys, but cannot use them.
     KeyAdministrator,
-    /// The use of keys.
+    /// Uses keys to encrypt, decrypt and sign.
     KeyUser,
-    /// The audit log.
+    /// Reads the audit log.
     Auditor,
 }
 
@@ -69,9 +69,10 @@ async fn create(app: &App, name: &PrincipalName, roles: &[Role]) -> Result<(), C
         name: name.to_string(),
         roles: roles.iter().map(|role| role.name().to_owned()).collect(),
     };
-    let reply = app.wait("letting it in", app.client()?.create_principal(request)).await?;
-    let made = reply.value.principal.as_ref().ok_or(CliError::Protocol("no principal in it"))?;
-    app.show(&with_meta(to_json(made), &reply), |out| writeln!(out, "{}", rows([made])))
+    let reply = app.wait("creating the principal", app.client()?.create_principal(request)).await?;
+    let created =
+        reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
+    app.show(&with_meta(to_json(created), &reply), |out| writeln!(out, "{}", rows([created])))
 }
 
 async fn list(app: &App) -> Result<(), CliError> {
@@ -96,11 +97,11 @@ async fn list(app: &App) -> Result<(), CliError> {
 
 async fn remove(app: &App, name: &PrincipalName) -> Result<(), CliError> {
     let request = DeletePrincipalRequest { name: name.to_string() };
-    let reply = app.wait("shutting it out", app.client()?.delete_principal(request)).await?;
+    let reply = app.wait("removing the principal", app.client()?.delete_principal(request)).await?;
     app.show(&with_meta(json!({ "name": name.as_ref() }), &reply), |out| {
         writeln!(
             out,
-            "{name} is shut out. Its certificates count again if you create this name again: after a theft, use a new name"
+            "{name} is removed. Its certificates become valid again if you create this name again: after a theft, use a new name"
         )
     })
 }
@@ -114,8 +115,8 @@ fn to_json(principal: &PrincipalInfo) -> Value {
 }
 
 fn rows<'a>(principals: impl IntoIterator<Item = &'a PrincipalInfo>) -> comfy_table::Table {
-    let rows = principals
-        .into_iter()
-        .map(|one| [one.name.clone(), one.roles.join(", "), utc(one.created_ms)]);
+    let rows = principals.into_iter().map(|principal| {
+        [principal.name.clone(), principal.roles.join(", "), utc(principal.created_ms)]
+    });
     table(["NAME", "ROLES", "CREATED"], rows)
 }

@@ -1,6 +1,6 @@
-//! `conclave recover`: when a majority of the voters is lost for good, what one disk or a snapshot
-//! still holds, and a data folder made from it. Neither calls a cluster; `conclave operator recover`
-//! opens what is made.
+//! `conclave recover`: builds a data directory from one disk or a snapshot, after the permanent
+//! loss of a majority. The commands work offline; `conclave operator recover` then opens the new
+//! node.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use crate::{
     app::App,
-    commands::operator::read_shares,
+    commands::operator::shares::read_shares,
     error::CliError,
     output::{lines, or_dash, printable},
     time::utc,
@@ -21,22 +21,22 @@ use crate::{
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum RecoverCommand {
-    /// Say what a disk or a snapshot holds, and what would be lost.
+    /// Show the state on a disk or in a snapshot, and the losses of a recovery.
     Inspect(SourceArgs),
-    /// Make the data folder of a node that leads the domain alone. The source is only read.
+    /// Create the data directory for a new single-node cluster. The source is not modified.
     Begin(BeginArgs),
 }
 
 #[derive(Debug, Args)]
 pub(crate) struct SourceArgs {
-    /// The data folder of a node that is stopped.
+    /// The data directory of a stopped node.
     #[arg(long, value_name = "DIR", required_unless_present = "snapshot")]
     data_dir: Option<PathBuf>,
-    /// A snapshot file of the domain, where no disk is left.
+    /// A snapshot file of the domain, if no disk is left.
     #[arg(long, value_name = "FILE", conflicts_with = "data_dir")]
     snapshot: Option<PathBuf>,
-    /// The folder with the audit history that the snapshot names; by default `audit` beside the
-    /// snapshot's own folder.
+    /// The directory with the snapshot's audit log; by default `audit` next to the snapshot's
+    /// directory.
     #[arg(long, value_name = "DIR", requires = "snapshot")]
     audit_dir: Option<PathBuf>,
 }
@@ -45,15 +45,14 @@ pub(crate) struct SourceArgs {
 pub(crate) struct BeginArgs {
     #[command(flatten)]
     source: SourceArgs,
-    /// The configuration of the node that is to lead: its data_dir is where the folder is made.
+    /// The configuration of the new node. The command creates the configured data_dir.
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// A file with an operator share; repeat for k of them. The shares stay on this machine, and show that nobody changed
-    /// the disk while its node was stopped.
+    /// A file with an operator share; repeat for k shares. The shares stay on this machine, and
+    /// prove that the disk was not modified while the node was stopped.
     #[arg(long = "share-file", value_name = "FILE", required = true)]
     share_files: Vec<PathBuf>,
-    /// Do not ask: the other nodes' disks are destroyed or out of reach for good, and what is lost may
-    /// be lost.
+    /// Confirm without a prompt that the other disks are permanently gone, and accept the losses.
     #[arg(long)]
     yes: bool,
 }
@@ -61,8 +60,8 @@ pub(crate) struct BeginArgs {
 pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliError> {
     match command {
         RecoverCommand::Inspect(args) => {
-            let stated = inspect(app, &args.source()?).await?;
-            app.show(&to_json(&stated), |out| out.write_all(to_text(&stated).as_bytes()))
+            let summary = inspect(app, &args.source()?).await?;
+            app.show(&to_json(&summary), |out| out.write_all(to_text(&summary).as_bytes()))
         }
         RecoverCommand::Begin(args) => begin(app, &args).await,
     }
@@ -83,122 +82,122 @@ impl SourceArgs {
 }
 
 async fn inspect(app: &App, source: &From) -> Result<Statement, CliError> {
-    let stated = app.wait("reading", recovery::inspect(source)).await;
-    stated.map_err(|error| CliError::NotDone(error.to_string()))
+    let summary = app.wait("reading", recovery::inspect(source)).await;
+    summary.map_err(|error| CliError::NotDone(error.to_string()))
 }
 
-/// The loss is stated before anything is made, also to whoever does not want to be asked.
+/// Creates the data directory. The losses are printed first, even with `--yes`.
 async fn begin(app: &App, args: &BeginArgs) -> Result<(), CliError> {
     let source = args.source.source()?;
     let shares = read_shares(&args.share_files)?;
-    let stated = inspect(app, &source).await?;
-    app.say(&to_text(&stated));
+    let summary = inspect(app, &source).await?;
+    app.print_note(&to_text(&summary));
     if !args.yes {
-        confirm(&stated.domain)?;
+        confirm(&summary.domain)?;
     }
-    let made = recovery::begin(&source, &stated, &args.config, &shares);
-    let made = app
-        .wait("making the data folder", made)
+    let created = recovery::begin(&source, &summary, &args.config, &shares);
+    let created = app
+        .wait("creating the data directory", created)
         .await
         .map_err(|error| CliError::NotDone(error.to_string()))?;
     let json = json!({
-        "node": made.node,
-        "data_dir": made.data_dir,
-        "raft_id": made.raft_id,
-        "recovered_from": to_json(&stated),
+        "node": created.node,
+        "data_dir": created.data_dir,
+        "raft_id": created.raft_id,
+        "recovered_from": to_json(&summary),
     });
     app.show(&json, |out| {
-        writeln!(out, "{} holds the domain now; {} leads it alone.", made.data_dir.display(), made.node)?;
+        writeln!(out, "{} holds the domain now; {} leads it alone.", created.data_dir.display(), created.node)?;
         writeln!(out, "\nNext: start that node (`conclave server --config {}`), then", args.config.display())?;
         writeln!(
             out,
             "`conclave operator recover --share-file FILE …` with {} operator shares of generation {}",
-            stated.operator_threshold, stated.operator_generation
+            summary.operator_threshold, summary.operator_generation
         )?;
-        writeln!(out, "opens it and deals it a new root key; `conclave node add` grows it again.")
+        writeln!(out, "opens the node with a new root key. Add more nodes with `conclave node add`.")
     })
 }
 
 fn confirm(domain: &str) -> Result<(), CliError> {
     if !io::stdin().is_terminal() {
-        let message = "no terminal to confirm on; read what would be lost above, and give --yes";
+        let message = "cannot confirm without a terminal; review the losses above, and give --yes";
         return Err(CliError::Usage(message.to_owned()));
     }
     let read =
         |source| CliError::File { verb: "read", path: PathBuf::from("the terminal"), source };
-    write!(io::stderr(), "Type the domain's name ({}) to go on: ", printable(domain))
+    write!(io::stderr(), "Type the domain's name ({}) to continue: ", printable(domain))
         .map_err(read)?;
     let mut typed = String::new();
     io::stdin().lock().read_line(&mut typed).map_err(read)?;
     match typed.trim() == domain {
         true => Ok(()),
-        false => Err(CliError::NotDone("not confirmed; nothing was made".to_owned())),
+        false => Err(CliError::NotDone("not confirmed; nothing was created".to_owned())),
     }
 }
 
-fn to_text(stated: &Statement) -> String {
-    let Statement { last_index, last_term, committed_index, .. } = stated;
+fn to_text(summary: &Statement) -> String {
+    let Statement { last_index, last_term, committed_index, .. } = summary;
     let operators = format!(
         "{} of {}, generation {}",
-        stated.operator_threshold, stated.operator_shares, stated.operator_generation
+        summary.operator_threshold, summary.operator_shares, summary.operator_generation
     );
-    let snapshot = stated.snapshot_index.map(|index| index.to_string()).unwrap_or_default();
+    let snapshot = summary.snapshot_index.map(|index| index.to_string()).unwrap_or_default();
     let facts = lines([
-        ("domain", format!("{} ({})", stated.domain, hex::encode(stated.domain_id))),
-        ("members on record", stated.members.join(", ")),
+        ("domain", format!("{} ({})", summary.domain, hex::encode(summary.domain_id))),
+        ("members on record", summary.members.join(", ")),
         ("last log entry", format!("{last_index} of term {last_term}")),
         ("known as committed", committed_index.to_string()),
         ("snapshot at", or_dash(&snapshot)),
-        ("cluster time there", utc(stated.time_ms)),
-        ("audit entries", stated.audit_size.to_string()),
-        ("audit head", hex::encode(stated.audit_head)),
-        ("records", stated.records.to_string()),
-        ("share epoch", stated.share_epoch.to_string()),
+        ("cluster time there", utc(summary.time_ms)),
+        ("audit entries", summary.audit_size.to_string()),
+        ("audit head", hex::encode(summary.audit_head)),
+        ("records", summary.records.to_string()),
+        ("share epoch", summary.share_epoch.to_string()),
         ("operator shares needed", operators),
     ]);
-    let uncertain = match stated.uncertain() {
+    let uncertain = match summary.uncertain() {
         0 => String::new(),
         count => format!(
-            "- The last {count} log entries are taken over though this disk did not know whether a \
-             majority had them: some may have been answered as unknown.\n"
+            "- The last {count} log entries are kept, although this disk does not show whether they \
+             were committed. Clients may have seen an unknown outcome for them.\n"
         ),
     };
     format!(
         "{facts}\nWhat is lost, and what is uncertain:\n\
-         - Whatever a majority acknowledged after log entry {last_index}, that is after {}, is lost: keys \
-         made, changed or disabled since then, and who was let in or locked out. Ciphertexts under keys \
-         made since then can never be decrypted.\n\
-         - Audit entries from number {} on are lost. A checkpoint signed after that shows it: `conclave \
-         audit verify` will find that the log went back.\n\
+         - All changes committed after log entry {last_index} ({}) are lost, including created, \
+         changed or disabled keys, and created or removed principals. Ciphertexts under keys \
+         created since then can never be decrypted.\n\
+         - Audit entries from number {} on are lost. With a later checkpoint, `conclave \
+         audit verify` will report the missing entries.\n\
          {uncertain}\
          - Of several disks, take the one with the highest term, then the highest entry.\n\
-         - The other nodes must never run again on their old disks: a majority of them would be a second \
+         - The other nodes must never run again on their old disks: a majority of them would create a second \
          history. Destroy those disks first.\n",
-        utc(stated.time_ms),
-        stated.audit_size,
+        utc(summary.time_ms),
+        summary.audit_size,
     )
 }
 
-fn to_json(stated: &Statement) -> Value {
+fn to_json(summary: &Statement) -> Value {
     json!({
-        "domain": stated.domain,
-        "audit_origin": stated.origin,
-        "domain_id": hex::encode(stated.domain_id),
-        "members": stated.members,
-        "raft_id": Some(stated.raft_id).filter(|id| *id != 0),
-        "last_index": stated.last_index,
-        "last_term": stated.last_term,
-        "committed_index": stated.committed_index,
-        "uncertain_entries": stated.uncertain(),
-        "snapshot_index": stated.snapshot_index,
-        "time_ms": stated.time_ms,
-        "time": utc(stated.time_ms),
-        "audit_size": stated.audit_size,
-        "audit_head": hex::encode(stated.audit_head),
-        "records": stated.records,
-        "share_epoch": stated.share_epoch,
-        "operator_generation": stated.operator_generation,
-        "operator_threshold": stated.operator_threshold,
-        "operator_shares": stated.operator_shares,
+        "domain": summary.domain,
+        "audit_origin": summary.origin,
+        "domain_id": hex::encode(summary.domain_id),
+        "members": summary.members,
+        "raft_id": Some(summary.raft_id).filter(|id| *id != 0),
+        "last_index": summary.last_index,
+        "last_term": summary.last_term,
+        "committed_index": summary.committed_index,
+        "uncertain_entries": summary.uncertain(),
+        "snapshot_index": summary.snapshot_index,
+        "time_ms": summary.time_ms,
+        "time": utc(summary.time_ms),
+        "audit_size": summary.audit_size,
+        "audit_head": hex::encode(summary.audit_head),
+        "records": summary.records,
+        "share_epoch": summary.share_epoch,
+        "operator_generation": summary.operator_generation,
+        "operator_threshold": summary.operator_threshold,
+        "operator_shares": summary.operator_shares,
     })
 }

@@ -1,4 +1,4 @@
-//! `conclave status`: how the cluster stands, as far as the answering node can see.
+//! `conclave status`: the health of the cluster, as seen by the responding node.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ use crate::{
     time::{utc, utc_secs},
 };
 
-/// How long an open node may take to answer. The node itself waits up to 2 s for the other nodes, and as long for an earlier
-/// caller.
-const OPEN_ANSWER_MAX: Duration = Duration::from_secs(5);
-/// The next endpoint is asked after this wait. A healthy cluster usually answers sooner.
+/// The timeout for the status of an open node. The node itself waits up to 2 s for the other nodes,
+/// and up to 2 s for an earlier caller.
+const OPEN_NODE_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before the next endpoint is tried. A healthy cluster usually responds sooner.
 const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 
 /// Prints the status of all nodes.
@@ -26,7 +26,7 @@ const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
 /// # Errors
 /// [`CliError::NoQuorum`], after the status, if no node can commit, or no node proves that it belongs to the domain.
 pub(crate) async fn run(app: &App) -> Result<(), CliError> {
-    let (status, is_proven) = ask(app, &app.client()?, false).await?;
+    let (status, is_proven) = fetch_and_show(app, &app.client()?, false).await?;
     if status.initialized && !has_quorum(&status) {
         return Err(CliError::NoQuorum(explain_no_quorum(&status)));
     }
@@ -39,55 +39,61 @@ pub(crate) async fn run(app: &App) -> Result<(), CliError> {
 
 /// Prints the status of all nodes, or of the first endpoint. With a domain id, sealed nodes are the last resort.
 /// Also returns whether the answering node proved the domain id.
-pub(crate) async fn ask(
+pub(crate) async fn fetch_and_show(
     app: &App,
     client: &Client,
     local_only: bool,
 ) -> Result<(StatusResponse, bool), CliError> {
     let request = StatusRequest { local_only };
-    let (status, is_proven) = match app.wait("asking", ask_open_nodes(client, request)).await {
+    let (status, is_proven) = match app
+        .wait("waiting for the cluster", query_open_nodes(client, request))
+        .await
+    {
         Some(status) => (status, app.domain().is_some()),
-        None => (app.wait("asking", client.status(request)).await?.value, false),
+        None => (app.wait("waiting for the cluster", client.status(request)).await?.value, false),
     };
     show(app, &status, is_proven)?;
     Ok((status, is_proven))
 }
 
-/// The members as an open node knows them, with a warning if the list may be old.
+/// Fetches the members from an open node, and warns if the list may be stale.
 pub(crate) async fn members(app: &App, client: &Client) -> Result<Vec<NodeStatus>, CliError> {
     let request = StatusRequest { local_only: false };
-    let status = match app.wait("asking", ask_open_nodes(client, request)).await {
+    let status = match app.wait("waiting for the cluster", query_open_nodes(client, request)).await
+    {
         Some(status) => status,
-        None => app.wait("asking", client.only_open().status(request)).await?.value,
+        None => {
+            app.wait("waiting for the cluster", client.only_open().status(request)).await?.value
+        }
     };
     if !is_current(&status) {
-        app.say("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
+        app.print_note("warning: the answering node has no quorum, so this list may be old; see `conclave status`");
     }
     Ok(status.nodes)
 }
 
-/// The first answer of a node with a quorum, or else the best other answer. A node that is cut off knows nothing about the
-/// majority, so its answer counts only after all endpoints were asked.
-async fn ask_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
-    let open = client.only_open().with_timeout(client.timeout().min(OPEN_ANSWER_MAX));
+/// Returns the first response from a node with a quorum, or else the best other response. An
+/// isolated node knows nothing about the majority, so its response is the last resort.
+async fn query_open_nodes(client: &Client, request: StatusRequest) -> Option<StatusResponse> {
+    let open = client.only_open().with_timeout(client.timeout().min(OPEN_NODE_TIMEOUT));
     let endpoints = client.endpoints().take(if request.local_only { 1 } else { usize::MAX });
-    let mut asked = JoinSet::new();
-    for (turn, endpoint) in (0..).zip(endpoints) {
+    let mut requests = JoinSet::new();
+    for (position, endpoint) in (0..).zip(endpoints) {
         let node = open.at(endpoint).ok()?;
-        asked.spawn(async move {
-            tokio::time::sleep(NEXT_ENDPOINT_AFTER * turn).await;
+        requests.spawn(async move {
+            tokio::time::sleep(NEXT_ENDPOINT_AFTER * position).await;
             node.status(request).await
         });
     }
-    let mut answers = Vec::new();
-    while let Some(reply) = asked.join_next().await {
+    let mut responses = Vec::new();
+    while let Some(reply) = requests.join_next().await {
         match reply {
             Ok(Ok(reply)) if is_current(&reply.value) => return Some(reply.value),
-            Ok(Ok(reply)) => answers.push(reply.value),
+            Ok(Ok(reply)) => responses.push(reply.value),
             _ => {}
         }
     }
-    answers.into_iter().min_by_key(|status| (!has_quorum(status), !status.initialized))
+    responses.into_iter().min_by_key(|status| (!has_quorum(status), !status.initialized))
 }
 
 /// Whether the answering node has a quorum. Otherwise its list of members may be old.
@@ -117,7 +123,7 @@ fn explain_no_quorum(status: &StatusResponse) -> String {
         ("sealed", "Unseal these nodes"),
         ("open", "Check the peer connections of these nodes in both directions"),
     ] {
-        // A false node must not put its own advice into the message.
+        // An impostor must not inject its own advice into the message.
         let names = voters().filter(|node| node.state == state).map(|node| node.id.as_str());
         let names: Vec<_> = names.filter(|name| name.parse::<NodeName>().is_ok()).collect();
         if !names.is_empty() {
@@ -138,7 +144,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
             )?;
         }
         if !status.initialized {
-            writeln!(out, "This cluster is not founded yet: run `conclave operator init`.")?;
+            writeln!(out, "This cluster is not initialized yet: run `conclave operator init`.")?;
         } else {
             let shares = format!("{} of {}", status.operator_threshold, status.operator_shares);
             let operators = format!("{shares}, generation {}", status.operator_generation);
@@ -163,7 +169,7 @@ fn show(app: &App, status: &StatusResponse, is_proven: bool) -> Result<(), CliEr
     })
 }
 
-/// How many nodes may stop before the domain does; empty if the leader does not answer.
+/// The number of nodes that may stop without an outage. Empty if the leader does not respond.
 fn spare_voters(status: &StatusResponse) -> String {
     match status.spare_voters {
         Some(0) => "none: open a sealed node before another one stops".to_owned(),
@@ -171,7 +177,7 @@ fn spare_voters(status: &StatusResponse) -> String {
     }
 }
 
-/// The share epoch, and the pending one with whom it waits for.
+/// Describes the current share epoch, and the nodes that a pending epoch waits for.
 fn share_epoch(status: &StatusResponse) -> String {
     match status.pending_epoch {
         0 => status.share_epoch.to_string(),
@@ -183,7 +189,7 @@ fn share_epoch(status: &StatusResponse) -> String {
     }
 }
 
-/// Which is in use, and what is still under older ones.
+/// Describes the current domain key and the progress of re-encryption.
 fn domain_key(status: &StatusResponse) -> String {
     let StatusResponse { domain_key, domain_key_since_ms, older_domain_keys, .. } = status;
     let since = match domain_key_since_ms {
@@ -196,12 +202,12 @@ fn domain_key(status: &StatusResponse) -> String {
     let older: Vec<String> = older_domain_keys.iter().map(u32::to_string).collect();
     let left = match status.records_to_reseal {
         None => "being counted".to_owned(),
-        Some(left) => format!("{left} records to be sealed again"),
+        Some(left) => format!("{left} records to re-encrypt"),
     };
     format!("{domain_key}{since}; {} not retired yet, {left}", older.join(", "))
 }
 
-/// The nodes as `status` and `node` list them.
+/// The table of nodes for `status` and `node add`.
 pub(crate) fn nodes_table(nodes: &[NodeStatus]) -> comfy_table::Table {
     let rows = nodes.iter().map(|node| {
         [
@@ -215,7 +221,7 @@ pub(crate) fn nodes_table(nodes: &[NodeStatus]) -> comfy_table::Table {
             or_dash(&node.region),
             or_dash(&node.zone),
             or_dash(&node.api),
-            or_dash(&until(node.certificate_not_after).chars().take(10).collect::<String>()),
+            or_dash(&expiry(node.certificate_not_after).chars().take(10).collect::<String>()),
             or_dash(&node.detail),
         ]
     });
@@ -236,17 +242,16 @@ pub(crate) fn nodes_table(nodes: &[NodeStatus]) -> comfy_table::Table {
     table(header, rows)
 }
 
-/// The node's state in a word, or two.
+/// The state of a node, followed by "drained" if applicable.
 pub(crate) fn state(node: &NodeStatus) -> String {
     if node.drained { format!("{}, drained", node.state) } else { node.state.clone() }
 }
 
-/// When a certificate ends; empty where the node did not say.
-fn until(not_after: i64) -> String {
+/// Formats the expiry of a certificate. Empty if the node reported none.
+fn expiry(not_after: i64) -> String {
     if not_after == 0 { String::new() } else { utc_secs(not_after) }
 }
 
-/// One node for scripts.
 pub(crate) fn node_json(node: &NodeStatus) -> Value {
     json!({
         "id": node.id,
@@ -270,8 +275,8 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "has_quorum": node.has_quorum,
         "checkpoint_index": node.checkpoint_index,
         "state_digest": node.state_digest,
-        "certificate_not_after": until(node.certificate_not_after),
-        "authority_not_after": until(node.authority_not_after),
+        "certificate_not_after": expiry(node.certificate_not_after),
+        "authority_not_after": expiry(node.authority_not_after),
     })
 }
 
@@ -306,7 +311,7 @@ fn to_json(status: &StatusResponse) -> Value {
 
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, state, unseal_progress, .. } = node;
-    // A false node must not put anything else into the command.
+    // An impostor must not inject arguments into the suggested command.
     let (id, endpoint): (NodeName, Endpoint) =
         (id.parse().ok()?, format!("https://{api}").parse().ok()?);
     (state == "sealed").then(|| {
@@ -322,7 +327,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hint_has_no_command_of_a_false_node() {
+    fn an_impostor_cannot_inject_arguments_into_a_hint() {
         let node = |api: &str| NodeStatus {
             id: "n1".to_owned(),
             state: "sealed".to_owned(),

@@ -1,4 +1,4 @@
-//! The folder of a development cluster: certificates, configurations, and what clients read.
+//! The directory of a development cluster: certificates, node configurations and client files.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -13,45 +13,45 @@ use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::ports::Ports;
-use super::tokens::{DevSeal, SoftHsm};
+use super::softhsm::{DevSeal, SoftHsm};
 use crate::error::CliError;
 
 /// The cluster's name in its certificates.
 const CLUSTER: &str = "dev";
-/// How long its certificates last, days.
+/// The validity period of all certificates.
 const DAYS: u32 = 30;
-/// A client for each role, and one that holds all four.
+/// Each role gets a principal of the same name.
 pub(super) const ROLES: [&str; 4] = ["operator", "key-administrator", "key-user", "auditor"];
-/// The client of `DIR/env`.
-pub(super) const ALL_ROLES: &str = "dev";
+/// The principal with all roles, used by `DIR/env`.
+pub(super) const DEV_PRINCIPAL: &str = "dev";
 
-/// One node to be started.
+/// The addresses and files of one node.
 pub(super) struct NodePlan {
     pub(super) name: String,
     pub(super) api: String,
     pub(super) peer: String,
     pub(super) config: PathBuf,
     pub(super) log: PathBuf,
-    /// What its process needs in its environment beside ours.
+    /// Additional environment variables for the node's process.
     pub(super) env: BTreeMap<&'static str, PathBuf>,
     data_dir: PathBuf,
 }
 
-/// Where everything is. `staging` holds what is not yet published.
+/// The paths of a development cluster. Client files stay in `staging` until the cluster is ready.
 pub(super) struct Layout {
     pub(super) nodes: Vec<NodePlan>,
     dir: PathBuf,
     staging: PathBuf,
-    /// The domain id and the audit key, once the domain is founded.
+    /// The domain id and the audit key, known after init.
     identity: std::sync::OnceLock<(String, String)>,
-    /// The nodes' own while this lives, whether they run or not.
+    /// Keeps the ports reserved, even while a node is down.
     _ports: Ports,
-    /// Removes a temporary folder at the end.
+    /// Removes a temporary directory on drop.
     _temporary: Option<tempfile::TempDir>,
 }
 
 impl Layout {
-    /// Lays everything out in a new or empty folder.
+    /// Writes the certificates and configurations into a new or empty directory.
     pub(super) fn create(
         dir: Option<&Path>,
         nodes: u16,
@@ -65,27 +65,27 @@ impl Layout {
         let (dir, temporary) = match dir {
             Some(dir) => (dir.to_owned(), None),
             None => {
-                let temporary = tempfile::Builder::new()
-                    .prefix("conclave-dev-")
-                    .tempdir()
-                    .map_err(|error| file("create", Path::new("a temporary folder"), error))?;
+                let temporary =
+                    tempfile::Builder::new().prefix("conclave-dev-").tempdir().map_err(
+                        |error| file_error("create", Path::new("a temporary directory"), error),
+                    )?;
                 (temporary.path().to_owned(), Some(temporary))
             }
         };
-        fs::create_dir_all(&dir).map_err(|error| file("create", &dir, error))?;
-        let dir = fs::canonicalize(&dir).map_err(|error| file("open", &dir, error))?;
-        let mut entries = fs::read_dir(&dir).map_err(|error| file("read", &dir, error))?;
+        fs::create_dir_all(&dir).map_err(|error| file_error("create", &dir, error))?;
+        let dir = fs::canonicalize(&dir).map_err(|error| file_error("open", &dir, error))?;
+        let mut entries = fs::read_dir(&dir).map_err(|error| file_error("read", &dir, error))?;
         if entries.next().is_some() {
             return Err(CliError::Usage(format!(
-                "{} is not empty; give --dir a new folder",
+                "{} is not empty; give --dir a new directory",
                 dir.display()
             )));
         }
         let staging = dir.join(".staging");
         let pki = staging.join("pki");
-        fs::create_dir_all(&pki).map_err(|error| file("create", &pki, error))?;
+        fs::create_dir_all(&pki).map_err(|error| file_error("create", &pki, error))?;
         fs::create_dir_all(staging.join("operator-shares"))
-            .map_err(|error| file("create", &staging, error))?;
+            .map_err(|error| file_error("create", &staging, error))?;
 
         let now = SystemTime::now();
         let cluster: ClusterName = CLUSTER.parse()?;
@@ -93,7 +93,7 @@ impl Layout {
         write_public(&pki.join("ca.pem"), ca.certificate_pem.as_bytes())?;
         write_private(&pki.join("ca.key"), ca.key_pem.expose().as_bytes())?;
         let authority = Authority::load(&ca.certificate_pem, ca.key_pem.expose())?;
-        for name in ROLES.iter().chain([&ALL_ROLES]) {
+        for name in ROLES.iter().chain([&DEV_PRINCIPAL]) {
             let client: PrincipalName = name.parse()?;
             let issued = authority.issue_client(&client, DAYS, now)?;
             write_public(&pki.join(format!("{name}.pem")), issued.certificate_pem.as_bytes())?;
@@ -104,26 +104,27 @@ impl Layout {
         let mut plans = Vec::new();
         for (number, pair) in (1..=nodes).zip(ports.numbers.chunks_exact(2)) {
             let name = format!("n{number}");
-            let folder = dir.join(&name);
-            fs::create_dir_all(&folder).map_err(|error| file("create", &folder, error))?;
+            let node_dir = dir.join(&name);
+            fs::create_dir_all(&node_dir)
+                .map_err(|error| file_error("create", &node_dir, error))?;
             let node: NodeName = name.parse()?;
             let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
             let issued = authority.issue_node(&node, &hosts, DAYS, now)?;
-            write_public(&folder.join("ca.pem"), ca.certificate_pem.as_bytes())?;
-            write_public(&folder.join("node.pem"), issued.certificate_pem.as_bytes())?;
-            write_private(&folder.join("node.key"), issued.key_pem.expose().as_bytes())?;
+            write_public(&node_dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
+            write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
+            write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;
             let mut plan = NodePlan {
                 api: format!("127.0.0.1:{}", pair[0]),
                 peer: format!("127.0.0.1:{}", pair[1]),
-                config: folder.join("conclave.toml"),
-                log: folder.join("log"),
-                data_dir: folder.join("data"),
+                config: node_dir.join("conclave.toml"),
+                log: node_dir.join("log"),
+                data_dir: node_dir.join("data"),
                 env: BTreeMap::new(),
                 name,
             };
             let mut text = configuration(&plan, snapshot_entries);
             if let Some(softhsm) = &softhsm {
-                let token = softhsm.make_token(&folder.join("hsm"), &plan.name)?;
+                let token = softhsm.create_token(&node_dir.join("hsm"), &plan.name)?;
                 text.push_str(&token.section);
                 plan.env.insert("SOFTHSM2_CONF", token.softhsm2_conf);
             }
@@ -140,18 +141,18 @@ impl Layout {
         })
     }
 
-    /// Where the nodes show their start codes.
+    /// The files to which the nodes write their start codes.
     pub(super) fn start_code_files(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(|node| node.data_dir.with_file_name("start-code")).collect()
     }
 
-    /// Where the certificates are while nothing is published.
+    /// The directory of the certificates before [`Layout::publish`].
     pub(super) fn staged_pki(&self) -> PathBuf {
         self.staging.join("pki")
     }
 
-    /// Keeps the operators' shares, one a file.
-    pub(super) fn keep_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), CliError> {
+    /// Writes each operator share to a separate file.
+    pub(super) fn write_shares(&self, shares: &[Zeroizing<String>]) -> Result<(), CliError> {
         for (number, share) in (1..).zip(shares) {
             let path =
                 self.staging.join("operator-shares").join(format!("operator-share-{number:02}"));
@@ -160,12 +161,12 @@ impl Layout {
         Ok(())
     }
 
-    /// Keeps the audit verifier key for the environment.
-    pub(super) fn keep_identity(&self, domain_id: &[u8], audit_key: String) {
+    /// Records the domain id and the audit verifier key for the client environment.
+    pub(super) fn set_identity(&self, domain_id: &[u8], audit_key: String) {
         let _ = self.identity.set((hex::encode(domain_id), audit_key));
     }
 
-    /// Renames everything that clients read into place.
+    /// Writes `env` and `cluster.json`, then renames all client files into place.
     pub(super) fn publish(&self, pids: &BTreeMap<String, u32>) -> Result<(), CliError> {
         let nodes: Vec<_> = self
             .nodes
@@ -186,17 +187,19 @@ impl Layout {
         write_public(&self.staging.join("cluster.json"), cluster.as_bytes())?;
         let mut env = String::new();
         for (key, value) in self.environment() {
-            let _ = writeln!(env, "{key}={value}");
+            let escaped = value.replace('\'', r"'\''");
+            let _ = writeln!(env, "export {key}='{escaped}'");
         }
         write_public(&self.staging.join("env"), env.as_bytes())?;
         for name in ["pki", "operator-shares", "env", "cluster.json"] {
             let to = self.dir.join(name);
-            fs::rename(self.staging.join(name), &to).map_err(|error| file("write", &to, error))?;
+            fs::rename(self.staging.join(name), &to)
+                .map_err(|error| file_error("write", &to, error))?;
         }
-        fs::remove_dir(&self.staging).map_err(|error| file("remove", &self.staging, error))
+        fs::remove_dir(&self.staging).map_err(|error| file_error("remove", &self.staging, error))
     }
 
-    /// The environment of the client that holds every role.
+    /// The client environment for the principal with all roles.
     fn environment(&self) -> [(&'static str, String); 7] {
         let pki = self.dir.join("pki");
         let path = |name: String| pki.join(name).display().to_string();
@@ -209,20 +212,20 @@ impl Layout {
             ("CONCLAVE_ENDPOINTS", endpoints.join(",")),
             ("CONCLAVE_START_CODES", start_codes.join(":")),
             ("CONCLAVE_CA_CERT", path("ca.pem".to_owned())),
-            ("CONCLAVE_CLIENT_CERT", path(format!("{ALL_ROLES}.pem"))),
-            ("CONCLAVE_CLIENT_KEY", path(format!("{ALL_ROLES}.key"))),
+            ("CONCLAVE_CLIENT_CERT", path(format!("{DEV_PRINCIPAL}.pem"))),
+            ("CONCLAVE_CLIENT_KEY", path(format!("{DEV_PRINCIPAL}.key"))),
             ("CONCLAVE_DOMAIN", domain_id),
             ("CONCLAVE_AUDIT_KEY", audit_key),
         ]
     }
 
-    /// A shell command with that environment and this binary on the PATH.
+    /// Builds a shell command with the client environment, and with this binary on the PATH.
     pub(super) fn shell(&self, command: &str) -> tokio::process::Command {
         let mut shell = tokio::process::Command::new("sh");
         shell.arg("-c").arg(command).envs(self.environment()).env("CONCLAVE_DEV_DIR", &self.dir);
-        if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
+        if let Some(bin_dir) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
             let old = std::env::var_os("PATH").unwrap_or_default();
-            let paths = std::iter::once(folder.to_owned()).chain(std::env::split_paths(&old));
+            let paths = std::iter::once(bin_dir.to_owned()).chain(std::env::split_paths(&old));
             if let Ok(joined) = std::env::join_paths(paths) {
                 shell.env("PATH", joined);
             }
@@ -231,7 +234,8 @@ impl Layout {
     }
 }
 
-/// One worker thread for each node, because all nodes share the processors of one machine.
+/// Renders a node's configuration. Each node gets one worker thread, because all nodes share the
+/// processors of one machine.
 fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     let mut text = format!(
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
@@ -248,6 +252,6 @@ fn configuration(plan: &NodePlan, snapshot_entries: Option<u64>) -> String {
     text
 }
 
-fn file(verb: &'static str, path: &Path, source: std::io::Error) -> CliError {
+fn file_error(verb: &'static str, path: &Path, source: std::io::Error) -> CliError {
     CliError::File { verb, path: path.to_owned(), source }
 }

@@ -1,15 +1,15 @@
-//! `conclave dev`: a throw-away cluster of real processes on loopback, founded and unsealed.
+//! `conclave dev`: a throw-away cluster of real processes on loopback, initialized and unsealed.
 //!
-//! It starts no dead node again, and its children die with it, however it dies. What a client
-//! needs is renamed into place only once the cluster serves; then it prints `ready`.
+//! Dead nodes are not restarted, and the nodes never outlive the `dev` process. Once the cluster
+//! serves, the command renames the client files into place and prints `ready`.
 
-mod found;
+mod init;
 mod layout;
 mod nodes;
 mod ports;
 #[cfg(test)]
 mod ports_tests;
-mod tokens;
+mod softhsm;
 
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -19,32 +19,33 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use self::layout::Layout;
 use self::nodes::Nodes;
-use self::tokens::DevSeal;
+use self::softhsm::DevSeal;
 use crate::error::CliError;
 
-/// Flags of `conclave dev`.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct DevArgs {
-    /// A new or empty folder for everything; by default a temporary one, removed at the end.
+    /// A new or empty directory for the cluster; connect a shell with `. DIR/env`. By default, a
+    /// temporary directory is used and removed at the end.
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
-    /// How many nodes.
+    /// The number of nodes.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=9))]
     nodes: u16,
     /// Log entries between snapshots, for every node.
     #[arg(long, value_name = "N")]
     snapshot_entries: Option<u64>,
-    /// What the nodes wrap their shares with; pkcs11 makes a SoftHSM token for each.
+    /// The protection of the node shares.
     #[arg(long, value_enum, default_value = "operator")]
     seal: DevSeal,
-    /// Run this through the shell once the cluster serves, then stop with its exit status.
+    /// Run a shell command against the cluster, then stop with the command's exit status.
     #[arg(long, value_name = "COMMAND")]
     exec: Option<String>,
 }
 
 /// Runs the cluster until Ctrl-C, SIGTERM, or the end of `--exec`.
 ///
-/// The runtime has one thread, this one: a child's death signal follows the thread that made it.
+/// The runtime uses only the main thread, because Linux sends the parent-death signal when the
+/// *thread* that spawned a child exits.
 pub(crate) fn run(args: &DevArgs) -> Result<ExitCode, CliError> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -54,13 +55,13 @@ pub(crate) fn run(args: &DevArgs) -> Result<ExitCode, CliError> {
 }
 
 async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
-    eprintln_loud();
+    print_warning();
     let mut terminate = signal(SignalKind::terminate()).map_err(CliError::Runtime)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(CliError::Runtime)?;
     let layout = Layout::create(args.dir.as_deref(), args.nodes, args.snapshot_entries, args.seal)?;
     let mut nodes = Nodes::start(&layout)?;
     let outcome = tokio::select! {
-        outcome = work(args, &layout, &mut nodes) => outcome,
+        outcome = initialize_and_run(args, &layout, &mut nodes) => outcome,
         _ = terminate.recv() => Ok(ExitCode::SUCCESS),
         _ = interrupt.recv() => Ok(ExitCode::SUCCESS),
     };
@@ -68,10 +69,14 @@ async fn serve(args: &DevArgs) -> Result<ExitCode, CliError> {
     outcome
 }
 
-async fn work(args: &DevArgs, layout: &Layout, nodes: &mut Nodes) -> Result<ExitCode, CliError> {
-    found::found(layout, nodes).await?;
+async fn initialize_and_run(
+    args: &DevArgs,
+    layout: &Layout,
+    nodes: &mut Nodes,
+) -> Result<ExitCode, CliError> {
+    init::initialize_cluster(layout, nodes).await?;
     layout.publish(&nodes.pids())?;
-    announce()?;
+    print_ready()?;
     match &args.exec {
         Some(command) => {
             let mut child = layout.shell(command).spawn().map_err(CliError::Runtime)?;
@@ -87,17 +92,17 @@ async fn work(args: &DevArgs, layout: &Layout, nodes: &mut Nodes) -> Result<Exit
     }
 }
 
-#[expect(clippy::print_stdout, reason = "scripts wait for this very line")]
-fn announce() -> Result<(), CliError> {
+#[expect(clippy::print_stdout, reason = "scripts wait for this exact line")]
+fn print_ready() -> Result<(), CliError> {
     use std::io::Write;
     println!("ready");
     std::io::stdout().flush().map_err(CliError::Stdout)
 }
 
 #[expect(clippy::print_stderr, reason = "for the person at the terminal")]
-fn eprintln_loud() {
+fn print_warning() {
     eprintln!(
-        "conclave dev: THROW-AWAY KEYS. The certificate authority, the operators' shares and every\n\
-         key lie side by side in one folder on this machine. Never put anything real into it."
+        "conclave dev: THROW-AWAY KEYS. The CA key, the operator shares and all other keys are stored\n\
+         together in one directory on this machine. Never put anything real into it."
     );
 }

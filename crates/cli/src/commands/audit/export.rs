@@ -10,7 +10,7 @@ use conclave_audit::{
 use conclave_proto::v1::export_audit_response::Item;
 use serde_json::json;
 
-use super::Export;
+use super::stream::ExportStream;
 use crate::{
     app::App,
     error::CliError,
@@ -20,14 +20,14 @@ use crate::{
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
-    /// Where to write it, for you alone to read: entries name keys, principals and addresses.
+    /// The file to write, with mode 600 because entries name keys, principals and addresses.
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
 }
 
 pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     let client = app.client()?;
-    let mut export = app.wait("exporting", Export::begin(&client)).await?;
+    let mut export = app.wait("exporting", ExportStream::begin(&client)).await?;
     let mut file = AtomicFile::create(&args.out, SECRET)?;
     file.write(&Line::Header(export.header.clone()).encode())?;
 
@@ -37,8 +37,8 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
         match export.next().await? {
             Some(Item::Step(step)) => {
                 let step = Step::try_from(&step);
-                let step =
-                    step.map_err(|_| CliError::Protocol("a step of the export is broken"))?;
+                let step = step
+                    .map_err(|_| CliError::Protocol("a chain entry of the export is malformed"))?;
                 file.write(&Line::Step(Box::new(step)).encode())?;
                 size += 1;
                 progress.set_message(format!("exporting: {size} entries"));
@@ -52,7 +52,8 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     file.write(&Line::Checkpoint(note.clone()).encode())?;
     file.commit()?;
 
-    // Only what stands there: whether it is true is for `verify`, with a key kept elsewhere.
+    // The key comes from the export itself, so the checkpoint is only a claim. `audit verify`
+    // checks the claim with an independent copy of the key.
     let claimed = Checkpoint::verify(&note, &export.header.audit_key).ok();
     let expect = claimed.map(|point| format!("{}:{}", point.size, hex::encode(point.root)));
     let origin = export.header.audit_key.name();

@@ -1,4 +1,4 @@
-//! `conclave audit verify`: a file by itself, or the running cluster with its nodes as witnesses.
+//! `conclave audit verify`: verifies an exported file, or the log of a running cluster.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -14,17 +14,17 @@ use conclave_proto::v1::{StatusRequest, export_audit_response::Item};
 use serde_json::{Value, json};
 
 use super::{
-    Export,
-    witnesses::{self, Verdict, Witness},
+    heads::{self, HeadComparison, NodeHead},
+    stream::ExportStream,
 };
 use crate::{app::App, error::CliError};
 
 #[derive(Debug, Args)]
 pub(crate) struct VerifyArgs {
-    /// An export to verify offline; without it, the cluster is verified.
+    /// An export to verify offline. By default, the running cluster is verified.
     #[arg(long = "in", value_name = "FILE")]
     input: Option<PathBuf>,
-    /// A size and root that an earlier verification printed: the log must still begin so.
+    /// The size and root hash from an earlier verification. The log must extend that earlier log.
     #[arg(long, value_name = "SIZE:HASH")]
     expect: Vec<Expectation>,
 }
@@ -33,63 +33,66 @@ pub(super) async fn run(app: &App, args: &VerifyArgs) -> Result<(), CliError> {
     let verifier = Verifier::new(Some(app.audit_key()?), args.expect.clone());
     match &args.input {
         Some(path) => {
-            let report = offline(path, verifier)?;
+            let report = verify_file(path, verifier)?;
             show(app, &report, None)
         }
-        None => online(app, verifier).await,
+        None => verify_cluster(app, verifier).await,
     }
 }
 
-fn offline(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
+fn verify_file(path: &Path, mut verifier: Verifier) -> Result<Report, CliError> {
     let failed = |source| CliError::File { verb: "read", path: path.to_owned(), source };
     let mut file = File::open(path).map_err(failed)?;
-    let mut piece = vec![0; 64 * 1024];
+    let mut buffer = vec![0; 64 * 1024];
     loop {
-        match file.read(&mut piece).map_err(failed)? {
+        match file.read(&mut buffer).map_err(failed)? {
             0 => return Ok(verifier.finish()?),
-            length => verifier.push(&piece[..length])?,
+            length => verifier.push(&buffer[..length])?,
         }
     }
 }
 
-/// The nodes say how far they are *before* the export, so the export reaches at least as far and
-/// each can be held to its own size.
-async fn online(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
+/// Verifies an export of the cluster, and compares the export with the chain head of every node.
+///
+/// The heads are fetched *before* the export, so that the export normally covers every head.
+async fn verify_cluster(app: &App, mut verifier: Verifier) -> Result<(), CliError> {
     let client = app.client()?;
     let open = client.only_open();
     let status = open.status(StatusRequest { local_only: false });
-    let nodes = app.wait("asking who there is", status).await?.value.nodes;
-    let mut witnesses = app.wait("asking the nodes", witnesses::ask(app, &nodes, None)).await?;
-    // Reading the log is an operation, which only a majority can commit.
-    witnesses::check_majority_answers(&witnesses)?;
-    let sizes = witnesses.iter().filter_map(|witness| witness.head.map(|head| head.size)).collect();
-    let mut hashes = app.wait("verifying", walk(&client, &mut verifier, &sizes)).await?;
+    let nodes = app.wait("listing the nodes", status).await?.value.nodes;
+    let mut node_heads =
+        app.wait("fetching the chain heads", heads::fetch_heads(app, &nodes, None)).await?;
+    // An export is an audited operation, which only a majority can commit.
+    heads::check_majority_answers(&node_heads)?;
+    let sizes =
+        node_heads.iter().filter_map(|node_head| node_head.head.map(|head| head.size)).collect();
+    let mut hashes = app.wait("verifying", verify_export(&client, &mut verifier, &sizes)).await?;
     let report = verifier.finish()?;
 
-    // The node that exported may have been behind others: those are held to its size.
+    // The exporting node may lag. Nodes that are ahead are compared at the size of the export.
     let size = report.checkpoint.size;
-    if witnesses.iter().any(|witness| witness.head.is_some_and(|head| head.size > size)) {
-        let again = witnesses::ask(app, &nodes, Some(size));
-        let again = app.wait("asking the nodes", again).await?;
-        for (witness, again) in witnesses.iter_mut().zip(again) {
-            if witness.head.is_some_and(|head| head.size > size) {
-                *witness = again;
+    if node_heads.iter().any(|node_head| node_head.head.is_some_and(|head| head.size > size)) {
+        let again = heads::fetch_heads(app, &nodes, Some(size));
+        let again = app.wait("fetching the chain heads", again).await?;
+        for (node_head, again) in node_heads.iter_mut().zip(again) {
+            if node_head.head.is_some_and(|head| head.size > size) {
+                *node_head = again;
             }
         }
     }
     hashes.insert(size, report.checkpoint.head);
-    let verdict = Verdict::of(&witnesses, &hashes);
-    show(app, &report, Some((&witnesses, &verdict)))?;
-    verdict.into_result()
+    let comparison = HeadComparison::new(&node_heads, &hashes);
+    show(app, &report, Some((&node_heads, &comparison)))?;
+    comparison.into_result()
 }
 
-/// Verifies a whole export, and notes the chain's hash at each of `sizes`.
-async fn walk(
+/// Verifies a whole export, and returns the chain hash at each of `sizes`.
+async fn verify_export(
     client: &Client,
     verifier: &mut Verifier,
     sizes: &BTreeSet<u64>,
 ) -> Result<BTreeMap<u64, Hash>, CliError> {
-    let mut export = Export::begin(client).await?;
+    let mut export = ExportStream::begin(client).await?;
     verifier.push_header(&export.header)?;
     let mut hashes = BTreeMap::new();
     hashes.insert(0, Head::genesis(&export.header.domain).hash);
@@ -98,7 +101,7 @@ async fn walk(
             Item::Header(_) => return Err(CliError::Protocol("a second header")),
             Item::Step(step) => {
                 verifier.push_step(&step)?;
-                // The verifier has just found this hash to be the chain's.
+                // The verifier has just checked the hash of this entry.
                 let size = step.index + 1;
                 if sizes.contains(&size)
                     && let Ok(hash) = step.hash.as_slice().try_into()
@@ -115,11 +118,11 @@ async fn walk(
 fn show(
     app: &App,
     report: &Report,
-    online: Option<(&[Witness], &Verdict)>,
+    online: Option<(&[NodeHead], &HeadComparison)>,
 ) -> Result<(), CliError> {
     let point = &report.checkpoint;
     let mut json = json!({
-        "verified": online.is_none_or(|(_, verdict)| verdict.holds()),
+        "verified": online.is_none_or(|(_, comparison)| comparison.is_confirmed()),
         "origin": point.origin.to_string(),
         "size": point.size,
         "root": hex::encode(point.root),
@@ -130,20 +133,21 @@ fn show(
         "last_ms": report.last_ms,
         "expectations_met": report.expectations_met,
     });
-    if let Some((witnesses, verdict)) = online {
-        json["nodes"] = witnesses.iter().map(|witness| witness.to_json(verdict)).collect::<Value>();
-        json["agreed_size"] = json!(verdict.agreed_size);
-        json["voters"] = json!(verdict.voters);
-        json["voters_agreeing"] = json!(verdict.agreeing);
+    if let Some((node_heads, comparison)) = online {
+        json["nodes"] =
+            node_heads.iter().map(|node_head| node_head.to_json(comparison)).collect::<Value>();
+        json["agreed_size"] = json!(comparison.agreed_size);
+        json["voters"] = json!(comparison.voters);
+        json["voters_agreeing"] = json!(comparison.agreeing);
     }
     app.show(&json, |out| {
         writeln!(out, "{report}")?;
-        if let Some((witnesses, verdict)) = online {
-            writeln!(out, "\n{}", witnesses::to_table(witnesses, verdict))?;
+        if let Some((node_heads, comparison)) = online {
+            writeln!(out, "\n{}", heads::to_table(node_heads, comparison))?;
             writeln!(
                 out,
-                "{} of {} voters hold this very log; a majority of them has it up to entry {}.",
-                verdict.agreeing, verdict.voters, verdict.agreed_size
+                "{} of {} voters confirm this log; a majority has the log up to entry {}.",
+                comparison.agreeing, comparison.voters, comparison.agreed_size
             )?;
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! The command itself, run as a process against a scripted node: what it prints, writes and
-//! returns. Scripts rely on all three.
+//! The output, files and exit codes of the command, tested against a scripted node. Scripts rely on
+//! all three.
 
 use std::{fs, io::Write, process::Stdio, time::SystemTime};
 
@@ -13,6 +13,8 @@ use prost::Message;
 use serde_json::Value;
 use tonic::Code;
 
+const KEY_ID: &str = "92a95ed3-b7e6-4864-8657-2298c70d414a";
+
 #[test]
 fn pki_writes_a_working_authority_and_overwrites_nothing() {
     let world = World::alone();
@@ -21,7 +23,7 @@ fn pki_writes_a_working_authority_and_overwrites_nothing() {
     Authority::load(&pem, &fs::read_to_string(&key).unwrap()).unwrap();
     assert_eq!((mode(&key), mode(&world.path("pki/ops.key"))), (0o600, 0o600));
 
-    let node = world.json(&["pki", "inspect", "pki/n1.pem"]);
+    let node = world.json(&["pki", "inspect", "--in", "pki/n1.pem"]);
     let node = &node["certificates"][0];
     assert_eq!(node["identity"], "spiffe://test/node/n1");
     assert_eq!(node["hosts"], serde_json::json!(["127.0.0.1"]));
@@ -37,7 +39,7 @@ fn pki_writes_a_working_authority_and_overwrites_nothing() {
 fn each_failure_has_its_exit_code() {
     let alone = World::alone();
     alone.fails(2, &["key", "create", "--tag", "nonsense"]);
-    alone.fails(2, &["pki", "inspect", "nothing.pem"]);
+    alone.fails(2, &["pki", "inspect", "--in", "nothing.pem"]);
     let error = alone.fails(2, &["audit", "verify", "--in", "x"]);
     assert!(error.contains("CONCLAVE_AUDIT_KEY"), "{error}");
     let error = alone.fails(3, &["status", "--timeout", "1", "--output", "json"]);
@@ -54,9 +56,9 @@ fn each_failure_has_its_exit_code() {
     assert_eq!(error["error"]["request_id"], "mine");
 
     let silent = World::with_node(|_| Answer::Silence);
-    silent.fails(4, &["key", "disable", "a", "--timeout", "1"]);
+    silent.fails(4, &["key", "disable", KEY_ID, "--timeout", "1"]);
     let sealed = World::with_node(|_| Answer::Error(Code::Unavailable, "KMSInternalException", ""));
-    sealed.fails(3, &["key", "disable", "a", "--timeout", "5"]);
+    sealed.fails(3, &["key", "disable", KEY_ID, "--timeout", "5"]);
 }
 
 #[test]
@@ -83,7 +85,7 @@ fn bytes_go_in_and_out_as_they_are() {
         }
     });
     let mut child = world
-        .command(&["encrypt", "--key", "k", "--context", "app=a=b"])
+        .command(&["encrypt", "--key", KEY_ID, "--context", "app=a=b"])
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()
@@ -92,9 +94,9 @@ fn bytes_go_in_and_out_as_they_are() {
     assert_eq!(child.wait_with_output().unwrap().stdout, b"ba\xff\x00");
 
     fs::write(world.path("plain"), b"abc").unwrap();
-    let args = ["encrypt", "--key", "k", "--context", "app=a=b", "--in", "plain"];
+    let args = ["encrypt", "--key", KEY_ID, "--context", "app=a=b", "--in", "plain"];
     let json = world.json(&args);
-    assert_eq!((&json["ciphertext"], &json["key_id"]), (&"Y2Jh".into(), &"k".into()));
+    assert_eq!((&json["ciphertext"], &json["key_id"]), (&"Y2Jh".into(), &KEY_ID.into()));
     assert_eq!(json["revision"], "eu:42:7");
     world.ok(&[&args[..], &["--out", "sealed"]].concat());
     world.ok(&["decrypt", "--in", "sealed", "--out", "again"]);
@@ -102,7 +104,7 @@ fn bytes_go_in_and_out_as_they_are() {
     assert_eq!(mode(&world.path("again")), 0o600);
 
     fs::write(world.path("large"), [0; 4097]).unwrap();
-    let error = world.fails(2, &["encrypt", "--key", "k", "--in", "large"]);
+    let error = world.fails(2, &["encrypt", "--key", KEY_ID, "--in", "large"]);
     assert!(error.contains("data-key"), "{error}");
 }
 
@@ -127,13 +129,13 @@ fn lists_follow_their_pages() {
         let keys = json["keys"].as_array().unwrap().clone();
         keys.iter().map(|key| key["key_id"].as_str().unwrap().to_owned()).collect()
     };
-    assert_eq!(ids(world.json(&["key", "list"])), ["a", "b", "c"]);
-    assert_eq!(ids(world.json(&["key", "list", "--limit", "1"])), ["a"]);
+    assert_eq!(ids(world.json(&["key", "list", "--ids-only"])), ["a", "b", "c"]);
+    assert_eq!(ids(world.json(&["key", "list", "--ids-only", "--limit", "1"])), ["a"]);
 }
 
-/// Aliases are moved by id, listed in the order of their names, and whatever is put on a key says which.
+/// Also checks that aliases are resolved before a change, and listed in alphabetical order.
 #[test]
-fn names_and_labels_go_to_the_key_that_is_meant() {
+fn aliases_tags_and_descriptions_reach_the_named_key() {
     let world = World::with_node(|call| match call.path.as_str() {
         "/conclave.v1.Kms/DescribeKey" => {
             let request: v1::DescribeKeyRequest = call.decode();
@@ -190,17 +192,21 @@ fn names_and_labels_go_to_the_key_that_is_meant() {
     let moved = world.json(&["alias", "update", "alias/a", "--key", "alias/old"]);
     assert_eq!((&moved["alias"], &moved["key_id"]), (&"alias/a".into(), &"arn".into()));
     assert_eq!(moved["revision"], "eu:42:7");
-    let listed = world.json(&["alias", "list", "--key", "k"]);
+    let listed = world.json(&["alias", "list", "--key", KEY_ID]);
     let names: Vec<_> =
         listed["aliases"].as_array().unwrap().iter().map(|it| &it["alias"]).collect();
     assert_eq!(names, ["alias/a", "alias/b", "alias/c"]);
-    assert_eq!(listed["aliases"][0]["key_id"], "k");
-    let tagged = world.json(&["key", "tag", "k", "a=1", "b=x=y"]);
+    assert_eq!(listed["aliases"][0]["key_id"], KEY_ID);
+    let tagged = world.json(&["key", "tag", KEY_ID, "--tag", "a=1", "--tag", "b=x=y"]);
     assert_eq!(tagged["tags"][0], serde_json::json!({ "key": "a", "value": "1" }));
-    assert_eq!(world.json(&["key", "untag", "k", "a", "b"])["removed"][1], "b");
-    let described = world.json(&["key", "update-description", "k", "what it is for"]);
-    assert_eq!(described["key_id"], "k");
-    world.fails(2, &["key", "tag", "k"]);
+    assert_eq!(
+        world.json(&["key", "untag", KEY_ID, "--tag", "a", "--tag", "b"])["removed"][1],
+        "b"
+    );
+    let described =
+        world.json(&["key", "update-description", KEY_ID, "--description", "what it is for"]);
+    assert_eq!(described["key_id"], KEY_ID);
+    world.fails(2, &["key", "tag", KEY_ID]);
     world.fails(2, &["alias", "create", "alias/a"]);
 }
 
@@ -217,11 +223,11 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
     )
     .unwrap();
     let done = world.run(&["server", "--config", "conclave.toml"]);
-    let said = String::from_utf8_lossy(&done.stderr);
-    assert!(!done.status.success() && said.contains("is not for that host"), "{said}");
+    let stderr = String::from_utf8_lossy(&done.stderr);
+    assert!(!done.status.success() && stderr.contains("is not for that host"), "{stderr}");
 }
 
-/// The private key is made on the machine that uses the key, and never travels.
+/// The private key never leaves the machine that uses the key.
 #[test]
 fn the_authority_certifies_a_key_that_it_never_sees() {
     let world = World::alone();
@@ -239,7 +245,7 @@ fn the_authority_certifies_a_key_that_it_never_sees() {
     let node = TlsMaterial::load(&files, &[Kind::Node], SystemTime::now()).unwrap();
     assert_eq!(node.identity().to_string(), "spiffe://test/node/n2");
 
-    // A request that was changed on its way is refused.
+    // A modified certificate request is refused.
     let request = fs::read_to_string(world.path("n2/n2.csr")).unwrap();
     let at = request.len() / 2;
     let other = if request.as_bytes()[at] == b'A' { "B" } else { "A" };
@@ -250,10 +256,10 @@ fn the_authority_certifies_a_key_that_it_never_sees() {
     assert!(!world.path("pki/n2.pem").exists());
 }
 
-/// A cluster whose operators hold nothing could never be opened again. And a machine that cannot prove to be open in the
-/// new domain is not believed when it says that the domain is founded.
+/// A cluster without operator shares could never be unsealed again. The command also distrusts a
+/// successful commit until a node proves to be open in the new domain.
 #[test]
-fn shares_are_on_disk_before_the_founding_is_committed() {
+fn shares_are_on_disk_before_init_is_committed() {
     let out = tempfile::tempdir().unwrap();
     let shares = out.path().join("shares");
     let expected = shares.clone();
@@ -305,7 +311,7 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
             Answer::of(&v1::UnsealResponse { encrypted })
         }
     });
-    let folder = shares.to_str().unwrap();
+    let root = shares.to_str().unwrap();
     let init = [
         "operator",
         "init",
@@ -316,14 +322,14 @@ fn shares_are_on_disk_before_the_founding_is_committed() {
         "--shares",
         "2-of-3",
         "--shares-out",
-        folder,
+        root,
     ];
-    let said = world.fails(3, &[&["--timeout", "2"], &init[..]].concat());
-    assert!(said.contains("Keep the shares in") && said.contains(folder), "{said}");
+    let stderr = world.fails(3, &[&["--timeout", "2"], &init[..]].concat());
+    assert!(stderr.contains("Keep the shares in") && stderr.contains(root), "{stderr}");
     assert_eq!(mode(&shares.join("operator-share-1")), 0o600);
     assert!(world.fails(2, &init).contains("exists already"));
 
-    let [one, three] = [1, 3].map(|number| format!("{folder}/operator-share-{number}"));
+    let [one, three] = [1, 3].map(|number| format!("{root}/operator-share-{number}"));
     let unseal = ["operator", "unseal", "--share-file", &one, "--share-file", &three];
     assert!(world.fails(2, &unseal).contains("start code of n1 is not known here"));
     let unsealed = world.json(&[&unseal[..], &["--start-code", &start_code]].concat());
@@ -356,9 +362,9 @@ fn an_impostor_cannot_report_success() {
     std::fs::write(&share, "one").unwrap();
     let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
     for command in ["unseal", "recover"] {
-        let said = world
+        let stderr = world
             .fails(1, &["operator", command, "--share-file", share, "--start-code", &start_code]);
-        assert!(said.contains("another machine answers"), "{said}");
+        assert!(stderr.contains("another machine answers"), "{stderr}");
     }
     let status = world.run(&["status", "--timeout", "2", "--domain-id", &"d0".repeat(16)]);
     assert_eq!(status.status.code(), Some(6), "{status:?}");
@@ -367,7 +373,7 @@ fn an_impostor_cannot_report_success() {
 /// An attacker has the TLS key of n1 and answers at its address. The attacker knows all of the memory of n4 too, and
 /// answers with the keys of n4, whose start code the operator has at hand.
 #[test]
-fn an_impostor_gets_no_operator_share_and_founds_nothing() {
+fn an_impostor_gets_no_operator_share_and_no_init_request() {
     let keys = || [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
     let ([start_key, enrolment_key], [own_start_key, own_enrolment_key]) = (keys(), keys());
     let code_of = |keys| StartCode::generate(keys, &mut SystemEntropy);
@@ -388,8 +394,8 @@ fn an_impostor_gets_no_operator_share_and_founds_nothing() {
     let (code, code_of_n4) = (format!("n1={start_code}"), format!("n4={code_of_n4}"));
     let codes = ["--start-code", &code, "--start-code", &code_of_n4];
     let file = ["--share-file", "share"];
-    let founding = ["--member", "n1=127.0.0.1:2", "--shares-out", "shares"];
-    for (command, flags) in [("unseal", &file[..]), ("recover", &file), ("init", &founding)] {
+    let init_options = ["--member", "n1=127.0.0.1:2", "--shares-out", "shares"];
+    for (command, flags) in [("unseal", &file[..]), ("recover", &file), ("init", &init_options)] {
         let refused = world.fails(1, &[&["operator", command], &codes[..], flags].concat());
         assert!(refused.contains("another machine answers in place of n1"), "{refused}");
     }

@@ -1,4 +1,4 @@
-//! `conclave dev`: what scripts and fault tests rely on.
+//! The guarantees of `conclave dev` that scripts and fault tests rely on.
 
 use std::fs;
 use std::io::{BufRead, BufReader};
@@ -14,8 +14,8 @@ use serde_json::Value;
 
 #[test]
 fn exec_ends_with_the_commands_status_and_nothing_is_left() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("cluster");
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().join("cluster");
     // The command finds the cluster by its environment alone, and this binary on its path.
     let command = "conclave key create --alias alias/a && echo some-output && exit 7";
     let output = dev(&dir, 2).args(["--exec", command]).output().unwrap();
@@ -23,7 +23,7 @@ fn exec_ends_with_the_commands_status_and_nothing_is_left() {
     assert_eq!(output.status.code(), Some(7), "{}", String::from_utf8_lossy(&output.stderr));
     assert!(stdout.starts_with("ready\n"), "{stdout}");
     assert!(stdout.contains("alias/a") && stdout.ends_with("some-output\n"), "{stdout}");
-    // Stopped in order and waited for: nothing to wait for here.
+    // `dev` waits for its nodes, so the test does not need to wait.
     assert_eq!(node_processes(&dir), Vec::<u32>::new());
     for number in 1..=2 {
         let log = fs::read_to_string(dir.join(format!("n{number}/log"))).unwrap();
@@ -46,44 +46,44 @@ fn exec_in_a_temporary_folder_leaves_no_folder() {
 #[test]
 fn nodes_die_with_dev_however_it_dies() {
     for signal in ["-KILL", "-TERM", "-INT"] {
-        let folder = tempfile::tempdir().unwrap();
-        let mut dev = start(dev(folder.path(), 2));
-        assert_eq!(node_processes(folder.path()).len(), 2);
+        let root = tempfile::tempdir().unwrap();
+        let mut dev = start(dev(root.path(), 2));
+        assert_eq!(node_processes(root.path()).len(), 2);
         let status = dev.end_by(signal);
         match signal {
             "-KILL" => assert_eq!(status.signal(), Some(9)),
             _ => assert_eq!(status.code(), Some(0), "{signal}"),
         }
         wait_for("the nodes to be gone", LONG, || {
-            node_processes(folder.path()).is_empty().then_some(())
+            node_processes(root.path()).is_empty().then_some(())
         });
     }
 }
 
 #[test]
 fn a_folder_that_is_not_empty_is_refused_and_left_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("mine");
+    let root = tempfile::tempdir().unwrap();
+    let file = root.path().join("mine");
     fs::write(&file, "precious").unwrap();
-    let output = dev(folder.path(), 1).output().unwrap();
+    let output = dev(root.path(), 1).output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("is not empty") && error.contains("--dir"), "{error}");
     assert!(output.stdout.is_empty());
     assert_eq!(fs::read_to_string(&file).unwrap(), "precious");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 1);
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 1);
 }
 
 #[test]
 fn ready_is_said_only_when_everything_is_in_place() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().to_owned();
+    let root = tempfile::tempdir().unwrap();
+    let dir = root.path().to_owned();
     let published = ["pki", "operator-shares", "env", "cluster.json"];
     let watch = inotify::init(inotify::CreateFlags::NONBLOCK).unwrap();
     inotify::add_watch(&watch, &dir, inotify::WatchFlags::MOVED_TO).unwrap();
     let mut dev = start(dev(&dir, 3));
-    // The very next thing after the line: no waiting. Each was renamed into place whole, and
-    // whoever waits for the last of them finds all.
+    // All files exist as soon as `ready` is printed. Each is renamed into place, and `cluster.json`
+    // comes last, so scripts can wait for that file.
     let missing: Vec<&str> =
         published.into_iter().filter(|name| !dir.join(name).exists()).collect();
     assert!(missing.is_empty(), "ready without {missing:?}");
@@ -98,7 +98,7 @@ fn ready_is_said_only_when_everything_is_in_place() {
     let cluster: Value =
         serde_json::from_slice(&fs::read(dir.join("cluster.json")).unwrap()).unwrap();
     assert_eq!(cluster["cluster"], "dev");
-    let env = fs::read_to_string(dir.join("env")).unwrap();
+    let env = fs::read_to_string(dir.join("env")).unwrap().replace("export ", "").replace('\'', "");
     let env: Vec<(&str, &str)> = env.lines().map(|line| line.split_once('=').unwrap()).collect();
     assert!(env.iter().all(|(_, value)| !value.is_empty()), "{env:?}");
     assert_eq!(fs::read_dir(dir.join("operator-shares")).unwrap().count(), 5);
@@ -114,7 +114,7 @@ fn ready_is_said_only_when_everything_is_in_place() {
     sorted.sort_unstable();
     assert_eq!(running, sorted);
 
-    // And the first call works, at every node.
+    // The first call succeeds at every node.
     let status = json(conclave().envs(env.clone()).args(["--output", "json", "status"])).unwrap();
     let open = status["nodes"].as_array().unwrap().iter().filter(|node| node["state"] == "open");
     assert_eq!(open.count(), 3, "{status}");
@@ -134,7 +134,7 @@ fn a_killed_node_is_started_again_only_by_hand() {
     let address = cluster.node(&killed).api.clone();
     assert_eq!(children(cluster.dev_pid()).len(), 3);
     cluster.kill(&killed);
-    // A whole life of the cluster later it is still down, and the others serve.
+    // The node stays down while the other nodes serve requests.
     for _ in 0..10 {
         run(cluster.cli().args(["key", "create"]));
         assert_eq!(children(cluster.dev_pid()).len(), 2);
@@ -181,14 +181,14 @@ fn every_node_has_a_token_of_its_own() {
 
 #[test]
 fn without_softhsm_it_says_how_to_get_it() {
-    let folder = tempfile::tempdir().unwrap();
+    let root = tempfile::tempdir().unwrap();
     let empty = tempfile::tempdir().unwrap();
-    let mut command = dev(folder.path(), 1);
+    let mut command = dev(root.path(), 1);
     let output = command.args(["--seal", "pkcs11"]).env("PATH", empty.path()).output().unwrap();
     let error = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(2), "{error}");
     assert!(error.contains("apt-get install softhsm2"), "{error}");
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0, "nothing was written");
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 0, "nothing was written");
 }
 
 fn dev(dir: &Path, nodes: u16) -> Command {
@@ -197,7 +197,7 @@ fn dev(dir: &Path, nodes: u16) -> Command {
     command
 }
 
-/// A running `conclave dev`; a test that fails leaves none behind.
+/// A running `conclave dev`, killed on drop so that a failed test leaves no processes.
 struct Dev(Child);
 
 impl Dev {
@@ -215,7 +215,7 @@ impl Drop for Dev {
     }
 }
 
-/// Starts it, up to its line `ready`.
+/// Starts `conclave dev` and waits for the line `ready`.
 fn start(mut dev: Command) -> Dev {
     let mut dev = Dev(dev.stdout(Stdio::piped()).spawn().unwrap());
     let mut line = String::new();
@@ -224,7 +224,7 @@ fn start(mut dev: Command) -> Dev {
     dev
 }
 
-/// The processes that run a node in that folder, however they were started.
+/// The ids of all node processes with a configuration in `dir`.
 fn node_processes(dir: &Path) -> Vec<u32> {
     let dir = format!("{}/", fs::canonicalize(dir).unwrap().display());
     let runs_here = |pid: &u32| {

@@ -7,3 +7,4 @@ mod cli;
 mod dev;
 mod limits;
 mod quickstart;
+mod usability;

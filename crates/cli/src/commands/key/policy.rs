@@ -1,0 +1,60 @@
+//! `conclave key policy`: shows and replaces key policies.
+
+use std::path::PathBuf;
+
+use clap::Subcommand;
+use conclave_proto::v1::{GetKeyPolicyRequest, PutKeyPolicyRequest};
+use serde_json::{Value, json};
+
+use crate::{app::App, error::CliError, files::read_input, key_arg::KeyArg, output::with_meta};
+
+/// The same limit as in the service.
+const POLICY_BYTES_MAX: usize = 32 << 10;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum KeyPolicyCommand {
+    /// Show a key's policy.
+    Get(KeyArg),
+    /// Replace a key's policy (stored, but not enforced yet).
+    Put {
+        #[command(flatten)]
+        key: KeyArg,
+        /// The policy in AWS IAM JSON; standard input by default.
+        #[arg(long = "in", value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// Accept a policy that forbids you to replace the policy again.
+        #[arg(long)]
+        bypass_lockout_check: bool,
+    },
+}
+
+pub(crate) async fn run(app: &App, command: KeyPolicyCommand) -> Result<(), CliError> {
+    let client = app.client()?;
+    match command {
+        KeyPolicyCommand::Get(key) => {
+            let key_id = key.resolve(app, &client).await?;
+            let request = GetKeyPolicyRequest { key_id, ..GetKeyPolicyRequest::default() };
+            let reply = app.wait("waiting for the cluster", client.get_key_policy(request)).await?;
+            let text = &reply.value.policy;
+            let policy: Value = serde_json::from_str(text).unwrap_or_else(|_| json!(text));
+            app.show(&with_meta(json!({ "policy": policy }), &reply), |out| writeln!(out, "{text}"))
+        }
+        KeyPolicyCommand::Put { key, file, bypass_lockout_check } => {
+            let hint = "shorten the policy";
+            let bytes = read_input(file.as_deref(), POLICY_BYTES_MAX, hint)?;
+            let policy = std::str::from_utf8(&bytes)
+                .map_err(|_| CliError::Usage("the policy is not valid UTF-8".to_owned()))?;
+            let key_id = key.resolve(app, &client).await?;
+            let request = PutKeyPolicyRequest {
+                key_id: key_id.clone(),
+                policy: policy.to_owned(),
+                bypass_policy_lockout_safety_check: bypass_lockout_check,
+                ..PutKeyPolicyRequest::default()
+            };
+            let reply = app.wait("replacing", client.put_key_policy(request)).await?;
+            app.show(&with_meta(json!({ "key_id": key_id }), &reply), |out| {
+                writeln!(out, "replaced the policy of {key_id}")
+            })
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! `conclave key public-key`, `sign`, `verify`, `mac` and `verify-mac`.
+
+use std::path::{Path, PathBuf};
+
+use base64::{Engine, engine::general_purpose::STANDARD};
+use clap::Args;
+use conclave_client::PLAINTEXT_BYTES_MAX;
+use conclave_proto::v1::{
+    GenerateMacRequest, GetPublicKeyRequest, SignRequest, VerifyMacRequest, VerifyRequest,
+};
+use serde_json::json;
+
+use crate::{
+    app::App,
+    error::CliError,
+    files,
+    key_arg::KeyArg,
+    output::{Format, with_meta},
+};
+
+/// The advice for a message that is too long.
+const HINT: &str = "hash the message and sign the hash: --message-type DIGEST";
+/// The maximum size of a signature or MAC.
+const SIGNATURE_BYTES_MAX: usize = 6144;
+
+#[derive(Debug, Args)]
+pub(crate) struct PublicKeyArgs {
+    #[command(flatten)]
+    key: KeyArg,
+    /// The file for the public key; standard output by default.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+    /// Write DER instead of PEM.
+    #[arg(long)]
+    der: bool,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SignArgs {
+    #[command(flatten)]
+    key: KeyArg,
+    /// The AWS KMS signing algorithm: ECDSA_SHA_256, RSASSA_PSS_SHA_256, ED25519_SHA_512, …
+    #[arg(long)]
+    algorithm: String,
+    /// RAW (the message itself), DIGEST (its hash) or EXTERNAL_MU.
+    #[arg(long, value_name = "TYPE", default_value = "RAW")]
+    message_type: String,
+    /// The message; standard input by default.
+    #[arg(long = "in", value_name = "FILE")]
+    input: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct MacArgs {
+    #[command(flatten)]
+    key: KeyArg,
+    /// The AWS KMS MAC algorithm, such as HMAC_SHA_256.
+    #[arg(long)]
+    algorithm: String,
+    /// The message; standard input by default.
+    #[arg(long = "in", value_name = "FILE")]
+    input: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SignatureOutput {
+    /// The file for the signature or MAC; standard output by default.
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SignatureInput {
+    /// The file with the signature or MAC.
+    #[arg(long, value_name = "FILE")]
+    signature: PathBuf,
+}
+
+pub(crate) async fn public_key(app: &App, args: PublicKeyArgs) -> Result<(), CliError> {
+    let client = app.client()?;
+    let request = GetPublicKeyRequest { key_id: args.key.name(), ..Default::default() };
+    let reply = app.wait("waiting for the cluster", client.get_public_key(request)).await?;
+    let der = &reply.value.public_key;
+    let written = if args.der {
+        der.clone()
+    } else {
+        pem::encode(&pem::Pem::new("PUBLIC KEY", der.as_slice())).into_bytes()
+    };
+    let json = json!({
+        "arn": reply.value.key_id,
+        "spec": reply.value.key_spec,
+        "usage": reply.value.key_usage,
+        "public_key": STANDARD.encode(der),
+    });
+    write(app, args.out.as_deref(), &written, with_meta(json, &reply))
+}
+
+pub(crate) async fn sign(
+    app: &App,
+    args: SignArgs,
+    output: SignatureOutput,
+) -> Result<(), CliError> {
+    let client = app.client()?;
+    let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
+    let request = SignRequest {
+        key_id: args.key.name(),
+        message: message.to_vec(),
+        message_type: args.message_type,
+        signing_algorithm: args.algorithm,
+        ..Default::default()
+    };
+    let reply = app.wait("signing", client.sign(request)).await?;
+    let signature = &reply.value.signature;
+    let json = json!({ "arn": reply.value.key_id, "signature": STANDARD.encode(signature) });
+    write(app, output.out.as_deref(), signature, with_meta(json, &reply))
+}
+
+pub(crate) async fn verify(
+    app: &App,
+    args: SignArgs,
+    input: SignatureInput,
+) -> Result<(), CliError> {
+    let client = app.client()?;
+    let message = files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, HINT)?;
+    let signature =
+        files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
+    let request = VerifyRequest {
+        key_id: args.key.name(),
+        message: message.to_vec(),
+        message_type: args.message_type,
+        signing_algorithm: args.algorithm,
+        signature: signature.to_vec(),
+        ..Default::default()
+    };
+    let reply = app.wait("verifying", client.verify(request)).await?;
+    let json = json!({ "arn": reply.value.key_id, "valid": reply.value.signature_valid });
+    app.show(&with_meta(json, &reply), |out| writeln!(out, "the signature is valid"))
+}
+
+pub(crate) async fn mac(app: &App, args: MacArgs, output: SignatureOutput) -> Result<(), CliError> {
+    let client = app.client()?;
+    let message =
+        files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
+    let request = GenerateMacRequest {
+        key_id: args.key.name(),
+        message: message.to_vec(),
+        mac_algorithm: args.algorithm,
+        ..Default::default()
+    };
+    let reply = app.wait("generating the MAC", client.generate_mac(request)).await?;
+    let mac = &reply.value.mac;
+    let json = json!({ "arn": reply.value.key_id, "mac": STANDARD.encode(mac) });
+    write(app, output.out.as_deref(), mac, with_meta(json, &reply))
+}
+
+pub(crate) async fn verify_mac(
+    app: &App,
+    args: MacArgs,
+    input: SignatureInput,
+) -> Result<(), CliError> {
+    let client = app.client()?;
+    let message =
+        files::read_input(args.input.as_deref(), PLAINTEXT_BYTES_MAX, "hash the message first")?;
+    let mac = files::read_input(Some(&input.signature), SIGNATURE_BYTES_MAX, "check --signature")?;
+    let request = VerifyMacRequest {
+        key_id: args.key.name(),
+        message: message.to_vec(),
+        mac_algorithm: args.algorithm,
+        mac: mac.to_vec(),
+        ..Default::default()
+    };
+    let reply = app.wait("verifying", client.verify_mac(request)).await?;
+    let json = json!({ "arn": reply.value.key_id, "valid": reply.value.mac_valid });
+    app.show(&with_meta(json, &reply), |out| writeln!(out, "the MAC is valid"))
+}
+
+/// Writes `bytes` to the file `out`, or to stdout. With `--output json`, stdout gets only `json`.
+fn write(
+    app: &App,
+    out: Option<&Path>,
+    bytes: &[u8],
+    mut json: serde_json::Value,
+) -> Result<(), CliError> {
+    match out {
+        Some(path) => {
+            files::write_output(Some(path), bytes, files::PUBLIC)?;
+            json["out"] = json!(path);
+        }
+        None if app.output() == Format::Table => {
+            return files::write_output(None, bytes, files::PUBLIC);
+        }
+        None => {}
+    }
+    app.show(&json, |_| Ok(()))
+}

@@ -1,0 +1,145 @@
+//! Operator approvals. An approval is signed with a key derived from an operator share, so the
+//! share never leaves the operator's machine.
+
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use conclave_proto::seal::{AddNode, DealOperatorShares, SignedApproval};
+use conclave_seal::StartCode;
+use conclave_seal::approval::{self, Action, VALID_MS, VALID_MS_MAX};
+use conclave_seal::operator_share::OperatorShare;
+use serde_json::json;
+
+use super::shares::read_share;
+use crate::app::App;
+use crate::error::CliError;
+use crate::files;
+use crate::start_codes::StartCodes;
+use crate::values::ShareScheme;
+
+/// An approval is one line of text.
+const APPROVAL_BYTES_MAX: usize = 4096;
+const HINT: &str = "give a file that `conclave operator approve` wrote";
+
+/// The options that supply approvals to a command.
+#[derive(Debug, Args)]
+pub(crate) struct ApprovalArgs {
+    /// Approve with the operator share in this file; repeat for k shares. Shares are not sent.
+    #[arg(long = "share-file", value_name = "FILE")]
+    share_files: Vec<PathBuf>,
+    /// A file with the output of `conclave operator approve`; repeat for several.
+    #[arg(long = "approval", value_name = "FILE")]
+    approvals: Vec<PathBuf>,
+}
+
+impl ApprovalArgs {
+    /// Signs `actions` with each share file, and appends the approvals from the approval files.
+    pub(crate) fn collect_for(&self, actions: &[Action]) -> Result<Vec<SignedApproval>, CliError> {
+        let mut approvals = Vec::new();
+        for file in &self.share_files {
+            for action in actions {
+                approvals.push(sign(action, file, Hours::DEFAULT)?);
+            }
+        }
+        for file in &self.approvals {
+            approvals.push(read(file)?);
+        }
+        Ok(approvals)
+    }
+}
+
+const HOUR_MS: u64 = 60 * 60 * 1000;
+
+/// The validity period of an approval.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Hours(u64);
+
+impl Hours {
+    const DEFAULT: Self = Self(VALID_MS / HOUR_MS);
+}
+
+impl FromStr for Hours {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let max = VALID_MS_MAX / HOUR_MS;
+        let hours = text.parse().ok().filter(|hours| (1..=max).contains(hours));
+        hours.map(Self).ok_or_else(|| format!("write a whole number of hours, 1 to {max}"))
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ApproveArgs {
+    /// Approve adding this node. Read the start code on the machine itself, not from a colleague: a
+    /// wrong code admits a wrong machine.
+    #[arg(long, value_name = "NAME", required_unless_present = "deal")]
+    add_node: Option<String>,
+    /// Approve replacing the operator shares.
+    #[arg(long, value_name = "K-of-M", conflicts_with = "add_node")]
+    deal: Option<ShareScheme>,
+    /// The principal that will run `conclave operator deal`, and gets all new shares.
+    #[arg(long, value_name = "PRINCIPAL", requires = "deal", required_unless_present = "add_node")]
+    principal: Option<String>,
+    #[command(flatten)]
+    start_codes: StartCodes,
+    /// The validity period of the approval, 1 to 168 hours.
+    #[arg(long, value_name = "HOURS", default_value = "1")]
+    valid_hours: Hours,
+    /// The file with your operator share. The share stays on this machine.
+    #[arg(long, value_name = "FILE")]
+    share_file: PathBuf,
+}
+
+/// `conclave operator approve`.
+pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
+    let action = match (&args.add_node, args.deal, &args.principal) {
+        (Some(name), ..) => add_node(name, &args.start_codes)?,
+        (None, Some(shares), Some(principal)) => deal(shares, principal),
+        _ => {
+            let problem = "give --add-node, or --deal with --principal";
+            return Err(CliError::Usage(problem.to_owned()));
+        }
+    };
+    let text = approval::to_text(&sign(&action, &args.share_file, args.valid_hours)?);
+    app.show(&json!({ "approval": text }), |out| writeln!(out, "{text}"))
+}
+
+/// The action of adding the node `name`, whose start code must be in `start_codes`.
+pub(crate) fn add_node(name: &str, start_codes: &StartCodes) -> Result<Action, CliError> {
+    Ok(add_process(name, &start_codes.get(name)?))
+}
+
+/// The action of adding the process with `start_code` as the node `name`.
+pub(crate) fn add_process(name: &str, start_code: &StartCode) -> Action {
+    let (name, start_code) = (name.to_owned(), start_code.to_string());
+    Action::AddNode(AddNode { name, start_code })
+}
+
+/// The action of replacing the operator shares. `principal` receives the new shares.
+pub(crate) fn deal(shares: ShareScheme, principal: &str) -> Action {
+    let ShareScheme { threshold, total } = shares;
+    let principal = principal.to_owned();
+    Action::DealOperatorShares(DealOperatorShares { threshold, shares: total, principal })
+}
+
+/// Approves an action with the operator share in this file.
+pub(crate) fn sign(
+    action: &Action,
+    share_file: &Path,
+    hours: Hours,
+) -> Result<SignedApproval, CliError> {
+    let share = OperatorShare::from_text(&read_share(share_file)?);
+    let share =
+        share.map_err(|error| CliError::Usage(format!("{}: {error}", share_file.display())))?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
+    let now_ms = u64::try_from(now).unwrap_or_default();
+    Ok(approval::sign(action, &share, now_ms, hours.0 * HOUR_MS))
+}
+
+fn read(file: &Path) -> Result<SignedApproval, CliError> {
+    let bytes = files::read_input(Some(file), APPROVAL_BYTES_MAX, HINT)?;
+    let approval = std::str::from_utf8(&bytes).ok().and_then(approval::from_text);
+    approval.ok_or_else(|| CliError::Usage(format!("{} holds no approval; {HINT}", file.display())))
+}

@@ -1,0 +1,129 @@
+//! Initializes a development cluster with the same calls as an operator.
+
+use std::path::Path;
+use std::time::{Duration, Instant, SystemTime};
+
+use conclave_client::{Client, ClientConfig, Endpoint};
+use conclave_pki::{Kind, TlsFiles, TlsMaterial};
+use conclave_proto::v1;
+use zeroize::Zeroizing;
+
+use super::layout::{DEV_PRINCIPAL, Layout, NodePlan, ROLES};
+use super::nodes::Nodes;
+use crate::error::CliError;
+use crate::start_codes::StartCodes;
+
+/// The time limit until all nodes are open.
+const START_TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const OPERATOR_SHARES: u32 = 5;
+const OPERATOR_THRESHOLD: u32 = 3;
+
+/// Initializes the cluster, waits until all nodes are open, and creates the principals.
+pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Result<(), CliError> {
+    let deadline = Instant::now() + START_TIMEOUT;
+    let operator = client(layout, "operator")?;
+    for endpoint in operator.endpoints() {
+        let one = operator.at(endpoint)?.with_timeout(Duration::from_secs(1));
+        while one.status(v1::StatusRequest { local_only: true }).await.is_err() {
+            check_startup(layout, nodes, deadline)?;
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
+    }
+
+    let start_codes = StartCodes::from_files(layout.start_code_files());
+    let member = |node: &NodePlan| {
+        let start_code = start_codes.get(&node.name)?.to_string();
+        Ok(v1::InitMember { name: node.name.clone(), peer: node.peer.clone(), start_code })
+    };
+    let members = layout.nodes.iter().map(member).collect::<Result<_, CliError>>()?;
+    let first = operator.at_first();
+    let plan = v1::InitPlan {
+        members,
+        domain: "local".to_owned(),
+        account: "000000000000".to_owned(),
+        shares: OPERATOR_SHARES,
+        threshold: OPERATOR_THRESHOLD,
+        principal: "operator".to_owned(),
+    };
+    let prepared = start_codes.check(&first).await?.prepare_init(&first, &plan).await?;
+    let shares: Vec<Zeroizing<String>> =
+        prepared.operator_shares.into_iter().map(Zeroizing::new).collect();
+    layout.write_shares(&shares)?;
+    layout.set_identity(&prepared.domain_id, prepared.audit_verifier_key);
+    first.commit_init(v1::CommitInitRequest { init_id: prepared.init_id }).await?;
+
+    loop {
+        let status = operator.status(v1::StatusRequest { local_only: false }).await?.value;
+        let open = status.nodes.iter().filter(|node| node.state == "open").count();
+        if open == layout.nodes.len() && !status.leader.is_empty() {
+            break;
+        }
+        check_startup(layout, nodes, deadline)?;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+
+    // Init has created the principal `operator`, with that role only.
+    let all = ROLES.map(str::to_owned).to_vec();
+    for (name, roles) in ROLES[1..]
+        .iter()
+        .map(|role| (*role, vec![(*role).to_owned()]))
+        .chain([(DEV_PRINCIPAL, all)])
+    {
+        operator
+            .create_principal(v1::CreatePrincipalRequest { name: name.to_owned(), roles })
+            .await?;
+    }
+    Ok(())
+}
+
+fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
+    let pki = layout.staged_pki();
+    let files = TlsFiles {
+        ca: pki.join("ca.pem"),
+        cert: pki.join(format!("{name}.pem")),
+        key: pki.join(format!("{name}.key")),
+    };
+    let endpoints = layout
+        .nodes
+        .iter()
+        .map(|node| format!("https://{}", node.api).parse())
+        .collect::<Result<Vec<Endpoint>, _>>()?;
+    let tls = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?;
+    Ok(Client::new(ClientConfig {
+        endpoints,
+        domain: None,
+        tls,
+        timeout: Duration::from_secs(30),
+    })?)
+}
+
+/// Fails if a node has exited or the deadline has passed. The error includes the last log lines.
+fn check_startup(layout: &Layout, nodes: &mut Nodes, deadline: Instant) -> Result<(), CliError> {
+    if let Some(name) = nodes.find_exited() {
+        let log = layout.nodes.iter().find(|node| node.name == name).map(|node| node.log.as_path());
+        return Err(CliError::Server(format!(
+            "node {name} has exited:\n{}",
+            log.map(tail).unwrap_or_default()
+        )));
+    }
+    if Instant::now() >= deadline {
+        let logs: Vec<String> = layout
+            .nodes
+            .iter()
+            .map(|node| format!("--- {}\n{}", node.name, tail(&node.log)))
+            .collect();
+        return Err(CliError::Server(format!(
+            "the cluster was not ready within {} s:\n{}",
+            START_TIMEOUT.as_secs(),
+            logs.join("\n")
+        )));
+    }
+    Ok(())
+}
+
+fn tail(log: &Path) -> String {
+    let text = std::fs::read_to_string(log).unwrap_or_default();
+    let lines: Vec<&str> = text.lines().collect();
+    lines[lines.len().saturating_sub(15)..].join("\n")
+}
