@@ -159,18 +159,11 @@ fn service_hint(ServiceError { name, message, .. }: &ServiceError) -> Option<&'s
     }
     let subject = |text| message.starts_with(text);
     Some(match name.as_str() {
-        "AccessDeniedException" if message.contains("not authorized to perform") => {
-            "An operator can look up your roles with `conclave principal list`, and change them \
-             with `conclave principal set-roles`."
-        }
         "NotFoundException" if subject("Principal") => "See `conclave principal list`.",
         "NotFoundException" if subject("Alias") => "See `conclave alias list`.",
         "NotFoundException" if subject("Grant") => "See `conclave grant list KEY`.",
         "NotFoundException" if subject("Key material") => "See `conclave key rotation list KEY`.",
         "NotFoundException" if subject("Key") || subject("Invalid") => "See `conclave key list`.",
-        "AlreadyExistsException" if subject("Principal") => {
-            "To change the roles, use `conclave principal set-roles`."
-        }
         "DisabledException" => "A key administrator can run `conclave key enable KEY`.",
         "InvalidCiphertextException" => {
             "The ciphertext is damaged or from another cluster, or the encryption context differs. \

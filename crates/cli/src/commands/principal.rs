@@ -1,9 +1,10 @@
 //! `conclave principal`: manages principals and their roles.
 
-use clap::{Subcommand, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 use conclave_pki::PrincipalName;
 use conclave_proto::v1::{
     CreatePrincipalRequest, DeletePrincipalRequest, ListPrincipalsRequest, PrincipalInfo,
+    SetPrincipalRolesRequest,
 };
 use serde_json::{Value, json};
 
@@ -17,13 +18,9 @@ use crate::{
 #[derive(Debug, Subcommand)]
 pub(crate) enum PrincipalCommand {
     /// Create a principal for a client certificate.
-    Create {
-        /// The name in the certificate (`conclave pki issue client NAME`).
-        name: PrincipalName,
-        /// A role of the principal; repeat for several.
-        #[arg(long = "role", value_enum, required = true)]
-        roles: Vec<Role>,
-    },
+    Create(RolesArgs),
+    /// Replace the roles of a principal. The roles that remain work without interruption.
+    SetRoles(RolesArgs),
     /// List principals.
     List,
     /// Remove a principal. Takes effect on all nodes at once.
@@ -31,6 +28,21 @@ pub(crate) enum PrincipalCommand {
         /// The name of the principal.
         name: PrincipalName,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RolesArgs {
+    /// The name in the certificate (`conclave pki issue client NAME`).
+    name: PrincipalName,
+    /// A role of the principal; repeat for several.
+    #[arg(long = "role", value_enum, required = true)]
+    roles: Vec<Role>,
+}
+
+impl RolesArgs {
+    fn role_names(&self) -> Vec<String> {
+        self.roles.iter().map(|role| role.name().to_owned()).collect()
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -58,21 +70,28 @@ impl Role {
 
 pub(crate) async fn run(app: &App, command: PrincipalCommand) -> Result<(), CliError> {
     match command {
-        PrincipalCommand::Create { name, roles } => create(app, &name, &roles).await,
+        PrincipalCommand::Create(args) => create(app, &args).await,
+        PrincipalCommand::SetRoles(args) => set_roles(app, &args).await,
         PrincipalCommand::List => list(app).await,
         PrincipalCommand::Remove { name } => remove(app, &name).await,
     }
 }
 
-async fn create(app: &App, name: &PrincipalName, roles: &[Role]) -> Result<(), CliError> {
-    let request = CreatePrincipalRequest {
-        name: name.to_string(),
-        roles: roles.iter().map(|role| role.name().to_owned()).collect(),
-    };
+async fn create(app: &App, args: &RolesArgs) -> Result<(), CliError> {
+    let request = CreatePrincipalRequest { name: args.name.to_string(), roles: args.role_names() };
     let reply = app.wait("creating the principal", app.client()?.create_principal(request)).await?;
     let created =
         reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
     app.show(&with_meta(to_json(created), &reply), |out| writeln!(out, "{}", rows([created])))
+}
+
+async fn set_roles(app: &App, args: &RolesArgs) -> Result<(), CliError> {
+    let request =
+        SetPrincipalRolesRequest { name: args.name.to_string(), roles: args.role_names() };
+    let reply = app.wait("setting the roles", app.client()?.set_principal_roles(request)).await?;
+    let changed =
+        reply.value.principal.as_ref().ok_or(CliError::Protocol("the principal is missing"))?;
+    app.show(&with_meta(to_json(changed), &reply), |out| writeln!(out, "{}", rows([changed])))
 }
 
 async fn list(app: &App) -> Result<(), CliError> {

@@ -166,6 +166,26 @@ fn hints_name_the_command_that_helps() {
 }
 
 #[test]
+fn set_roles_never_interrupts_a_role_that_remains() {
+    let cluster = Cluster::start(1);
+    let denial = stderr(cluster.cli_as("auditor"), "key create", 1);
+    let hint = denial.split('`').nth(1).unwrap().strip_prefix("conclave ").unwrap();
+    let lines = ["principal set-roles auditor --role auditor", hint].repeat(5);
+    let changes: Vec<_> = lines.into_iter().map(|line| (cluster.cli(), line)).collect();
+    std::thread::scope(|scope| {
+        let operator = scope.spawn(|| {
+            for (command, line) in changes {
+                stdout(command, line);
+            }
+        });
+        while !operator.is_finished() {
+            stdout(cluster.cli_as("auditor"), "audit list --limit 1");
+        }
+    });
+    stdout(cluster.cli_as("auditor"), "key create");
+}
+
+#[test]
 fn the_env_file_of_dev_works_with_a_plain_dot() {
     let root = tempfile::tempdir().unwrap();
     fs::write(root.path().join("script"), ". \"$1/env\" && conclave key create").unwrap();
