@@ -349,11 +349,18 @@ pub(crate) fn is_host_port(text: &str) -> bool {
     host_fits && port.parse::<u16>().is_ok_and(|p| p > 0)
 }
 
-/// Converts `path` to an absolute path, and resolves the links in the existing part.
+/// Converts `path` to an absolute path without links and without `..`. The path need not exist.
 fn resolve_links(path: &Path) -> PathBuf {
-    let path = Path::new(".").join(path);
-    let from = |known: &Path| Some(known.canonicalize().ok()?.join(path.strip_prefix(known).ok()?));
-    path.ancestors().find_map(from).unwrap_or(path)
+    let mut resolved = PathBuf::new();
+    for part in Path::new(".").join(path).components() {
+        if part == std::path::Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(part);
+            resolved = resolved.canonicalize().unwrap_or(resolved);
+        }
+    }
+    resolved
 }
 
 #[cfg(test)]
@@ -370,6 +377,12 @@ mod tests {
 
     fn parse(text: &str) -> Result<Config, ConfigError> {
         Config::parse(text, Path::new("/etc/conclave/c.toml"), Path::new("/etc/conclave"))
+    }
+
+    #[test]
+    fn a_missing_directory_does_not_hide_a_path_into_the_data_directory() {
+        let error = parse(&format!("cache_dir = 'missing/../data/x'\n{GOOD}")).unwrap_err();
+        assert!(error.to_string().contains("outside data_dir"), "{error}");
     }
 
     #[test]
