@@ -140,7 +140,7 @@ unary! { kms_server::SERVICE_NAME:
     /// Creates a principal for the name in a client certificate.
     Write CreatePrincipal create_principal(CreatePrincipalRequest) -> CreatePrincipalResponse;
     /// Replaces the roles of an existing principal.
-    Acts SetPrincipalRoles set_principal_roles(SetPrincipalRolesRequest) -> SetPrincipalRolesResponse;
+    Write SetPrincipalRoles set_principal_roles(SetPrincipalRolesRequest) -> SetPrincipalRolesResponse;
     /// Lists principals, a page at a time.
     Read ListPrincipals list_principals(ListPrincipalsRequest) -> ListPrincipalsResponse;
     /// Deletes a principal.
