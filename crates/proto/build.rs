@@ -7,9 +7,7 @@ use std::path::Path;
 use std::{env, fs};
 
 use prost_types::field_descriptor_proto::{Label, Type};
-use prost_types::{
-    DescriptorProto, FieldDescriptorProto, FileDescriptorSet, MethodDescriptorProto,
-};
+use prost_types::{DescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use tonic_prost_build::Builder;
 
 use crate::names::{KMS, OWN_OPERATIONS, is_date, json_name, map_entry};
@@ -57,29 +55,23 @@ fn main() -> Result<(), Box<dyn Error>> {
 /// only source of the list.
 fn operations(set: &FileDescriptorSet) -> String {
     let services = set.file.iter().filter(|file| file.name() == KMS).flat_map(|f| &f.service);
-    let methods: Vec<_> = services.flat_map(|service| &service.method).collect();
-    let list = |of: &dyn Fn(&str) -> bool| -> String {
-        let methods = methods.iter().filter(|method| of(method.name()));
-        let entry = |method: &&MethodDescriptorProto| {
-            let message = |path: &str| path.rsplit('.').next().unwrap_or_default().to_owned();
-            let (input, output) = (message(method.input_type()), message(method.output_type()));
-            format!("{} {} {input} {output};\n", method.name(), snake_case(method.name()))
-        };
-        methods.map(entry).collect()
-    };
-    let of_aws = |name: &str| !OWN_OPERATIONS.contains(&name);
-    let others = |name: &str| name != "Encrypt";
-    let make = |doc: &str, name: &str, all: &str, but_encrypt: &str| {
-        format!(
-            "/// {doc}\n#[macro_export]\nmacro_rules! {name} {{\n\
-             ($with:ident) => {{ $with! {{\n{all}}} }};\n\
-             ($with:ident but Encrypt) => {{ $with! {{\n{but_encrypt}}} }};\n}}\n"
-        )
-    };
-    let all = "`Name name Request Response;` for each operation on keys and principals.";
-    let aws = "Like `operations`, but only the operations of AWS KMS.";
-    make(all, "operations", &list(&|_| true), &list(&others))
-        + &make(aws, "aws_operations", &list(&of_aws), &list(&|name| of_aws(name) && others(name)))
+    let (mut all, mut aws) = (String::new(), String::new());
+    for method in services.flat_map(|service| &service.method) {
+        let name = method.name();
+        let entry = format!("{name} {} {name}Request {name}Response;\n", snake_case(name));
+        all += &entry;
+        if !OWN_OPERATIONS.contains(&name) {
+            aws += &entry;
+        }
+    }
+    format!(
+        "/// `Name name Request Response;` for each operation on keys and principals.
+        #[macro_export]
+        macro_rules! operations {{ ($with:ident) => {{ $with! {{ {all} }} }} }}
+        /// Like `operations`, but only the operations of AWS KMS.
+        #[macro_export]
+        macro_rules! aws_operations {{ ($with:ident) => {{ $with! {{ {aws} }} }} }}"
+    )
 }
 
 /// The path of each method that nodes offer to each other, as one constant.

@@ -4,9 +4,9 @@
 
 use std::hint::black_box;
 
-use conclave_audit::export::{Header, Line, Step};
+use conclave_audit::export::{DecryptedEntry, Header, Line};
 use conclave_audit::{
-    Checkpoint, Head, Origin, StepData, Verifier, VerifierKey, commitment, encode_entry,
+    ChainFields, Checkpoint, Head, Origin, Verifier, VerifierKey, commitment, encode_entry,
 };
 use conclave_crypto::{Key, SeededEntropy, SigningKey};
 use conclave_proto::audit::{Entry, Outcome};
@@ -34,16 +34,16 @@ fn entry() -> Entry {
     }
 }
 
-fn data(index: u64, commitment: [u8; 32]) -> StepData {
-    StepData {
+fn data(index: u64, commitment: [u8; 32]) -> ChainFields {
+    ChainFields {
         time_ms: 1_700_000_000_000 + index,
-        writer: 1,
+        session: 1,
         sequence: index + 1,
         log_index: index + 2,
         position: 0,
         key: 1,
         commitment,
-        sealed_sha256: [4; 32],
+        ciphertext_sha256: [4; 32],
     }
 }
 
@@ -68,7 +68,9 @@ fn export() -> (Vec<u8>, VerifierKey) {
         let (entry, salt) = (entry(), [index as u8; 32]);
         let data = data(index, commitment(&salt, &encode_entry(&entry)));
         let hash = head.append(&data);
-        export.extend(Line::Step(Box::new(Step { index, data, entry, salt, hash })).encode());
+        export.extend(
+            Line::Entry(Box::new(DecryptedEntry { index, data, entry, salt, hash })).encode(),
+        );
     }
     let note = Checkpoint::of(origin, &head, 1_700_000_000_000).sign(&signing);
     export.extend(Line::Checkpoint(note).encode());

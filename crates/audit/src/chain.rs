@@ -5,7 +5,7 @@
 //! the chain too.
 
 use conclave_crypto::sha256;
-use conclave_proto::audit::{SealedEntry, Step};
+use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 
 use crate::tree::Frontier;
 use crate::{DomainId, Hash};
@@ -22,13 +22,11 @@ const ENTRY_TAG: &[u8] = b"conclave/audit/step/v1";
 
 /// The inputs to the hash of a chain entry, besides the index and the previous hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> StepData ChainFields
-pub struct StepData {
+pub struct ChainFields {
     /// Cluster time of the batch, milliseconds since the Unix epoch.
     pub time_ms: u64,
     /// First half of the txn id: the proposer's client session.
-    //> writer session
-    pub writer: u64,
+    pub session: u64,
     /// Second half of the txn id: the sequence number in the session.
     pub sequence: u64,
     /// First half of the revision: the Raft log index.
@@ -40,27 +38,26 @@ pub struct StepData {
     /// `SHA-256(salt ‖ entry)`.
     pub commitment: Hash,
     /// The digest of the ciphertext.
-    //> sealed_sha256 ciphertext_sha256
-    pub sealed_sha256: Hash,
+    pub ciphertext_sha256: Hash,
 }
 
-impl StepData {
+impl ChainFields {
     /// Extracts the hashed fields of a chain entry.
     ///
     /// # Errors
     /// Fails if the encrypted entry is missing or does not pass [`check_encrypted`].
-    pub fn from_proto(chain_entry: &Step) -> Result<Self, StepError> {
+    pub fn from_proto(chain_entry: &ChainEntry) -> Result<Self, ChainError> {
         let entry =
-            chain_entry.entry.as_ref().ok_or(StepError::NoEntry { index: chain_entry.index })?;
+            chain_entry.entry.as_ref().ok_or(ChainError::NoEntry { index: chain_entry.index })?;
         Ok(Self {
             time_ms: chain_entry.time_ms,
-            writer: chain_entry.writer,
+            session: chain_entry.session,
             sequence: chain_entry.sequence,
             log_index: chain_entry.log_index,
             position: chain_entry.position,
             key: entry.key,
-            commitment: check_sealed(entry)?,
-            sealed_sha256: sha256(&[&entry.sealed]),
+            commitment: check_encrypted(entry)?,
+            ciphertext_sha256: sha256(&[&entry.ciphertext]),
         })
     }
 }
@@ -69,30 +66,29 @@ impl StepData {
 ///
 /// # Errors
 /// Fails if the commitment is not 32 bytes, or if the ciphertext is empty or too long.
-//> check_sealed check_encrypted
-pub fn check_sealed(entry: &SealedEntry) -> Result<Hash, StepError> {
-    if entry.sealed.is_empty() || entry.sealed.len() > MAX_ENCRYPTED {
-        return Err(StepError::CiphertextLength { len: entry.sealed.len() });
+pub fn check_encrypted(entry: &EncryptedEntry) -> Result<Hash, ChainError> {
+    if entry.ciphertext.is_empty() || entry.ciphertext.len() > MAX_ENCRYPTED {
+        return Err(ChainError::CiphertextLength { len: entry.ciphertext.len() });
     }
     let len = entry.commitment.len();
-    entry.commitment.as_slice().try_into().map_err(|_| StepError::CommitmentLength { len })
+    entry.commitment.as_slice().try_into().map_err(|_| ChainError::CommitmentLength { len })
 }
 
 /// The hash of a chain entry: SHA-256 over the tag, the previous hash, the index and `data`.
 /// Integers are fixed-width and big-endian.
-pub fn chain_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
+pub fn chain_hash(prev: &Hash, index: u64, data: &ChainFields) -> Hash {
     sha256(&[
         ENTRY_TAG,
         prev,
         &index.to_be_bytes(),
         &data.time_ms.to_be_bytes(),
-        &data.writer.to_be_bytes(),
+        &data.session.to_be_bytes(),
         &data.sequence.to_be_bytes(),
         &data.log_index.to_be_bytes(),
         &data.position.to_be_bytes(),
         &data.key.to_be_bytes(),
         &data.commitment,
-        &data.sealed_sha256,
+        &data.ciphertext_sha256,
     ])
 }
 
@@ -101,15 +97,18 @@ pub fn chain_hash(prev: &Hash, index: u64, data: &StepData) -> Hash {
 ///
 /// # Errors
 /// Fails if the entry is malformed, or has the wrong index or hash.
-//> check_step check_chain_entry
-pub fn check_step(prev: &Hash, expected: u64, chain_entry: &Step) -> Result<Hash, StepError> {
+pub fn check_chain_entry(
+    prev: &Hash,
+    expected: u64,
+    chain_entry: &ChainEntry,
+) -> Result<Hash, ChainError> {
     if chain_entry.index != expected {
-        return Err(StepError::Index { expected, found: chain_entry.index });
+        return Err(ChainError::Index { expected, found: chain_entry.index });
     }
-    let hash = chain_hash(prev, expected, &StepData::from_proto(chain_entry)?);
+    let hash = chain_hash(prev, expected, &ChainFields::from_proto(chain_entry)?);
     match chain_entry.hash == hash {
         true => Ok(hash),
-        false => Err(StepError::Hash { index: expected }),
+        false => Err(ChainError::Hash { index: expected }),
     }
 }
 
@@ -153,7 +152,7 @@ impl Head {
     }
 
     /// Appends a new entry and returns its hash.
-    pub fn append(&mut self, data: &StepData) -> Hash {
+    pub fn append(&mut self, data: &ChainFields) -> Hash {
         self.hash = chain_hash(&self.hash, self.size, data);
         self.frontier.push(self.size, &self.hash);
         self.size += 1;
@@ -164,9 +163,8 @@ impl Head {
     ///
     /// # Errors
     /// See [`check_chain_entry`]. An error leaves the head unchanged.
-    //> follow verify_and_append
-    pub fn follow(&mut self, chain_entry: &Step) -> Result<Hash, StepError> {
-        self.hash = check_step(&self.hash, self.size, chain_entry)?;
+    pub fn verify_and_append(&mut self, chain_entry: &ChainEntry) -> Result<Hash, ChainError> {
+        self.hash = check_chain_entry(&self.hash, self.size, chain_entry)?;
         self.frontier.push(self.size, &self.hash);
         self.size += 1;
         Ok(self.hash)
@@ -181,8 +179,7 @@ impl Head {
 /// The reason why an entry cannot be appended to the chain.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
-//> StepError ChainError
-pub enum StepError {
+pub enum ChainError {
     #[error("entry {index} of the audit chain has no encrypted content")]
     NoEntry { index: u64 },
     #[error("the commitment of an audit entry has {len} bytes instead of 32")]

@@ -29,7 +29,7 @@ pub const SALT_LEN: usize = 32;
 /// # Errors
 /// See [`check_entry`].
 pub fn new_entry(mut entry: Entry) -> Result<Entry, EntryError> {
-    shorten_texts(&mut entry);
+    truncate_strings(&mut entry);
     entry.parameters.sort_by(|a, b| a.name.cmp(&b.name));
     entry.encryption_context.sort_by(|a, b| a.name.cmp(&b.name));
     check_entry(&entry)?;
@@ -37,8 +37,7 @@ pub fn new_entry(mut entry: Entry) -> Result<Entry, EntryError> {
 }
 
 /// Truncates every string longer than [`MAX_TEXT`] and appends the original length.
-//> shorten_texts truncate_strings
-pub fn shorten_texts(entry: &mut Entry) {
+pub fn truncate_strings(entry: &mut Entry) {
     let single = [
         &mut entry.request_id,
         &mut entry.retry_of,

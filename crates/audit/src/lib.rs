@@ -22,7 +22,8 @@ pub mod tree;
 pub mod verify;
 
 pub use chain::{
-    Head, HeadError, MAX_ENCRYPTED, StepData, StepError, chain_hash, check_sealed, check_step,
+    ChainError, ChainFields, Head, HeadError, MAX_ENCRYPTED, chain_hash, check_chain_entry,
+    check_encrypted,
 };
 pub use checkpoint::{Checkpoint, Origin};
 pub use entry::{EntryError, check_entry, commitment, decode_entry, encode_entry, new_entry};

@@ -12,11 +12,11 @@
 //! and treats a torn tail elsewhere as damage too. Checksums detect only accidents, so entries are
 //! also verified against the hash chain to detect tampering.
 
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use prost::Message;
 
 use crate::DomainId;
-use crate::chain::{MAX_ENCRYPTED, MAX_SIZE, StepData};
+use crate::chain::{ChainFields, MAX_ENCRYPTED, MAX_SIZE};
 
 /// The first bytes of every segment file.
 pub const MAGIC: [u8; 8] = *b"CONCLAVA";
@@ -67,19 +67,19 @@ pub fn encode_header(header: &Header) -> [u8; HEADER_LEN] {
 ///
 /// # Errors
 /// Fails if the header is torn or damaged, or has an unknown format.
-pub fn parse_header(file: &[u8]) -> Result<Header, HeaderFault> {
-    let Some(bytes) = file.first_chunk::<HEADER_LEN>() else { return Err(HeaderFault::Torn) };
+pub fn parse_header(file: &[u8]) -> Result<Header, HeaderError> {
+    let Some(bytes) = file.first_chunk::<HEADER_LEN>() else { return Err(HeaderError::Torn) };
     if file.iter().all(|byte| *byte == 0) {
-        return Err(HeaderFault::Torn);
+        return Err(HeaderError::Torn);
     }
     if bytes[..8] != MAGIC {
-        return Err(HeaderFault::Magic);
+        return Err(HeaderError::Magic);
     }
     if be_u32(&bytes[41..]) != crc32c::crc32c(&bytes[..41]) {
-        return Err(HeaderFault::Checksum);
+        return Err(HeaderError::Checksum);
     }
     if bytes[8] != FORMAT {
-        return Err(HeaderFault::Format { found: bytes[8] });
+        return Err(HeaderError::Format { found: bytes[8] });
     }
     let mut domain = [0; 16];
     domain.copy_from_slice(&bytes[25..41]);
@@ -87,7 +87,7 @@ pub fn parse_header(file: &[u8]) -> Result<Header, HeaderFault> {
 }
 
 /// Encodes a chain entry as a frame.
-pub fn encode_frame(chain_entry: &Step) -> Vec<u8> {
+pub fn encode_frame(chain_entry: &ChainEntry) -> Vec<u8> {
     let len = chain_entry.encoded_len();
     debug_assert!(len <= MAX_PAYLOAD, "a checked chain entry fits a frame");
     let mut frame = Vec::with_capacity(FRAME_OVERHEAD + len);
@@ -112,8 +112,7 @@ pub struct Reader<'a> {
 #[derive(Debug, Clone, PartialEq)]
 pub struct Frame {
     /// The chain entry. The hash is not verified yet.
-    //> step chain_entry
-    pub step: Step,
+    pub chain_entry: ChainEntry,
     /// Offset of the byte after this frame, from the beginning of the file.
     pub end: u64,
 }
@@ -123,7 +122,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// See [`parse_header`].
-    pub fn open(file: &'a [u8]) -> Result<(Header, Self), HeaderFault> {
+    pub fn open(file: &'a [u8]) -> Result<(Header, Self), HeaderError> {
         let header = parse_header(file)?;
         let rest = &file[HEADER_LEN..];
         Ok((header, Self::resume(rest, HEADER_LEN as u64, header.first_index)))
@@ -144,16 +143,16 @@ impl<'a> Reader<'a> {
     /// # Errors
     /// Fails on a torn or damaged frame. The reader does not advance, so the next call repeats the
     /// error.
-    pub fn next_frame(&mut self) -> Result<Option<Frame>, Fault> {
+    pub fn next_frame(&mut self) -> Result<Option<Frame>, FrameError> {
         if self.rest.is_empty() {
             return Ok(None);
         }
         let (offset, index) = (self.offset, self.next_index);
-        let damage = |reason| Fault::Damage { offset, index, reason };
+        let damage = |reason| FrameError::Damage { offset, index, reason };
         let payload = match frame_payload(self.rest) {
             Ok(payload) => payload,
             Err(reason) if has_later_frame(&self.rest[1..], index) => return Err(damage(reason)),
-            Err(_) => return Err(Fault::Torn { offset, index }),
+            Err(_) => return Err(FrameError::Torn { offset, index }),
         };
         let chain_entry = decode_chain_entry(payload).ok_or(damage(FrameDamage::InvalidPayload))?;
         if chain_entry.index != index {
@@ -163,7 +162,7 @@ impl<'a> Reader<'a> {
         self.rest = &self.rest[used..];
         self.offset += used as u64;
         self.next_index += 1;
-        Ok(Some(Frame { step: chain_entry, end: self.offset }))
+        Ok(Some(Frame { chain_entry, end: self.offset }))
     }
 }
 
@@ -184,11 +183,11 @@ fn frame_payload(bytes: &[u8]) -> Result<&[u8], FrameDamage> {
 
 /// Decodes a well-formed, canonically encoded chain entry. The index must be below [`MAX_SIZE`], so
 /// incrementing cannot overflow.
-fn decode_chain_entry(payload: &[u8]) -> Option<Step> {
-    let chain_entry = Step::decode(payload).ok()?;
+fn decode_chain_entry(payload: &[u8]) -> Option<ChainEntry> {
+    let chain_entry = ChainEntry::decode(payload).ok()?;
     let is_valid = chain_entry.hash.len() == 32
         && chain_entry.index < MAX_SIZE
-        && StepData::from_proto(&chain_entry).is_ok();
+        && ChainFields::from_proto(&chain_entry).is_ok();
     (is_valid && chain_entry.encode_to_vec() == payload).then_some(chain_entry)
 }
 
@@ -228,8 +227,7 @@ fn be_u64(bytes: &[u8]) -> u64 {
 /// An error from reading a segment header.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
-//> HeaderFault HeaderError
-pub enum HeaderFault {
+pub enum HeaderError {
     /// The file is too short, or contains only zeroes.
     #[error("the segment's header is incomplete (torn write)")]
     Torn,
@@ -244,8 +242,7 @@ pub enum HeaderFault {
 /// An error from reading a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages explain the variants and fields")]
-//> Fault FrameError
-pub enum Fault {
+pub enum FrameError {
     /// The last write was interrupted. The file is readable up to `offset` and can be truncated
     /// there.
     #[error("the segment ends in a torn frame at byte {offset} (entry {index})")]

@@ -10,7 +10,7 @@ use std::{
 
 use conclave_audit::VerifierKey;
 use conclave_client::{Client, ClientConfig, Endpoint, EndpointFailure};
-use conclave_pki::{Kind, TlsFiles, TlsMaterial, domain::DomainId};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, domain::DomainId};
 use indicatif::{MultiProgress, ProgressBar};
 use serde::Serialize;
 
@@ -162,7 +162,7 @@ impl App {
             cert: given(&self.global.client_cert, "CONCLAVE_CLIENT_CERT", "client-cert")?,
             key: given(&self.global.client_key, "CONCLAVE_CLIENT_KEY", "client-key")?,
         };
-        Ok(TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?)
+        Ok(TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?)
     }
 }
 

@@ -22,7 +22,7 @@ mod values;
 use std::process::ExitCode;
 
 use clap::CommandFactory;
-use conclave_memory::Confinement;
+use conclave_memory::ProcessHardening;
 
 use crate::{
     app::App,
@@ -61,7 +61,7 @@ async fn run(app: &App, command: Command) -> Result<(), CliError> {
         Command::Pki(command) => commands::pki::run(app, command),
         Command::Operator(command) => {
             // Protect the process memory, which will hold operator shares.
-            let _ = Confinement::enter();
+            let _ = ProcessHardening::apply();
             commands::operator::run(app, command).await
         }
         Command::Node(command) => commands::node::run(app, command).await,

@@ -110,7 +110,7 @@ impl StartCodes {
             [&keys.start_key, &keys.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
         match (start_key, enrolment_key) {
             (Ok(start_key), Ok(enrolment_key))
-                if code.is_of((&start_key, &enrolment_key), &keys.encrypted_salt) =>
+                if code.matches_keys((&start_key, &enrolment_key), &keys.encrypted_salt) =>
             {
                 Ok(StartKey(start_key))
             }

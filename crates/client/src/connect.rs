@@ -11,8 +11,8 @@ use std::{
 
 use bytes::Bytes;
 use conclave_pki::{
-    ConnectionClock, SENT,
-    domain::{self, DomainId, NotProven},
+    ConnectionClock, SENT_HEADER,
+    domain::{self, DomainId, ProofError},
     peer_identity,
 };
 use http::{Uri, uri::PathAndQuery};
@@ -100,7 +100,7 @@ impl Link {
         let clock = *self.clock.read().unwrap_or_else(PoisonError::into_inner);
         if let Some(Ok(mut sent)) = clock.map(|clock| AsciiMetadataValue::try_from(clock.stamp())) {
             sent.set_sensitive(true);
-            request.metadata_mut().insert(SENT, sent);
+            request.metadata_mut().insert(SENT_HEADER, sent);
         }
         request
     }
@@ -167,7 +167,7 @@ pub enum ConnectError {
     Refused(String),
     /// The node is not an open node of the client's domain.
     #[error("{0}")]
-    Domain(NotProven),
+    Domain(ProofError),
     /// TCP and TLS took too long.
     #[error("no connection within {} s; check the network and that the node runs", CONNECT_TIMEOUT.as_secs())]
     Timeout,
@@ -223,8 +223,10 @@ async fn check_domain(
         stream.read_exact(&mut proof).await.map_err(ConnectError::Tcp)?;
     }
     let clock = ConnectionClock::start(&exporter);
-    match domain.map_or(Ok(()), |domain| domain.check(&proof, &domain::proof_message(&exporter))) {
-        Err(NotProven::Sealed) if allow_sealed => Ok(clock),
+    match domain
+        .map_or(Ok(()), |domain| domain.verify_proof(&proof, &domain::proof_message(&exporter)))
+    {
+        Err(ProofError::Sealed) if allow_sealed => Ok(clock),
         checked => checked.map(|()| clock).map_err(ConnectError::Domain),
     }
 }
@@ -233,7 +235,7 @@ async fn check_domain(
 fn tls_error(error: io::Error) -> ConnectError {
     let refused = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
     match refused {
-        Some(refused) => ConnectError::Tls(conclave_pki::explain(refused)),
+        Some(refused) => ConnectError::Tls(conclave_pki::explain_handshake_error(refused)),
         None => ConnectError::Tcp(error),
     }
 }

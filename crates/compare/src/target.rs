@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
 use clap::ValueEnum;
-use conclave_pki::{Kind, TlsFiles, TlsMaterial, api_client_config};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_client_config};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
@@ -64,7 +64,7 @@ impl Target {
             cert: dir.join("client.pem"),
             key: dir.join("client.key"),
         };
-        let material = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?;
+        let material = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?;
         let mut tls = TlsConfig::clone(&*api_client_config(&material)?);
         tls.alpn_protocols = match system {
             System::Openbao => vec![b"http/1.1".to_vec()],

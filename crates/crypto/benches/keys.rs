@@ -7,12 +7,12 @@ use std::hint::black_box;
 use conclave_crypto::ec::Curve;
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};
 use conclave_crypto::rsa::{Oaep, Scheme, Size};
-use conclave_crypto::{SeededEntropy, SigningKey, ToSign, ecdh, ecdsa, ml_dsa, ml_kem, rsa};
+use conclave_crypto::{SeededEntropy, SigningInput, SigningKey, ecdh, ecdsa, ml_dsa, ml_kem, rsa};
 use criterion::{Criterion, criterion_group, criterion_main};
 
 /// A typical message from a caller that leaves the hashing to the node.
 const MESSAGE: [u8; 256] = [b'x'; 256];
-const INPUT: ToSign<'_> = ToSign::Message(&MESSAGE);
+const INPUT: SigningInput<'_> = SigningInput::Message(&MESSAGE);
 
 fn macs(c: &mut Criterion) {
     for algorithm in MacAlgorithm::ALL {
@@ -80,7 +80,8 @@ fn lattices(c: &mut Criterion) {
     for parameters in ml_dsa::Parameters::ALL {
         let name = parameters.name();
         let key = ml_dsa::SigningKey::generate(parameters, &mut entropy).expect("a key");
-        for (how, input) in [("message", INPUT), ("µ", ToSign::Digest(&[1; ml_dsa::MU_LEN]))] {
+        for (how, input) in [("message", INPUT), ("µ", SigningInput::Digest(&[1; ml_dsa::MU_LEN]))]
+        {
             let signature = key.sign(input).expect("a signature");
             c.bench_function(&format!("{name} {how} sign"), |b| b.iter(|| key.sign(input)));
             c.bench_function(&format!("{name} {how} verify"), |b| {

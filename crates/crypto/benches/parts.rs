@@ -14,16 +14,18 @@ const PLAINTEXT: [u8; 1024] = [b'x'; 1024];
 fn algorithms(c: &mut Criterion) {
     let mut entropy = SeededEntropy::from_number(1);
     let key = Key::generate(&mut entropy);
-    let encrypted = aead::seal(&key, &mut entropy, b"context", &PLAINTEXT);
+    let encrypted = aead::encrypt(&key, &mut entropy, b"context", &PLAINTEXT);
     c.bench_function("seal 1 KiB", |b| {
-        b.iter(|| aead::seal(&key, &mut entropy, b"context", black_box(&PLAINTEXT)));
+        b.iter(|| aead::encrypt(&key, &mut entropy, b"context", black_box(&PLAINTEXT)));
     });
     c.bench_function("open 1 KiB", |b| {
-        b.iter(|| aead::open(&key, b"context", black_box(&encrypted)))
+        b.iter(|| aead::decrypt(&key, b"context", black_box(&encrypted)))
     });
 
-    let wrapped = aead::seal(&key, &mut entropy, b"wrap", &[1; 32]);
-    c.bench_function("unwrap a key", |b| b.iter(|| aead::open(&key, b"wrap", black_box(&wrapped))));
+    let wrapped = aead::encrypt(&key, &mut entropy, b"wrap", &[1; 32]);
+    c.bench_function("unwrap a key", |b| {
+        b.iter(|| aead::decrypt(&key, b"wrap", black_box(&wrapped)))
+    });
 
     c.bench_function("SHA-256 of 1 KiB", |b| b.iter(|| sha256(&[black_box(&PLAINTEXT)])));
     c.bench_function("HMAC of 64 bytes", |b| b.iter(|| hmac_sha256(&key, &[black_box(&[1; 64])])));

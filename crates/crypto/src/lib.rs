@@ -51,4 +51,4 @@ pub use hpke::{HpkePrivateKey, HpkePublicKey, hpke_open, hpke_seal};
 pub use keys::{GenerateError, KeyError};
 pub use secret::{Key, Secret};
 pub use sharing::Share;
-pub use signature::{SignError, ToSign, VerifyError};
+pub use signature::{SignError, SigningInput, VerifyError};

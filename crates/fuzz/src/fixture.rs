@@ -4,10 +4,12 @@
 use std::sync::LazyLock;
 
 use conclave_crypto::{HpkePrivateKey, SeededEntropy};
-use conclave_kms::fields::{PrincipalName, RequestId, Roles};
+use conclave_kms::params::{PrincipalName, RequestId, Roles};
 use conclave_kms::{Caller, DomainInfo, encode_principal};
 use conclave_proto::{audit, record};
-use conclave_seal::{DomainId, Founding, FoundingInput, OperatorSplit, RaftId, SealKind, found};
+use conclave_seal::{
+    DomainId, DomainInit, DomainInitInput, OperatorSplit, RaftId, SealKind, init_domain,
+};
 use conclave_store::{Kind, MemoryStore, Write};
 
 /// The domain id that results from [`entropy`].
@@ -18,7 +20,7 @@ pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
 pub(crate) const ACCOUNT: &str = "000000000001";
 
 pub(crate) struct Fixture {
-    pub(crate) init: Founding,
+    pub(crate) init: DomainInit,
     pub(crate) store: MemoryStore,
     pub(crate) domain: DomainInfo,
 }
@@ -34,7 +36,7 @@ pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         enrolment_key: enrolment(raft_id).public().as_bytes().to_vec(),
         ..Default::default()
     });
-    let input = FoundingInput {
+    let input = DomainInitInput {
         domain_name: "eu".to_owned(),
         account: ACCOUNT.to_owned(),
         cluster: "test".to_owned(),
@@ -43,7 +45,7 @@ pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         now_ms: NOW_MS,
         creator: "olga".to_owned(),
     };
-    let init = found(&input, &mut entropy()).expect("the input describes a domain");
+    let init = init_domain(&input, &mut entropy()).expect("the input describes a domain");
     assert_eq!(init.keyring.domain(), DOMAIN);
     let mut store = MemoryStore::new(DOMAIN.0);
     store.write(init.writes.clone());
@@ -52,7 +54,7 @@ pub(crate) static FIXTURE: LazyLock<Fixture> = LazyLock::new(|| {
         let roles = Roles::parse(&[role.to_owned()]).expect("a role");
         let name = PrincipalName::parse(name).expect("a name");
         let encoded = encode_principal(&name, &roles, NOW_MS);
-        let blob = init.keyring.seal_record(&id, &encoded, &mut entropy());
+        let blob = init.keyring.encrypt_record(&id, &encoded, &mut entropy());
         store.write(vec![Write::put(id, blob)]);
     }
     let domain = DomainInfo { name: "eu".to_owned(), account: ACCOUNT.to_owned() };

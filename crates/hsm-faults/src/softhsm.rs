@@ -82,8 +82,7 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the tokens cannot be moved.
-    //> take_out remove_tokens
-    pub fn take_out(&self) {
+    pub fn remove_tokens(&self) {
         move_all(&self.tokens(), &self.removed_tokens());
     }
 
@@ -91,8 +90,7 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the tokens cannot be moved.
-    //> put_back restore_tokens
-    pub fn put_back(&self) {
+    pub fn restore_tokens(&self) {
         move_all(&self.removed_tokens(), &self.tokens());
     }
 
@@ -100,8 +98,7 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the HSM is already disconnected.
-    //> go_away disconnect
-    pub fn go_away(&self) {
+    pub fn disconnect(&self) {
         std::fs::rename(self.tokens(), self.dir.join("away")).expect("the HSM is connected");
     }
 
@@ -109,8 +106,7 @@ impl SoftHsm {
     ///
     /// # Panics
     /// If the HSM is not disconnected.
-    //> come_back reconnect
-    pub fn come_back(&self) {
+    pub fn reconnect(&self) {
         std::fs::rename(self.dir.join("away"), self.tokens()).expect("the HSM is disconnected");
     }
 

@@ -35,8 +35,7 @@ pub enum HsmState {
 
 impl HsmState {
     /// Whether the state persists until an operator intervenes.
-    //> needs_person needs_operator
-    pub fn needs_person(&self) -> bool {
+    pub fn needs_operator(&self) -> bool {
         matches!(self, Self::Waiting(cause) if cause.remedy() == Remedy::NeedsOperator)
     }
 }

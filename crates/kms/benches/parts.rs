@@ -40,10 +40,12 @@ fn entry(c: &mut Criterion) {
     let entry = service.call("uma", encrypt(&key, b"x")).entry;
     let (keyring, entropy) = (&service.keyring, &mut service.entropy);
     c.bench_function("seal an audit entry", |b| {
-        b.iter(|| keyring.seal_entry(black_box(&entry), entropy));
+        b.iter(|| keyring.encrypt_entry(black_box(&entry), entropy));
     });
-    let sealed = keyring.seal_entry(&entry, entropy);
-    c.bench_function("open an audit entry", |b| b.iter(|| keyring.open_entry(black_box(&sealed))));
+    let sealed = keyring.encrypt_entry(&entry, entropy);
+    c.bench_function("open an audit entry", |b| {
+        b.iter(|| keyring.decrypt_entry(black_box(&sealed)))
+    });
 }
 
 criterion_group!(benches, decide, entry);

@@ -41,8 +41,7 @@ impl Header {
 }
 
 /// Encrypts a plaintext. `key` must be the backing key named in `header`.
-//> seal encrypt
-pub fn seal(
+pub fn encrypt(
     header: Header,
     key: &Key,
     context: &EncryptionContext,
@@ -51,7 +50,7 @@ pub fn seal(
 ) -> Vec<u8> {
     let header = header.encode();
     let encrypted =
-        aead::seal(key, entropy, &associated_data(&header, context), plaintext.expose());
+        aead::encrypt(key, entropy, &associated_data(&header, context), plaintext.expose());
     [header.as_slice(), &encrypted].concat()
 }
 
@@ -80,9 +79,8 @@ impl<'a> Envelope<'a> {
 
     /// Decrypts the ciphertext. Returns `None` for a wrong key, a wrong context or any modified
     /// byte.
-    //> open decrypt
-    pub fn open(&self, key: &Key, context: &EncryptionContext) -> Option<Secret> {
-        aead::open(key, &associated_data(self.header_bytes, context), self.encrypted).ok()
+    pub fn decrypt(&self, key: &Key, context: &EncryptionContext) -> Option<Secret> {
+        aead::decrypt(key, &associated_data(self.header_bytes, context), self.encrypted).ok()
     }
 }
 

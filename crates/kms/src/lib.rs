@@ -30,8 +30,8 @@ pub mod params;
 
 pub use engine::cache::{CACHE_ENTRIES_MAX, Cache};
 pub use engine::computation::Computation;
-pub use engine::context::{Caller, Ctx};
-pub use engine::decide::{Decision, decide, decide_whole, may_ask};
+pub use engine::context::{Caller, RequestContext};
+pub use engine::decide::{Decision, decide, decide_blocking, is_authorized};
 pub use engine::plan::{DecideError, Plan};
 pub use engine::reads::{ALIASES_MAX, GRANTS_MAX};
 pub use engine::replay::replay;
@@ -50,8 +50,7 @@ pub use model::refusal::Refusal;
 pub use model::refusal::exception::{Exception, GrpcCode, RefusalClass};
 pub use model::refusal::invalid::{Invalid, InvalidTags, MaterialError};
 pub use model::spec::{KeySpec, KeyUsage, Origin};
-pub use operations::admin::{Admin, AdminAction, ReadAudit};
+pub use operations::admin::{AdminAction, AdminStep, ReadAudit};
 pub use operations::keys::ON_DEMAND_ROTATIONS_MAX;
 #[doc(hidden)]
 pub use operations::signing::verify_published;
-pub use params as fields;

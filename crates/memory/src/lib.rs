@@ -26,4 +26,4 @@ pub use arena::{Usage, prepare, usage};
 pub use bytes::SecretBytes;
 pub use heap::{HEAP, Heap};
 pub use pages::PageKind;
-pub use process::Confinement;
+pub use process::ProcessHardening;

@@ -11,8 +11,7 @@ use rustix::thread::{CapabilitySet, capabilities};
 /// The protections that [`ProcessHardening::apply`] obtained. `Display` gives a summary for
 /// operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> Confinement ProcessHardening
-pub struct Confinement {
+pub struct ProcessHardening {
     /// No core dump is written, and only root can trace the process or read its memory.
     pub undumpable: bool,
     /// The core file limit is zero, in case the process becomes dumpable again.
@@ -23,13 +22,12 @@ pub struct Confinement {
     pub lock_limit: Option<u64>,
 }
 
-impl Confinement {
+impl ProcessHardening {
     /// Hardens the process permanently, skipping any step that the system refuses.
     ///
     /// All memory is locked only if there is no lock limit, because a limit would make later
     /// allocations fail. Untouched pages use no RAM even when locked.
-    //> enter apply
-    pub fn enter() -> Self {
+    pub fn apply() -> Self {
         let undumpable = set_dumpable_behavior(DumpableBehavior::NotDumpable).is_ok();
         let none = Rlimit { current: Some(0), maximum: Some(0) };
         let no_core_files = setrlimit(Resource::Core, none).is_ok();
@@ -52,7 +50,7 @@ fn may_lock_everything() -> bool {
     capabilities(None).is_ok_and(|sets| sets.effective.contains(CapabilitySet::IPC_LOCK))
 }
 
-impl fmt::Display for Confinement {
+impl fmt::Display for ProcessHardening {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let yes = |is: bool| if is { "yes" } else { "NO" };
         write!(f, "no dumps: {}", yes(self.undumpable || self.no_core_files))?;

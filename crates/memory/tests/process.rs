@@ -6,12 +6,12 @@
 
 use std::fs;
 
-use conclave_memory::{Confinement, PageKind, SecretBytes, prepare};
+use conclave_memory::{PageKind, ProcessHardening, SecretBytes, prepare};
 use rustix::process::{DumpableBehavior, Resource, dumpable_behavior, getrlimit};
 
 #[test]
 fn a_confined_process_is_neither_dumped_nor_traced_nor_swapped() {
-    let got = Confinement::enter();
+    let got = ProcessHardening::apply();
     assert!(got.undumpable && got.no_core_files, "{got}");
     assert_eq!(dumpable_behavior().unwrap(), DumpableBehavior::NotDumpable);
     let cores = getrlimit(Resource::Core);

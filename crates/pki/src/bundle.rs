@@ -16,8 +16,7 @@ const CAS_MAX: usize = 8;
 /// # Errors
 /// If the PEM is malformed, a certificate is not a cluster CA, the CAs belong to different
 /// clusters, or the number of CAs is not 1 to 8.
-//> bundle_authorities bundle_cas
-pub fn bundle_authorities<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
+pub fn bundle_cas<T: AsRef<str>>(pems: &[T]) -> Result<String, BundleError> {
     let mut cas: Vec<CertificateDer<'static>> = Vec::new();
     let mut cluster: Option<ClusterName> = None;
     for pem in pems {

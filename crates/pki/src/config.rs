@@ -18,7 +18,7 @@ use thiserror::Error;
 
 use crate::{
     domain,
-    identity::{Identity, Kind},
+    identity::{Identity, IdentityKind},
     material::TlsMaterial,
     name::ClusterName,
     provider::provider,
@@ -120,7 +120,7 @@ fn check_local_identity(material: &TlsMaterial, cluster: &ClusterName) -> Result
     if own.cluster() != cluster {
         return Err(ConfigError::Cluster { own: own.clone(), cluster: cluster.clone() });
     }
-    if own.kind() != Kind::Node {
+    if own.kind() != IdentityKind::Node {
         return Err(ConfigError::NotNode { own: own.clone() });
     }
     Ok(())

@@ -8,8 +8,7 @@
 use std::time::{Duration, Instant};
 
 /// The request header with the send time, in the format `TAG-MILLISECONDS`.
-//> SENT SENT_HEADER
-pub const SENT: &str = "conclave-sent";
+pub const SENT_HEADER: &str = "conclave-sent";
 
 /// Measures time from the start of a TLS connection.
 #[derive(Clone, Copy, Debug)]

@@ -38,8 +38,7 @@ pub struct DomainId(pub [u8; 16]);
 
 impl DomainId {
     /// Computes the domain id of an identity key.
-    //> of from_public_key
-    pub fn of(public_key: &[u8; 32]) -> Self {
+    pub fn from_public_key(public_key: &[u8; 32]) -> Self {
         let hash = digest(&SHA256, &[ID_LABEL, public_key].concat());
         let mut id = [0; 16];
         id.copy_from_slice(&hash.as_ref()[..16]);
@@ -50,19 +49,20 @@ impl DomainId {
     ///
     /// # Errors
     /// [`ProofError`] if the proof is empty, invalid or from a different domain.
-    //> check verify_proof
-    pub fn check(&self, proof: &[u8], message: &[u8]) -> Result<(), NotProven> {
+    pub fn verify_proof(&self, proof: &[u8], message: &[u8]) -> Result<(), ProofError> {
         if proof.is_empty() {
-            return Err(NotProven::Sealed);
+            return Err(ProofError::Sealed);
         }
         let (keys, []) = proof.as_chunks::<SIGNED_KEY_LEN>() else {
-            return Err(NotProven::Signature);
+            return Err(ProofError::Signature);
         };
-        let newest = keys.last().filter(|_| keys.len() <= KEYS_MAX).ok_or(NotProven::Signature)?;
+        let newest = keys.last().filter(|_| keys.len() <= KEYS_MAX).ok_or(ProofError::Signature)?;
         // Ignore keys older than this domain id, because old keys may have been stolen.
-        let Some(known) = keys.iter().rposition(|key| Self::of(public_key(key)) == *self) else {
-            let found = Self::of(public_key(newest));
-            return Err(NotProven::OtherDomain { found, expected: *self });
+        let Some(known) =
+            keys.iter().rposition(|key| Self::from_public_key(public_key(key)) == *self)
+        else {
+            let found = Self::from_public_key(public_key(newest));
+            return Err(ProofError::OtherDomain { found, expected: *self });
         };
         let is_signed = |key: &[u8; SIGNED_KEY_LEN], message: &[u8]| {
             let (public_key, signature) = key.split_at(KEY_LEN);
@@ -70,12 +70,12 @@ impl DomainId {
         };
         for pair in keys[known..].windows(2) {
             if !is_signed(&pair[0], &next_key_message(public_key(&pair[1]))) {
-                return Err(NotProven::Signature);
+                return Err(ProofError::Signature);
             }
         }
         match is_signed(newest, message) {
             true => Ok(()),
-            false => Err(NotProven::Signature),
+            false => Err(ProofError::Signature),
         }
     }
 }
@@ -109,13 +109,12 @@ impl IdentityKeys {
 
     /// The domain id of the newest key. Clients and nodes should be configured with this id.
     pub fn domain(&self) -> DomainId {
-        DomainId::of(self.0.last_chunk().expect("there is a key"))
+        DomainId::from_public_key(self.0.last_chunk().expect("there is a key"))
     }
 
     /// Appends `next`, given the newest key's signature over [`next_key_message`]. Returns `None`
     /// if the chain is full.
-    //> followed_by with_next_key
-    pub fn followed_by(&self, next: &[u8; 32], signature: &[u8; 64]) -> Option<Self> {
+    pub fn with_next_key(&self, next: &[u8; 32], signature: &[u8; 64]) -> Option<Self> {
         Self::from_bytes(&[&self.0[..], signature, next].concat())
     }
 
@@ -136,8 +135,7 @@ pub fn proof_message(exporter: &[u8; 32]) -> Vec<u8> {
 }
 
 /// Encodes a proof for the start of a connection. A sealed node sends an empty proof.
-//> on_connection encode_proof
-pub fn on_connection(proof: &[u8]) -> Vec<u8> {
+pub fn encode_proof(proof: &[u8]) -> Vec<u8> {
     let keys = u8::try_from(proof.len() / SIGNED_KEY_LEN).expect("a domain has at most 255 keys");
     [&[keys][..], proof].concat()
 }
@@ -173,8 +171,7 @@ pub struct DomainIdError;
 
 /// Why a node's domain proof was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
-//> NotProven ProofError
-pub enum NotProven {
+pub enum ProofError {
     /// The node reports being sealed.
     #[error(
         "this node is sealed, or another machine answers in its place; unseal it with `conclave operator unseal`, or use another endpoint"
@@ -218,7 +215,7 @@ mod tests {
         let first = IdentityKeys::first(&key(seeds[0]).1);
         seeds.windows(2).fold(first, |keys, pair| {
             let next = key(pair[1]).1;
-            keys.followed_by(&next, &sign(&key(pair[0]).0, &next_key_message(&next))).unwrap()
+            keys.with_next_key(&next, &sign(&key(pair[0]).0, &next_key_message(&next))).unwrap()
         })
     }
 
@@ -230,13 +227,16 @@ mod tests {
     fn a_proof_is_good_for_one_domain_and_one_connection() {
         let (domain, message) = (keys(&[1]).domain(), proof_message(&[7; 32]));
         let good = proof(&keys(&[1]), 1, 7);
-        assert_eq!(domain.check(&good, &message), Ok(()));
-        assert_eq!(domain.check(&good, &proof_message(&[8; 32])), Err(NotProven::Signature));
-        assert_eq!(domain.check(&[], &message), Err(NotProven::Sealed));
-        assert_eq!(domain.check(&good[1..], &message), Err(NotProven::Signature));
+        assert_eq!(domain.verify_proof(&good, &message), Ok(()));
+        assert_eq!(
+            domain.verify_proof(&good, &proof_message(&[8; 32])),
+            Err(ProofError::Signature)
+        );
+        assert_eq!(domain.verify_proof(&[], &message), Err(ProofError::Sealed));
+        assert_eq!(domain.verify_proof(&good[1..], &message), Err(ProofError::Signature));
         let found = keys(&[2]).domain();
-        let refused = domain.check(&proof(&keys(&[2]), 2, 7), &message);
-        assert_eq!(refused, Err(NotProven::OtherDomain { found, expected: domain }));
+        let refused = domain.verify_proof(&proof(&keys(&[2]), 2, 7), &message);
+        assert_eq!(refused, Err(ProofError::OtherDomain { found, expected: domain }));
         assert_eq!(domain.to_string().parse(), Ok(domain));
         assert_eq!("00".parse::<DomainId>(), Err(DomainIdError));
     }
@@ -246,21 +246,21 @@ mod tests {
         let message = proof_message(&[7; 32]);
         let [first, second, third] = [&[1][..], &[1, 2], &[1, 2, 3]].map(keys);
         for known in [&first, &second, &third] {
-            assert_eq!(known.domain().check(&proof(&third, 3, 7), &message), Ok(()));
+            assert_eq!(known.domain().verify_proof(&proof(&third, 3, 7), &message), Ok(()));
         }
         // A thief of the first key can sign a new key, and can present public keys without having
         // the private keys.
         let stolen = keys(&[1, 9]);
-        assert_eq!(first.domain().check(&proof(&stolen, 9, 7), &message), Ok(()));
+        assert_eq!(first.domain().verify_proof(&proof(&stolen, 9, 7), &message), Ok(()));
         let expected = second.domain();
         for forged in [proof(&first, 1, 7), proof(&stolen, 9, 7)] {
-            let refused = expected.check(&forged, &message).unwrap_err();
-            assert!(matches!(refused, NotProven::OtherDomain { .. }), "{refused}");
+            let refused = expected.verify_proof(&forged, &message).unwrap_err();
+            assert!(matches!(refused, ProofError::OtherDomain { .. }), "{refused}");
         }
         let signature = sign(&key(1).0, &next_key_message(&key(9).1));
-        let grafted = second.followed_by(&key(9).1, &signature).unwrap();
+        let grafted = second.with_next_key(&key(9).1, &signature).unwrap();
         for forged in [proof(&second, 1, 7), proof(&grafted, 9, 7)] {
-            assert_eq!(expected.check(&forged, &message), Err(NotProven::Signature));
+            assert_eq!(expected.verify_proof(&forged, &message), Err(ProofError::Signature));
         }
         assert_eq!(IdentityKeys::from_bytes(third.as_bytes()), Some(third));
         assert_eq!(IdentityKeys::from_bytes(&[0; 96]), None);

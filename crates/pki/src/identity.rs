@@ -14,24 +14,23 @@ use crate::name::{ClusterName, NameError, NodeName, PrincipalName, truncated};
 
 /// Whether a certificate belongs to a client or a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-//> Kind IdentityKind
-pub enum Kind {
+pub enum IdentityKind {
     /// Calls the API; never acts as a peer.
     Client,
     /// Serves the API and speaks to its peers.
     Node,
 }
 
-impl Kind {
+impl IdentityKind {
     fn as_str(self) -> &'static str {
         match self {
-            Kind::Client => "client",
-            Kind::Node => "node",
+            IdentityKind::Client => "client",
+            IdentityKind::Node => "node",
         }
     }
 }
 
-impl fmt::Display for Kind {
+impl fmt::Display for IdentityKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.as_str())
     }
@@ -72,10 +71,10 @@ impl Identity {
     }
 
     /// Client or node.
-    pub fn kind(&self) -> Kind {
+    pub fn kind(&self) -> IdentityKind {
         match self.subject {
-            Subject::Client(_) => Kind::Client,
-            Subject::Node(_) => Kind::Node,
+            Subject::Client(_) => IdentityKind::Client,
+            Subject::Node(_) => IdentityKind::Node,
         }
     }
 
@@ -180,7 +179,7 @@ pub(crate) fn ca_uri(cluster: &ClusterName) -> String {
     format!("{SCHEME}{cluster}")
 }
 
-pub(crate) fn uri(cluster: &ClusterName, kind: Kind, name: &str) -> String {
+pub(crate) fn uri(cluster: &ClusterName, kind: IdentityKind, name: &str) -> String {
     format!("{SCHEME}{cluster}/{kind}/{name}")
 }
 
@@ -253,7 +252,7 @@ mod tests {
     #[test]
     fn the_two_shapes_are_read() {
         let client = read(&["spiffe://prod-1/client/billing.eu_1"]).unwrap();
-        assert_eq!(client.kind(), Kind::Client);
+        assert_eq!(client.kind(), IdentityKind::Client);
         assert_eq!(client.cluster().as_ref(), "prod-1");
         assert_eq!(client.name(), "billing.eu_1");
         assert_eq!(client.principal().map(AsRef::as_ref), Some("billing.eu_1"));
@@ -262,7 +261,7 @@ mod tests {
         assert_eq!(client.to_string(), "spiffe://prod-1/client/billing.eu_1");
 
         let node = read(&["spiffe://prod-1/node/n1"]).unwrap();
-        assert_eq!(node.kind(), Kind::Node);
+        assert_eq!(node.kind(), IdentityKind::Node);
         assert_eq!(node.node().map(AsRef::as_ref), Some("n1"));
         assert_eq!(node.principal(), None);
     }

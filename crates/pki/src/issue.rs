@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use crate::{
     dates::{DAY_SECS, date_time, day, unix_secs},
-    identity::{self, IdentityError, Kind},
+    identity::{self, IdentityError, IdentityKind},
     name::{ClusterName, NodeName, PrincipalName, truncated},
 };
 
@@ -31,19 +31,21 @@ pub const HOSTS_MAX: usize = 64;
 ///
 /// # Errors
 /// If `days` is not 1 to [`DAYS_MAX`], or the clock or the randomness is unusable.
-//> new_authority create_ca
-pub fn new_authority(
+pub fn create_ca(
     cluster: &ClusterName,
     days: u32,
     now: SystemTime,
-) -> Result<Issued, IssueError> {
+) -> Result<IssuedCertificate, IssueError> {
     let mut params = params(format!("{cluster} Conclave CA"), &Validity::new(days, now)?)?;
     params.subject_alt_names = vec![uri_name(identity::ca_uri(cluster))?];
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let key = new_key()?;
     let certificate = params.self_signed(&*key).map_err(IssueError::Certificate)?;
-    Ok(Issued { certificate_pem: certificate.pem(), key_pem: PrivateKeyPem::from_key(&key) })
+    Ok(IssuedCertificate {
+        certificate_pem: certificate.pem(),
+        key_pem: PrivateKeyPem::from_key(&key),
+    })
 }
 
 /// Generates a private key and a certificate signing request (PKCS #10), so the key never has to
@@ -51,21 +53,19 @@ pub fn new_authority(
 ///
 /// # Errors
 /// If the randomness is unusable.
-//> new_request create_request
-pub fn new_request() -> Result<Requested, IssueError> {
+pub fn create_request() -> Result<GeneratedRequest, IssueError> {
     let key = new_key()?;
     let mut params = CertificateParams::default();
     // The CA chooses the subject.
     params.distinguished_name = DistinguishedName::new();
     let request = params.serialize_request(&*key).map_err(IssueError::Certificate)?;
     let request_pem = request.pem().map_err(IssueError::Certificate)?;
-    Ok(Requested { request_pem, key_pem: PrivateKeyPem::from_key(&key) })
+    Ok(GeneratedRequest { request_pem, key_pem: PrivateKeyPem::from_key(&key) })
 }
 
 /// A new certificate signing request with its private key.
 #[derive(Debug)]
-//> Requested GeneratedRequest
-pub struct Requested {
+pub struct GeneratedRequest {
     /// The request to send to the CA's machine.
     pub request_pem: String,
     /// The private key.
@@ -91,8 +91,7 @@ impl CertificateRequest {
 }
 
 /// The CA of a cluster, with the private key for issuing.
-//> Authority CertificateAuthority
-pub struct Authority {
+pub struct CertificateAuthority {
     certificate: CertificateDer<'static>,
     cluster: ClusterName,
     not_before: i64,
@@ -100,7 +99,7 @@ pub struct Authority {
     key: Zeroizing<KeyPair>,
 }
 
-impl Authority {
+impl CertificateAuthority {
     /// Loads a CA created by [`create_ca`].
     ///
     /// # Errors
@@ -146,10 +145,10 @@ impl Authority {
         hosts: &[String],
         days: u32,
         now: SystemTime,
-    ) -> Result<Issued, IssueError> {
+    ) -> Result<IssuedCertificate, IssueError> {
         let key = new_key()?;
         let certificate_pem = self.certify_node(name, hosts, days, now, &*key)?;
-        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
+        Ok(IssuedCertificate { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
     /// Issues a node certificate, in PEM, for the key in `request`.
@@ -180,7 +179,7 @@ impl Authority {
         }
         let hosts = hosts.iter().map(|host| host_name(host)).collect::<Result<Vec<_>, _>>()?;
         let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-        let params = self.params(Kind::Node, name.as_ref(), hosts, usages, days, now)?;
+        let params = self.params(IdentityKind::Node, name.as_ref(), hosts, usages, days, now)?;
         self.certify(params, key)
     }
 
@@ -193,10 +192,10 @@ impl Authority {
         name: &PrincipalName,
         days: u32,
         now: SystemTime,
-    ) -> Result<Issued, IssueError> {
+    ) -> Result<IssuedCertificate, IssueError> {
         let key = new_key()?;
         let certificate_pem = self.certify(self.client_params(name, days, now)?, &*key)?;
-        Ok(Issued { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
+        Ok(IssuedCertificate { certificate_pem, key_pem: PrivateKeyPem::from_key(&key) })
     }
 
     /// Issues a client certificate, in PEM, for the key in `request`.
@@ -220,12 +219,12 @@ impl Authority {
         now: SystemTime,
     ) -> Result<CertificateParams, IssueError> {
         let usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.params(Kind::Client, name.as_ref(), Vec::new(), usages, days, now)
+        self.params(IdentityKind::Client, name.as_ref(), Vec::new(), usages, days, now)
     }
 
     fn params(
         &self,
-        kind: Kind,
+        kind: IdentityKind,
         name: &str,
         hosts: Vec<SanType>,
         usages: Vec<ExtendedKeyUsagePurpose>,
@@ -272,7 +271,7 @@ impl Authority {
     }
 }
 
-impl fmt::Debug for Authority {
+impl fmt::Debug for CertificateAuthority {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("CertificateAuthority")
             .field("cluster", &self.cluster)
@@ -283,8 +282,7 @@ impl fmt::Debug for Authority {
 
 /// A new certificate with its private key.
 #[derive(Debug)]
-//> Issued IssuedCertificate
-pub struct Issued {
+pub struct IssuedCertificate {
     /// The certificate.
     pub certificate_pem: String,
     /// The matching private key.

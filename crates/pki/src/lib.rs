@@ -26,19 +26,19 @@ mod name;
 mod provider;
 mod verify;
 
-pub use bundle::{BundleError, bundle_authorities};
+pub use bundle::{BundleError, bundle_cas};
 pub use config::{
     ConfigError, api_client_config, api_server_config, peer_client_config, peer_server_config,
     peer_server_name,
 };
-pub use connection_clock::{ConnectionClock, SENT};
+pub use connection_clock::{ConnectionClock, SENT_HEADER};
 pub use files::{FileError, write_private, write_public};
-pub use identity::{Identity, IdentityError, Kind, peer_identity};
+pub use identity::{Identity, IdentityError, IdentityKind, peer_identity};
 pub use inspect::{CertificateSummary, InspectError, inspect};
 pub use issue::{
-    Authority, CertificateRequest, DAYS_MAX, HOSTS_MAX, IssueError, Issued, PrivateKeyPem,
-    Requested, new_authority, new_request,
+    CertificateAuthority, CertificateRequest, DAYS_MAX, GeneratedRequest, HOSTS_MAX, IssueError,
+    IssuedCertificate, PrivateKeyPem, create_ca, create_request,
 };
 pub use material::{MaterialError, TlsFileKind, TlsFiles, TlsMaterial, TlsPem};
 pub use name::{ClusterName, NameError, NodeName, PrincipalName};
-pub use verify::{CertificateRejection, ExpectedPeer, explain};
+pub use verify::{CertificateRejection, ExpectedPeer, explain_handshake_error};

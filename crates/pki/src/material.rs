@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::{
     dates::{day, unix_secs},
     files::{self, FileError},
-    identity::{Identity, IdentityError, Kind, peer_identity},
+    identity::{Identity, IdentityError, IdentityKind, peer_identity},
     provider::provider,
 };
 
@@ -72,7 +72,11 @@ impl TlsPem {
     ///
     /// # Errors
     /// See [`TlsMaterial::from_pem`].
-    pub fn check(&self, kinds: &[Kind], now: SystemTime) -> Result<TlsMaterial, MaterialError> {
+    pub fn check(
+        &self,
+        kinds: &[IdentityKind],
+        now: SystemTime,
+    ) -> Result<TlsMaterial, MaterialError> {
         TlsMaterial::from_pem(&self.ca, &self.cert, &self.key, kinds, now)
     }
 }
@@ -88,8 +92,7 @@ impl fmt::Debug for TlsPem {
 pub struct TlsMaterial {
     identity: Identity,
     not_after: i64,
-    //> authority_not_after ca_not_after
-    authority_not_after: i64,
+    ca_not_after: i64,
     pub(crate) roots: Arc<RootCertStore>,
     pub(crate) own: Arc<CertifiedKey>,
 }
@@ -99,7 +102,11 @@ impl TlsMaterial {
     ///
     /// # Errors
     /// If [`TlsPem::read`] or [`TlsMaterial::from_pem`] fails.
-    pub fn load(files: &TlsFiles, kinds: &[Kind], now: SystemTime) -> Result<Self, MaterialError> {
+    pub fn load(
+        files: &TlsFiles,
+        kinds: &[IdentityKind],
+        now: SystemTime,
+    ) -> Result<Self, MaterialError> {
         TlsPem::read(files)?.check(kinds, now)
     }
 
@@ -112,7 +119,7 @@ impl TlsMaterial {
         ca: &[u8],
         cert: &[u8],
         key: &[u8],
-        kinds: &[Kind],
+        kinds: &[IdentityKind],
         now: SystemTime,
     ) -> Result<Self, MaterialError> {
         let cas = certificates(ca, TlsFileKind::Ca)?;
@@ -126,12 +133,12 @@ impl TlsMaterial {
         let provider = provider();
         check_chain(&identity, &chain, &roots, &provider, now)?;
         let not_after = crate::identity::parse(&chain[0])?.validity().not_after.timestamp();
-        let authority_not_after = issuing_ca_expiry(&identity, &chain, &cas, now)?;
+        let ca_not_after = issuing_ca_expiry(&identity, &chain, &cas, now)?;
         let own = CertifiedKey::from_der(chain, key, &provider).map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => MaterialError::KeyMismatch,
             _ => MaterialError::Key,
         })?;
-        Ok(Self { identity, not_after, authority_not_after, roots, own: Arc::new(own) })
+        Ok(Self { identity, not_after, ca_not_after, roots, own: Arc::new(own) })
     }
 
     /// The identity in the local certificate.
@@ -146,9 +153,8 @@ impl TlsMaterial {
 
     /// The expiry of the issuing CA, in Unix seconds. If several trusted CAs validate the local
     /// certificate, the latest expiry counts.
-    //> authority_not_after ca_not_after
-    pub fn authority_not_after(&self) -> i64 {
-        self.authority_not_after
+    pub fn ca_not_after(&self) -> i64 {
+        self.ca_not_after
     }
 
     /// Whether the local certificate is valid for `host`.
@@ -161,8 +167,7 @@ impl TlsMaterial {
     }
 
     /// The number of trusted CAs: two during a rotation.
-    //> authorities ca_count
-    pub fn authorities(&self) -> usize {
+    pub fn ca_count(&self) -> usize {
         self.roots.len()
     }
 
@@ -207,7 +212,7 @@ impl fmt::Debug for TlsMaterial {
         f.debug_struct("TlsMaterial")
             .field("identity", &self.identity)
             .field("not_after", &day(self.not_after))
-            .field("ca_not_after", &day(self.authority_not_after))
+            .field("ca_not_after", &day(self.ca_not_after))
             .finish_non_exhaustive()
     }
 }
@@ -285,10 +290,10 @@ impl fmt::Display for TlsFileKind {
     }
 }
 
-fn opposite_kind(kind: Kind) -> Kind {
+fn opposite_kind(kind: IdentityKind) -> IdentityKind {
     match kind {
-        Kind::Client => Kind::Node,
-        Kind::Node => Kind::Client,
+        IdentityKind::Client => IdentityKind::Node,
+        IdentityKind::Node => IdentityKind::Client,
     }
 }
 
@@ -354,7 +359,7 @@ fn check_chain(
         .map_err(|_| MaterialError::Certificates(TlsFileKind::Ca))?
         .verify_client_cert(own, intermediates, now)
         .map_err(refused)?;
-    if identity.kind() == Kind::Node {
+    if identity.kind() == IdentityKind::Node {
         let parsed = ParsedCertificate::try_from(own).map_err(refused)?;
         let algorithms = provider.signature_verification_algorithms.all;
         verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, algorithms)

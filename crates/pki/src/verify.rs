@@ -24,7 +24,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use crate::{
     dates::day,
-    identity::{Identity, IdentityError, Kind},
+    identity::{Identity, IdentityError, IdentityKind},
     name::{ClusterName, NodeName},
 };
 
@@ -62,8 +62,7 @@ pub enum CertificateRejection {
 }
 
 /// Describes a failed handshake for an operator, including the next step.
-//> explain explain_handshake_error
-pub fn explain(error: &Error) -> String {
+pub fn explain_handshake_error(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(problem) => explain_certificate(error, problem),
         Error::NoCertificatesPresented => {
@@ -141,7 +140,7 @@ impl IdentityPolicy {
         }
         match &self.allowed {
             AllowedPeers::ClientOrNode => Ok(()),
-            AllowedPeers::Node(_) if found.kind() != Kind::Node => {
+            AllowedPeers::Node(_) if found.kind() != IdentityKind::Node => {
                 Err(CertificateRejection::NotNode { found })
             }
             AllowedPeers::Node(ExpectedPeer::AnyNode) => Ok(()),

@@ -5,8 +5,7 @@ use crate::document::{Policy, Statement, StatementEffect};
 
 /// A principal's request to perform an action on a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> Question AccessRequest
-pub struct Question<'a> {
+pub struct AccessRequest<'a> {
     /// The caller's account. The account's root principal matches every caller of the account.
     pub account: &'a str,
     /// The name of the caller.
@@ -20,8 +19,7 @@ pub struct Question<'a> {
 impl Policy {
     /// Whether the policy allows the request regardless of conditions: an `Allow` without
     /// conditions matches, and no `Deny` matches, with or without conditions.
-    //> allows_surely allows_unconditionally
-    pub fn allows_surely(&self, request: &Question<'_>) -> bool {
+    pub fn allows_unconditionally(&self, request: &AccessRequest<'_>) -> bool {
         let mut allowed = false;
         for statement in self.statements.iter().filter(|statement| statement.matches(request)) {
             match statement.effect {
@@ -35,7 +33,7 @@ impl Policy {
 
 impl Statement {
     /// Whether principal, action and resource match. Ignores the conditions.
-    fn matches(&self, request: &Question<'_>) -> bool {
+    fn matches(&self, request: &AccessRequest<'_>) -> bool {
         self.principals.matches(|named| named.matches(request.account, request.principal))
             && self.actions.matches(|action| action.matches_ignore_case(request.action))
             && self.resources.matches(|resource| resource.matches(request.resource))

@@ -23,7 +23,7 @@ pub use condition::{Condition, Network, Values};
 pub use document::{Policy, Statement, StatementEffect, Version};
 pub use element::Selector;
 pub use error::{ElementError, PolicyError};
-pub use evaluate::Question;
+pub use evaluate::AccessRequest;
 pub use limits::{POLICY_BYTES_MAX, STATEMENTS_MAX, VALUES_MAX};
 pub use operator::{Comparison, Operator, Quantifier};
 pub use pattern::Pattern;

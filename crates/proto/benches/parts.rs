@@ -3,7 +3,7 @@
 
 use std::hint::black_box;
 
-use conclave_proto::audit::SealedEntry;
+use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store::{Batch, Command, Guard, Txn, command::Op};
 use criterion::{Criterion, criterion_group, criterion_main};
 use prost::Message;
@@ -16,11 +16,11 @@ fn batch() -> Command {
         ..Default::default()
     };
     let txn = |sequence| Txn {
-        writer: 1,
+        session: 1,
         sequence,
         now_ms: 1_700_000_000_000,
         guards: vec![0, 1],
-        audit: Some(SealedEntry { key: 1, commitment: vec![1; 32], sealed: vec![2; 420] }),
+        audit: Some(EncryptedEntry { key: 1, commitment: vec![1; 32], ciphertext: vec![2; 420] }),
         ..Default::default()
     };
     let batch = Batch {

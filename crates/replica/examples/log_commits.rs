@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use conclave_replica::log::{LogStore, Owner};
+use conclave_replica::log::{LogOwner, LogStore};
 use conclave_replica::types::{Command, Entry, Flushed, Leader, LogId, Payload, Types};
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::TypeConfigExt;
@@ -15,7 +15,7 @@ fn main() {
     let dir = args.next().unwrap();
     let bytes: usize = args.next().unwrap().parse().unwrap();
     let commits: usize = args.next().unwrap().parse().unwrap();
-    let owner = Owner { domain: [1; 16], raft_id: 1 };
+    let owner = LogOwner { domain: [1; 16], raft_id: 1 };
     let mut log = LogStore::open(&Path::new(&dir).join("raft"), owner).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut times: Vec<Duration> = Vec::with_capacity(commits);

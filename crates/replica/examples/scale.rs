@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
-use conclave_proto::audit::SealedEntry;
-use conclave_replica::{Decided, PeerDialer, PeerNode, Replica, ReplicaConfig, Standing};
+use conclave_proto::audit::EncryptedEntry;
+use conclave_replica::{PeerDialer, PeerNode, Readiness, Replica, ReplicaConfig, TxnOutcome};
 use conclave_store::{Kind, RecordId, TxnBody, Write};
 use tonic::transport::{Channel, Endpoint};
 
@@ -48,7 +48,7 @@ fn body(record: Option<u64>, number: u64, now_ms: u64) -> TxnBody {
     commitment[..8].copy_from_slice(&number.to_be_bytes());
     let write =
         record.map(|record| Write::put(RecordId::numbered(Kind::Key, record), vec![7; BLOB]));
-    let audit = SealedEntry { key: 1, commitment, sealed: vec![0xa5; ENTRY] };
+    let audit = EncryptedEntry { key: 1, commitment, ciphertext: vec![0xa5; ENTRY] };
     TxnBody { writes: write.into_iter().collect(), ..TxnBody::new(now_ms, audit) }
 }
 
@@ -56,9 +56,9 @@ async fn commit(node: &Replica, record: Option<u64>, number: u64) -> Result<(), 
     loop {
         let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
         match node.propose(body(record, number, now_ms), Instant::now() + TIMEOUT).await? {
-            Decided::Committed(_) => return Ok(()),
-            Decided::Conflict { .. } => {}
-            Decided::Known { .. } => {
+            TxnOutcome::Committed(_) => return Ok(()),
+            TxnOutcome::Conflict { .. } => {}
+            TxnOutcome::AlreadyApplied { .. } => {
                 return Err("a txn without an idempotency key was already applied".into());
             }
         }
@@ -140,7 +140,7 @@ async fn main() -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
     };
-    while node.standing() != Standing::Proven {
+    while node.readiness() != Readiness::Ready {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     commit(&node, Some(1), 1).await?;

@@ -66,8 +66,7 @@ pub struct ReplicaConfig {
     pub disk_check_timeout: Duration,
     /// Whether the replica stays out of Raft until
     /// [`Replica::set_participating`](crate::Replica::set_participating) is called.
-    //> starts_silent starts_sealed
-    pub starts_silent: bool,
+    pub starts_sealed: bool,
     /// The source of the node's wall clock time.
     pub wall_clock: Arc<dyn WallClock>,
 }
@@ -95,7 +94,7 @@ impl ReplicaConfig {
             election_max_ms: ELECTION_MAX_MS,
             segment_bytes: conclave_store::limits::SEGMENT_BYTES,
             disk_check_timeout: DISK_CHECK_TIMEOUT,
-            starts_silent: false,
+            starts_sealed: false,
             wall_clock: Arc::new(SystemClock),
         }
     }

@@ -13,8 +13,8 @@ use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::disk::DiskMac;
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{LogEnd, MacWriter, Room};
-use crate::network::{Identity, Peers};
+use crate::log::{DiskSpace, LogEnd, MacWriter};
+use crate::network::{DomainIdentity, Peers};
 use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
 use crate::rollback::RollbackDetector;
@@ -28,12 +28,12 @@ pub(crate) type RaftMetrics = openraft::RaftMetrics<Types>;
 /// The openraft handle and the other shared parts of a replica.
 pub(crate) struct Core {
     pub(crate) config: ReplicaConfig,
-    pub(crate) identity: Identity,
+    pub(crate) identity: DomainIdentity,
     pub(crate) raft: Raft,
     pub(crate) applied: Arc<AppliedState>,
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whether the Raft log has space to grow.
-    pub(crate) disk_space: watch::Receiver<Room>,
+    pub(crate) disk_space: watch::Receiver<DiskSpace>,
     pub(crate) mac_writer: MacWriter,
     pub(crate) mac: Arc<DiskMac>,
     /// The end of the Raft log at the start of the process.

@@ -49,17 +49,17 @@ mod startup_check;
 mod state_machine;
 pub mod types;
 
-pub use audit_log::{CHAIN_ENTRIES_PER_READ_MAX, SegmentsError};
+pub use audit_log::{AuditLogError, CHAIN_ENTRIES_PER_READ_MAX};
 pub use clock::{SystemClock, WallClock};
 pub use config::{
     ConfigError, ELECTION_MAX_MS, ELECTION_MIN_MS, HEARTBEAT_MS, ReplicaConfig, SNAPSHOT_EVERY,
 };
 pub use counters::{Counter, Counters};
 pub use disk::FileError;
-pub use leader::{MembersError, Unavailable};
-pub use network::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer};
-pub use proposer::{Decided, ProposeError, QUEUE_MAX, batcher};
-pub use readiness::Standing;
+pub use leader::{MembershipError, Unavailable};
+pub use network::{DomainIdentity, MESSAGE_BYTES_MAX, PeerCaller, PeerDialer, TargetInterceptor};
+pub use proposer::{ProposeError, QUEUE_MAX, TxnOutcome, batcher};
+pub use readiness::Readiness;
 pub use replica::{Replica, ReplicaStatus, StartError};
 pub use rollback::{DiskPosition, DurablePosition};
 pub use service::ReplicationService;

@@ -13,11 +13,9 @@ use tonic::Status;
 
 /// The phase of a replica's startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//> Standing Readiness
-pub enum Standing {
+pub enum Readiness {
     /// The node is sealed, and the replica does not participate in Raft.
-    //> Silent Sealed
-    Silent,
+    Sealed,
     /// The replica asks the other voters whether its disk was rolled back.
     CheckingDisk,
     /// The replica participates in Raft, and waits for a majority with the same state.
@@ -28,14 +26,13 @@ pub enum Standing {
         differing: Vec<String>,
     },
     /// A majority of the voters has the same state.
-    //> Proven Ready
-    Proven,
+    Ready,
 }
 
-impl std::fmt::Display for Standing {
+impl std::fmt::Display for Readiness {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Silent => f.write_str("not participating in Raft, because the node is sealed"),
+            Self::Sealed => f.write_str("not participating in Raft, because the node is sealed"),
             Self::CheckingDisk => {
                 f.write_str("asking the other voters whether its disk was rolled back")
             }
@@ -49,21 +46,21 @@ impl std::fmt::Display for Standing {
                 }
                 Ok(())
             }
-            Self::Proven => f.write_str("in the same state as a majority of voters"),
+            Self::Ready => f.write_str("in the same state as a majority of voters"),
         }
     }
 }
 
 /// The shared [`Readiness`] of one replica, and the reason if the replica has stopped itself.
 pub(crate) struct ReadinessTracker {
-    current: watch::Sender<Standing>,
+    current: watch::Sender<Readiness>,
     disk_checked: AtomicBool,
     stop_reason: OnceLock<String>,
 }
 
 impl ReadinessTracker {
     pub(crate) fn new(is_sealed: bool) -> Self {
-        let readiness = if is_sealed { Standing::Silent } else { Standing::CheckingDisk };
+        let readiness = if is_sealed { Readiness::Sealed } else { Readiness::CheckingDisk };
         Self {
             current: watch::Sender::new(readiness),
             disk_checked: AtomicBool::new(false),
@@ -72,9 +69,9 @@ impl ReadinessTracker {
     }
 
     /// Has no effect while the node is sealed.
-    pub(crate) fn set(&self, readiness: Standing) {
+    pub(crate) fn set(&self, readiness: Readiness) {
         self.current.send_if_modified(|current| {
-            let changes = *current != readiness && *current != Standing::Silent;
+            let changes = *current != readiness && *current != Readiness::Sealed;
             if changes {
                 *current = readiness;
             }
@@ -85,14 +82,14 @@ impl ReadinessTracker {
     /// Leaves or enters [`Readiness::Sealed`]. The disk check runs only once per process.
     pub(crate) fn set_participating(&self, participates: bool) {
         self.current.send_if_modified(|current| {
-            if participates != (*current == Standing::Silent) {
+            if participates != (*current == Readiness::Sealed) {
                 return false;
             }
             *current = match (participates, self.disk_checked.load(Ordering::SeqCst)) {
-                (false, _) => Standing::Silent,
-                (true, false) => Standing::CheckingDisk,
+                (false, _) => Readiness::Sealed,
+                (true, false) => Readiness::CheckingDisk,
                 (true, true) => {
-                    Standing::CheckingState { missing: Vec::new(), differing: Vec::new() }
+                    Readiness::CheckingState { missing: Vec::new(), differing: Vec::new() }
                 }
             };
             true
@@ -101,12 +98,12 @@ impl ReadinessTracker {
 
     /// Whether the replica may send and handle Raft messages.
     pub(crate) fn is_participating(&self) -> bool {
-        *self.current.borrow() != Standing::Silent
+        *self.current.borrow() != Readiness::Sealed
     }
 
     pub(crate) async fn wait_until_participating(&self) {
         // The sender lives as long as `self`.
-        let _ = self.current.subscribe().wait_for(|current| *current != Standing::Silent).await;
+        let _ = self.current.subscribe().wait_for(|current| *current != Readiness::Sealed).await;
     }
 
     /// Records a successful disk check. Returns false if the node was sealed meanwhile.
@@ -115,16 +112,16 @@ impl ReadinessTracker {
             return false;
         }
         self.disk_checked.store(true, Ordering::SeqCst);
-        self.set(Standing::CheckingState { missing: Vec::new(), differing: Vec::new() });
+        self.set(Readiness::CheckingState { missing: Vec::new(), differing: Vec::new() });
         true
     }
 
-    pub(crate) fn get(&self) -> Standing {
+    pub(crate) fn get(&self) -> Readiness {
         self.current.borrow().clone()
     }
 
     pub(crate) fn is_ready(&self) -> bool {
-        *self.current.borrow() == Standing::Proven
+        *self.current.borrow() == Readiness::Ready
     }
 
     /// Returns false if the replica is not ready by `deadline`.
@@ -133,13 +130,13 @@ impl ReadinessTracker {
             return true;
         }
         let mut current = self.current.subscribe();
-        let ready = current.wait_for(|readiness| *readiness == Standing::Proven);
+        let ready = current.wait_for(|readiness| *readiness == Readiness::Ready);
         matches!(tokio::time::timeout_at(deadline.into(), ready).await, Ok(Ok(_)))
     }
 
     /// Whether the node is open and has passed the disk check.
     pub(crate) fn may_vote(&self) -> bool {
-        !matches!(*self.current.borrow(), Standing::Silent | Standing::CheckingDisk)
+        !matches!(*self.current.borrow(), Readiness::Sealed | Readiness::CheckingDisk)
     }
 
     /// Refuses a request for a vote or an acknowledgement before the end of the disk check.

@@ -38,8 +38,7 @@ use crate::shares::stored::Plan;
 
 /// The public records that a dealing reads and changes, all from a single view of the state.
 #[derive(Debug, Clone)]
-//> Ground DealingInputs
-pub struct Ground {
+pub struct DealingInputs {
     /// The active dealings.
     pub epochs: ShareEpochs,
     /// The domain keys, wrapped under the root keys.
@@ -48,7 +47,7 @@ pub struct Ground {
     pub operator: OperatorKeyRecord,
 }
 
-impl Ground {
+impl DealingInputs {
     /// The kinds of the input records. A txn that depends on the inputs must guard all three.
     pub const RECORDS: [Kind; 3] = [Kind::ShareEpoch, Kind::DomainKeys, Kind::OperatorKey];
 
@@ -81,7 +80,7 @@ pub struct Dealing {
     pub root: Key,
     /// A delivery for every member.
     pub deliveries: Vec<Delivery>,
-    inputs: Ground,
+    inputs: DealingInputs,
     plan: Plan,
 }
 
@@ -101,8 +100,7 @@ impl NewOperators {
     ///
     /// # Errors
     /// [`PlanError::Sharing`] indicates a bug in the sharing library.
-    //> after generate_next
-    pub fn after(
+    pub fn generate_next(
         record: &OperatorKeyRecord,
         domain: DomainId,
         split: OperatorSplit,
@@ -123,8 +121,10 @@ impl NewOperators {
 ///
 /// # Errors
 /// [`PlanError::Counter`] if the counter is unreadable or behind the active dealings.
-//> reserve reserve_epoch
-pub fn reserve(counter: &[u8], current: &ShareEpochs) -> Result<(EpochNumber, Write), PlanError> {
+pub fn reserve_epoch(
+    counter: &[u8],
+    current: &ShareEpochs,
+) -> Result<(EpochNumber, Write), PlanError> {
     let last = record::ShareCounter::decode(counter).map_err(|_| PlanError::Counter)?.last_dealt;
     if last < current.newest().number.0 {
         return Err(PlanError::Counter);
@@ -141,7 +141,7 @@ pub fn reserve(counter: &[u8], current: &ShareEpochs) -> Result<(EpochNumber, Wr
 /// [`PlanError`].
 pub fn plan(
     keyring: &Keyring,
-    inputs: &Ground,
+    inputs: &DealingInputs,
     number: EpochNumber,
     members: &[Recipient],
     operators: Option<&NewOperators>,
@@ -156,7 +156,7 @@ pub fn plan(
 /// [`PlanError`], also if there are fewer members than `threshold_min`.
 pub fn plan_with_threshold(
     keyring: &Keyring,
-    inputs: &Ground,
+    inputs: &DealingInputs,
     number: EpochNumber,
     members: &[Recipient],
     threshold_min: u8,
@@ -232,7 +232,7 @@ impl Dealing {
         for (member, seal) in acknowledged {
             epoch.acknowledge(*member, *seal);
         }
-        let (have, wanted) = (epoch.acknowledged(), usize::from(epoch.threshold));
+        let (have, wanted) = (epoch.acknowledged_count(), usize::from(epoch.threshold));
         if have < wanted {
             return Err(PlanError::TooFew { have, wanted });
         }
@@ -246,7 +246,7 @@ impl Dealing {
         if exclude_missing {
             epoch.holders.retain(|holder| holder.acknowledged.is_some());
         }
-        if epoch.missing().next().is_none() {
+        if epoch.unacknowledged().next().is_none() {
             inputs.complete(epoch);
         } else {
             inputs.epochs.pending = Some(epoch);
@@ -257,8 +257,7 @@ impl Dealing {
 
 /// The write that records that `member` has stored its share of dealing `number`, wrapped with
 /// `seal`. Returns `None` if the acknowledgement is already recorded or no longer needed.
-//> acknowledged acknowledge_share
-pub fn acknowledged(
+pub fn acknowledge_share(
     epochs: &ShareEpochs,
     number: EpochNumber,
     member: RaftId,
@@ -278,10 +277,9 @@ pub fn acknowledged(
 }
 
 /// The writes that complete the pending dealing, once all holders have acknowledged.
-//> completed complete_pending
-pub fn completed(mut inputs: Ground) -> Option<Vec<Write>> {
+pub fn complete_pending(mut inputs: DealingInputs) -> Option<Vec<Write>> {
     let pending = inputs.epochs.pending.take()?;
-    if pending.missing().next().is_some() {
+    if pending.unacknowledged().next().is_some() {
         return None;
     }
     inputs.complete(pending);
@@ -293,11 +291,10 @@ pub fn completed(mut inputs: Ground) -> Option<Vec<Write>> {
 ///
 /// # Errors
 /// [`PlanError::NotMissing`] if no pending dealing waits for `member`.
-//> excluded exclude_member
-pub fn excluded(epochs: &ShareEpochs, member: RaftId) -> Result<Write, PlanError> {
+pub fn exclude_member(epochs: &ShareEpochs, member: RaftId) -> Result<Write, PlanError> {
     let mut epochs = epochs.clone();
     let pending = epochs.pending.as_mut().ok_or(PlanError::NotMissing { member })?;
-    if !pending.missing().any(|missing| missing == member) {
+    if !pending.unacknowledged().any(|missing| missing == member) {
         return Err(PlanError::NotMissing { member });
     }
     pending.holders.retain(|holder| holder.raft_id != member);

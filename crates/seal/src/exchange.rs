@@ -44,23 +44,19 @@ pub struct ShareRequest {
 
 /// The two nodes of an exchange.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> Parties Participants
-pub struct Parties {
+pub struct Participants {
     /// The node that needs a share.
-    //> asker requester
-    pub asker: RaftId,
+    pub requester: RaftId,
     /// The node that sends its own share.
-    //> giver releaser
-    pub giver: RaftId,
+    pub releaser: RaftId,
 }
 
 /// Builds a request for the releaser's share of `epoch`. The request proves possession of `own`.
-//> ask request_share
-pub fn ask(
+pub fn request_share(
     own: &Share,
     domain: DomainId,
     epoch: EpochNumber,
-    participants: Parties,
+    participants: Participants,
     nonce: &Nonce,
     entropy: &mut dyn Entropy,
 ) -> (ShareRequest, ReleaseShareRequest) {
@@ -69,14 +65,14 @@ pub fn ask(
         share_request_message(domain, epoch, participants, nonce, hpke.public().as_bytes());
     let signature = labels::share_signing_key(&own.y, domain, epoch, own.x).sign(&message);
     let request = ReleaseShareRequest {
-        asker: participants.asker.0,
+        requester: participants.requester.0,
         epoch: epoch.0,
         nonce: nonce.to_vec(),
         hpke_key: hpke.public().as_bytes().to_vec(),
         signature: signature.to_vec(),
     };
     let info = labels::share_response_info(&message);
-    (ShareRequest { domain, epoch, releaser: participants.giver, hpke, info }, request)
+    (ShareRequest { domain, epoch, releaser: participants.releaser, hpke, info }, request)
 }
 
 impl ShareRequest {
@@ -109,14 +105,13 @@ impl ShareRequest {
 /// The releaser stores no nonces: a nonce contains a timestamp and a MAC. A thief of the
 /// requester's TLS key could overwrite a stored nonce again and again.
 #[derive(Debug)]
-//> Giver ShareReleaser
-pub struct Giver {
+pub struct ShareReleaser {
     domain: DomainId,
     me: RaftId,
     key: Key,
 }
 
-impl Giver {
+impl ShareReleaser {
     /// Creates the releaser of the node `me`. `key` authenticates the nonces, and must be a new
     /// random key at every start.
     pub fn new(domain: DomainId, me: RaftId, key: Key) -> Self {
@@ -133,9 +128,9 @@ impl Giver {
         requester: RaftId,
         seal: &NodeSeal,
         now_ms: u64,
-    ) -> Result<Nonce, Refusal> {
+    ) -> Result<Nonce, ReleaseError> {
         if requester == self.me || !seal.is_holder(requester) {
-            return Err(Refusal::NotAHolder { raft_id: requester });
+            return Err(ReleaseError::NotAHolder { raft_id: requester });
         }
         Ok(self.nonce(requester, now_ms))
     }
@@ -156,21 +151,22 @@ impl Giver {
         request: &ReleaseShareRequest,
         seal: &NodeSeal,
         now_ms: u64,
-    ) -> Result<Release, Refusal> {
-        let requester = RaftId(request.asker);
+    ) -> Result<Release, ReleaseError> {
+        let requester = RaftId(request.requester);
         let nonce = self.check_nonce(requester, &request.nonce, now_ms)?;
         let requested = EpochNumber(request.epoch);
         if seal.is_excluded(requester, requested) {
-            return Err(Refusal::NotAHolder { raft_id: requester });
+            return Err(ReleaseError::NotAHolder { raft_id: requester });
         }
-        let epoch = seal.dealing(requested).ok_or(Refusal::OtherEpoch { requested })?;
+        let epoch = seal.dealing(requested).ok_or(ReleaseError::OtherEpoch { requested })?;
         let verification_key = self.other_holder(requester, epoch)?;
-        let own = epoch.holder(self.me).ok_or(Refusal::NotAHolder { raft_id: self.me })?;
-        let hpke = HpkePublicKey::from_bytes(&request.hpke_key).map_err(|_| Refusal::Malformed)?;
-        let participants = Parties { asker: requester, giver: self.me };
+        let own = epoch.holder(self.me).ok_or(ReleaseError::NotAHolder { raft_id: self.me })?;
+        let hpke =
+            HpkePublicKey::from_bytes(&request.hpke_key).map_err(|_| ReleaseError::Malformed)?;
+        let participants = Participants { requester, releaser: self.me };
         let message =
             share_request_message(self.domain, epoch.number, participants, &nonce, hpke.as_bytes());
-        verification_key.verify(&message, &request.signature).map_err(|_| Refusal::Proof)?;
+        verification_key.verify(&message, &request.signature).map_err(|_| ReleaseError::Proof)?;
         Ok(Release {
             domain: self.domain,
             epoch: epoch.number,
@@ -181,18 +177,27 @@ impl Giver {
         })
     }
 
-    fn check_nonce(&self, requester: RaftId, nonce: &[u8], now_ms: u64) -> Result<Nonce, Refusal> {
-        let (time, _) = nonce.split_first_chunk().ok_or(Refusal::Nonce)?;
+    fn check_nonce(
+        &self,
+        requester: RaftId,
+        nonce: &[u8],
+        now_ms: u64,
+    ) -> Result<Nonce, ReleaseError> {
+        let (time, _) = nonce.split_first_chunk().ok_or(ReleaseError::Nonce)?;
         let issued_ms = u64::from_be_bytes(*time);
         let expected = self.nonce(requester, issued_ms);
         let is_own = Secret::copy_from(&expected).ct_eq(nonce);
         let is_valid = is_own && now_ms.saturating_sub(issued_ms) < NONCE_VALID_MS;
-        if is_valid { Ok(expected) } else { Err(Refusal::Nonce) }
+        if is_valid { Ok(expected) } else { Err(ReleaseError::Nonce) }
     }
 
-    fn other_holder(&self, requester: RaftId, epoch: &ShareEpoch) -> Result<VerifyingKey, Refusal> {
+    fn other_holder(
+        &self,
+        requester: RaftId,
+        epoch: &ShareEpoch,
+    ) -> Result<VerifyingKey, ReleaseError> {
         let holder = epoch.holder(requester).filter(|_| requester != self.me);
-        Ok(holder.ok_or(Refusal::NotAHolder { raft_id: requester })?.verification_key)
+        Ok(holder.ok_or(ReleaseError::NotAHolder { raft_id: requester })?.verification_key)
     }
 }
 
@@ -201,7 +206,7 @@ impl Giver {
 pub struct Release {
     domain: DomainId,
     epoch: EpochNumber,
-    participants: Parties,
+    participants: Participants,
     hpke: HpkePublicKey,
     info: Vec<u8>,
     own_key: VerifyingKey,
@@ -209,8 +214,7 @@ pub struct Release {
 
 impl Release {
     /// The requester and the releaser, for the audit entry.
-    //> parties participants
-    pub fn parties(&self) -> Parties {
+    pub fn participants(&self) -> Participants {
         self.participants
     }
 
@@ -225,18 +229,17 @@ impl Release {
     /// [`ReleaseError::OwnShare`] if `own` does not belong to the requested epoch, because the
     /// epoch has changed since the check. [`ReleaseError::Malformed`] if the requester's key is
     /// weak.
-    //> answer respond
-    pub fn answer(
+    pub fn respond(
         self,
         own: &Share,
         entropy: &mut dyn Entropy,
-    ) -> Result<ReleaseShareResponse, Refusal> {
+    ) -> Result<ReleaseShareResponse, ReleaseError> {
         let key = labels::share_signing_key(&own.y, self.domain, self.epoch, own.x);
         if key.verifying_key() != self.own_key {
-            return Err(Refusal::OwnShare);
+            return Err(ReleaseError::OwnShare);
         }
         let encrypted = hpke::hpke_seal(&self.hpke, &self.info, &[], own.y.expose(), entropy)
-            .map_err(|_| Refusal::Malformed)?;
+            .map_err(|_| ReleaseError::Malformed)?;
         Ok(ReleaseShareResponse { epoch: self.epoch.0, encrypted })
     }
 }
@@ -244,11 +247,11 @@ impl Release {
 fn share_request_message(
     domain: DomainId,
     epoch: EpochNumber,
-    participants: Parties,
+    participants: Participants,
     nonce: &Nonce,
     hpke_key: &[u8; 32],
 ) -> Vec<u8> {
-    let (requester, releaser) = (participants.asker.bytes(), participants.giver.bytes());
+    let (requester, releaser) = (participants.requester.bytes(), participants.releaser.bytes());
     labels::share_request_message([
         ROLE,
         &domain.0,
@@ -263,8 +266,7 @@ fn share_request_message(
 /// The releaser refuses a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
-//> Refusal ReleaseError
-pub enum Refusal {
+pub enum ReleaseError {
     /// The node holds no share, or the requester is the releaser itself.
     #[error(
         "the newest dealing has no share for the node with Raft id {raft_id}; if it is a member, bring it back with `conclave node replace`"

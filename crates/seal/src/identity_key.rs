@@ -33,7 +33,7 @@ impl IdentityKey {
     pub fn next(&self, seed: Key) -> Option<Self> {
         let next = SigningKey::from_seed(&seed).verifying_key();
         let signature = self.signing_key().sign(&next_key_message(next.as_bytes()));
-        let keys = self.keys.followed_by(next.as_bytes(), &signature)?;
+        let keys = self.keys.with_next_key(next.as_bytes(), &signature)?;
         Some(Self { seed, keys })
     }
 

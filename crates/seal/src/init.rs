@@ -37,8 +37,7 @@ const FIRST: u64 = 1;
 
 /// The parameters of a new domain.
 #[derive(Debug, Clone)]
-//> FoundingInput DomainInitInput
-pub struct FoundingInput {
+pub struct DomainInitInput {
     /// Lower-case letters, digits and hyphens.
     pub domain_name: String,
     /// 12 digits.
@@ -57,8 +56,7 @@ pub struct FoundingInput {
 
 /// A new domain, ready to be delivered and then committed.
 #[derive(Debug)]
-//> Founding DomainInit
-pub struct Founding {
+pub struct DomainInit {
     /// The writes of the init txn.
     pub writes: Vec<Write>,
     /// A delivery for every initial member.
@@ -75,10 +73,10 @@ pub struct Founding {
     pub keyring: Keyring,
 }
 
-impl Founding {
+impl DomainInit {
     /// The signed plan that every initial member stores with its share.
     pub fn plan(&self) -> Plan {
-        let plan = self.keyring.plan(self.epoch.clone(), self.operator.clone());
+        let plan = self.keyring.sign_plan(self.epoch.clone(), self.operator.clone());
         plan.expect("the keyring was made with this operator key")
     }
 
@@ -92,11 +90,10 @@ impl Founding {
 ///
 /// # Errors
 /// [`DomainInitError`] if the input is invalid.
-//> found init_domain
-pub fn found(
-    input: &FoundingInput,
+pub fn init_domain(
+    input: &DomainInitInput,
     entropy: &mut dyn Entropy,
-) -> Result<Founding, DomainInitError> {
+) -> Result<DomainInit, DomainInitError> {
     check_names(input)?;
     let initial_members: Vec<_> = input.members.iter().map(|(member, _)| member.clone()).collect();
     let members = recipients(&initial_members)?;
@@ -138,11 +135,11 @@ pub fn found(
     records.push(first_operator(input, &keyring, entropy));
     let writes = records.into_iter().map(|(id, blob)| Write::put(id, blob)).collect();
     let operator = operator_record;
-    Ok(Founding { writes, deliveries, epoch, operator, operator_shares, verifier_key, keyring })
+    Ok(DomainInit { writes, deliveries, epoch, operator, operator_shares, verifier_key, keyring })
 }
 
 fn public_records(
-    input: &FoundingInput,
+    input: &DomainInitInput,
     domain: DomainId,
     epochs: &ShareEpochs,
     operator: &OperatorKeyRecord,
@@ -175,7 +172,7 @@ fn public_records(
 }
 
 fn first_operator(
-    input: &FoundingInput,
+    input: &DomainInitInput,
     keyring: &Keyring,
     entropy: &mut dyn Entropy,
 ) -> (RecordId, Vec<u8>) {
@@ -185,10 +182,10 @@ fn first_operator(
         roles: vec![record::Role::Operator.into()],
         created_ms: input.now_ms,
     };
-    (id, keyring.seal_record(&id, &principal.encode_to_vec(), entropy))
+    (id, keyring.encrypt_record(&id, &principal.encode_to_vec(), entropy))
 }
 
-fn check_names(input: &FoundingInput) -> Result<(), DomainInitError> {
+fn check_names(input: &DomainInitInput) -> Result<(), DomainInitError> {
     let name = input.domain_name.as_bytes();
     let fits = |byte: &u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || *byte == b'-';
     if name.is_empty() || name.len() > DOMAIN_NAME_LEN_MAX || !name.iter().all(fits) {
@@ -206,7 +203,7 @@ fn check_names(input: &FoundingInput) -> Result<(), DomainInitError> {
     Ok(())
 }
 
-fn verifier_key(input: &FoundingInput, keyring: &Keyring) -> Result<String, DomainInitError> {
+fn verifier_key(input: &DomainInitInput, keyring: &Keyring) -> Result<String, DomainInitError> {
     let origin =
         Origin::new(&input.cluster, &input.domain_name).map_err(|_| DomainInitError::Name)?;
     let key = keyring.audit_signing_key().verifying_key();

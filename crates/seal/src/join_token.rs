@@ -54,7 +54,7 @@ impl JoinToken {
         let mut derived = SeededEntropy::new(*self.seed.expose());
         let enrolment = HpkePrivateKey::generate(&mut derived);
         let start_keys = StartKeys::generate(&enrolment.public(), &mut derived);
-        let start_keys = StartKeys { is_of_token: true, ..start_keys };
+        let start_keys = StartKeys { is_from_join_token: true, ..start_keys };
         (enrolment, start_keys)
     }
 
@@ -125,7 +125,7 @@ mod tests {
         assert_eq!(enrolment.public().as_bytes(), again.public().as_bytes());
         assert!(start_keys.code.ct_eq(&start_keys_again.code));
         let keys = (&start_keys.key.public(), &enrolment.public());
-        assert!(start_keys.code.is_of(keys, &start_keys_again.encrypted_salt));
+        assert!(start_keys.code.matches_keys(keys, &start_keys_again.encrypted_salt));
 
         let text = token.to_text();
         for wrong in ["", "conclave-join-1:AA", &text[1..], &format!("{}\nx", *text)] {

@@ -14,7 +14,7 @@ use std::str::FromStr;
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey, HpkePublicKey};
 use conclave_crypto::{Key, Secret, aead};
-use conclave_pki::domain::NotProven;
+use conclave_pki::domain::ProofError;
 use conclave_proto::seal::{RootKey, SignedRootKey};
 use prost::Message;
 use zeroize::{Zeroize, Zeroizing};
@@ -34,8 +34,7 @@ pub struct StartKeys {
     pub encrypted_salt: Vec<u8>,
     /// Whether the keys derive from a join token. The token may have been copied, so the start code
     /// must not be shown to people.
-    //> is_of_token is_from_join_token
-    pub is_of_token: bool,
+    pub is_from_join_token: bool,
 }
 
 impl StartKeys {
@@ -43,7 +42,7 @@ impl StartKeys {
     pub fn generate(enrolment: &HpkePublicKey, entropy: &mut dyn Entropy) -> Self {
         let key = HpkePrivateKey::generate(entropy);
         let (code, encrypted_salt) = StartCode::generate((&key.public(), enrolment), entropy);
-        Self { key, code, encrypted_salt, is_of_token: false }
+        Self { key, code, encrypted_salt, is_from_join_token: false }
     }
 }
 
@@ -67,14 +66,17 @@ impl StartCode {
     ) -> (Self, Vec<u8>) {
         let salt = Key::generate(entropy);
         let code = Self::compute(keys, salt.expose());
-        let encrypted = aead::seal(&code.salt_key(), entropy, labels::SALT_AAD, salt.expose());
+        let encrypted = aead::encrypt(&code.salt_key(), entropy, labels::SALT_AAD, salt.expose());
         (code, encrypted)
     }
 
     /// Whether the code belongs to the given start key, enrolment key and encrypted salt.
-    //> is_of matches_keys
-    pub fn is_of(&self, keys: (&HpkePublicKey, &HpkePublicKey), encrypted_salt: &[u8]) -> bool {
-        aead::open(&self.salt_key(), labels::SALT_AAD, encrypted_salt)
+    pub fn matches_keys(
+        &self,
+        keys: (&HpkePublicKey, &HpkePublicKey),
+        encrypted_salt: &[u8],
+    ) -> bool {
+        aead::decrypt(&self.salt_key(), labels::SALT_AAD, encrypted_salt)
             .is_ok_and(|salt| Self::compute(keys, salt.expose()).ct_eq(self))
     }
 
@@ -132,11 +134,9 @@ pub struct StartCodeError;
 
 /// The way a node enters a domain. An encrypted root key is bound to the kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> Way JoinKind
-pub enum Way {
+pub enum JoinKind {
     /// The node is an initial member of a new domain.
-    //> Founding Init
-    Founding = 1,
+    Init = 1,
     /// The node joins an existing domain.
     Admission = 2,
 }
@@ -148,7 +148,7 @@ pub enum Way {
 /// [`HpkeError::WeakPublicKey`] if the key is weak. Honest nodes never generate weak keys.
 pub fn encrypt_root_key(
     (epoch, root): (EpochNumber, &Key),
-    (domain, to, kind): (DomainId, RaftId, Way),
+    (domain, to, kind): (DomainId, RaftId, JoinKind),
     (process_key, start_code): (&HpkePublicKey, &str),
     identity: &IdentityKey,
     entropy: &mut dyn Entropy,
@@ -169,14 +169,14 @@ pub fn encrypt_root_key(
 /// [`RootKeyError`].
 pub fn decrypt_root_key(
     signed: &[u8],
-    (domain, to, kind): (DomainId, RaftId, Way),
+    (domain, to, kind): (DomainId, RaftId, JoinKind),
     (process_key, start_code): (&HpkePrivateKey, &StartCode),
     known: DomainId,
 ) -> Result<(EpochNumber, Key), RootKeyError> {
     let refused = RootKeyError::Hpke(HpkeError::NotAuthentic);
     let signed = SignedRootKey::decode(signed).map_err(|_| refused)?;
     let info = labels::root_key_info(domain, to, kind as u8);
-    known.check(&signed.proof, &[&info[..], &signed.encrypted].concat())?;
+    known.verify_proof(&signed.proof, &[&info[..], &signed.encrypted].concat())?;
     let plaintext = hpke::hpke_open(process_key, &info, &[], &signed.encrypted)?;
     let mut message = RootKey::decode(plaintext.expose()).map_err(|_| refused)?;
     let root = Key::from_slice(&message.key);
@@ -193,7 +193,7 @@ pub fn decrypt_root_key(
 pub enum RootKeyError {
     /// The sender is not an open node of the domain.
     #[error(transparent)]
-    Domain(#[from] NotProven),
+    Domain(#[from] ProofError),
     /// The message was altered or is for a different process, domain or Raft id, or the sender does
     /// not know the start code.
     #[error(transparent)]
@@ -256,7 +256,7 @@ pub fn decrypt_request(
 impl ReplyKey {
     /// Encrypts the response.
     pub fn encrypt(&self, response: &[u8], entropy: &mut dyn Entropy) -> Vec<u8> {
-        aead::seal(&self.0, entropy, labels::REQUEST_INFO, response)
+        aead::encrypt(&self.0, entropy, labels::REQUEST_INFO, response)
     }
 
     /// Decrypts the response.
@@ -264,7 +264,7 @@ impl ReplyKey {
     /// # Errors
     /// [`HpkeError::NotAuthentic`] if the response is not from the addressed process.
     pub fn decrypt(&self, response: &[u8]) -> Result<Secret, HpkeError> {
-        aead::open(&self.0, labels::REQUEST_INFO, response).map_err(|_| HpkeError::NotAuthentic)
+        aead::decrypt(&self.0, labels::REQUEST_INFO, response).map_err(|_| HpkeError::NotAuthentic)
     }
 }
 

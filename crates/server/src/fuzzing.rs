@@ -58,8 +58,7 @@ pub fn audit_filter(request: &ListAuditRequest) -> bool {
 }
 
 /// Loads a data directory as at startup: the enrolment key, the domain and the shares.
-//> folder data_dir
-pub fn folder(path: &Path) -> bool {
+pub fn data_dir(path: &Path) -> bool {
     let Ok(folder) = DataDir::open(path) else { return false };
     let enrolment = folder.load_or_create_enrolment_key();
     let shares = folder.find_domain().and_then(|domain| {

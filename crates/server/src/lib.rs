@@ -75,7 +75,7 @@ pub use node::start_error::StartError;
 /// If the configuration, the certificates, the data directory or a port is unusable. No port is
 /// bound before the whole configuration is checked.
 pub fn run(path: &Path) -> Result<(), StartError> {
-    run_tested(path, &known_answers())
+    run_with_self_tests(path, &known_answers())
 }
 
 /// Like [`run`], with the given self-tests. Lets tests inject a failing self-test.
@@ -83,8 +83,7 @@ pub fn run(path: &Path) -> Result<(), StartError> {
 /// # Errors
 /// See [`run`]. A failed self-test is not an error: the node runs and stays sealed.
 #[doc(hidden)]
-//> run_tested run_with_self_tests
-pub fn run_tested(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
+pub fn run_with_self_tests(path: &Path, self_tests: &[KnownAnswer]) -> Result<(), StartError> {
     let config = Config::load(path)?;
     let threads = config.worker_threads;
     let mut runtime = match threads {

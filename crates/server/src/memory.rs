@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use conclave_memory::{Confinement, PageKind, prepare, usage};
+use conclave_memory::{PageKind, ProcessHardening, prepare, usage};
 use conclave_transport::shutdown_requested;
 use tokio::sync::watch;
 use tracing::{info, warn};
@@ -12,7 +12,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Protects the memory of the process, and logs the protections. Must run before the first secret
 /// exists.
 pub(crate) fn protect_memory(best: PageKind) {
-    let process = Confinement::enter();
+    let process = ProcessHardening::apply();
     let secret_pages = prepare(best);
     info!(%secret_pages, "memory: {process}");
     if secret_pages == PageKind::Heap {

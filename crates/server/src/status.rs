@@ -6,8 +6,8 @@ use std::time::Instant;
 use conclave_proto::peer::{NodeStatusRequest, NodeStatusResponse};
 use conclave_proto::record::{Member, PublicKeys};
 use conclave_proto::v1::{NodeStatus, StatusResponse};
-use conclave_replica::Standing;
-use conclave_replica::log::Room;
+use conclave_replica::Readiness;
+use conclave_replica::log::DiskSpace;
 use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use conclave_store::Kind;
@@ -30,7 +30,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     let state = hosted.state();
     let domain_keys = DomainKeyEpochs::read(&hosted.replica.view()).ok().flatten();
     let detail = match hosted.detail() {
-        detail if detail.is_empty() => hosted.seal().waits_for(),
+        detail if detail.is_empty() => hosted.seal().wait_reason(),
         detail => detail,
     };
     NodeStatusResponse {
@@ -49,19 +49,19 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
             .unwrap_or_default(),
         term: replica.term,
         version: env!("CARGO_PKG_VERSION").to_owned(),
-        detail: match &replica.standing {
-            Standing::Proven if replica.log_room == Room::Exhausted => {
+        detail: match &replica.readiness {
+            Readiness::Ready if replica.disk_space == DiskSpace::Exhausted => {
                 "its disk is full: the Raft log waits for room".to_owned()
             }
-            Standing::Proven if replica.log_room == Room::Short => {
+            Readiness::Ready if replica.disk_space == DiskSpace::Low => {
                 "its disk is almost full: make room now".to_owned()
             }
-            Standing::Silent | Standing::Proven if hosted.is_recovery_pending() => {
+            Readiness::Sealed | Readiness::Ready if hosted.is_recovery_pending() => {
                 RECOVERY_PENDING.to_owned()
             }
-            Standing::Proven if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
-            Standing::Proven if hosted.is_open() => String::new(),
-            Standing::Silent | Standing::Proven => detail,
+            Readiness::Ready if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
+            Readiness::Ready if hosted.is_open() => String::new(),
+            Readiness::Sealed | Readiness::Ready => detail,
             standing if detail.is_empty() || hosted.is_open() => standing.to_string(),
             standing => format!("{standing}; {detail}"),
         },
@@ -69,9 +69,9 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         feature_level: conclave_store::FEATURE_LEVEL,
         drained: node.gate.closed_reason().is_some(),
         certificate_not_after: active.material.not_after(),
-        authority_not_after: active.material.authority_not_after(),
-        token: hosted.token.as_ref().map(HsmToken::status).unwrap_or_default(),
-        records_to_reseal: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
+        ca_not_after: active.material.ca_not_after(),
+        hsm_status: hosted.token.as_ref().map(HsmToken::status).unwrap_or_default(),
+        records_to_reencrypt: domain_keys.and_then(|keys| hosted.reencryption.left(keys.current)),
         spare_voters: replica.spare_voters,
     }
 }
@@ -111,7 +111,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             detail: "belongs to no domain yet".to_owned(),
             certificate_not_after: node.certificates.active().material.not_after(),
-            authority_not_after: node.certificates.active().material.authority_not_after(),
+            ca_not_after: node.certificates.active().material.ca_not_after(),
             ..NodeStatus::default()
         });
         return response;
@@ -128,7 +128,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         if let Some(pending) = epochs.pending {
             response.pending_epoch = pending.number.0;
             response.pending_threshold = pending.threshold.into();
-            response.pending_missing = member_names(&members, pending.missing());
+            response.pending_missing = member_names(&members, pending.unacknowledged());
         }
     }
     if let Some(operator) = hosted.operator_key() {
@@ -141,7 +141,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     if let Some(DomainKeyEpochs { current, older, since_ms }) = domain_keys {
         response.domain_key = current;
         response.domain_key_since_ms = since_ms;
-        response.records_to_reseal = older.is_empty().then_some(0);
+        response.records_to_reencrypt = older.is_empty().then_some(0);
         response.older_domain_keys = older;
     }
     if let Some(keys) = hosted.public_record::<PublicKeys>(Kind::PublicKeys) {
@@ -185,8 +185,8 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     for (member, role, report) in reports {
         if leader == Some(member.raft_id) {
             response.leader = member.name.clone();
-            let left = report.as_ref().and_then(|report| report.records_to_reseal);
-            response.records_to_reseal = response.records_to_reseal.or(left);
+            let left = report.as_ref().and_then(|report| report.records_to_reencrypt);
+            response.records_to_reencrypt = response.records_to_reencrypt.or(left);
             response.spare_voters = report.as_ref().and_then(|report| report.spare_voters);
         }
         response.nodes.push(node_status(member, role, report));
@@ -209,7 +209,7 @@ pub(crate) async fn fetch_member_status(
     let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
     let fetch = async |required| {
         let mut client = node.dialer.client(&member.name, &member.peer, to, required).ok()?;
-        let reports = client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 });
+        let reports = client.node_status(NodeStatusRequest { requester: hosted.raft_id().0 });
         call(STATUS_TIMEOUT, reports).await.ok()
     };
     let (proven, any) = tokio::join!(fetch(RequiredProof::Open), fetch(RequiredProof::None));
@@ -258,8 +258,8 @@ fn node_status(member: Member, role: &str, report: Option<NodeStatusResponse>) -
         term: report.term,
         drained: report.drained,
         certificate_not_after: report.certificate_not_after,
-        authority_not_after: report.authority_not_after,
-        token: report.token,
+        ca_not_after: report.ca_not_after,
+        hsm_status: report.hsm_status,
         has_quorum: report.has_quorum,
         checkpoint_index: report.checkpoint_index,
         state_digest: hex::encode(report.state_digest),

@@ -15,8 +15,8 @@ use prost::Message;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
 use crate::txn::body::{CheckedEntry, TxnSizes, check_sizes, check_writes};
 use crate::txn::guard::Guard;
-use crate::txn::write::{Touch, WriteOpRef, WriteRef};
-use crate::{BodyError, Family, GuardDigest, RecordId, RecordIdError, TxnId};
+use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
+use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId};
 
 /// The highest feature level of commands that this version can apply.
 pub const FEATURE_LEVEL: u32 = 1;
@@ -72,7 +72,7 @@ pub(crate) struct TxnContent<'a> {
     pub(crate) now_ms: u64,
     pub(crate) guards: Vec<Guard>,
     pub(crate) writes: Vec<WriteRef<'a>>,
-    pub(crate) uses: Vec<Touch>,
+    pub(crate) uses: Vec<RecordUse>,
     pub(crate) audit: CheckedEntry<'a>,
     pub(crate) idempotency_key: Option<[u8; 32]>,
     pub(crate) response: &'a [u8],
@@ -85,7 +85,7 @@ pub(crate) fn parse(command: &proto::Command) -> Result<ParsedCommand<'_>, Fatal
     }
     Ok(match command.op.as_ref().ok_or(Fatal::UnknownOperation)? {
         Wire::Batch(batch) => ParsedCommand::Batch(parse_batch(batch)?),
-        Wire::RegisterWriter(register) => match register.nonce.as_slice().try_into() {
+        Wire::RegisterSession(register) => match register.nonce.as_slice().try_into() {
             Ok(nonce) if register.raft_id != 0 => {
                 ParsedCommand::Register(Some((register.raft_id, nonce)))
             }
@@ -112,7 +112,7 @@ fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
             Err(ParseError::Malformed(error)) => Err(error),
             Ok(content) => Ok(content),
         };
-        let id = TxnId { writer: txn.writer, sequence: txn.sequence };
+        let id = TxnId { session: txn.session, sequence: txn.sequence };
         parsed.push(ParsedTxn { id, content });
     }
     Ok(parsed)
@@ -120,25 +120,25 @@ fn parse_batch(batch: &proto::Batch) -> Result<Vec<ParsedTxn<'_>>, Fatal> {
 
 /// Returns `None` for a malformed guard. Only the txns that refer to the guard are rejected.
 fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
-    use proto::guard::Family as Wire;
-    let Some(set_guard) = &guard.family else {
+    use proto::guard::ChildSet as Wire;
+    let Some(set_guard) = &guard.child_set else {
         let Some(record) = parse_record(&guard.record)? else { return Ok(None) };
         return Ok(parse_digest(&guard.digest).map(|digest| Guard::Record(record, digest)));
     };
     let set = match set_guard {
-        Wire::Scan(unchanged) => parse_child_set(unchanged.family.as_ref())?,
-        Wire::Fewer(count_below) => parse_child_set(count_below.family.as_ref())?,
+        Wire::SetUnchanged(unchanged) => parse_child_set(unchanged.child_set.as_ref())?,
+        Wire::CountBelow(count_below) => parse_child_set(count_below.child_set.as_ref())?,
     };
     let Some(set) = set else { return Ok(None) };
     if !guard.record.is_empty() || !guard.digest.is_empty() {
         return Ok(None);
     }
     Ok(match set_guard {
-        Wire::Scan(unchanged) => {
+        Wire::SetUnchanged(unchanged) => {
             parse_digest(&unchanged.digest).map(|digest| Guard::SetUnchanged(set, digest))
         }
-        Wire::Fewer(count_below) => {
-            (count_below.than > 0).then_some(Guard::CountBelow(set, count_below.than))
+        Wire::CountBelow(count_below) => {
+            (count_below.limit > 0).then_some(Guard::CountBelow(set, count_below.limit))
         }
     })
 }
@@ -152,16 +152,16 @@ fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
 }
 
 /// Returns `None` if the message is absent or the parent id has the wrong length.
-fn parse_child_set(set: Option<&proto::Family>) -> Result<Option<Family>, Fatal> {
+fn parse_child_set(set: Option<&proto::ChildSet>) -> Result<Option<ChildSet>, Fatal> {
     let Some(set) = set else { return Ok(None) };
-    fatal_if_unknown_kind(Family::parse(set))
+    fatal_if_unknown_kind(ChildSet::parse(set))
 }
 
 fn parse_txn<'a>(
     txn: &'a proto::Txn,
     guards: &[Option<Guard>],
 ) -> Result<TxnContent<'a>, ParseError> {
-    let (writes, uses) = (parse_writes(&txn.writes), parse_uses(&txn.touches));
+    let (writes, uses) = (parse_writes(&txn.writes), parse_uses(&txn.uses));
     // A fatal error takes precedence: a malformed write must not hide an unknown record kind.
     let (writes, uses) = match (writes, uses) {
         (Err(ParseError::Fatal(fatal)), _) | (_, Err(ParseError::Fatal(fatal))) => {
@@ -174,8 +174,8 @@ fn parse_txn<'a>(
         writes: writes.len(),
         uses: uses.len(),
         audit: txn.audit.as_ref(),
-        idempotency_key_bytes: txn.token.len(),
-        response_bytes: txn.answer.len(),
+        idempotency_key_bytes: txn.idempotency_key.len(),
+        response_bytes: txn.response.len(),
     })?;
     check_writes(writes.iter().copied())?;
     let mut txn_guards = Vec::with_capacity(txn.guards.len());
@@ -191,8 +191,8 @@ fn parse_txn<'a>(
         writes,
         uses,
         audit,
-        idempotency_key: txn.token.as_slice().try_into().ok(),
-        response: &txn.answer,
+        idempotency_key: txn.idempotency_key.as_slice().try_into().ok(),
+        response: &txn.response,
     })
 }
 
@@ -239,12 +239,12 @@ fn parse_writes(writes: &[proto::Write]) -> Result<Vec<WriteRef<'_>>, ParseError
 }
 
 /// Continues after a malformed use, because a later use may cause a fatal error.
-fn parse_uses(uses: &[proto::Touch]) -> Result<Vec<Touch>, ParseError> {
+fn parse_uses(uses: &[proto::RecordUse]) -> Result<Vec<RecordUse>, ParseError> {
     let mut parsed = Vec::with_capacity(uses.len());
     let mut malformed = None;
     for (position, record_use) in uses.iter().enumerate() {
         match parse_record(&record_use.record)? {
-            Some(record) => parsed.push(Touch { record, operation: record_use.operation }),
+            Some(record) => parsed.push(RecordUse { record, operation: record_use.operation }),
             None => malformed = malformed.or(Some(BodyError::RecordUse { position })),
         }
     }

@@ -41,8 +41,7 @@ pub enum Kind {
     /// A grant, a child of the key.
     Grant = 68,
     /// An action that runs at a given time: see [`RecordId::scheduled`].
-    //> Due ScheduledAction
-    Due = 69,
+    ScheduledAction = 69,
     /// The marker that remains after an object is destroyed.
     Tombstone = 70,
 }
@@ -66,7 +65,7 @@ impl Kind {
         Kind::Principal,
         Kind::KeyPolicy,
         Kind::Grant,
-        Kind::Due,
+        Kind::ScheduledAction,
         Kind::Tombstone,
     ];
 
@@ -131,17 +130,16 @@ impl RecordId {
 
     /// The id of an action scheduled for `at`. Ids sort by time, so the first record is due first.
     /// `suffix` distinguishes actions with equal times.
-    //> due scheduled
-    pub fn due(at: TimeMs, suffix: [u8; 8]) -> RecordId {
+    pub fn scheduled(at: TimeMs, suffix: [u8; 8]) -> RecordId {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&at.0.to_be_bytes());
         id[8..].copy_from_slice(&suffix);
-        RecordId { kind: Kind::Due, id }
+        RecordId { kind: Kind::ScheduledAction, id }
     }
 
     /// The time of a [`RecordId::scheduled`] record. `None` for other kinds.
     pub fn due_at(&self) -> Option<TimeMs> {
-        let at = self.id.first_chunk().filter(|_| self.kind == Kind::Due)?;
+        let at = self.id.first_chunk().filter(|_| self.kind == Kind::ScheduledAction)?;
         Some(TimeMs(u64::from_be_bytes(*at)))
     }
 
@@ -204,28 +202,27 @@ pub enum RecordIdError {
 
 /// Identifies all records of a kind under a parent, such as the aliases of a key.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-//> Family ChildSet
-pub struct Family {
+pub struct ChildSet {
     /// The parent, which need not exist.
     pub parent: RecordId,
     /// The kind of the children.
     pub kind: Kind,
 }
 
-impl Family {
+impl ChildSet {
     /// The records of `kind` under `parent`.
-    pub const fn new(parent: RecordId, kind: Kind) -> Family {
-        Family { parent, kind }
+    pub const fn new(parent: RecordId, kind: Kind) -> ChildSet {
+        ChildSet { parent, kind }
     }
 }
 
-impl fmt::Display for Family {
+impl fmt::Display for ChildSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:?} under {}", self.kind, self.parent)
     }
 }
 
-impl fmt::Debug for Family {
+impl fmt::Debug for ChildSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Display::fmt(self, f)
     }
@@ -264,8 +261,7 @@ impl fmt::Display for Revision {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
     /// The session id: the index of the log entry that registered the session.
-    //> writer session
-    pub writer: u64,
+    pub session: u64,
     /// The number of the txn in the session, from 1.
     pub sequence: u64,
 }
@@ -297,7 +293,7 @@ mod tests {
     /// The next due action is found by listing the first record.
     #[test]
     fn scheduled_actions_sort_by_time() {
-        let due = |at, suffix| RecordId::due(TimeMs(at), [suffix; 8]);
+        let due = |at, suffix| RecordId::scheduled(TimeMs(at), [suffix; 8]);
         let ids = [due(0, 9), due(255, 0), due(256, 0), due(256, 1), due(u64::MAX, 0)];
         assert!(ids.is_sorted());
         assert_eq!(ids.map(|id| id.due_at().unwrap().0), [0, 255, 256, 256, u64::MAX]);

@@ -31,8 +31,7 @@ pub const MAX_USES_PER_TXN: usize = 8;
 pub const MAX_DECISION_SKEW_MS: u64 = 5_000;
 
 /// Outcomes retained per client session. No proposer has more txns in flight.
-//> WRITER_WINDOW MAX_OUTCOMES_PER_SESSION
-pub const WRITER_WINDOW: usize = 65_536;
+pub const MAX_OUTCOMES_PER_SESSION: usize = 65_536;
 
 /// Idempotency keys retained: two minutes at 1,000 mutations a second. Clients stop retrying after
 /// 30 s.

@@ -6,11 +6,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use conclave_proto::audit::{SealedEntry, Step};
+use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 use conclave_proto::store as proto;
 
 use crate::{
-    ApplyEffects, BatchBuilder, BlobDigest, FEATURE_LEVEL, Family, Fatal, GuardDigest, Kind,
+    ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FEATURE_LEVEL, Fatal, GuardDigest, Kind,
     LastUse, LogIndex, Outcome, ReadError, RecordId, Rejection, State, TxnBody, TxnId, View, Write,
     member_change,
 };
@@ -20,7 +20,7 @@ use crate::{
 pub struct MemoryStore {
     state: State,
     blobs: BTreeMap<RecordId, Arc<[u8]>>,
-    chain_entries: Vec<Step>,
+    chain_entries: Vec<ChainEntry>,
     session: u64,
     sequence: u64,
 }
@@ -35,10 +35,10 @@ impl MemoryStore {
             session: 0,
             sequence: 0,
         };
-        let register = proto::RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
-        let op = proto::command::Op::RegisterWriter(register);
+        let register = proto::RegisterSession { raft_id: 1, nonce: vec![0; 16] };
+        let op = proto::command::Op::RegisterSession(register);
         store.session =
-            store.apply_valid(0, op).registered.map_or(0, |registered| registered.writer);
+            store.apply_valid(0, op).registered.map_or(0, |registered| registered.session);
         store
     }
 
@@ -46,7 +46,7 @@ impl MemoryStore {
     pub fn restored(
         state: State,
         blobs: BTreeMap<RecordId, Arc<[u8]>>,
-        chain_entries: Vec<Step>,
+        chain_entries: Vec<ChainEntry>,
     ) -> Self {
         Self { state, blobs, chain_entries, session: 0, sequence: 0 }
     }
@@ -55,7 +55,7 @@ impl MemoryStore {
     pub fn commit(&mut self, body: TxnBody, stamp_ms: u64) -> Outcome {
         self.sequence += 1;
         let mut batch = BatchBuilder::new();
-        let id = TxnId { writer: self.session, sequence: self.sequence };
+        let id = TxnId { session: self.session, sequence: self.sequence };
         if batch.push(id, &body).is_err() {
             return Outcome::Rejected(Rejection::Malformed);
         }
@@ -69,7 +69,7 @@ impl MemoryStore {
 
     /// Writes records without guards and with a dummy audit entry, to set up a test.
     pub fn write(&mut self, writes: Vec<Write>) {
-        let audit = SealedEntry { key: 0, commitment: vec![0; 32], sealed: vec![0] };
+        let audit = EncryptedEntry { key: 0, commitment: vec![0; 32], ciphertext: vec![0] };
         let change = member_change(&writes, audit).expect("a test writes within the limits");
         self.apply_valid(0, proto::command::Op::MemberChange(change));
     }
@@ -83,7 +83,8 @@ impl MemoryStore {
                 None => self.blobs.remove(id),
             };
         }
-        self.chain_entries.extend(applied.steps.iter().map(|(_, chain_entry)| chain_entry.clone()));
+        self.chain_entries
+            .extend(applied.chain_entries.iter().map(|(_, chain_entry)| chain_entry.clone()));
         Ok(applied)
     }
 
@@ -98,8 +99,7 @@ impl MemoryStore {
     }
 
     /// The whole audit chain.
-    //> steps chain_entries
-    pub fn steps(&self) -> &[Step] {
+    pub fn chain_entries(&self) -> &[ChainEntry] {
         &self.chain_entries
     }
 
@@ -127,16 +127,16 @@ impl View for MemoryStore {
         self.state.list(kind, after, limit)
     }
 
-    fn family(&self, set: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.state.family(set, after, limit)
+    fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.state.children(set, after, limit)
     }
 
-    fn count(&self, set: &Family) -> u32 {
+    fn count(&self, set: &ChildSet) -> u32 {
         self.state.count(set)
     }
 
-    fn scan_guard(&self, set: &Family) -> Option<GuardDigest> {
-        self.state.scan_guard(set)
+    fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest> {
+        self.state.set_digest(set)
     }
 
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {

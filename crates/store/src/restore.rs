@@ -11,13 +11,13 @@ use conclave_proto::store::SnapshotItem;
 use conclave_proto::store::snapshot_item::Item;
 
 use crate::limits::{
-    MAX_BLOB_BYTES, MAX_RESPONSE_BYTES, MAX_SESSIONS, SEGMENT_BYTES, WRITER_WINDOW,
+    MAX_BLOB_BYTES, MAX_OUTCOMES_PER_SESSION, MAX_RESPONSE_BYTES, MAX_SESSIONS, SEGMENT_BYTES,
 };
 use crate::snapshot::FORMAT;
 use crate::tables::idempotency::StoredResponse;
 use crate::tables::sessions::{RecentOutcomes, Session};
 use crate::{
-    BlobDigest, FEATURE_LEVEL, Family, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
+    BlobDigest, ChildSet, FEATURE_LEVEL, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
     RecordIdError, Rejection, Revision, SegmentPosition, State, TimeMs,
 };
 
@@ -32,7 +32,7 @@ pub struct Restorer {
     section: Section,
     items: u64,
     last_record: Option<RecordId>,
-    last_set: Option<Family>,
+    last_set: Option<ChildSet>,
     child_sets: u64,
 }
 
@@ -87,9 +87,9 @@ impl Restorer {
         match item {
             Item::Header(header) => self.restore_header(header)?,
             Item::Record(record) => blob = Some(self.restore_record(record)?),
-            Item::Family(set) => self.restore_child_set(&set)?,
-            Item::Writer(session) => self.restore_session(&session)?,
-            Item::Token(key) => self.restore_idempotency_key(&key)?,
+            Item::ChildSet(set) => self.restore_child_set(&set)?,
+            Item::Session(session) => self.restore_session(&session)?,
+            Item::IdempotencyKey(key) => self.restore_idempotency_key(&key)?,
             Item::Trailer(trailer) => check_count("items", trailer.items, self.items)?,
         }
         self.items += 1;
@@ -111,10 +111,10 @@ impl Restorer {
         check_count("records", header.records, records.len() as u64)?;
         // The restored sets are distinct and non-empty, so equal counts prove that every set got
         // its digest.
-        check_count("child sets", header.families, self.child_sets)?;
-        check_count("child sets", header.families, records.child_sets().len() as u64)?;
-        check_count("sessions", header.writers, sessions.len() as u64)?;
-        check_count("idempotency keys", header.tokens, keys.len() as u64)?;
+        check_count("child sets", header.child_sets, self.child_sets)?;
+        check_count("child sets", header.child_sets, records.child_sets().len() as u64)?;
+        check_count("sessions", header.sessions, sessions.len() as u64)?;
+        check_count("idempotency keys", header.idempotency_keys, keys.len() as u64)?;
         if header.state_digest != self.state.state_digest() {
             return Err(RestoreError::StateDigest);
         }
@@ -125,9 +125,9 @@ impl Restorer {
         let (required, name, next) = match item {
             Item::Header(_) => (Section::Header, "header", Section::Records),
             Item::Record(_) => (Section::Records, "record", Section::Records),
-            Item::Family(_) => (Section::ChildSets, "child set", Section::ChildSets),
-            Item::Writer(_) => (Section::Sessions, "session", Section::Sessions),
-            Item::Token(_) => {
+            Item::ChildSet(_) => (Section::ChildSets, "child set", Section::ChildSets),
+            Item::Session(_) => (Section::Sessions, "session", Section::Sessions),
+            Item::IdempotencyKey(_) => {
                 (Section::IdempotencyKeys, "idempotency key", Section::IdempotencyKeys)
             }
             Item::Trailer(_) => (Section::IdempotencyKeys, "trailer", Section::Complete),
@@ -157,12 +157,12 @@ impl Restorer {
         }
         require(header.feature_level >= 1, "feature_level")?;
         require(header.state_digest.len() == 32, "state_digest")?;
-        require(header.writers <= MAX_SESSIONS as u64, "session count")?;
+        require(header.sessions <= MAX_SESSIONS as u64, "session count")?;
         let key_capacity = self.state.idempotency_keys.capacity() as u64;
-        require(header.tokens <= key_capacity, "idempotency key count")?;
+        require(header.idempotency_keys <= key_capacity, "idempotency key count")?;
         // Only a full table evicts keys, and a full table stays full.
-        let has_evicted = header.token_horizon_ms.is_some();
-        require(!has_evicted || header.tokens == key_capacity, "idempotency horizon")?;
+        let has_evicted = header.idempotency_horizon_ms.is_some();
+        require(!has_evicted || header.idempotency_keys == key_capacity, "idempotency horizon")?;
         require(header.raft.len() <= MAX_RAFT_BYTES, "raft")?;
         let bytes_max = self.state.segment.bytes_max;
         let segment_bytes_max = bytes_max.max((FRAME_OVERHEAD + MAX_PAYLOAD) as u64);
@@ -183,7 +183,7 @@ impl Restorer {
             bytes: header.segment_bytes,
             bytes_max,
         };
-        self.state.idempotency_keys.restore_horizon(header.token_horizon_ms.map(TimeMs));
+        self.state.idempotency_keys.restore_horizon(header.idempotency_horizon_ms.map(TimeMs));
         self.header = Some(header);
         Ok(())
     }
@@ -221,10 +221,10 @@ impl Restorer {
 
     /// Restores a set digest. The children came with the records, but the digest depends on the
     /// history of the set.
-    fn restore_child_set(&mut self, item: &proto::SnapshotFamily) -> Result<(), RestoreError> {
+    fn restore_child_set(&mut self, item: &proto::SnapshotChildSet) -> Result<(), RestoreError> {
         let invalid = |field| RestoreError::ChildSet { field };
-        let set = item.family.as_ref().ok_or_else(|| invalid("name"))?;
-        let set = Family::parse(set)?;
+        let set = item.child_set.as_ref().ok_or_else(|| invalid("name"))?;
+        let set = ChildSet::parse(set)?;
         if self.last_set.is_some_and(|last| set <= last) {
             return Err(RestoreError::Order { item: "child set" });
         }
@@ -235,19 +235,19 @@ impl Restorer {
         if has_children { Ok(()) } else { Err(invalid("number of children")) }
     }
 
-    fn restore_session(&mut self, item: &proto::SnapshotWriter) -> Result<(), RestoreError> {
-        let invalid = |field| RestoreError::Session { session: item.writer, field };
+    fn restore_session(&mut self, item: &proto::SnapshotSession) -> Result<(), RestoreError> {
+        let invalid = |field| RestoreError::Session { session: item.session, field };
         let nonce = item.nonce.as_slice().try_into().map_err(|_| invalid("nonce"))?;
-        let continued = self.state.sessions.last_id() == Some(item.writer);
+        let continued = self.state.sessions.last_id() == Some(item.session);
         if continued {
             if item.outcomes.is_empty() {
                 return Err(invalid("empty continuation"));
             }
         } else {
-            if self.state.sessions.last_id().is_some_and(|last| item.writer < last) {
+            if self.state.sessions.last_id().is_some_and(|last| item.session < last) {
                 return Err(invalid("order"));
             }
-            if item.writer == 0 || item.writer > self.state.applied.0 {
+            if item.session == 0 || item.session > self.state.applied.0 {
                 return Err(invalid("id"));
             }
             if item.raft_id == 0 || self.state.sessions.has_raft_id(item.raft_id) {
@@ -258,29 +258,29 @@ impl Restorer {
             }
             let recent = RecentOutcomes::with_floor(item.floor);
             let session = Session { raft_id: item.raft_id, nonce, recent };
-            self.state.sessions.insert(item.writer, session);
+            self.state.sessions.insert(item.session, session);
         }
         let applied = self.state.applied;
-        let session = self.state.sessions.get_mut(item.writer).ok_or_else(|| invalid("id"))?;
+        let session = self.state.sessions.get_mut(item.session).ok_or_else(|| invalid("id"))?;
         if (session.raft_id, session.nonce, session.recent.floor())
             != (item.raft_id, nonce, item.floor)
         {
             return Err(invalid("continuation"));
         }
-        let (fingerprints, rest) = item.marks.as_chunks::<16>();
+        let (fingerprints, rest) = item.fingerprints.as_chunks::<16>();
         if fingerprints.len() != item.outcomes.len() || !rest.is_empty() {
             return Err(invalid("number of fingerprints"));
         }
         for (message, fingerprint) in item.outcomes.iter().zip(fingerprints) {
             let (txn, outcome) = Outcome::from_proto(message).map_err(|_| invalid("outcome"))?;
             let after = session.recent.last().unwrap_or(item.floor);
-            if txn.writer != item.writer
+            if txn.session != item.session
                 || txn.sequence <= after
                 || !is_possible_outcome(&outcome, applied)
             {
                 return Err(invalid("outcome"));
             }
-            if session.recent.len() == WRITER_WINDOW {
+            if session.recent.len() == MAX_OUTCOMES_PER_SESSION {
                 return Err(invalid("number of outcomes"));
             }
             session.recent.record_outcome(txn.sequence, *fingerprint, outcome);
@@ -288,9 +288,12 @@ impl Restorer {
         Ok(())
     }
 
-    fn restore_idempotency_key(&mut self, item: &proto::SnapshotToken) -> Result<(), RestoreError> {
+    fn restore_idempotency_key(
+        &mut self,
+        item: &proto::SnapshotIdempotencyKey,
+    ) -> Result<(), RestoreError> {
         let invalid = |field| RestoreError::IdempotencyKey { field };
-        let key = item.token.as_slice().try_into().map_err(|_| invalid("length"))?;
+        let key = item.idempotency_key.as_slice().try_into().map_err(|_| invalid("length"))?;
         let revision: Revision = item.revision.ok_or_else(|| invalid("revision"))?.into();
         let time = TimeMs(item.time_ms);
         let keys = &self.state.idempotency_keys;
@@ -304,13 +307,13 @@ impl Restorer {
         if time > self.state.time || earliest.is_some_and(|earliest| time < earliest) {
             return Err(invalid("time"));
         }
-        if item.answer.len() > MAX_RESPONSE_BYTES {
+        if item.response.len() > MAX_RESPONSE_BYTES {
             return Err(invalid("response"));
         }
         if keys.get(&key).is_some() || keys.len() == keys.capacity() {
             return Err(invalid("count"));
         }
-        let response = item.answer.as_slice().into();
+        let response = item.response.as_slice().into();
         self.state.idempotency_keys.insert(key, StoredResponse { revision, time, response });
         Ok(())
     }
@@ -323,7 +326,7 @@ fn check_count(field: &'static str, declared: u64, found: u64) -> Result<(), Res
 /// Whether a session can contain `outcome` when the log is applied up to `applied`.
 fn is_possible_outcome(outcome: &Outcome, applied: LogIndex) -> bool {
     match outcome {
-        Outcome::Committed(revision) | Outcome::Known { revision, .. } => {
+        Outcome::Committed(revision) | Outcome::AlreadyApplied { revision, .. } => {
             revision.log_index <= applied
         }
         Outcome::Conflict { log_index, .. } => *log_index <= applied,

@@ -41,7 +41,7 @@ impl State {
         });
         let sets = self.records.child_sets().summaries().map(|(set, summary)| {
             let (set, chain) = (Some(set.to_proto()), summary.digest.0.to_vec());
-            Item::Family(proto::SnapshotFamily { family: set, chain })
+            Item::ChildSet(proto::SnapshotChildSet { child_set: set, chain })
         });
         let sessions = self.sessions.iter().flat_map(|(id, session)| session_items(id, session));
         let keys = self.idempotency_keys.iter().map(|(key, stored)| idempotency_item(key, stored));
@@ -71,14 +71,14 @@ impl State {
             audit_frontier: self.head.frontier().iter().map(|node| node.to_vec()).collect(),
             state_digest: self.records.peek_digest().to_vec(),
             records: self.records.len() as u64,
-            writers: self.sessions.len() as u64,
-            tokens: self.idempotency_keys.len() as u64,
+            sessions: self.sessions.len() as u64,
+            idempotency_keys: self.idempotency_keys.len() as u64,
             raft,
             segment: self.segment.number,
             segment_first: self.segment.first,
             segment_bytes: self.segment.bytes,
-            token_horizon_ms: self.token_horizon_ms(),
-            families: self.records.child_sets().len() as u64,
+            idempotency_horizon_ms: self.idempotency_horizon_ms(),
+            child_sets: self.records.child_sets().len() as u64,
         }
     }
 }
@@ -95,24 +95,24 @@ fn session_items(id: u64, session: &Session) -> impl Iterator<Item = Item> + '_ 
         let (mut fingerprints, mut outcomes) = (Vec::new(), Vec::new());
         for (sequence, (fingerprint, outcome)) in remaining.by_ref().take(OUTCOMES_PER_ITEM) {
             fingerprints.extend_from_slice(fingerprint);
-            outcomes.push(outcome.to_proto(TxnId { writer: id, sequence }));
+            outcomes.push(outcome.to_proto(TxnId { session: id, sequence }));
         }
-        Item::Writer(proto::SnapshotWriter {
-            writer: id,
+        Item::Session(proto::SnapshotSession {
+            session: id,
             raft_id: session.raft_id,
             nonce: session.nonce.to_vec(),
             outcomes,
             floor: session.recent.floor(),
-            marks: fingerprints,
+            fingerprints,
         })
     })
 }
 
 fn idempotency_item(key: &IdempotencyKey, stored: &StoredResponse) -> Item {
-    Item::Token(proto::SnapshotToken {
-        token: key.to_vec(),
+    Item::IdempotencyKey(proto::SnapshotIdempotencyKey {
+        idempotency_key: key.to_vec(),
         revision: Some(stored.revision.into()),
-        answer: stored.response.to_vec(),
+        response: stored.response.to_vec(),
         time_ms: stored.time.0,
     })
 }

@@ -17,10 +17,10 @@
 use std::sync::Arc;
 
 use conclave_audit::segment::FRAME_OVERHEAD;
-use conclave_audit::{Head, StepData};
+use conclave_audit::{ChainFields, Head};
 use conclave_crypto::sha256;
 use conclave_planted_bugs::Bug;
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use conclave_proto::store as proto;
 use prost::Message;
 
@@ -31,10 +31,10 @@ use crate::tables::records::Records;
 use crate::tables::sessions::{SessionTable, TxnLookup};
 use crate::txn::body::CheckedEntry;
 use crate::txn::guard::Guard;
-use crate::txn::write::{Touch, WriteOpRef, WriteRef};
+use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
 use crate::{
-    BlobDigest, Family, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId, Rejection,
-    Revision, SegmentPosition, TimeMs, TxnId,
+    BlobDigest, ChildSet, Fatal, GuardDigest, Kind, LastUse, LogIndex, Outcome, RecordId,
+    Rejection, Revision, SegmentPosition, TimeMs, TxnId,
 };
 
 /// The replicated state, without the blobs.
@@ -61,21 +61,19 @@ pub struct ApplyEffects {
     /// wins.
     pub writes: Vec<(RecordId, Option<Arc<[u8]>>)>,
     /// New entries of the audit chain, with their segment numbers.
-    //> steps chain_entries
-    pub steps: Vec<(u64, Step)>,
+    pub chain_entries: Vec<(u64, ChainEntry)>,
     /// Whether a chain entry started a new segment.
     pub rolled: bool,
     /// The result of a checkpoint command.
-    pub checkpoint: Option<CheckpointNote>,
+    pub checkpoint: Option<StateCheckpoint>,
     /// The result of a successful session registration.
-    pub registered: Option<Registered>,
+    pub registered: Option<RegisteredSession>,
 }
 
 /// The digests of the state at a checkpoint command. Replicas compare the digests to detect
 /// divergence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-//> CheckpointNote StateCheckpoint
-pub struct CheckpointNote {
+pub struct StateCheckpoint {
     /// The log index of the command.
     pub index: LogIndex,
     /// See [`State::state_digest`].
@@ -86,11 +84,9 @@ pub struct CheckpointNote {
 
 /// A newly registered client session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-//> Registered RegisteredSession
-pub struct Registered {
+pub struct RegisteredSession {
     /// The session id, part of every [`TxnId`] of the session.
-    //> writer session
-    pub writer: u64,
+    pub session: u64,
     /// The node that owns the session.
     pub raft_id: u64,
     /// The nonce by which the proposer recognizes its own registration.
@@ -100,7 +96,7 @@ pub struct Registered {
 /// The state changes of a committed txn or of a membership change.
 struct StateUpdate<'a> {
     writes: &'a [WriteRef<'a>],
-    uses: &'a [Touch],
+    uses: &'a [RecordUse],
     audit: &'a CheckedEntry<'a>,
 }
 
@@ -147,11 +143,11 @@ impl State {
             }
             ParsedCommand::Register(Some((raft_id, nonce))) => {
                 self.sessions.register(log_index, raft_id, nonce);
-                applied.registered = Some(Registered { writer: log_index, raft_id, nonce });
+                applied.registered = Some(RegisteredSession { session: log_index, raft_id, nonce });
             }
             ParsedCommand::Register(None) => {}
             ParsedCommand::Checkpoint => {
-                applied.checkpoint = Some(CheckpointNote {
+                applied.checkpoint = Some(StateCheckpoint {
                     index: self.applied,
                     state_digest: self.state_digest(),
                     head: self.head.hash,
@@ -159,7 +155,7 @@ impl State {
             }
             ParsedCommand::MemberChange { writes, audit } => {
                 let revision = Revision { log_index: self.applied, position: 0 };
-                let id = TxnId { writer: 0, sequence: log_index };
+                let id = TxnId { session: 0, sequence: log_index };
                 self.apply_update(
                     revision,
                     id,
@@ -211,8 +207,8 @@ impl State {
         let fingerprint =
             txn.content.as_ref().map_or([0; 16], |content| content.audit.fingerprint());
         match self.sessions.lookup(txn.id, &fingerprint) {
-            TxnLookup::UnknownSession => return Outcome::Rejected(Rejection::UnknownWriter),
-            TxnLookup::Evicted => return Outcome::Rejected(Rejection::BelowWindow),
+            TxnLookup::UnknownSession => return Outcome::Rejected(Rejection::UnknownSession),
+            TxnLookup::Evicted => return Outcome::Rejected(Rejection::SequenceTooOld),
             TxnLookup::Duplicate(outcome @ Outcome::Committed(_))
                 if Bug::AppliedTwice.is_active() =>
             {
@@ -262,7 +258,7 @@ impl State {
     fn failed_precondition(&self, txn: &TxnContent<'_>) -> Option<Outcome> {
         if let Some(stored) = txn.idempotency_key.and_then(|key| self.idempotency_keys.get(&key)) {
             let StoredResponse { revision, response, .. } = stored.clone();
-            return Some(Outcome::Known { revision, answer: response });
+            return Some(Outcome::AlreadyApplied { revision, response });
         }
         let log_index = self.applied;
         if txn.now_ms.abs_diff(self.time.0) > MAX_DECISION_SKEW_MS {
@@ -278,7 +274,7 @@ impl State {
             Guard::Record(record, digest) => {
                 self.records.get(record).map(|digest| digest.guard()) == *digest
             }
-            Guard::SetUnchanged(set, digest) => self.scan_guard(set) == *digest,
+            Guard::SetUnchanged(set, digest) => self.set_digest(set) == *digest,
             Guard::CountBelow(set, quota) => self.count(set) < *quota,
         }
     }
@@ -309,34 +305,39 @@ impl State {
             applied.writes.push((record, blob));
         }
         let (time, audit_index) = (self.time, self.head.size);
-        for &Touch { record, operation } in update.uses {
+        for &RecordUse { record, operation } in update.uses {
             self.records.record_use(record, LastUse { time, operation, audit_index });
         }
         let chain_entry = self.extend_chain(revision, id, update.audit);
         let frame_bytes = FRAME_OVERHEAD + chain_entry.encoded_len();
         applied.rolled |= self.segment.add(chain_entry.index, frame_bytes as u64);
-        applied.steps.push((self.segment.number, chain_entry));
+        applied.chain_entries.push((self.segment.number, chain_entry));
     }
 
-    fn extend_chain(&mut self, revision: Revision, id: TxnId, audit: &CheckedEntry<'_>) -> Step {
+    fn extend_chain(
+        &mut self,
+        revision: Revision,
+        id: TxnId,
+        audit: &CheckedEntry<'_>,
+    ) -> ChainEntry {
         let (index, mut time_ms) = (self.head.size, self.time.0);
         if Bug::ForkedAuditLog.is_active() && index == 300 {
             time_ms += u64::from(std::process::id());
         }
-        let hash = self.head.append(&StepData {
+        let hash = self.head.append(&ChainFields {
             time_ms,
-            writer: id.writer,
+            session: id.session,
             sequence: id.sequence,
             log_index: revision.log_index.0,
             position: revision.position,
             key: audit.entry.key,
             commitment: audit.commitment,
-            sealed_sha256: sha256(&[&audit.entry.sealed]),
+            ciphertext_sha256: sha256(&[&audit.entry.ciphertext]),
         });
-        Step {
+        ChainEntry {
             index,
             time_ms,
-            writer: id.writer,
+            session: id.session,
             sequence: id.sequence,
             log_index: revision.log_index.0,
             position: revision.position,
@@ -373,8 +374,7 @@ impl State {
 
     /// The commit time of the newest evicted idempotency key, in milliseconds of cluster time. All
     /// keys committed strictly later are still known. `None` before the first eviction.
-    //> token_horizon_ms idempotency_horizon_ms
-    pub fn token_horizon_ms(&self) -> Option<u64> {
+    pub fn idempotency_horizon_ms(&self) -> Option<u64> {
         self.idempotency_keys.horizon().map(|time| time.0)
     }
 
@@ -399,19 +399,22 @@ impl State {
     }
 
     /// Lists up to `limit` children with ids greater than `after`, in id order.
-    //> family children
-    pub fn family(&self, set: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+    pub fn children(
+        &self,
+        set: &ChildSet,
+        after: Option<&RecordId>,
+        limit: usize,
+    ) -> Vec<RecordId> {
         self.records.child_sets().list(set, after, limit)
     }
 
     /// The number of children in a set.
-    pub fn count(&self, set: &Family) -> u32 {
+    pub fn count(&self, set: &ChildSet) -> u32 {
         self.records.child_sets().summary(set).map_or(0, |summary| summary.count)
     }
 
     /// The digest of a child set. `None` if the set is empty.
-    //> scan_guard set_digest
-    pub fn scan_guard(&self, set: &Family) -> Option<GuardDigest> {
+    pub fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest> {
         self.records.child_sets().summary(set).map(|summary| summary.digest)
     }
 

@@ -3,7 +3,7 @@
 use std::error::Error;
 use std::sync::Arc;
 
-use crate::{BlobDigest, Family, GuardDigest, Kind, LastUse, LogIndex, RecordId};
+use crate::{BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, RecordId};
 
 /// A consistent view of the applied state.
 ///
@@ -20,15 +20,13 @@ pub trait View {
     fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
     /// Lists up to `limit` children with ids greater than `after`, in id order.
-    //> family children
-    fn family(&self, set: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
+    fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId>;
 
     /// The number of children in the set.
-    fn count(&self, set: &Family) -> u32;
+    fn count(&self, set: &ChildSet) -> u32;
 
     /// The digest for a guard on the child set. `None` if the set is empty.
-    //> scan_guard set_digest
-    fn scan_guard(&self, set: &Family) -> Option<GuardDigest>;
+    fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest>;
 
     /// The last use of the record. `None` if the record is unused since its creation or does not
     /// exist.

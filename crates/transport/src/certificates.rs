@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use conclave_pki::{
-    ClusterName, ConfigError, Kind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
+    ClusterName, ConfigError, IdentityKind, MaterialError, TlsFiles, TlsMaterial, TlsPem,
     api_server_config, peer_server_config,
 };
 use tokio::signal::unix::Signal;
@@ -56,7 +56,7 @@ impl Certificates {
     /// Reads and checks the files.
     pub fn load(files: &TlsFiles) -> Result<Self, TlsLoadError> {
         let pem = TlsPem::read(files).map_err(MaterialError::from)?;
-        let material = pem.check(&[Kind::Node], SystemTime::now())?;
+        let material = pem.check(&[IdentityKind::Node], SystemTime::now())?;
         let cluster = material.identity().cluster().clone();
         let active = ActiveTls::new(material, &cluster)?;
         Ok(Self {
@@ -130,7 +130,7 @@ impl Certificates {
                 info!(
                     serial = material.identity().serial(),
                     not_after = material.not_after(),
-                    authorities = material.authorities(),
+                    authorities = material.ca_count(),
                     "TLS files replaced"
                 );
             }
@@ -148,7 +148,7 @@ impl Certificates {
     }
 
     fn activate(&self, pem: &TlsPem) -> Result<Arc<ActiveTls>, TlsLoadError> {
-        let material = pem.check(&[Kind::Node], SystemTime::now())?;
+        let material = pem.check(&[IdentityKind::Node], SystemTime::now())?;
         material.check_replaces(&self.active.borrow().material)?;
         let active = Arc::new(ActiveTls::new(material, &self.cluster)?);
         self.active.send_replace(Arc::clone(&active));
@@ -243,7 +243,7 @@ impl ExpiryWarnings {
             material.not_after(),
             now,
         );
-        Self::warn_once(&mut self.ca, "the CA certificate", material.authority_not_after(), now);
+        Self::warn_once(&mut self.ca, "the CA certificate", material.ca_not_after(), now);
     }
 
     fn warn_once(last: &mut Option<(i64, i64)>, subject: &str, not_after: i64, now: i64) {

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_pki::{ConnectionClock, Identity, SENT};
+use conclave_pki::{ConnectionClock, Identity, SENT_HEADER};
 use tokio::sync::Notify;
 use tonic::metadata::MetadataMap;
 
@@ -33,7 +33,7 @@ impl Connection {
     #[must_use]
     pub fn close_if_delayed(&self, metadata: &MetadataMap) -> bool {
         let Some(clock) = &self.clock else { return false };
-        let sent = metadata.get(SENT).map(|sent| sent.to_str().unwrap_or_default());
+        let sent = metadata.get(SENT_HEADER).map(|sent| sent.to_str().unwrap_or_default());
         let is_delayed = clock.delay(sent) > DELAY_MAX;
         if is_delayed {
             self.late.notify_one();

@@ -290,7 +290,7 @@ async fn prove_domain(
     let proof = app.domain_proof(&exporter);
     // Start the clock before sending the proof, so the measurement misses no delay.
     let clock = ConnectionClock::start(&exporter);
-    stream.write_all(&domain::on_connection(&proof)).await?;
+    stream.write_all(&domain::encode_proof(&proof)).await?;
     stream.flush().await?;
     Ok(clock)
 }

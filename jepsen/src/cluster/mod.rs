@@ -9,7 +9,9 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result, bail, ensure};
 use conclave_client::{Client, ClientConfig};
-use conclave_pki::{Authority, Issued, Kind, TlsFiles, TlsMaterial, domain::DomainId};
+use conclave_pki::{
+    CertificateAuthority, IdentityKind, IssuedCertificate, TlsFiles, TlsMaterial, domain::DomainId,
+};
 use conclave_proto::v1::{StatusRequest, StatusResponse};
 use serde_json::Value;
 
@@ -29,7 +31,7 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     conclave: PathBuf,
     seal: Seal,
-    authority: Authority,
+    authority: CertificateAuthority,
     /// The domain id and the audit verifier key, after the initialization.
     identity: Option<(DomainId, String)>,
     /// The last field, so that the disks are unmounted before the folder is removed.
@@ -41,9 +43,9 @@ impl Cluster {
     pub(crate) fn start(setup: Setup) -> Result<Self> {
         std::fs::create_dir_all(setup.logs)?;
         let root = tempfile::Builder::new().prefix("jepsen-").tempdir()?;
-        let ca = conclave_pki::new_authority(&"jepsen".parse()?, 30, yesterday())?;
+        let ca = conclave_pki::create_ca(&"jepsen".parse()?, 30, yesterday())?;
         save(root.path(), "ca", &ca)?;
-        let authority = Authority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let authority = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
         let network = Network::create(setup.nodes, setup.ipv6)?;
         let mut nodes = Vec::new();
         for index in 0..setup.nodes {
@@ -79,7 +81,7 @@ impl Cluster {
             )?;
         }
         let files = TlsFiles { ca: root.join("ca.pem"), cert, key };
-        Ok(TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?)
+        Ok(TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?)
     }
 
     /// A client with new connections that retries at all nodes.
@@ -207,7 +209,7 @@ fn yesterday() -> SystemTime {
     SystemTime::now() - Duration::from_secs(86_400)
 }
 
-fn save(root: &Path, name: &str, issued: &Issued) -> Result<()> {
+fn save(root: &Path, name: &str, issued: &IssuedCertificate) -> Result<()> {
     conclave_pki::write_public(
         &root.join(format!("{name}.pem")),
         issued.certificate_pem.as_bytes(),

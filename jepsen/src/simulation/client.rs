@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_kms::fields::RequestId;
+use conclave_kms::params::RequestId;
 use conclave_kms::{Caller, Refusal, Request, Response};
 use conclave_proto::v1;
 use conclave_store::Revision;

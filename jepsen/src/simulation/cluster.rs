@@ -7,7 +7,7 @@ use anyhow::Result;
 use conclave_kms::DomainInfo;
 use conclave_proto::record::Member;
 use conclave_replica::PeerNode;
-use conclave_seal::{FoundingInput, Keyring, OperatorSplit, SealKind};
+use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, SealKind};
 use conclave_store::MemoryStore;
 
 use super::client::OPERATOR;
@@ -38,7 +38,7 @@ impl Cluster {
             ..Member::default()
         };
         let domain = DomainInfo { name: "test".into(), account: "000000000000".into() };
-        let input = FoundingInput {
+        let input = DomainInitInput {
             domain_name: domain.name.clone(),
             account: domain.account.clone(),
             cluster: "simulation".into(),
@@ -47,7 +47,7 @@ impl Cluster {
             now_ms: START_MS,
             creator: OPERATOR.into(),
         };
-        let founding = conclave_seal::found(&input, &mut entropy())?;
+        let founding = conclave_seal::init_domain(&input, &mut entropy())?;
         let mut founded = MemoryStore::new(founding.keyring.domain().0);
         founded.write(founding.writes.clone());
         let mut disks = BTreeMap::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeBounds;
 
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::SnapshotItem;
 use conclave_replica::types::{Entry, LogId, Vote};
 use conclave_seal::EpochNumber;
@@ -17,7 +17,7 @@ use super::executor::{Shared, rng, sleep_ms, spawn};
 use super::runtime::Types;
 
 /// The items of the store, and the audit log up to the snapshot.
-pub(super) type SnapshotData = (Vec<SnapshotItem>, Vec<Step>);
+pub(super) type SnapshotData = (Vec<SnapshotItem>, Vec<ChainEntry>);
 pub(super) type Snapshot = openraft::type_config::alias::SnapshotOf<Types, SnapshotData>;
 
 /// The data that survives a crash.

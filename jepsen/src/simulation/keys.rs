@@ -3,11 +3,11 @@
 use conclave_crypto::{HpkePrivateKey, Key, SeededEntropy};
 use conclave_proto::peer::{ReleaseShareRequest, ReleaseShareResponse, StoreShareRequest};
 use conclave_proto::record::ShareCounter;
-use conclave_seal::exchange::Giver;
+use conclave_seal::exchange::ShareReleaser;
 use conclave_seal::proof::HeldRoots;
 use conclave_seal::{
-    Dealings, DomainId, Effect, EpochNumber, Keyring, NodeSeal, RaftId, ShareEpochs, StoredShare,
-    WrappedShare, delivery,
+    DealingState, DomainId, EpochNumber, Keyring, NodeSeal, RaftId, SealEffect, ShareEpochs,
+    StoredShare, WrappedShare, delivery,
 };
 use conclave_store::{BlobDigest, Kind, MemoryStore, RecordId, View};
 use prost::Message;
@@ -18,7 +18,7 @@ use super::executor::{Host, Shared, rng};
 pub(super) struct Keys {
     pub(super) domain: DomainId,
     pub(super) seal: NodeSeal,
-    pub(super) giver: Giver,
+    pub(super) giver: ShareReleaser,
     pub(super) roots: HeldRoots,
     id: RaftId,
     keyring: Option<Keyring>,
@@ -34,11 +34,11 @@ impl Keys {
         let files = disk.with(|it| it.shares.clone());
         let shares = files.values().map(|file| StoredShare::parse(file).expect("a whole file"));
         let seal = NodeSeal::new(domain, id, format!("n{host}"), shares);
-        let giver = Giver::new(domain, id, Key::generate(&mut entropy()));
+        let giver = ShareReleaser::new(domain, id, Key::generate(&mut entropy()));
         let (roots, keyring, seen) = Default::default();
         let mut keys = Self { domain, seal, giver, roots, id, keyring, disk, seen };
-        while let Some(share) = keys.seal.to_unwrap().cloned() {
-            let effects = keys.seal.unwrapped(share.epoch, share.wrapped());
+        while let Some(share) = keys.seal.next_share_to_unwrap().cloned() {
+            let effects = keys.seal.on_hsm_unwrapped(share.epoch, share.wrapped());
             keys.carry_out(effects.expect("the node has stored its own share"));
         }
         keys
@@ -52,10 +52,10 @@ impl Keys {
             return;
         }
         let dealings = dealings(store);
-        let mut effects = self.seal.epochs_changed(dealings.epochs.clone());
-        effects.extend(self.seal.drop_given_up(&dealings));
+        let mut effects = self.seal.on_epochs_changed(dealings.epochs.clone());
+        effects.extend(self.seal.drop_abandoned_shares(&dealings));
         self.carry_out(effects);
-        self.roots.retain(|epoch| self.seal.kept_share(epoch).is_some());
+        self.roots.retain(|epoch| self.seal.stored_share(epoch).is_some());
     }
 
     /// The keyring for the present records. `None`: the node is sealed, or has not caught up with its root keys.
@@ -74,21 +74,25 @@ impl Keys {
         store: &MemoryStore,
     ) -> Option<()> {
         self.follow(store);
-        let opened =
-            delivery::open_request(request, &enrolment_key(self.id.0), self.domain, self.id);
+        let opened = delivery::decrypt_store_request(
+            request,
+            &enrolment_key(self.id.0),
+            self.domain,
+            self.id,
+        );
         let (own, plan) = opened.expect("the delivery is for this node");
         let (epoch, root, entropy) = (plan.dealing.number, own.root.duplicate(), &mut entropy());
         if epoch != dealings(store).last_dealt {
             return None;
         }
         let wrapped =
-            WrappedShare::by_token(self.domain, epoch, own.share.x, own.share.y.expose().to_vec());
+            WrappedShare::from_hsm(self.domain, epoch, own.share.x, own.share.y.expose().to_vec());
         let mut stored =
             StoredShare::new((wrapped, &own), plan, self.id, &Key::generate(entropy), entropy);
         stored.log_index = store.applied().0;
         let effects = self.seal.store_share(stored, own).ok()?;
         self.carry_out(effects);
-        self.seal.adopt(epoch, &root).then(|| self.roots.insert(epoch, root))
+        self.seal.adopt_root(epoch, &root).then(|| self.roots.insert(epoch, root))
     }
 
     pub(super) fn release_share(
@@ -97,20 +101,20 @@ impl Keys {
     ) -> Option<ReleaseShareResponse> {
         let release = self.giver.check(request, &self.seal, 0).ok()?;
         let own = self.seal.own_share(release.epoch())?;
-        release.answer(own, &mut entropy()).ok()
+        release.respond(own, &mut entropy()).ok()
     }
 
-    pub(super) fn carry_out(&mut self, effects: Vec<Effect>) {
+    pub(super) fn carry_out(&mut self, effects: Vec<SealEffect>) {
         for effect in effects {
             match effect {
-                Effect::PersistShare { epoch, bytes } => {
+                SealEffect::PersistShare { epoch, bytes } => {
                     drop(self.disk.with(|it| it.shares.insert(epoch, bytes)))
                 }
-                Effect::DeleteShare { epoch } => {
+                SealEffect::DeleteShare { epoch } => {
                     drop(self.disk.with(|it| it.shares.remove(&epoch)))
                 }
-                Effect::Opened { epoch, root } => self.roots.insert(epoch, root),
-                Effect::DropKeyring => panic!("a member has lost its place in the dealing"),
+                SealEffect::Opened { epoch, root } => self.roots.insert(epoch, root),
+                SealEffect::DropKeyring => panic!("a member has lost its place in the dealing"),
             }
         }
     }
@@ -129,9 +133,9 @@ pub(super) fn record(store: &MemoryStore, kind: Kind) -> Vec<u8> {
     store.blob(&RecordId::singleton(kind)).ok().flatten().expect("a founded domain").to_vec()
 }
 
-pub(super) fn dealings(store: &MemoryStore) -> Dealings {
+pub(super) fn dealings(store: &MemoryStore) -> DealingState {
     let counter = ShareCounter::decode(&record(store, Kind::ShareCounter)[..]);
-    Dealings {
+    DealingState {
         epochs: ShareEpochs::parse(&record(store, Kind::ShareEpoch)).expect("a valid record"),
         last_dealt: EpochNumber(counter.expect("a valid record").last_dealt),
         log_index: store.applied().0,

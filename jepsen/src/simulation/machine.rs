@@ -111,7 +111,7 @@ impl RaftSnapshotBuilder<Types> for Machine {
         let data = self.store.with(|store| {
             let blob = |id: &_| store.blob(id).map(|blob| blob.unwrap_or_default().to_vec());
             let items = store.state().snapshot_items(Vec::new(), blob).collect::<Result<_, _>>();
-            (items.expect("the store has all its records"), store.steps().to_vec())
+            (items.expect("the store has all its records"), store.chain_entries().to_vec())
         });
         let snapshot = Snapshot { meta: self.meta.with(|it| it.clone()), snapshot: data };
         self.disk.with(|it| it.snapshot = Some(snapshot.clone()));

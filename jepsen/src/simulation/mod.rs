@@ -149,9 +149,9 @@ async fn converge(cluster: &Cluster) -> MemoryStore {
 
 fn read_audit_log(cluster: &Cluster, store: &MemoryStore) -> Result<Vec<AuditEntry>> {
     let mut entries = Vec::new();
-    for step in &store.steps()[cluster.world.founded.steps().len()..] {
+    for step in &store.chain_entries()[cluster.world.founded.chain_entries().len()..] {
         let entry =
-            cluster.keyring.open_entry(step.entry.as_ref().context("an empty step")?)?.entry;
+            cluster.keyring.decrypt_entry(step.entry.as_ref().context("an empty step")?)?.entry;
         if let Some(call) = call_number(&entry.request_id) {
             let succeeded = entry.outcome() == audit::Outcome::Success;
             entries.push(AuditEntry { revision: (step.log_index, step.position), call, succeeded });

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_kms::{
-    Cache, Caller, Ctx, DomainInfo, Refusal, Request, Response, decide_whole, replay,
+    Cache, Caller, DomainInfo, Refusal, Request, RequestContext, Response, decide_blocking, replay,
 };
 use conclave_proto::peer::{Applied, propose_request};
 use conclave_proto::store::{self, command};
 use conclave_replica::batcher::{BATCH_TIMEOUT, Batcher};
 use conclave_replica::types::{Command, PeerNode, Vote};
-use conclave_replica::{Decided, HEARTBEAT_MS, ReplicaConfig};
+use conclave_replica::{HEARTBEAT_MS, ReplicaConfig, TxnOutcome};
 use conclave_seal::DomainId;
 use conclave_store::{FEATURE_LEVEL, MemoryStore, Revision, TxnBody, View};
 use futures::channel::oneshot;
@@ -94,12 +94,12 @@ impl Process {
             self.wait_applied(barrier.log_index).await;
         }
         loop {
-            let plan = self.with_ctx(caller, |ctx| decide_whole(ctx, request))?;
+            let plan = self.with_ctx(caller, |ctx| decide_blocking(ctx, request))?;
             let plan = plan.expect("the records are readable");
             match self.propose(plan.body).await? {
-                Decided::Committed(revision) => return Some((revision, plan.reply)),
-                Decided::Conflict { log_index, .. } => self.wait_applied(log_index.0).await,
-                Decided::Known { revision, answer } => {
+                TxnOutcome::Committed(revision) => return Some((revision, plan.reply)),
+                TxnOutcome::Conflict { log_index, .. } => self.wait_applied(log_index.0).await,
+                TxnOutcome::AlreadyApplied { revision, response: answer } => {
                     self.wait_applied(revision.log_index.0).await;
                     let reply = self.with_ctx(caller, |ctx| replay(ctx, request, &answer))?;
                     return Some((revision, reply.expect("the first answer is readable")));
@@ -123,9 +123,13 @@ impl Process {
         self.raft.server_metrics().borrow_watched().current_leader
     }
 
-    fn with_ctx<T>(&self, caller: &Caller, decide: impl FnOnce(&mut Ctx) -> T) -> Option<T> {
+    fn with_ctx<T>(
+        &self,
+        caller: &Caller,
+        decide: impl FnOnce(&mut RequestContext) -> T,
+    ) -> Option<T> {
         self.with_state(|keys, store| {
-            Some(decide(&mut Ctx {
+            Some(decide(&mut RequestContext {
                 view: store,
                 keyring: keys.keyring(store)?,
                 cache: &self.cache,
@@ -140,7 +144,7 @@ impl Process {
         })
     }
 
-    async fn propose(&self, body: TxnBody) -> Option<Decided> {
+    async fn propose(&self, body: TxnBody) -> Option<TxnOutcome> {
         let (ticket, result) = oneshot::channel();
         self.machine.batcher.with(|it| it.submit(body, instant() + COMMIT_TIMEOUT, ticket));
         self.proposer.notify_one();
@@ -155,7 +159,7 @@ impl Process {
             {
                 let op = match op {
                     propose_request::Op::Batch(it) => command::Op::Batch(it),
-                    propose_request::Op::RegisterWriter(it) => command::Op::RegisterWriter(it),
+                    propose_request::Op::RegisterSession(it) => command::Op::RegisterSession(it),
                     propose_request::Op::Checkpoint(it) => command::Op::Checkpoint(it),
                 };
                 let process = self.clone();

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use conclave_kms::{Admin, AdminAction, Caller};
+use conclave_kms::{AdminAction, AdminStep, Caller};
 use conclave_proto::record::{DomainKeys, Members};
-use conclave_seal::exchange::{Parties, ask};
+use conclave_seal::exchange::{Participants, request_share};
 use conclave_seal::members::recipients;
-use conclave_seal::{Ground, OperatorKeyRecord, RaftId, SealKind, ShareEpoch, dealing};
+use conclave_seal::{DealingInputs, OperatorKeyRecord, RaftId, SealKind, ShareEpoch, dealing};
 use conclave_store::{BlobDigest, Kind, RecordId, View};
 use futures::future::{join_all, ready};
 use prost::Message;
@@ -19,8 +19,10 @@ use super::process::{Peer, Process, RPC_TIMEOUT};
 pub(super) async fn keep_open(process: Arc<Process>) {
     loop {
         process.with_state(Keys::follow);
-        let wanted: Vec<_> =
-            process.peer.keys.with(|it| it.seal.wanted().into_iter().cloned().collect());
+        let wanted: Vec<_> = process
+            .peer
+            .keys
+            .with(|it| it.seal.dealings_to_collect().into_iter().cloned().collect());
         for mut epoch in wanted {
             rng().shuffle(&mut epoch.holders);
             for holder in &epoch.holders {
@@ -44,14 +46,21 @@ async fn collect_share(peer: &Peer, epoch: &ShareEpoch, giver: RaftId) -> Option
         .await?;
     let (asked, request) = keys.with(|it| {
         let own = it.seal.own_share(epoch.number)?;
-        Some(ask(own, it.domain, epoch.number, Parties { asker, giver }, &nonce, &mut entropy()))
+        Some(request_share(
+            own,
+            it.domain,
+            epoch.number,
+            Participants { requester: asker, releaser: giver },
+            &nonce,
+            &mut entropy(),
+        ))
     })?;
     let release = move |it: &mut Keys| it.release_share(&request);
     let answer =
         world.network.call(link, RPC_TIMEOUT, |it| ready(it.peer.keys.with(release))).await?;
     let share = asked.receive(&answer, epoch).expect("the giver is honest");
     keys.with(|it| {
-        let effects = it.seal.share_received(giver, epoch.number, share);
+        let effects = it.seal.on_share_received(giver, epoch.number, share);
         it.carry_out(effects.expect("the share belongs to the dealing"));
     });
     Some(())
@@ -61,22 +70,23 @@ async fn collect_share(peer: &Peer, epoch: &ShareEpoch, giver: RaftId) -> Option
 pub(super) async fn rotate_root(process: Arc<Process>, caller: Caller) -> Option<()> {
     let store = process.machine.store.with(|it| it.clone());
     let members = Members::decode(&record(&store, Kind::Members)[..]).ok()?.members;
-    let ground = Ground {
+    let ground = DealingInputs {
         epochs: dealings(&store).epochs,
         domain_keys: DomainKeys::decode(&record(&store, Kind::DomainKeys)[..]).ok()?,
         operator: OperatorKeyRecord::parse(&record(&store, Kind::OperatorKey)).ok()?,
     };
     let step = |counter: &[u8], writes| {
-        let guards = Ground::RECORDS.map(RecordId::singleton).map(|id| (id, store.guard(&id)));
+        let guards =
+            DealingInputs::RECORDS.map(RecordId::singleton).map(|id| (id, store.guard(&id)));
         let counter =
             (RecordId::singleton(Kind::ShareCounter), Some(BlobDigest::of(counter).guard()));
         let guards = guards.into_iter().chain([counter]).collect();
         let (resources, parameters) = Default::default();
-        Admin { action: AdminAction::RotateRoot, resources, parameters, guards, writes }.into()
+        AdminStep { action: AdminAction::RotateRoot, resources, parameters, guards, writes }.into()
     };
 
     let counter = record(&store, Kind::ShareCounter);
-    let (number, reservation) = dealing::reserve(&counter, &ground.epochs).ok()?;
+    let (number, reservation) = dealing::reserve_epoch(&counter, &ground.epochs).ok()?;
     let (reserved, reply) =
         process.execute(&caller, &step(&counter, vec![reservation.clone()])).await?;
     reply.ok()?;

@@ -8,12 +8,12 @@
 //! This module checks only the syntax. [`verify`](crate::verify) checks hashes and signatures.
 
 use conclave_proto::audit::{Entry, Outcome, Pair};
-use conclave_proto::v1::{ExportHeader, ExportedStep};
+use conclave_proto::v1::{ExportHeader, ExportedEntry};
 use serde::{Deserialize, Serialize};
 
 use crate::entry::{self, EntryError, SALT_LEN};
 use crate::note::{VerifierKey, VerifierKeyError};
-use crate::{DomainId, Hash, StepData};
+use crate::{ChainFields, DomainId, Hash};
 
 mod json;
 use json::{Bytes, Text};
@@ -30,8 +30,7 @@ pub enum Line {
     /// The first line.
     Header(Header),
     /// An entry of the log.
-    //> Step Entry
-    Step(Box<Step>),
+    Entry(Box<DecryptedEntry>),
     /// The last line: a signed note.
     Checkpoint(String),
 }
@@ -48,12 +47,11 @@ pub struct Header {
 
 /// A decrypted audit entry, with all inputs to its chain hash.
 #[derive(Clone, PartialEq)]
-//> Step DecryptedEntry
-pub struct Step {
+pub struct DecryptedEntry {
     /// The position in the log, from 0.
     pub index: u64,
     /// The hashed fields. The commitment is not verified yet.
-    pub data: StepData,
+    pub data: ChainFields,
     /// The decrypted audit entry.
     pub entry: Entry,
     /// The salt of the commitment.
@@ -67,7 +65,7 @@ impl Line {
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = match self {
             Self::Header(header) => to_json(&HeaderLine::from(header)),
-            Self::Step(exported) => to_json(&EntryLine::from(exported.as_ref())),
+            Self::Entry(exported) => to_json(&EntryLine::from(exported.as_ref())),
             Self::Checkpoint(note) => to_json(&CheckpointLine { checkpoint: note.clone() }),
         };
         bytes.push(b'\n');
@@ -80,7 +78,7 @@ impl Line {
     /// Fails if the line is invalid or differs from the output of [`Line::encode`].
     pub fn parse(bytes: &[u8]) -> Result<Self, LineError> {
         let line = if bytes.starts_with(br#"{"index":"#) {
-            Self::Step(Box::new(from_json::<EntryLine>(bytes)?.try_into()?))
+            Self::Entry(Box::new(from_json::<EntryLine>(bytes)?.try_into()?))
         } else if bytes.starts_with(br#"{"checkpoint":"#) {
             Self::Checkpoint(from_json::<CheckpointLine>(bytes)?.checkpoint)
         } else {
@@ -104,24 +102,24 @@ impl TryFrom<&ExportHeader> for Header {
     }
 }
 
-impl TryFrom<&ExportedStep> for Step {
+impl TryFrom<&ExportedEntry> for DecryptedEntry {
     type Error = LineError;
 
     /// Parses an entry received from a node. The message has no commitment, so the commitment is
     /// computed.
-    fn try_from(exported: &ExportedStep) -> Result<Self, LineError> {
+    fn try_from(exported: &ExportedEntry) -> Result<Self, LineError> {
         let salt = digest("salt", &exported.salt)?;
         Ok(Self {
             index: exported.index,
-            data: StepData {
+            data: ChainFields {
                 time_ms: exported.time_ms,
-                writer: exported.writer,
+                session: exported.session,
                 sequence: exported.sequence,
                 log_index: exported.log_index,
                 position: exported.position,
                 key: exported.key,
                 commitment: entry::commitment(&salt, &exported.entry),
-                sealed_sha256: digest("sealed_sha256", &exported.sealed_sha256)?,
+                ciphertext_sha256: digest("sealed_sha256", &exported.ciphertext_sha256)?,
             },
             entry: entry::decode_entry(&exported.entry)?,
             salt,
@@ -210,26 +208,26 @@ struct Revision {
     position: u32,
 }
 
-impl From<&Step> for EntryLine {
-    fn from(exported: &Step) -> Self {
+impl From<&DecryptedEntry> for EntryLine {
+    fn from(exported: &DecryptedEntry) -> Self {
         let data = &exported.data;
         Self {
             index: exported.index,
             time_ms: data.time_ms,
-            writer: data.writer,
+            writer: data.session,
             sequence: data.sequence,
             revision: Revision { log_index: data.log_index, position: data.position },
             key: data.key,
             entry: EntryObject::from(&exported.entry),
             salt: Bytes(exported.salt),
             commitment: Bytes(data.commitment),
-            sealed_sha256: Bytes(data.sealed_sha256),
+            sealed_sha256: Bytes(data.ciphertext_sha256),
             hash: Bytes(exported.hash),
         }
     }
 }
 
-impl TryFrom<EntryLine> for Step {
+impl TryFrom<EntryLine> for DecryptedEntry {
     type Error = LineError;
 
     fn try_from(line: EntryLine) -> Result<Self, LineError> {
@@ -237,15 +235,15 @@ impl TryFrom<EntryLine> for Step {
         entry::check_entry(&entry)?;
         Ok(Self {
             index: line.index,
-            data: StepData {
+            data: ChainFields {
                 time_ms: line.time_ms,
-                writer: line.writer,
+                session: line.writer,
                 sequence: line.sequence,
                 log_index: line.revision.log_index,
                 position: line.revision.position,
                 key: line.key,
                 commitment: line.commitment.0,
-                sealed_sha256: line.sealed_sha256.0,
+                ciphertext_sha256: line.sealed_sha256.0,
             },
             entry,
             salt: line.salt.0,

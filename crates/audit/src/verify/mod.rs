@@ -5,12 +5,12 @@
 //! signed by the domain. The log may still have later entries. An [`Expectation`] from an
 //! independent source, such as another export or a client's log, can reveal the truncation.
 
-use conclave_proto::v1::ExportedStep;
+use conclave_proto::v1::ExportedEntry;
 
 use crate::Head;
 use crate::checkpoint::{Checkpoint, Origin};
 use crate::entry;
-use crate::export::{Header, Line, LineError, MAX_LINE, Step};
+use crate::export::{DecryptedEntry, Header, Line, LineError, MAX_LINE};
 use crate::note::VerifierKey;
 
 mod expectation;
@@ -78,10 +78,9 @@ impl Verifier {
     }
 
     /// Verifies the next entry of a stream from a node.
-    //> push_step push_entry
-    pub fn push_step(&mut self, exported: &ExportedStep) -> Result<(), Finding> {
+    pub fn push_entry(&mut self, exported: &ExportedEntry) -> Result<(), Finding> {
         self.run_check(|verifier| {
-            let exported = Step::try_from(exported);
+            let exported = DecryptedEntry::try_from(exported);
             let exported =
                 exported.map_err(|reason| Finding::Entry { index: verifier.size(), reason })?;
             verifier.verify_entry(&exported)
@@ -131,7 +130,7 @@ impl Verifier {
         self.lines += 1;
         match line {
             Line::Header(header) => self.verify_header(&header),
-            Line::Step(exported) => self.verify_entry(&exported),
+            Line::Entry(exported) => self.verify_entry(&exported),
             Line::Checkpoint(note) => self.verify_checkpoint(&note),
         }
     }
@@ -170,7 +169,7 @@ impl Verifier {
         Ok(())
     }
 
-    fn verify_entry(&mut self, exported: &Step) -> Result<(), Finding> {
+    fn verify_entry(&mut self, exported: &DecryptedEntry) -> Result<(), Finding> {
         match &mut self.state {
             VerifierState::Header => Err(Finding::NoHeader),
             VerifierState::Entries(chain) => chain.verify_entry(exported),
@@ -212,7 +211,7 @@ impl ChainVerifier {
         Ok(chain)
     }
 
-    fn verify_entry(&mut self, exported: &Step) -> Result<(), Finding> {
+    fn verify_entry(&mut self, exported: &DecryptedEntry) -> Result<(), Finding> {
         let (index, data) = (self.head.size, &exported.data);
         if exported.index != index {
             return Err(Finding::Sequence { index, found: exported.index });

@@ -3,7 +3,7 @@
 use crate::common::{self, DOMAIN};
 use conclave_audit::tree::{Frontier, leaf_hash, node_hash};
 use conclave_audit::{
-    Hash, Head, HeadError, MAX_ENCRYPTED, StepData, StepError, chain_hash, check_step,
+    ChainError, ChainFields, Hash, Head, HeadError, MAX_ENCRYPTED, chain_hash, check_chain_entry,
 };
 use conclave_crypto::sha256;
 
@@ -15,15 +15,15 @@ fn golden_hashes() {
         hex::encode(genesis),
         "d65df5b8f99e5c06a6cd0cb8598f142cdb2db0cc3b02c482878247509fc83357"
     );
-    let data = StepData {
+    let data = ChainFields {
         time_ms: 0x0102030405060708,
-        writer: 2,
+        session: 2,
         sequence: 3,
         log_index: 4,
         position: 5,
         key: 6,
         commitment: [7; 32],
-        sealed_sha256: [8; 32],
+        ciphertext_sha256: [8; 32],
     };
     assert_eq!(
         hex::encode(chain_hash(&genesis, 1, &data)),
@@ -36,25 +36,28 @@ fn golden_hashes() {
 fn the_chain_hash_covers_every_field() {
     let good = common::chain_entries(3);
     let prev: Hash = good[1].hash.clone().try_into().unwrap();
-    assert!(check_step(&prev, 2, &good[2]).is_ok());
-    let changes: [fn(&mut conclave_proto::audit::Step); 9] = [
+    assert!(check_chain_entry(&prev, 2, &good[2]).is_ok());
+    let changes: [fn(&mut conclave_proto::audit::ChainEntry); 9] = [
         |s| s.time_ms += 1,
-        |s| s.writer += 1,
+        |s| s.session += 1,
         |s| s.sequence += 1,
         |s| s.log_index += 1,
         |s| s.position += 1,
         |s| s.entry.as_mut().unwrap().key += 1,
         |s| s.entry.as_mut().unwrap().commitment[31] ^= 1,
-        |s| s.entry.as_mut().unwrap().sealed[0] ^= 1,
+        |s| s.entry.as_mut().unwrap().ciphertext[0] ^= 1,
         |s| s.hash[0] ^= 1,
     ];
     for change in changes {
         let mut chain_entry = good[2].clone();
         change(&mut chain_entry);
-        assert_eq!(check_step(&prev, 2, &chain_entry), Err(StepError::Hash { index: 2 }));
+        assert_eq!(check_chain_entry(&prev, 2, &chain_entry), Err(ChainError::Hash { index: 2 }));
     }
-    assert_eq!(check_step(&[0; 32], 2, &good[2]), Err(StepError::Hash { index: 2 }));
-    assert_eq!(check_step(&prev, 3, &good[2]), Err(StepError::Index { expected: 3, found: 2 }));
+    assert_eq!(check_chain_entry(&[0; 32], 2, &good[2]), Err(ChainError::Hash { index: 2 }));
+    assert_eq!(
+        check_chain_entry(&prev, 3, &good[2]),
+        Err(ChainError::Index { expected: 3, found: 2 })
+    );
 }
 
 #[test]
@@ -62,21 +65,21 @@ fn malformed_entries_are_refused_and_leave_the_head_alone() {
     let mut head = common::head(2);
     let before = head.clone();
     let good = common::chain_entries(3).remove(2);
-    let mut refuse = |change: fn(&mut conclave_proto::audit::Step)| {
+    let mut refuse = |change: fn(&mut conclave_proto::audit::ChainEntry)| {
         let mut chain_entry = good.clone();
         change(&mut chain_entry);
-        let refused = head.follow(&chain_entry).unwrap_err();
+        let refused = head.verify_and_append(&chain_entry).unwrap_err();
         assert_eq!(head, before);
         refused
     };
-    assert_eq!(refuse(|s| s.entry = None), StepError::NoEntry { index: 2 });
+    assert_eq!(refuse(|s| s.entry = None), ChainError::NoEntry { index: 2 });
     let short = refuse(|s| s.entry.as_mut().unwrap().commitment.truncate(31));
-    assert_eq!(short, StepError::CommitmentLength { len: 31 });
-    let empty = refuse(|s| s.entry.as_mut().unwrap().sealed.clear());
-    assert_eq!(empty, StepError::CiphertextLength { len: 0 });
-    let long = refuse(|s| s.entry.as_mut().unwrap().sealed = vec![0; MAX_ENCRYPTED + 1]);
-    assert_eq!(long, StepError::CiphertextLength { len: MAX_ENCRYPTED + 1 });
-    assert!(head.follow(&good).is_ok());
+    assert_eq!(short, ChainError::CommitmentLength { len: 31 });
+    let empty = refuse(|s| s.entry.as_mut().unwrap().ciphertext.clear());
+    assert_eq!(empty, ChainError::CiphertextLength { len: 0 });
+    let long = refuse(|s| s.entry.as_mut().unwrap().ciphertext = vec![0; MAX_ENCRYPTED + 1]);
+    assert_eq!(long, ChainError::CiphertextLength { len: MAX_ENCRYPTED + 1 });
+    assert!(head.verify_and_append(&good).is_ok());
 }
 
 /// A head restored from a snapshot continues exactly like the original.
@@ -87,7 +90,7 @@ fn parts_round_trip_and_are_checked() {
         let frontier: Vec<Vec<u8>> = head.frontier().iter().map(|node| node.to_vec()).collect();
         let mut again = Head::from_parts(head.size, &head.hash, &frontier).unwrap();
         assert_eq!(again, head);
-        let next = StepData::from_proto(&common::append_entry(&mut head.clone(), size)).unwrap();
+        let next = ChainFields::from_proto(&common::append_entry(&mut head.clone(), size)).unwrap();
         assert_eq!(again.append(&next), head.append(&next));
         assert_eq!(again.root(), head.root());
     }

@@ -3,12 +3,12 @@
 use crate::common::{self, TIME, audit_key, entry_line, exported, head, lines, note, origin};
 use conclave_audit::export::{Header, Line, LineError, MAX_LINE};
 use conclave_audit::{
-    Checkpoint, Expectation, Finding, NoteError, Report, StepData, Verifier, VerifierKey,
+    ChainFields, Checkpoint, Expectation, Finding, NoteError, Report, Verifier, VerifierKey,
     commitment, decode_entry, encode_entry,
 };
 use conclave_crypto::{Key, SigningKey};
 use conclave_proto::audit::Entry;
-use conclave_proto::v1::{ExportHeader, ExportedStep};
+use conclave_proto::v1::{ExportHeader, ExportedEntry};
 
 fn verify(bytes: &[u8], expected: &[Expectation]) -> Result<Report, Finding> {
     let mut verifier = Verifier::new(Some(audit_key()), expected.to_vec());
@@ -70,7 +70,7 @@ fn a_stream_is_verified_like_a_file() {
 
     let mut verifier = Verifier::new(Some(audit_key()), vec![expect(2)]);
     verifier.push_header(&header).unwrap();
-    exported(4).iter().for_each(|sent| verifier.push_step(sent).unwrap());
+    exported(4).iter().for_each(|sent| verifier.push_entry(sent).unwrap());
     verifier.push_checkpoint(&note(4)).unwrap();
     assert_eq!(verifier.finish().unwrap().checkpoint.size, 4);
 
@@ -78,9 +78,9 @@ fn a_stream_is_verified_like_a_file() {
     verifier.push_header(&common::header()).unwrap();
     let mut entries = exported(2);
     entries[1].salt[0] ^= 1;
-    verifier.push_step(&entries[0]).unwrap();
+    verifier.push_entry(&entries[0]).unwrap();
     // A stream carries no commitments, so the altered salt shows up as a wrong chain hash.
-    assert_eq!(verifier.push_step(&entries[1]), Err(Finding::Chain { index: 1 }));
+    assert_eq!(verifier.push_entry(&entries[1]), Err(Finding::Chain { index: 1 }));
     assert_eq!(verifier.push_checkpoint(&note(2)), Err(Finding::Chain { index: 1 }));
     assert_eq!(verifier.finish(), Err(Finding::Chain { index: 1 }));
 }
@@ -150,13 +150,13 @@ fn dropped_and_swapped_entries_are_named() {
 fn altered_entries_are_named() {
     let changes: [fn(&mut Line); 13] = [
         |line| entry_of(line).data.time_ms += 1,
-        |line| entry_of(line).data.writer += 1,
+        |line| entry_of(line).data.session += 1,
         |line| entry_of(line).data.sequence += 1,
         |line| entry_of(line).data.log_index += 50,
         |line| entry_of(line).data.position += 2,
         |line| entry_of(line).data.key += 1,
         |line| entry_of(line).data.commitment[0] ^= 1,
-        |line| entry_of(line).data.sealed_sha256[0] ^= 1,
+        |line| entry_of(line).data.ciphertext_sha256[0] ^= 1,
         |line| entry_of(line).hash[0] ^= 1,
         |line| entry_of(line).salt[0] ^= 1,
         |line| entry_of(line).entry.principal.push('x'),
@@ -175,9 +175,9 @@ fn altered_entries_are_named() {
     }
 }
 
-fn entry_of(line: &mut Line) -> &mut conclave_audit::export::Step {
+fn entry_of(line: &mut Line) -> &mut conclave_audit::export::DecryptedEntry {
     match line {
-        Line::Step(sent) => sent,
+        Line::Entry(sent) => sent,
         _ => panic!("not an entry"),
     }
 }
@@ -210,22 +210,22 @@ fn a_rehashed_log_is_found() {
     assert!(matches!(found, Finding::Expected { expected, .. } if expected.size == 2));
 }
 
-fn rehashed(change: fn(&mut ExportedStep)) -> (Vec<ExportedStep>, conclave_audit::Head) {
+fn rehashed(change: fn(&mut ExportedEntry)) -> (Vec<ExportedEntry>, conclave_audit::Head) {
     let mut entries = exported(4);
     change(&mut entries[1]);
     let mut head = conclave_audit::Head::genesis(&common::DOMAIN);
     for sent in &mut entries {
         let salt = sent.salt.as_slice().try_into().expect("32 bytes");
         sent.hash = head
-            .append(&StepData {
+            .append(&ChainFields {
                 time_ms: sent.time_ms,
-                writer: sent.writer,
+                session: sent.session,
                 sequence: sent.sequence,
                 log_index: sent.log_index,
                 position: sent.position,
                 key: sent.key,
                 commitment: commitment(&salt, &sent.entry),
-                sealed_sha256: sent.sealed_sha256.as_slice().try_into().expect("32 bytes"),
+                ciphertext_sha256: sent.ciphertext_sha256.as_slice().try_into().expect("32 bytes"),
             })
             .to_vec();
     }
@@ -235,7 +235,7 @@ fn rehashed(change: fn(&mut ExportedStep)) -> (Vec<ExportedStep>, conclave_audit
 /// Times and revisions must be in order even if all hashes are correct.
 #[test]
 fn times_and_revisions_do_not_go_back() {
-    let refuse = |change: fn(&mut ExportedStep)| {
+    let refuse = |change: fn(&mut ExportedEntry)| {
         let (entries, _) = rehashed(change);
         let mut forged = lines(4);
         (0..4).for_each(|i| forged[1 + i] = entry_line(&entries[i]));
@@ -319,7 +319,7 @@ fn the_largest_entry_fits_a_line() {
     let mut entry = common::entry(0);
     entry.parameters =
         vec![common::pair("a", &"\u{1}".repeat(conclave_audit::entry::MAX_ENTRY - 100))];
-    let sent = ExportedStep { entry: encode_entry(&entry), ..exported(1).remove(0) };
+    let sent = ExportedEntry { entry: encode_entry(&entry), ..exported(1).remove(0) };
     assert!(decode_entry(&sent.entry).is_ok());
     assert!(entry_line(&sent).len() < MAX_LINE);
 }
@@ -331,7 +331,7 @@ proptest::proptest! {
         let [principal, reason, name, value] = texts;
         let parameters = vec![common::pair(&name, &value)];
         let entry = Entry { principal, reason, parameters, outcome, ..common::entry(1) };
-        let sent = ExportedStep { entry: encode_entry(&entry), ..exported(1).remove(0) };
+        let sent = ExportedEntry { entry: encode_entry(&entry), ..exported(1).remove(0) };
         let line = entry_line(&sent);
         proptest::prop_assert_eq!(line.iter().filter(|byte| **byte == b'\n').count(), 1);
         let mut parsed = Line::parse(&line).unwrap();

@@ -2,10 +2,10 @@
 
 use crate::common;
 use conclave_audit::segment::{
-    Fault, FrameDamage, HEADER_LEN, Header, HeaderFault, MAX_PAYLOAD, Reader, encode_frame,
+    FrameDamage, FrameError, HEADER_LEN, Header, HeaderError, MAX_PAYLOAD, Reader, encode_frame,
     encode_header, parse_header,
 };
-use conclave_proto::audit::{SealedEntry, Step};
+use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 
 const HEADER: Header = Header { number: 1, first_index: 2, domain: common::DOMAIN };
 
@@ -22,14 +22,14 @@ fn golden_bytes() {
     assert_eq!(hex::encode(encode_header(&HEADER)), header);
     assert_eq!(parse_header(&hex::decode(header).unwrap()).unwrap(), HEADER);
 
-    let chain_entry = Step {
+    let chain_entry = ChainEntry {
         index: 2,
         time_ms: 3,
-        writer: 4,
+        session: 4,
         sequence: 5,
         log_index: 6,
         position: 7,
-        entry: Some(SealedEntry { key: 1, commitment: vec![8; 32], sealed: vec![9] }),
+        entry: Some(EncryptedEntry { key: 1, commitment: vec![8; 32], ciphertext: vec![9] }),
         hash: vec![10; 32],
     };
     let frame = hex::encode(encode_frame(&chain_entry));
@@ -54,14 +54,14 @@ fn file(first: u64, count: u64) -> (Vec<u8>, Vec<u64>) {
     (bytes, ends)
 }
 
-fn read(bytes: &[u8]) -> Result<(Vec<Step>, Result<(), Fault>), HeaderFault> {
+fn read(bytes: &[u8]) -> Result<(Vec<ChainEntry>, Result<(), FrameError>), HeaderError> {
     let (_, mut reader) = Reader::open(bytes)?;
     let mut entries = Vec::new();
     Ok(loop {
         match reader.next_frame() {
             Ok(Some(frame)) => {
                 assert_eq!(frame.end, reader.offset());
-                entries.push(frame.step);
+                entries.push(frame.chain_entry);
             }
             Ok(None) => break (entries, Ok(())),
             Err(error) => break (entries, Err(error)),
@@ -89,13 +89,13 @@ fn every_cut_is_torn() {
             let torn = [&bytes[..cut], &vec![0; zeroes]].concat();
             let whole = ends.iter().filter(|end| **end <= cut as u64).count();
             let read = match read(&torn) {
-                Err(HeaderFault::Torn) => {
+                Err(HeaderError::Torn) => {
                     assert!(torn.len() < HEADER_LEN || cut == 0);
                     continue;
                 }
                 // A partial header padded with zeroes. The replica decides, since only the replica
                 // knows the durable position.
-                Err(HeaderFault::Magic | HeaderFault::Checksum) => {
+                Err(HeaderError::Magic | HeaderError::Checksum) => {
                     assert!(cut < HEADER_LEN && zeroes > 0);
                     continue;
                 }
@@ -106,7 +106,7 @@ fn every_cut_is_torn() {
             if zeroes == 0 && cut as u64 == offset {
                 assert_eq!(read, (entries[..whole].to_vec(), Ok(())));
             } else if torn != bytes[..torn.len().min(bytes.len())] {
-                let error = Fault::Torn { offset, index: 2 + whole as u64 };
+                let error = FrameError::Torn { offset, index: 2 + whole as u64 };
                 assert_eq!(read, (entries[..whole].to_vec(), Err(error)));
             }
         }
@@ -122,7 +122,7 @@ fn an_end_full_of_false_lengths_is_damage_and_found_in_linear_time() {
     let (entries, end) = read(&bytes).unwrap();
     assert_eq!(entries.len(), 3);
     assert!(
-        matches!(end, Err(Fault::Damage { offset, index: 5, .. }) if offset == ends[2]),
+        matches!(end, Err(FrameError::Damage { offset, index: 5, .. }) if offset == ends[2]),
         "{end:?}"
     );
 }
@@ -143,10 +143,12 @@ fn every_bit_flip_is_found() {
         let offset = if hit == 0 { HEADER_LEN as u64 } else { ends[hit - 1] };
         assert_eq!(read, entries[..hit], "bit {bit}");
         match end {
-            Err(Fault::Damage { offset: at, index, .. }) => {
+            Err(FrameError::Damage { offset: at, index, .. }) => {
                 assert_eq!((at, index), (offset, 2 + hit as u64), "bit {bit}");
             }
-            Err(Fault::Torn { offset: at, .. }) => assert!(hit == 2 && at == offset, "bit {bit}"),
+            Err(FrameError::Torn { offset: at, .. }) => {
+                assert!(hit == 2 && at == offset, "bit {bit}")
+            }
             Ok(()) => panic!("bit {bit} went unnoticed"),
         }
     }
@@ -157,7 +159,7 @@ fn whole_frames_in_the_wrong_place_are_damage() {
     let (bytes, ends) = file(2, 3);
     let (one, two) = (ends[0] as usize, ends[1] as usize);
     let dropped = [&bytes[..one], &bytes[two..]].concat();
-    let damage = |index, found| Fault::Damage {
+    let damage = |index, found| FrameError::Damage {
         offset: ends[0],
         index,
         reason: FrameDamage::Index { found },
@@ -179,16 +181,16 @@ fn whole_frames_in_the_wrong_place_are_damage() {
     let error = read(&[&bytes[..one], &frame].concat()).unwrap().1;
     assert_eq!(
         error,
-        Err(Fault::Damage { offset: ends[0], index: 3, reason: FrameDamage::InvalidPayload })
+        Err(FrameError::Damage { offset: ends[0], index: 3, reason: FrameDamage::InvalidPayload })
     );
 }
 
 #[test]
 fn the_largest_entry_fits_a_frame() {
     let mut chain_entry = common::chain_entries(1).remove(0);
-    let most = Step {
+    let most = ChainEntry {
         time_ms: u64::MAX,
-        writer: u64::MAX,
+        session: u64::MAX,
         sequence: u64::MAX,
         log_index: u64::MAX,
         position: u32::MAX,
@@ -196,11 +198,14 @@ fn the_largest_entry_fits_a_frame() {
     };
     let entry = chain_entry.entry.take().unwrap();
     let sealed = vec![1; conclave_audit::MAX_ENCRYPTED];
-    let chain_entry = Step { entry: Some(SealedEntry { key: u32::MAX, sealed, ..entry }), ..most };
+    let chain_entry = ChainEntry {
+        entry: Some(EncryptedEntry { key: u32::MAX, ciphertext: sealed, ..entry }),
+        ..most
+    };
     let frame = encode_frame(&chain_entry);
     assert!(frame.len() <= MAX_PAYLOAD);
     let mut reader = Reader::resume(&frame, 0, 0);
-    assert_eq!(reader.next_frame().unwrap().unwrap().step, chain_entry);
+    assert_eq!(reader.next_frame().unwrap().unwrap().chain_entry, chain_entry);
 }
 
 #[test]
@@ -209,7 +214,7 @@ fn other_files_are_refused() {
     newer[8] = 2;
     let crc = crc32c::crc32c(&newer[..41]).to_be_bytes();
     newer[41..].copy_from_slice(&crc);
-    assert_eq!(parse_header(&newer), Err(HeaderFault::Format { found: 2 }));
-    assert_eq!(parse_header(&[b'x'; 100]), Err(HeaderFault::Magic));
-    assert_eq!(parse_header(&[0; 100]), Err(HeaderFault::Torn));
+    assert_eq!(parse_header(&newer), Err(HeaderError::Format { found: 2 }));
+    assert_eq!(parse_header(&[b'x'; 100]), Err(HeaderError::Magic));
+    assert_eq!(parse_header(&[0; 100]), Err(HeaderError::Torn));
 }

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant, SystemTime};
 use conclave_client::{Client, ClientConfig};
 use conclave_load::Measurement;
 use conclave_pki::{
-    Authority, ClusterName, Kind, NodeName, PrincipalName, TlsFiles, TlsMaterial, new_authority,
-    write_private, write_public,
+    CertificateAuthority, ClusterName, IdentityKind, NodeName, PrincipalName, TlsFiles,
+    TlsMaterial, create_ca, write_private, write_public,
 };
 
 use super::args::BenchArgs;
@@ -56,7 +56,7 @@ pub(super) async fn measure(
         cert: keys.path().join("bench.pem"),
         key: keys.path().join("bench.key"),
     };
-    let tls = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?;
+    let tls = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?;
     let request =
         BenchRequest::new(Operation::Encrypt, "echo".to_owned(), args.plaintext(), Vec::new());
     let request = Arc::new(request);
@@ -77,9 +77,9 @@ pub(super) async fn measure(
 fn create_certificates(dir: &Path) -> Result<(), CliError> {
     let now = SystemTime::now();
     let cluster: ClusterName = "bench".parse()?;
-    let ca = new_authority(&cluster, 1, now)?;
+    let ca = create_ca(&cluster, 1, now)?;
     write_public(&dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
-    let authority = Authority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+    let authority = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
     let node: NodeName = "echo".parse()?;
     let client: PrincipalName = "bench".parse()?;
     let issued = [

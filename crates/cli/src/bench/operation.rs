@@ -9,7 +9,7 @@ use conclave_client::{Client, ClientError};
 use conclave_crypto::ec::Curve;
 use conclave_crypto::hmac::{MacAlgorithm, MacKey};
 use conclave_crypto::rsa::{Padding, Scheme, Size};
-use conclave_crypto::{Hash, SystemEntropy, ToSign, ecdsa, ed25519, ml_dsa, rsa};
+use conclave_crypto::{Hash, SigningInput, SystemEntropy, ecdsa, ed25519, ml_dsa, rsa};
 use conclave_load::LoadClient;
 use conclave_proto::v1;
 
@@ -81,7 +81,7 @@ impl Operation {
     /// signatures and MACs.
     pub(super) fn primitive_per_second(self, message: &[u8]) -> Result<Option<f64>, CliError> {
         let unusable = |_| CliError::Protocol("cannot generate a key for the comparison");
-        let input = ToSign::Message(message);
+        let input = SigningInput::Message(message);
         Ok(Some(match self {
             Self::SignP256 => {
                 let key = ecdsa::SigningKey::generate(Curve::P256).map_err(unusable)?;

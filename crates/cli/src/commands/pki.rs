@@ -7,8 +7,8 @@ use std::{
 
 use clap::{Args, Subcommand, ValueEnum};
 use conclave_pki::{
-    Authority, CertificateRequest, CertificateSummary, ClusterName, DAYS_MAX, PrincipalName,
-    PrivateKeyPem, bundle_authorities, inspect, new_authority, new_request, write_private,
+    CertificateAuthority, CertificateRequest, CertificateSummary, ClusterName, DAYS_MAX,
+    PrincipalName, PrivateKeyPem, bundle_cas, create_ca, create_request, inspect, write_private,
     write_public,
 };
 use serde_json::{Value, json};
@@ -112,7 +112,7 @@ pub(crate) fn run(app: &App, command: PkiCommand) -> Result<(), CliError> {
 }
 
 fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
-    let issued = new_authority(&args.cluster, args.days, SystemTime::now())?;
+    let issued = create_ca(&args.cluster, args.days, SystemTime::now())?;
     files::create_private_dir(&args.dir)?;
     let cert = args.dir.join(CA_CERT);
     let key = args.dir.join(CA_KEY);
@@ -139,7 +139,7 @@ fn init(app: &App, args: &InitArgs) -> Result<(), CliError> {
 fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
     // A valid client or node name is also a safe file name.
     let _: PrincipalName = name.parse()?;
-    let requested = new_request()?;
+    let requested = create_request()?;
     let (csr, key) = (dir.join(format!("{name}.csr")), dir.join(format!("{name}.key")));
     write_pair(&requested.request_pem, &requested.key_pem, &csr, &key)?;
     app.show(&json!({ "request": csr, "key": key }), |out| {
@@ -155,7 +155,7 @@ fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
 fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
     let ca_cert = read(&args.dir.join(CA_CERT))?;
     let ca_key = read(&args.dir.join(CA_KEY))?;
-    let authority = Authority::load(text(&ca_cert)?, text(&ca_key)?)?;
+    let authority = CertificateAuthority::load(text(&ca_cert)?, text(&ca_key)?)?;
     let now = SystemTime::now();
     let request = match &args.request {
         Some(file) => Some(CertificateRequest::from_pem(text(&read(file)?)?)?),
@@ -208,7 +208,7 @@ fn bundle(app: &App, args: &BundleArgs) -> Result<(), CliError> {
     for file in &args.files {
         pems.push(text(&read(file)?)?.to_owned());
     }
-    let bundle = bundle_authorities(&pems)?;
+    let bundle = bundle_cas(&pems)?;
     files::write_output(Some(&args.out), bundle.as_bytes(), files::PUBLIC)?;
     let summaries = describe(&bundle, &args.out)?;
     let json = json!({ "ca_cert": args.out, "certificates": summaries.iter().map(summary_json).collect::<Vec<_>>() });

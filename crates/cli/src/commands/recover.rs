@@ -8,7 +8,7 @@ use std::{
 };
 
 use clap::{Args, Subcommand};
-use conclave_server::recovery::{self, From, Statement};
+use conclave_server::recovery::{self, RecoveryInput, SourceSummary};
 use serde_json::{Value, json};
 
 use crate::{
@@ -68,20 +68,20 @@ pub(crate) async fn run(app: &App, command: RecoverCommand) -> Result<(), CliErr
 }
 
 impl SourceArgs {
-    fn source(&self) -> Result<From, CliError> {
+    fn source(&self) -> Result<RecoveryInput, CliError> {
         match (&self.data_dir, &self.snapshot) {
-            (Some(dir), _) => Ok(From::DataDir(dir.clone())),
+            (Some(dir), _) => Ok(RecoveryInput::DataDir(dir.clone())),
             (None, Some(file)) => {
                 let audit = self.audit_dir.clone();
-                let audit = audit.unwrap_or_else(|| recovery::audit_beside(file));
-                Ok(From::Snapshot { file: file.clone(), audit })
+                let audit = audit.unwrap_or_else(|| recovery::default_audit_dir(file));
+                Ok(RecoveryInput::Snapshot { file: file.clone(), audit })
             }
             (None, None) => Err(CliError::Usage("give --data-dir or --snapshot".to_owned())),
         }
     }
 }
 
-async fn inspect(app: &App, source: &From) -> Result<Statement, CliError> {
+async fn inspect(app: &App, source: &RecoveryInput) -> Result<SourceSummary, CliError> {
     let summary = app.wait("reading", recovery::inspect(source)).await;
     summary.map_err(|error| CliError::NotDone(error.to_string()))
 }
@@ -135,8 +135,8 @@ fn confirm(domain: &str) -> Result<(), CliError> {
     }
 }
 
-fn to_text(summary: &Statement) -> String {
-    let Statement { last_index, last_term, committed_index, .. } = summary;
+fn to_text(summary: &SourceSummary) -> String {
+    let SourceSummary { last_index, last_term, committed_index, .. } = summary;
     let operators = format!(
         "{} of {}, generation {}",
         summary.operator_threshold, summary.operator_shares, summary.operator_generation
@@ -155,7 +155,7 @@ fn to_text(summary: &Statement) -> String {
         ("share epoch", summary.share_epoch.to_string()),
         ("operator shares needed", operators),
     ]);
-    let uncertain = match summary.uncertain() {
+    let uncertain = match summary.uncertain_entries() {
         0 => String::new(),
         count => format!(
             "- The last {count} log entries are kept, although this disk does not show whether they \
@@ -178,7 +178,7 @@ fn to_text(summary: &Statement) -> String {
     )
 }
 
-fn to_json(summary: &Statement) -> Value {
+fn to_json(summary: &SourceSummary) -> Value {
     json!({
         "domain": summary.domain,
         "audit_origin": summary.origin,
@@ -188,7 +188,7 @@ fn to_json(summary: &Statement) -> Value {
         "last_index": summary.last_index,
         "last_term": summary.last_term,
         "committed_index": summary.committed_index,
-        "uncertain_entries": summary.uncertain(),
+        "uncertain_entries": summary.uncertain_entries(),
         "snapshot_index": summary.snapshot_index,
         "time_ms": summary.time_ms,
         "time": utc(summary.time_ms),

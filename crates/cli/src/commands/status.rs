@@ -200,7 +200,7 @@ fn domain_key(status: &StatusResponse) -> String {
         return format!("{domain_key}{since}");
     }
     let older: Vec<String> = older_domain_keys.iter().map(u32::to_string).collect();
-    let left = match status.records_to_reseal {
+    let left = match status.records_to_reencrypt {
         None => "being counted".to_owned(),
         Some(left) => format!("{left} records to re-encrypt"),
     };
@@ -258,7 +258,7 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "raft_id": node.raft_id,
         "state": node.state,
         "seal": node.seal,
-        "token": Some(&node.token).filter(|token| !token.is_empty()),
+        "token": Some(&node.hsm_status).filter(|token| !token.is_empty()),
         "applied_index": node.applied_index,
         "audit_size": node.audit_size,
         "audit_head": node.audit_head,
@@ -276,7 +276,7 @@ pub(crate) fn node_json(node: &NodeStatus) -> Value {
         "checkpoint_index": node.checkpoint_index,
         "state_digest": node.state_digest,
         "certificate_not_after": expiry(node.certificate_not_after),
-        "authority_not_after": expiry(node.authority_not_after),
+        "ca_not_after": expiry(node.ca_not_after),
     })
 }
 
@@ -302,7 +302,7 @@ fn to_json(status: &StatusResponse) -> Value {
         "domain_key": status.domain_key,
         "domain_key_since": utc(status.domain_key_since_ms),
         "older_domain_keys": status.older_domain_keys,
-        "records_to_reseal": status.records_to_reseal,
+        "records_to_reencrypt": status.records_to_reencrypt,
         "feature_level": status.feature_level,
         "audit_verifier_key": status.audit_verifier_key,
         "nodes": status.nodes.iter().map(node_json).collect::<Vec<_>>(),

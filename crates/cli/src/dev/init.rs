@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
 
 use conclave_client::{Client, ClientConfig, Endpoint};
-use conclave_pki::{Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1;
 use zeroize::Zeroizing;
 
@@ -89,7 +89,7 @@ fn client(layout: &Layout, name: &str) -> Result<Client, CliError> {
         .iter()
         .map(|node| format!("https://{}", node.api).parse())
         .collect::<Result<Vec<Endpoint>, _>>()?;
-    let tls = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now())?;
+    let tls = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?;
     Ok(Client::new(ClientConfig {
         endpoints,
         domain: None,

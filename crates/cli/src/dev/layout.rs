@@ -7,7 +7,8 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use conclave_pki::{
-    Authority, ClusterName, NodeName, PrincipalName, new_authority, write_private, write_public,
+    CertificateAuthority, ClusterName, NodeName, PrincipalName, create_ca, write_private,
+    write_public,
 };
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -89,10 +90,10 @@ impl Layout {
 
         let now = SystemTime::now();
         let cluster: ClusterName = CLUSTER.parse()?;
-        let ca = new_authority(&cluster, DAYS, now)?;
+        let ca = create_ca(&cluster, DAYS, now)?;
         write_public(&pki.join("ca.pem"), ca.certificate_pem.as_bytes())?;
         write_private(&pki.join("ca.key"), ca.key_pem.expose().as_bytes())?;
-        let authority = Authority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let authority = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
         for name in ROLES.iter().chain([&DEV_PRINCIPAL]) {
             let client: PrincipalName = name.parse()?;
             let issued = authority.issue_client(&client, DAYS, now)?;

@@ -3,7 +3,7 @@
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use crate::common::{Answer, Cluster};
+use crate::common::{Cluster, ScriptedResponse};
 use conclave_client::{ClientError, Endpoint, PLAINTEXT_BYTES_MAX};
 use conclave_proto::v1::{
     DescribeKeyRequest, DescribeKeyResponse, EnableKeyRequest, EnableKeyResponse, EncryptRequest,
@@ -14,12 +14,12 @@ fn enable() -> EnableKeyRequest {
     EnableKeyRequest { key_id: "alias/a".to_owned() }
 }
 
-fn enabled() -> Answer {
-    Answer::of(&EnableKeyResponse::default())
+fn enabled() -> ScriptedResponse {
+    ScriptedResponse::of(&EnableKeyResponse::default())
 }
 
-fn sealed() -> Answer {
-    Answer::Error(Code::Unavailable, "KMSInternalException", "")
+fn sealed() -> ScriptedResponse {
+    ScriptedResponse::Error(Code::Unavailable, "KMSInternalException", "")
 }
 
 #[tokio::test]
@@ -68,7 +68,7 @@ async fn a_sealed_node_is_passed_over_and_the_good_one_remembered() {
 #[tokio::test]
 async fn a_refusal_is_final() {
     let cluster = Cluster::new("c1");
-    let refused = || Answer::Error(Code::NotFound, "NotFoundException", "eu:9:0");
+    let refused = || ScriptedResponse::Error(Code::NotFound, "NotFoundException", "eu:9:0");
     let (endpoint, received) = cluster.node(move |_| refused()).await;
     let error = cluster.client(&[&endpoint], 5_000).enable_key(enable()).await.unwrap_err();
     let ClientError::Refused(refusal) = error else { panic!("{error}") };
@@ -80,7 +80,7 @@ async fn a_refusal_is_final() {
 #[tokio::test]
 async fn a_timeout_is_an_unknown_outcome_for_a_write_but_not_for_a_read() {
     let cluster = Cluster::new("c1");
-    let (endpoint, _) = cluster.node(|_| Answer::Silence).await;
+    let (endpoint, _) = cluster.node(|_| ScriptedResponse::Silence).await;
     let client = cluster.client(&[&endpoint], 300);
     let error = client.enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
@@ -91,7 +91,7 @@ async fn a_timeout_is_an_unknown_outcome_for_a_write_but_not_for_a_read() {
 #[tokio::test]
 async fn a_node_that_hangs_leaves_time_for_the_others() {
     let cluster = Cluster::new("c1");
-    let (hanging, _) = cluster.node(|_| Answer::Silence).await;
+    let (hanging, _) = cluster.node(|_| ScriptedResponse::Silence).await;
     let (good, received) = cluster.node(|_| enabled()).await;
     let client = cluster.client(&[&hanging, &good], 5_000);
     assert_eq!(client.enable_key(enable()).await.unwrap().endpoint, good);
@@ -101,7 +101,7 @@ async fn a_node_that_hangs_leaves_time_for_the_others() {
 #[tokio::test]
 async fn a_slow_procedure_does_not_start_again_at_another_node() {
     let cluster = Cluster::new("c1");
-    let (slow, _) = cluster.node(|_| Answer::Silence).await;
+    let (slow, _) = cluster.node(|_| ScriptedResponse::Silence).await;
     let (other, received) = cluster.node(|_| sealed()).await;
     cluster.client(&[&slow, &other], 2_000).rotate_root(Default::default()).await.unwrap_err();
     assert!(received.lock().unwrap().is_empty());
@@ -135,8 +135,8 @@ async fn the_next_node_is_asked_while_unresponsive_nodes_are_still_awaited() {
 async fn a_throttled_retry_does_not_hide_an_unknown_outcome() {
     let cluster = Cluster::new("c1");
     let answer = |number| match number {
-        0 => Answer::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
-        1 => Answer::Error(Code::ResourceExhausted, "ThrottlingException", ""),
+        0 => ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
+        1 => ScriptedResponse::Error(Code::ResourceExhausted, "ThrottlingException", ""),
         _ => enabled(),
     };
     let (endpoint, _) = cluster.node(answer).await;
@@ -146,7 +146,7 @@ async fn a_throttled_retry_does_not_hide_an_unknown_outcome() {
 #[tokio::test]
 async fn an_outcome_stays_unknown_when_later_attempts_fail() {
     let cluster = Cluster::new("c1");
-    let unknown = || Answer::Error(Code::DeadlineExceeded, "OutcomeUnknownException", "");
+    let unknown = || ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", "");
     let (endpoint, _) = cluster.node(move |n| if n == 0 { unknown() } else { sealed() }).await;
     let error = cluster.client(&[&endpoint], 400).enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
@@ -184,7 +184,8 @@ async fn pinned_calls_are_one_attempt() {
 #[tokio::test]
 async fn a_rejected_certificate_is_not_retried() {
     let (ours, theirs) = (Cluster::new("c1"), Cluster::new("c2"));
-    let (endpoint, received) = theirs.node(|_| Answer::of(&DescribeKeyResponse::default())).await;
+    let (endpoint, received) =
+        theirs.node(|_| ScriptedResponse::of(&DescribeKeyResponse::default())).await;
     let started = Instant::now();
     let error = ours.client(&[&endpoint], 20_000).enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");

@@ -17,7 +17,7 @@ use super::der;
 use crate::ec::Curve;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::Secret;
-use crate::signature::{SignError, ToSign, VerifyError, import_digest};
+use crate::signature::{SignError, SigningInput, VerifyError, import_digest};
 
 /// An ECDSA private key. The key material is held and wiped by aws-lc. Parsing is slow, so reuse
 /// the key.
@@ -79,10 +79,10 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if a digest has the wrong length for the curve's hash function.
-    pub fn sign(&self, input: ToSign<'_>) -> Result<Vec<u8>, SignError> {
+    pub fn sign(&self, input: SigningInput<'_>) -> Result<Vec<u8>, SignError> {
         let signature = match input {
-            ToSign::Message(message) => self.pair.sign(&SystemRandom::new(), message),
-            ToSign::Digest(bytes) => {
+            SigningInput::Message(message) => self.pair.sign(&SystemRandom::new(), message),
+            SigningInput::Digest(bytes) => {
                 self.pair.sign_digest(&import_digest(self.curve.hash(), bytes)?)
             }
         };
@@ -99,7 +99,7 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let input = ToSign::Message(PAIRWISE_TEST_MESSAGE);
+        let input = SigningInput::Message(PAIRWISE_TEST_MESSAGE);
         let signature = self.sign(input).map_err(|_| KeyError::Inconsistent)?;
         self.public.verify(input, &signature).map_err(|_| KeyError::Inconsistent)
     }
@@ -146,10 +146,10 @@ impl VerifyingKey {
     /// # Errors
     /// [`VerifyError::Digest`] if a digest has the wrong length for the curve's hash function;
     /// [`VerifyError::BadSignature`] if the signature does not match the key and the input.
-    pub fn verify(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
+    pub fn verify(&self, input: SigningInput<'_>, signature: &[u8]) -> Result<(), VerifyError> {
         let verified = match input {
-            ToSign::Message(message) => self.key.verify_sig(message, signature),
-            ToSign::Digest(bytes) => {
+            SigningInput::Message(message) => self.key.verify_sig(message, signature),
+            SigningInput::Digest(bytes) => {
                 self.key.verify_digest_sig(&import_digest(self.curve.hash(), bytes)?, signature)
             }
         };

@@ -15,7 +15,7 @@ use crate::digest::Hash;
 use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::{Key, Secret};
-use crate::signature::{DigestLengthError, SignError, ToSign, VerifyError};
+use crate::signature::{DigestLengthError, SignError, SigningInput, VerifyError};
 
 /// Length of a signature, in bytes.
 pub const SIGNATURE_LEN: usize = 64;
@@ -76,7 +76,10 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if a digest is not 64 bytes long.
-    pub fn sign_prehashed(&self, input: ToSign<'_>) -> Result<[u8; SIGNATURE_LEN], SignError> {
+    pub fn sign_prehashed(
+        &self,
+        input: SigningInput<'_>,
+    ) -> Result<[u8; SIGNATURE_LEN], SignError> {
         let public = self.verifying_key().0;
         let signature = aws_lc::ed25519ph_sign(self.seed.expose(), &public, &prehash(input)?);
         signature.ok_or(SignError::Failed)
@@ -165,7 +168,11 @@ impl VerifyingKey {
     /// # Errors
     /// [`VerifyError::Digest`] if a digest is not 64 bytes long; [`VerifyError::BadSignature`] if
     /// the signature does not match the key and the input.
-    pub fn verify_prehashed(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
+    pub fn verify_prehashed(
+        &self,
+        input: SigningInput<'_>,
+        signature: &[u8],
+    ) -> Result<(), VerifyError> {
         let digest = prehash(input)?;
         let signature = signature.try_into().map_err(|_| VerifyError::BadSignature)?;
         let is_valid = aws_lc::ed25519ph_verify(&self.0, &digest, signature);
@@ -182,10 +189,10 @@ impl fmt::Debug for VerifyingKey {
 }
 
 /// The SHA-512 digest that Ed25519ph signs in place of the message.
-fn prehash(input: ToSign<'_>) -> Result<[u8; 64], DigestLengthError> {
+fn prehash(input: SigningInput<'_>) -> Result<[u8; 64], DigestLengthError> {
     let digest = match input {
-        ToSign::Message(message) => Hash::Sha512.digest(message),
-        ToSign::Digest(bytes) => bytes.to_vec(),
+        SigningInput::Message(message) => Hash::Sha512.digest(message),
+        SigningInput::Digest(bytes) => bytes.to_vec(),
     };
     let found = digest.len();
     digest.try_into().map_err(|_| DigestLengthError { expected: 64, found })

@@ -18,7 +18,7 @@ use super::der::{self, AlgorithmId, OCTET_STRING, Reader, SEED, SEQUENCE};
 use crate::entropy_trait::Entropy;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::{Key, Secret};
-use crate::signature::{DigestLengthError, SignError, ToSign, VerifyError};
+use crate::signature::{DigestLengthError, SignError, SigningInput, VerifyError};
 
 /// A parameter set.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -147,16 +147,16 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if µ is not [`MU_LEN`] bytes long.
-    pub fn sign(&self, input: ToSign<'_>) -> Result<Vec<u8>, SignError> {
+    pub fn sign(&self, input: SigningInput<'_>) -> Result<Vec<u8>, SignError> {
         let len = self.parameters.signature_len();
         match input {
-            ToSign::Message(message) => {
+            SigningInput::Message(message) => {
                 let mut signature = vec![0; len];
                 let signed = self.pair.sign(message, &mut signature);
                 signed.map_err(|_| SignError::Failed)?;
                 Ok(signature)
             }
-            ToSign::Digest(bytes) => {
+            SigningInput::Digest(bytes) => {
                 let mu = mu(bytes)?;
                 let parse = || MuKey::private(self.parameters.nid(), self.seed.expose());
                 let key = self.mu.get_or_init(parse).as_ref().ok_or(SignError::Failed)?;
@@ -175,7 +175,7 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let input = ToSign::Message(PAIRWISE_TEST_MESSAGE);
+        let input = SigningInput::Message(PAIRWISE_TEST_MESSAGE);
         let signature = self.sign(input).map_err(|_| KeyError::Inconsistent)?;
         self.public.verify(input, &signature).map_err(|_| KeyError::Inconsistent)
     }
@@ -231,10 +231,10 @@ impl VerifyingKey {
     /// # Errors
     /// [`VerifyError::Digest`] if µ is not [`MU_LEN`] bytes long; [`VerifyError::BadSignature`] if
     /// the signature does not match the key and the input.
-    pub fn verify(&self, input: ToSign<'_>, signature: &[u8]) -> Result<(), VerifyError> {
+    pub fn verify(&self, input: SigningInput<'_>, signature: &[u8]) -> Result<(), VerifyError> {
         let is_valid = match input {
-            ToSign::Message(message) => self.key.verify_sig(message, signature).is_ok(),
-            ToSign::Digest(bytes) => {
+            SigningInput::Message(message) => self.key.verify_sig(message, signature).is_ok(),
+            SigningInput::Digest(bytes) => {
                 let mu = mu(bytes)?;
                 let parse = || MuKey::public(self.parameters.nid(), &self.raw);
                 let key = self.mu.get_or_init(parse).as_ref();

@@ -6,8 +6,7 @@ use crate::digest::Hash;
 
 /// The data that a signature covers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> ToSign SigningInput
-pub enum ToSign<'a> {
+pub enum SigningInput<'a> {
     /// A message, to be hashed by this crate.
     Message(&'a [u8]),
     /// A digest computed by the caller. The signer must trust the caller to have hashed a message.

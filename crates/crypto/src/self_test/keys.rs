@@ -10,11 +10,11 @@ use crate::ec::Curve;
 use crate::hmac::{MacAlgorithm, MacKey};
 use crate::rsa::{DecryptingKey, Oaep, Padding, Scheme, Size};
 use crate::secret::{Key, Secret};
-use crate::signature::ToSign;
+use crate::signature::SigningInput;
 use crate::{ecdh, ecdsa, key_wrap, ml_dsa, ml_kem, rsa};
 
 const MESSAGE: &[u8] = b"conclave self-test";
-const SIGNED: ToSign<'_> = ToSign::Message(MESSAGE);
+const SIGNED: SigningInput<'_> = SigningInput::Message(MESSAGE);
 
 /// RFC 4231, test case 2, with each hash function.
 pub(super) const MACS: [&[u8]; 4] = [
@@ -50,7 +50,7 @@ pub(super) fn rsa_signatures() -> Option<Vec<u8>> {
     key.public().verify(pkcs1, SIGNED, &deterministic).ok()?;
     for signature in [PSS_SIGNATURE, &salted] {
         key.public().verify(pss, SIGNED, signature).ok()?;
-        key.public().verify(pss, ToSign::Message(b"another"), signature).err()?;
+        key.public().verify(pss, SigningInput::Message(b"another"), signature).err()?;
     }
     Some(deterministic)
 }
@@ -85,7 +85,7 @@ pub(super) fn ecdsa_every_curve() -> Option<Vec<u8>> {
         let key = ecdsa::SigningKey::from_pkcs8(curve, key).ok()?;
         for signature in [known, &key.sign(SIGNED).ok()?] {
             key.public().verify(SIGNED, signature).ok()?;
-            key.public().verify(ToSign::Message(b"another"), signature).err()?;
+            key.public().verify(SigningInput::Message(b"another"), signature).err()?;
         }
     }
     Some(Vec::new())
@@ -127,10 +127,10 @@ pub(super) fn ml_dsa_every_set() -> Option<Vec<u8>> {
     let mut output = Vec::new();
     for parameters in ml_dsa::Parameters::ALL {
         let key = ml_dsa::SigningKey::from_seed(parameters, Key::from_slice(&seed).ok()?).ok()?;
-        for input in [SIGNED, ToSign::Digest(&mu)] {
+        for input in [SIGNED, SigningInput::Digest(&mu)] {
             let signature = key.sign(input).ok()?;
             key.public().verify(input, &signature).ok()?;
-            key.public().verify(ToSign::Message(b"another"), &signature).err()?;
+            key.public().verify(SigningInput::Message(b"another"), &signature).err()?;
         }
         if parameters == ml_dsa::Parameters::MlDsa44 {
             key.public().verify(SIGNED, ML_DSA_44_SIGNATURE).ok()?;

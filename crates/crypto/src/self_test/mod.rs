@@ -14,7 +14,7 @@ use crate::ed25519::SigningKey;
 use crate::entropy::Entropy;
 use crate::hpke::{HpkePrivateKey, hpke_open, hpke_seal};
 use crate::secret::{Key, Secret};
-use crate::signature::ToSign;
+use crate::signature::SigningInput;
 use crate::{aead, hkdf, hmac_sha256, sha256, sharing};
 
 /// An algorithm with a self-test.
@@ -86,8 +86,7 @@ pub struct KnownAnswer {
 impl KnownAnswer {
     /// Corrupts the expected output, to test the handling of a failed self-test.
     #[doc(hidden)]
-    //> spoilt corrupted
-    pub fn spoilt(mut self) -> Self {
+    pub fn corrupted(mut self) -> Self {
         self.expected.push(0);
         self
     }
@@ -192,11 +191,11 @@ const CIPHERTEXT: [u8; 28] = hex("ce546ef63c9cc60765923609b33a9a1974e96e52daf2fc
 
 fn xaes_round_trip() -> Option<Vec<u8>> {
     let key = Key::from_slice(&[1; 32]).ok()?;
-    let mut encrypted = aead::seal(&key, &mut FixedEntropy(NONCE), b"", PLAINTEXT);
-    let decrypted = aead::open(&key, b"", &encrypted).ok()?;
+    let mut encrypted = aead::encrypt(&key, &mut FixedEntropy(NONCE), b"", PLAINTEXT);
+    let decrypted = aead::decrypt(&key, b"", &encrypted).ok()?;
     let output = [&encrypted, decrypted.expose()].concat();
     *encrypted.last_mut()? ^= 1;
-    aead::open(&key, b"", &encrypted).is_err().then_some(output)
+    aead::decrypt(&key, b"", &encrypted).is_err().then_some(output)
 }
 
 /// RFC 8032, section 7.1, test 2.
@@ -223,9 +222,9 @@ fn ed25519_pure_and_prehashed() -> Option<Vec<u8>> {
     public.verify(&[0x73], &signature).err()?;
 
     let key = SigningKey::from_seed(&Key::from_slice(&PREHASHED_SEED).ok()?);
-    let prehashed = key.sign_prehashed(ToSign::Message(b"abc")).ok()?;
-    key.verifying_key().verify_prehashed(ToSign::Message(b"abc"), &prehashed).ok()?;
-    key.verifying_key().verify_prehashed(ToSign::Message(b"abd"), &prehashed).err()?;
+    let prehashed = key.sign_prehashed(SigningInput::Message(b"abc")).ok()?;
+    key.verifying_key().verify_prehashed(SigningInput::Message(b"abc"), &prehashed).ok()?;
+    key.verifying_key().verify_prehashed(SigningInput::Message(b"abd"), &prehashed).err()?;
     Some([&public.as_bytes()[..], &signature, &prehashed].concat())
 }
 

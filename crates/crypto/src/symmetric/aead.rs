@@ -22,8 +22,7 @@ pub const OVERHEAD: usize = NONCE_LEN + TAG_LEN;
 ///
 /// # Panics
 /// If the plaintext is longer than 64 GiB, far beyond every limit of the callers.
-//> seal encrypt
-pub fn seal(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
+pub fn encrypt(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) -> Vec<u8> {
     let mut nonce = [0; NONCE_LEN];
     entropy.fill(&mut nonce);
 
@@ -41,8 +40,7 @@ pub fn seal(key: &Key, entropy: &mut dyn Entropy, aad: &[u8], plaintext: &[u8]) 
 ///
 /// # Errors
 /// [`AeadError`]. A wrong key, wrong associated data and a modified message are indistinguishable.
-//> open decrypt
-pub fn open(key: &Key, aad: &[u8], encrypted: &[u8]) -> Result<Secret, AeadError> {
+pub fn decrypt(key: &Key, aad: &[u8], encrypted: &[u8]) -> Result<Secret, AeadError> {
     let too_short = AeadError::TooShort { found: encrypted.len() };
     let (nonce, rest) = encrypted.split_first_chunk::<NONCE_LEN>().ok_or(too_short)?;
     let (ciphertext, tag) = rest.split_last_chunk::<TAG_LEN>().ok_or(too_short)?;

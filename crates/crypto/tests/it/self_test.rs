@@ -13,7 +13,7 @@ fn every_algorithm_gives_its_known_answer() {
 fn a_wrong_answer_names_its_algorithm_alone() {
     for wrong in 0..known_answers().len() {
         let mut answers = known_answers();
-        let corrupted = answers.remove(wrong).spoilt();
+        let corrupted = answers.remove(wrong).corrupted();
         let algorithm = corrupted.algorithm;
         answers.insert(wrong, corrupted);
         let failed = check(&answers).unwrap_err();
@@ -24,7 +24,7 @@ fn a_wrong_answer_names_its_algorithm_alone() {
 
 #[test]
 fn every_failure_is_named() {
-    let answers: Vec<_> = known_answers().into_iter().map(|answer| answer.spoilt()).collect();
+    let answers: Vec<_> = known_answers().into_iter().map(|answer| answer.corrupted()).collect();
     let failed = check(&answers).unwrap_err();
     assert_eq!(failed.failed.len(), answers.len());
     assert!(failed.to_string().contains("SHA-256, HMAC-SHA256, "), "{failed}");

@@ -1,7 +1,7 @@
 //! Targets for files: snapshots, audit segments and the data directory.
 
 use conclave_audit::segment::{Header, Reader, encode_frame, encode_header};
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use conclave_proto::seal;
 use conclave_proto::store::{Checkpoint, Command, SnapshotItem, command::Op};
 use conclave_store::{MemoryStore, Restorer, State, View};
@@ -154,7 +154,10 @@ fn audit_segment(input: &[u8]) -> bool {
         match reader.next_frame() {
             Ok(Some(frame)) => {
                 let end = frame.end as usize;
-                assert!(encode_frame(&frame.step) == file[at..end], "the frame is not canonical");
+                assert!(
+                    encode_frame(&frame.chain_entry) == file[at..end],
+                    "the frame is not canonical"
+                );
                 at = end;
             }
             Ok(None) => {
@@ -176,7 +179,7 @@ fn as_segment(bytes: &[u8]) -> Vec<u8> {
     let header = Header { number: number(0), first_index: number(8), domain: DOMAIN.0 };
     let mut file = encode_header(&header).to_vec();
     for payload in payloads(bytes.get(16..).unwrap_or_default()) {
-        match decode_message::<Step>(payload) {
+        match decode_message::<ChainEntry>(payload) {
             Some(chain_entry)
                 if chain_entry.encoded_len() <= conclave_audit::segment::MAX_PAYLOAD =>
             {
@@ -189,7 +192,7 @@ fn as_segment(bytes: &[u8]) -> Vec<u8> {
 }
 
 fn audit_segments() -> Vec<Vec<u8>> {
-    let chain_entries = FIXTURE.store.steps();
+    let chain_entries = FIXTURE.store.chain_entries();
     let header = Header { number: 1, first_index: 0, domain: DOMAIN.0 };
     let frames: Vec<u8> = chain_entries.iter().flat_map(encode_frame).collect();
     let encoded: Vec<Vec<u8>> = chain_entries.iter().map(Message::encode_to_vec).collect();
@@ -212,8 +215,8 @@ fn data_directory(input: &[u8]) -> bool {
     for (path, bytes) in paths.iter().zip(&files) {
         std::fs::write(path, bytes).expect("a file can be written");
     }
-    let first = conclave_server::fuzzing::folder(dir.path());
-    assert_eq!(first, conclave_server::fuzzing::folder(dir.path()), "a second start differs");
+    let first = conclave_server::fuzzing::data_dir(dir.path());
+    assert_eq!(first, conclave_server::fuzzing::data_dir(dir.path()), "a second start differs");
     first
 }
 

@@ -1,8 +1,8 @@
 //! Targets for the inputs of auditors: exports, checkpoints and entries.
 
-use conclave_audit::export::{Header, Line, Step};
+use conclave_audit::export::{DecryptedEntry, Header, Line};
 use conclave_audit::{
-    Checkpoint, Expectation, Head, Origin, StepData, Verifier, VerifierKey, commitment,
+    ChainFields, Checkpoint, Expectation, Head, Origin, Verifier, VerifierKey, commitment,
     decode_entry, encode_entry, new_entry,
 };
 use conclave_crypto::{Key, SigningKey};
@@ -67,19 +67,19 @@ fn build_export() -> Vec<u8> {
     let mut export = Line::Header(header).encode();
     for index in 0..3 {
         let (entry, salt) = (audit_entry(), [index as u8; 32]);
-        let data = StepData {
+        let data = ChainFields {
             time_ms: NOW_MS + index,
-            writer: 1,
+            session: 1,
             sequence: index + 1,
             log_index: index + 2,
             position: 0,
             key: 1,
             commitment: commitment(&salt, &encode_entry(&entry)),
-            sealed_sha256: [4; 32],
+            ciphertext_sha256: [4; 32],
         };
         let hash = head.append(&data);
-        let chain_entry = Step { index, data, entry, salt, hash };
-        export.extend(Line::Step(Box::new(chain_entry)).encode());
+        let chain_entry = DecryptedEntry { index, data, entry, salt, hash };
+        export.extend(Line::Entry(Box::new(chain_entry)).encode());
     }
     let origin: Origin = ORIGIN.parse().expect("an origin");
     let note = Checkpoint::of(origin, &head, NOW_MS).sign(&signing_key());
@@ -150,9 +150,9 @@ fn audit_entries(input: &[u8]) -> bool {
             true
         }
         _ => {
-            let Some(sent) = decode_message::<v1::ExportedStep>(bytes) else { return false };
-            let Ok(chain_entry) = Step::try_from(&sent) else { return false };
-            let line = Line::Step(Box::new(chain_entry)).encode();
+            let Some(sent) = decode_message::<v1::ExportedEntry>(bytes) else { return false };
+            let Ok(chain_entry) = DecryptedEntry::try_from(&sent) else { return false };
+            let line = Line::Entry(Box::new(chain_entry)).encode();
             assert!(Line::parse(&line).is_ok(), "an accepted entry cannot be exported");
             true
         }
@@ -162,16 +162,16 @@ fn audit_entries(input: &[u8]) -> bool {
 fn valid_entries() -> Vec<Vec<u8>> {
     use prost::Message as _;
     let entry = encode_entry(&audit_entry());
-    let chain_entry = v1::ExportedStep {
+    let chain_entry = v1::ExportedEntry {
         index: 3,
         time_ms: NOW_MS,
-        writer: 1,
+        session: 1,
         sequence: 2,
         log_index: 3,
         key: 1,
         salt: vec![1; 32],
         entry: entry.clone(),
-        sealed_sha256: vec![2; 32],
+        ciphertext_sha256: vec![2; 32],
         hash: vec![3; 32],
         ..Default::default()
     };

@@ -1,6 +1,6 @@
 //! The target for key policies.
 
-use conclave_policy::{Policy, Question};
+use conclave_policy::{AccessRequest, Policy};
 
 use crate::Target;
 use crate::fixture::ACCOUNT;
@@ -33,8 +33,8 @@ fn key_policy(input: &[u8]) -> bool {
             let _ = policy.check_account(ACCOUNT);
             let (principal, action) = ("ada", "kms:PutKeyPolicy");
             let resource = "arn:aws:kms:eu:000000000001:key/12345678-1234-4234-9234-123456789012";
-            let request = Question { account: ACCOUNT, principal, action, resource };
-            let _ = policy.allows_surely(&request);
+            let request = AccessRequest { account: ACCOUNT, principal, action, resource };
+            let _ = policy.allows_unconditionally(&request);
             true
         }
         Err(error) => {

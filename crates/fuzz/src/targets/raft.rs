@@ -6,7 +6,7 @@ use bytes::Bytes;
 use conclave_proto::{raft, store};
 use conclave_replica::codec;
 use conclave_store::{
-    BatchBuilder, Family, Kind, MemoryStore, Outcome, RecordId, Touch, TxnBody, TxnId, Write,
+    BatchBuilder, ChildSet, Kind, MemoryStore, Outcome, RecordId, RecordUse, TxnBody, TxnId, Write,
     check_command, member_change,
 };
 use prost::Message;
@@ -46,26 +46,26 @@ fn store_command(input: &[u8]) -> bool {
 
 pub(super) fn batch() -> store::Command {
     let (key, grant) = (RecordId::new(Kind::Key, [3; 16]), RecordId::new(Kind::Grant, [4; 16]));
-    let grants = Family::new(key, Kind::Grant);
-    let encrypted = FIXTURE.init.keyring.seal_entry(&audit_entry(), &mut entropy());
+    let grants = ChildSet::new(key, Kind::Grant);
+    let encrypted = FIXTURE.init.keyring.encrypt_entry(&audit_entry(), &mut entropy());
     let mut batch = BatchBuilder::new();
     // Creates, updates and deletes a grant, under guards of all three types.
     for sequence in 1..=3 {
         let body = TxnBody {
             guards: BTreeMap::from([(RecordId::singleton(Kind::Members), None)]),
-            scans: BTreeMap::from([(Family::new(key, Kind::Due), None)]),
-            fewer: BTreeMap::from([(grants, 2)]),
+            unchanged_sets: BTreeMap::from([(ChildSet::new(key, Kind::ScheduledAction), None)]),
+            quotas: BTreeMap::from([(grants, 2)]),
             writes: vec![match sequence {
                 1 => Write::put(grant, vec![1; 80]).under(key),
                 2 => Write::put(grant, vec![2; 80]),
                 _ => Write::delete(grant),
             }],
-            touches: vec![Touch { record: grant, operation: 7 }],
-            token: Some([sequence as u8; 32]),
-            answer: vec![2; 60],
+            uses: vec![RecordUse { record: grant, operation: 7 }],
+            idempotency_key: Some([sequence as u8; 32]),
+            response: vec![2; 60],
             ..TxnBody::new(NOW_MS, encrypted.clone())
         };
-        let _ = batch.push(TxnId { writer: 1, sequence }, &body);
+        let _ = batch.push(TxnId { session: 1, sequence }, &body);
     }
     command(store::command::Op::Batch(batch.finish(1, [0; 32])))
 }
@@ -76,13 +76,13 @@ fn command(op: store::command::Op) -> store::Command {
 
 fn store_commands() -> Vec<Vec<u8>> {
     use store::command::Op;
-    let encrypted = FIXTURE.init.keyring.seal_entry(&audit_entry(), &mut entropy());
+    let encrypted = FIXTURE.init.keyring.encrypt_entry(&audit_entry(), &mut entropy());
     let records = FIXTURE.init.writes.iter().filter(|it| it.record.kind() == Kind::Members);
     let change = member_change(&records.cloned().collect::<Vec<_>>(), encrypted);
-    let register = store::RegisterWriter { raft_id: 2, nonce: vec![5; 16] };
+    let register = store::RegisterSession { raft_id: 2, nonce: vec![5; 16] };
     let mut commands = vec![
         batch(),
-        command(Op::RegisterWriter(register)),
+        command(Op::RegisterSession(register)),
         command(Op::Checkpoint(store::Checkpoint { raft_id: 1 })),
     ];
     commands.extend(change.ok().map(|change| command(Op::MemberChange(change))));

@@ -3,10 +3,10 @@
 use conclave_audit::decode_entry;
 use conclave_crypto::Key;
 use conclave_crypto::{Secret, aead};
-use conclave_kms::{Cache, Ctx, Request, decide_whole, replay};
-use conclave_proto::audit::SealedEntry;
+use conclave_kms::{Cache, Request, RequestContext, decide_blocking, replay};
+use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::{record, v1};
-use conclave_seal::delivery::open_delivery;
+use conclave_seal::delivery::decrypt_delivery;
 use conclave_seal::{
     DealtShare, Keyring, OperatorKeyRecord, Plan, ShareEpochs, StoredShare, WrappedShare,
 };
@@ -42,15 +42,15 @@ fn encrypted_record(input: &[u8]) -> bool {
     let keyring = &FIXTURE.init.keyring;
     let record = RecordId::new(Kind::Key, KEY_ID);
     match selector % 6 {
-        0 => keyring.open_record(&record, bytes).is_ok(),
-        1 => keyring.open_answer(&[1; 32], bytes).is_ok(),
+        0 => keyring.decrypt_record(&record, bytes).is_ok(),
+        1 => keyring.decrypt_idempotency_record(&[1; 32], bytes).is_ok(),
         2 => {
-            let Some(encrypted) = decode_message::<SealedEntry>(bytes) else { return false };
-            keyring.open_entry(&encrypted).is_ok()
+            let Some(encrypted) = decode_message::<EncryptedEntry>(bytes) else { return false };
+            keyring.decrypt_entry(&encrypted).is_ok()
         }
         3 => {
             let mut store = FIXTURE.store.clone();
-            let blob = keyring.seal_record(&record, bytes, &mut entropy());
+            let blob = keyring.encrypt_record(&record, bytes, &mut entropy());
             store.write(vec![Write::put(record, blob)]);
             let key = super::text::key_id(&KEY_ID);
             for request in [
@@ -71,7 +71,7 @@ fn encrypted_record(input: &[u8]) -> bool {
         4 => {
             let mut store = FIXTURE.store.clone();
             let principal = keyring.name_id(Kind::Principal, ACCOUNT, "eve");
-            let blob = keyring.seal_record(&principal, bytes, &mut entropy());
+            let blob = keyring.encrypt_record(&principal, bytes, &mut entropy());
             store.write(vec![Write::put(principal, blob)]);
             let random =
                 v1::GenerateRandomRequest { number_of_bytes: Some(16), ..Default::default() };
@@ -79,8 +79,9 @@ fn encrypted_record(input: &[u8]) -> bool {
         }
         _ => {
             let caller = caller("ada");
-            let token = keyring.token("ada", caller.request_id.as_str());
-            let Ok(response) = keyring.seal_answer(&token, bytes, &mut entropy()) else {
+            let token = keyring.idempotency_key("ada", caller.request_id.as_str());
+            let Ok(response) = keyring.encrypt_idempotency_record(&token, bytes, &mut entropy())
+            else {
                 return false;
             };
             let create = v1::CreateKeyRequest::default().try_into().expect("a request");
@@ -96,8 +97,8 @@ fn ctx<'a>(
     cache: &'a Cache,
     entropy: &'a mut dyn conclave_crypto::Entropy,
     caller: &'a conclave_kms::Caller,
-) -> Ctx<'a> {
-    Ctx {
+) -> RequestContext<'a> {
+    RequestContext {
         view,
         keyring: &FIXTURE.init.keyring,
         cache,
@@ -114,7 +115,7 @@ fn ctx<'a>(
 /// Decides a request and asserts that the txn commits. Returns whether the request succeeded.
 fn decide_and_commit(store: &MemoryStore, principal: &str, request: &Request) -> bool {
     let (cache, mut entropy, caller) = (Cache::new(), entropy(), caller(principal));
-    let plan = decide_whole(&mut ctx(store, &cache, &mut entropy, &caller), request);
+    let plan = decide_blocking(&mut ctx(store, &cache, &mut entropy, &caller), request);
     let Ok(plan) = plan else { return false };
     let outcome = store.clone().commit(plan.body, NOW_MS);
     assert!(matches!(outcome, conclave_store::Outcome::Committed(_)), "{outcome:?}");
@@ -148,15 +149,17 @@ fn encrypted_records() -> Vec<Vec<u8>> {
         roles: vec![record::Role::KeyUser.into()],
         created_ms: NOW_MS,
     };
-    let response = keyring.seal_answer(&[1; 32], b"answer", &mut entropy());
-    let entry = keyring.seal_entry(&audit_entry(), &mut entropy());
+    let response = keyring.encrypt_idempotency_record(&[1; 32], b"answer", &mut entropy());
+    let entry = keyring.encrypt_entry(&audit_entry(), &mut entropy());
     let create: Request = v1::CreateKeyRequest::default().try_into().expect("a request");
     let (cache, mut rng, requester) = (Cache::new(), entropy(), caller("ada"));
-    let plan = decide_whole(&mut ctx(&FIXTURE.store, &cache, &mut rng, &requester), &create);
-    let token = keyring.token("ada", requester.request_id.as_str());
-    let stored = plan.ok().and_then(|plan| keyring.open_answer(&token, &plan.body.answer).ok());
+    let plan = decide_blocking(&mut ctx(&FIXTURE.store, &cache, &mut rng, &requester), &create);
+    let token = keyring.idempotency_key("ada", requester.request_id.as_str());
+    let stored = plan
+        .ok()
+        .and_then(|plan| keyring.decrypt_idempotency_record(&token, &plan.body.response).ok());
     vec![
-        with_selector(0, &keyring.seal_record(&id, &key.encode_to_vec(), &mut entropy())),
+        with_selector(0, &keyring.encrypt_record(&id, &key.encode_to_vec(), &mut entropy())),
         with_selector(1, &response.unwrap_or_default()),
         with_selector(2, &entry.encode_to_vec()),
         with_selector(3, &key.encode_to_vec()),
@@ -168,7 +171,7 @@ fn encrypted_records() -> Vec<Vec<u8>> {
 /// Parses public records, and shares as stored on disk or sent to members.
 fn public_record(input: &[u8]) -> bool {
     let (selector, bytes) = split_selector(input);
-    let _ = aead::open(&conclave_crypto::Key::generate(&mut entropy()), b"", bytes);
+    let _ = aead::decrypt(&conclave_crypto::Key::generate(&mut entropy()), b"", bytes);
     match selector % 7 {
         0 => {
             let Ok(epochs) = ShareEpochs::parse(bytes) else { return false };
@@ -189,8 +192,8 @@ fn public_record(input: &[u8]) -> bool {
         4 => {
             let Ok(entry) = decode_entry(bytes) else { return false };
             let keyring = &FIXTURE.init.keyring;
-            let encrypted = keyring.seal_entry(&entry, &mut entropy());
-            assert_eq!(keyring.open_entry(&encrypted).map(|opened| opened.entry), Ok(entry));
+            let encrypted = keyring.encrypt_entry(&entry, &mut entropy());
+            assert_eq!(keyring.decrypt_entry(&encrypted).map(|opened| opened.entry), Ok(entry));
             true
         }
         // Opens a keyring after replacing a record that the keyring depends on.
@@ -212,7 +215,7 @@ fn delivered() -> Vec<u8> {
 }
 
 fn opened_delivery(bytes: &[u8]) -> Option<DealtShare> {
-    open_delivery(&enrolment(ME.0), DOMAIN, &FIXTURE.init.plan(), ME, bytes).ok()
+    decrypt_delivery(&enrolment(ME.0), DOMAIN, &FIXTURE.init.plan(), ME, bytes).ok()
 }
 
 /// The share of the fixture's first node, as stored on disk.
@@ -224,7 +227,7 @@ pub(super) fn stored_share() -> Option<StoredShare> {
 pub(super) fn stored(own: &DealtShare, plan: Plan) -> Option<StoredShare> {
     let (number, share, entropy) = (plan.dealing.number, ("n1", &own.share), &mut entropy());
     let wrapped =
-        WrappedShare::by_operators(&plan.operator, DOMAIN, number, share, entropy).ok()?;
+        WrappedShare::wrap_for_operators(&plan.operator, DOMAIN, number, share, entropy).ok()?;
     let disk_key = Key::generate(entropy);
     Some(StoredShare::new((wrapped, own), plan, ME, &disk_key, entropy))
 }

@@ -4,8 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use conclave_crypto::{Key, Secret, sha256};
 use conclave_kms::KeyId;
-use conclave_kms::ciphertext::{Envelope, Header, seal};
-use conclave_kms::fields::EncryptionContext;
+use conclave_kms::ciphertext::{Envelope, Header, encrypt};
+use conclave_kms::params::EncryptionContext;
 use conclave_seal::operator_share::OperatorShare;
 
 use crate::Target;
@@ -72,16 +72,16 @@ fn context(pairs: &[(&str, &str)]) -> EncryptionContext {
 pub(super) fn ciphertext_of(pairs: &[(&str, &str)]) -> Vec<u8> {
     let header = Header { key: KeyId::new([0x42; 16]), version: 1 };
     let plaintext = Secret::copy_from(b"plaintext");
-    seal(header, &key(), &context(pairs), &plaintext, &mut entropy())
+    encrypt(header, &key(), &context(pairs), &plaintext, &mut entropy())
 }
 
 /// Only the unmodified ciphertext may decrypt.
 fn ciphertext(input: &[u8]) -> bool {
     let Some(envelope) = Envelope::parse(input) else { return false };
     let made = ciphertext_of(&[]);
-    let opened = envelope.open(&key(), &context(&[]));
+    let opened = envelope.decrypt(&key(), &context(&[]));
     assert_eq!(opened.is_some(), input == made, "another ciphertext opened");
-    assert!(envelope.open(&key(), &context(&[("a", "b")])).is_none());
+    assert!(envelope.decrypt(&key(), &context(&[("a", "b")])).is_none());
     true
 }
 

@@ -3,9 +3,9 @@
 use std::time::{Duration, SystemTime};
 
 use conclave_client::{Endpoint, RequestId, Revision};
-use conclave_kms::fields::PrincipalName;
+use conclave_kms::params::PrincipalName;
 use conclave_kms::{AliasName, KeyId, KeyRef};
-use conclave_pki::{ClusterName, Identity, Kind, NodeName, TlsMaterial, inspect};
+use conclave_pki::{ClusterName, Identity, IdentityKind, NodeName, TlsMaterial, inspect};
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
 
@@ -66,8 +66,8 @@ fn certificate(input: &[u8]) -> bool {
             }
             true
         }
-        2 => TlsMaterial::from_pem(CA, bytes, NODE_KEY, &[Kind::Node], now()).is_ok(),
-        _ => TlsMaterial::from_pem(bytes, NODE, NODE_KEY, &[Kind::Node], now()).is_ok(),
+        2 => TlsMaterial::from_pem(CA, bytes, NODE_KEY, &[IdentityKind::Node], now()).is_ok(),
+        _ => TlsMaterial::from_pem(bytes, NODE, NODE_KEY, &[IdentityKind::Node], now()).is_ok(),
     }
 }
 
@@ -113,7 +113,7 @@ fn names(input: &[u8]) -> bool {
         accepted = true;
     }
     if let Ok(id) = text.parse::<RequestId>() {
-        assert!(conclave_kms::fields::RequestId::parse(&id.to_string()).is_ok());
+        assert!(conclave_kms::params::RequestId::parse(&id.to_string()).is_ok());
         accepted = true;
     }
     if let Ok(alias) = AliasName::parse(text) {

@@ -2,16 +2,16 @@
 
 use std::sync::LazyLock;
 
-use conclave_audit::{Head, check_step};
+use conclave_audit::{Head, check_chain_entry};
 use conclave_crypto::{HpkePrivateKey, Key, SeededEntropy};
-use conclave_kms::fields::RequestId;
+use conclave_kms::params::RequestId;
 use conclave_kms::{Refusal, Request};
 use conclave_proto::{peer, raft, store, v1};
-use conclave_seal::delivery::open_request;
-use conclave_seal::exchange::{Giver, Parties, ask};
+use conclave_seal::delivery::decrypt_store_request;
+use conclave_seal::exchange::{Participants, ShareReleaser, request_share};
 use conclave_seal::start_code::{Method, SHARE_SEPARATOR, decrypt_request, encrypt_request};
 use conclave_seal::{NodeSeal, OperatorKeyRecord, OperatorShareText, OperatorSplit, RaftId};
-use conclave_store::{Family, Guarded, Kind, Outcome, RecordId, View, check_command};
+use conclave_store::{ChildSet, FailedGuard, Kind, Outcome, RecordId, View, check_command};
 use prost::Message;
 
 use super::records::{stored, stored_share};
@@ -230,14 +230,14 @@ fn cluster_request(input: &[u8]) -> bool {
             let record = FIXTURE.store.blob(&RecordId::singleton(Kind::OperatorKey));
             let record =
                 record.ok().flatten().and_then(|blob| OperatorKeyRecord::parse(&blob).ok());
-            seal.operator_key_changed(record.expect("the fixture has an operator key"));
+            seal.on_operator_key_changed(record.expect("the fixture has an operator key"));
             let Ok((shares, _)) = decrypt_request(Method::Unseal, &sent.encrypted, &START_KEY)
             else {
                 return false;
             };
             let shares =
                 std::str::from_utf8(shares.expose()).unwrap_or_default().split(SHARE_SEPARATOR);
-            shares.fold(false, |any, share| any | seal.operator_share(share, NOW_MS).is_ok())
+            shares.fold(false, |any, share| any | seal.unseal_with_share(share, NOW_MS).is_ok())
         }
         3 => {
             let Some(sent) = decode_message::<v1::ListAuditRequest>(bytes) else { return false };
@@ -306,7 +306,7 @@ fn peer_request(input: &[u8]) -> bool {
             use peer::propose_request::Op;
             let op = sent.op.map(|op| match op {
                 Op::Batch(batch) => store::command::Op::Batch(batch),
-                Op::RegisterWriter(register) => store::command::Op::RegisterWriter(register),
+                Op::RegisterSession(register) => store::command::Op::RegisterSession(register),
                 Op::Checkpoint(checkpoint) => store::command::Op::Checkpoint(checkpoint),
             });
             let feature_level = sent.feature_level;
@@ -320,7 +320,7 @@ fn peer_request(input: &[u8]) -> bool {
         }
         3 => {
             let Some(sent) = decode_message::<peer::StoreShareRequest>(bytes) else { return false };
-            let opened = open_request(&sent, &enrolment(ME.0), DOMAIN, ME);
+            let opened = decrypt_store_request(&sent, &enrolment(ME.0), DOMAIN, ME);
             let Ok((share, plan)) = opened else { return false };
             let Some(stored) = stored(&share, plan) else { return false };
             let mut seal = NodeSeal::new(DOMAIN, ME, "n1".to_owned(), []);
@@ -345,8 +345,8 @@ fn peer_request(input: &[u8]) -> bool {
     }
 }
 
-fn releaser() -> Giver {
-    Giver::new(DOMAIN, ME, Key::generate(&mut entropy()))
+fn releaser() -> ShareReleaser {
+    ShareReleaser::new(DOMAIN, ME, Key::generate(&mut entropy()))
 }
 
 fn peer_requests() -> Vec<Vec<u8>> {
@@ -358,7 +358,13 @@ fn peer_requests() -> Vec<Vec<u8>> {
         prev: log_id,
         entries: super::raft::entries().into_iter().map(Into::into).collect(),
         committed: log_id,
-        held: Some(raft::Held { term: 3, leader: 1, committed: true, index: 8, start: 5 }),
+        position: Some(raft::DiskPosition {
+            term: 3,
+            leader: 1,
+            committed: true,
+            index: 8,
+            boot_id: 5,
+        }),
     };
     let Some(store::command::Op::Batch(batch)) = super::raft::batch().op else { return Vec::new() };
     let propose = peer::ProposeRequest {
@@ -376,12 +382,12 @@ fn peer_requests() -> Vec<Vec<u8>> {
     };
     let delivery = init.deliveries.iter().find(|delivery| delivery.to == ME);
     let delivered = delivery.map(|delivery| delivery.to_request(&init.plan()));
-    let share = init.epoch.share_of(DOMAIN, &root(), RaftId(2));
+    let share = init.epoch.derive_share(DOMAIN, &root(), RaftId(2));
     let seal = NodeSeal::new(DOMAIN, ME, "n1".to_owned(), stored_share());
     let nonce = releaser().challenge(RaftId(2), &seal, NOW_MS).expect("a holder gets a nonce");
-    let participants = Parties { asker: RaftId(2), giver: ME };
+    let participants = Participants { requester: RaftId(2), releaser: ME };
     let request = share.ok().map(|share| {
-        ask(&share, DOMAIN, init.epoch.number, participants, &nonce, &mut entropy()).1
+        request_share(&share, DOMAIN, init.epoch.number, participants, &nonce, &mut entropy()).1
     });
     let start = raft::SnapshotStart {
         vote,
@@ -416,26 +422,26 @@ fn peer_response(input: &[u8]) -> bool {
             true
         }
         1 => {
-            let Some(sent) = decode_message::<peer::FetchStepsResponse>(bytes) else {
+            let Some(sent) = decode_message::<peer::FetchChainEntriesResponse>(bytes) else {
                 return false;
             };
             let mut head = Head::genesis(&DOMAIN.0);
-            for chain_entry in &sent.steps {
-                let checked = check_step(&head.hash, head.size, chain_entry);
-                assert_eq!(checked, head.follow(chain_entry));
+            for chain_entry in &sent.entries {
+                let checked = check_chain_entry(&head.hash, head.size, chain_entry);
+                assert_eq!(checked, head.verify_and_append(chain_entry));
             }
-            head.size == sent.steps.len() as u64
+            head.size == sent.entries.len() as u64
         }
         _ => {
             let Some(sent) = decode_message::<peer::ReleaseShareResponse>(bytes) else {
                 return false;
             };
-            let participants = Parties { asker: ME, giver: RaftId(2) };
+            let participants = Participants { requester: ME, releaser: RaftId(2) };
             let epoch = &FIXTURE.init.epoch;
-            let own = epoch.share_of(DOMAIN, &root(), ME);
+            let own = epoch.derive_share(DOMAIN, &root(), ME);
             let Ok(own) = own else { return false };
             let (request, _) =
-                ask(&own, DOMAIN, epoch.number, participants, &[0; 32], &mut entropy());
+                request_share(&own, DOMAIN, epoch.number, participants, &[0; 32], &mut entropy());
             assert!(request.receive(&sent, epoch).is_err(), "a forged response was accepted");
             true
         }
@@ -444,17 +450,20 @@ fn peer_response(input: &[u8]) -> bool {
 
 fn peer_responses() -> Vec<Vec<u8>> {
     let key = RecordId::new(Kind::Key, [3; 16]);
-    let set = Family::new(key, Kind::Grant);
+    let set = ChildSet::new(key, Kind::Grant);
     let conflict = |on| Outcome::Conflict { log_index: Default::default(), on };
     let outcomes = [
         Outcome::Committed(Default::default()),
         conflict(None),
-        conflict(Some(Guarded::Record(key))),
-        conflict(Some(Guarded::Scan(set))),
-        conflict(Some(Guarded::Fewer(set))),
-        Outcome::Known { revision: Default::default(), answer: [1; 40].as_slice().into() },
+        conflict(Some(FailedGuard::Record(key))),
+        conflict(Some(FailedGuard::SetUnchanged(set))),
+        conflict(Some(FailedGuard::CountBelow(set))),
+        Outcome::AlreadyApplied {
+            revision: Default::default(),
+            response: [1; 40].as_slice().into(),
+        },
     ];
-    let txn = conclave_store::TxnId { writer: 1, sequence: 2 };
+    let txn = conclave_store::TxnId { session: 1, sequence: 2 };
     let applied = peer::Applied {
         log_index: 4,
         time_ms: NOW_MS,
@@ -462,7 +471,8 @@ fn peer_responses() -> Vec<Vec<u8>> {
     };
     let proposed =
         peer::ProposeResponse { result: Some(peer::propose_response::Result::Applied(applied)) };
-    let chain_entries = peer::FetchStepsResponse { steps: FIXTURE.store.steps().to_vec() };
+    let chain_entries =
+        peer::FetchChainEntriesResponse { entries: FIXTURE.store.chain_entries().to_vec() };
     let key = HpkePrivateKey::generate(&mut entropy());
     let encrypted = conclave_crypto::hpke_seal(&key.public(), b"", b"", &[1; 32], &mut entropy());
     let response =

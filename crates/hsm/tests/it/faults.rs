@@ -180,11 +180,11 @@ fn a_call_that_hangs_holds_up_nobody() {
                 // After a lost session, the worker closes the session, finalizes the module and
                 // logs in again.
                 _ => {
-                    fixture.sandbox.tokens.take_out();
+                    fixture.sandbox.tokens.remove_tokens();
                     wait_status(&fixture.hsm, "the token to be missed", |s| {
                         s.state != HsmState::Ready
                     });
-                    fixture.sandbox.tokens.put_back();
+                    fixture.sandbox.tokens.restore_tokens();
                 }
             }
             let not_answering =

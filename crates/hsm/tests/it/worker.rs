@@ -42,11 +42,11 @@ fn a_stop_lets_go_of_the_module_and_the_next_start_takes_it() {
             sandbox.connector("n1").connect().unwrap();
         }
         // A disconnected worker stops too.
-        sandbox.tokens.take_out();
+        sandbox.tokens.remove_tokens();
         let hsm = RunningHsm::start(sandbox.settings("n1"), Timing::default());
         wait_status(&hsm, "the token to be missed", |s| matches!(s.state, HsmState::Waiting(_)));
         assert!(block_on(hsm.stop()));
-        sandbox.tokens.put_back();
+        sandbox.tokens.restore_tokens();
         sandbox.connector("n1").connect().unwrap();
     });
 }
@@ -59,16 +59,16 @@ fn a_token_taken_out_and_put_back_is_used_again() {
         let wrap = || hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrap()).unwrap();
         for _ in 0..2 {
-            sandbox.tokens.take_out();
+            sandbox.tokens.remove_tokens();
             let waiting = wait_status(&hsm, "the token's absence to be noticed", |status| {
                 matches!(status.state, HsmState::Waiting(HsmError::TokenAbsent { .. }))
             });
-            assert!(!waiting.state.needs_person());
+            assert!(!waiting.state.needs_operator());
             assert_eq!(waiting.token.unwrap().label, "n1", "the token last seen is still named");
             let error = block_on(wrap()).unwrap_err();
             assert!(matches!(error, HsmError::NotReady { .. }), "{error}");
             assert_eq!(error.remedy(), Remedy::RetryLater);
-            sandbox.tokens.put_back();
+            sandbox.tokens.restore_tokens();
             wait_status(&hsm, "the token to be used again", |s| s.state == HsmState::Ready);
             let unwrapped = hsm.unwrap(label.clone(), Vec::new(), wrapped.clone());
             assert_eq!(block_on(unwrapped).unwrap().expose(), b"share");
@@ -84,12 +84,12 @@ fn an_hsm_that_went_away_and_came_back_is_used_again() {
         let wrapped = hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrapped).unwrap();
         for _ in 0..2 {
-            sandbox.tokens.go_away();
+            sandbox.tokens.disconnect();
             let status = wait_status(&hsm, "the HSM to be missed", |status| {
                 matches!(status.state, HsmState::Waiting(_))
             });
-            assert!(!status.state.needs_person(), "{status}");
-            sandbox.tokens.come_back();
+            assert!(!status.state.needs_operator(), "{status}");
+            sandbox.tokens.reconnect();
             wait_status(&hsm, "the HSM to be used again", |s| s.state == HsmState::Ready);
             let unwrapped = hsm.unwrap(label.clone(), Vec::new(), wrapped.clone());
             assert_eq!(block_on(unwrapped).unwrap().expose(), b"share");
@@ -106,7 +106,7 @@ fn a_request_notices_the_token_s_absence_by_itself() {
         let label = label("conclave/d/n1/1");
         let wrap = || hsm.wrap(label.clone(), Vec::new(), Secret::copy_from(b"share"));
         let wrapped = block_on(wrap()).unwrap();
-        sandbox.tokens.take_out();
+        sandbox.tokens.remove_tokens();
         // The error must not be `KeyAbsent`, which tells the operator to replace the node. And
         // `wrap` must not generate a second key.
         let unwrapped = hsm.unwrap(label.clone(), Vec::new(), wrapped.clone());
@@ -114,7 +114,7 @@ fn a_request_notices_the_token_s_absence_by_itself() {
         assert_eq!(error.remedy(), Remedy::RetryLater, "{error}");
         let error = block_on(wrap()).unwrap_err();
         assert_eq!(error.remedy(), Remedy::RetryLater, "{error}");
-        sandbox.tokens.put_back();
+        sandbox.tokens.restore_tokens();
         wait_status(&hsm, "the token to be used again", |s| s.state == HsmState::Ready);
         let unwrapped = hsm.unwrap(label.clone(), Vec::new(), wrapped);
         assert_eq!(block_on(unwrapped).unwrap().expose(), b"share");
@@ -125,12 +125,12 @@ fn a_request_notices_the_token_s_absence_by_itself() {
 #[test]
 fn a_token_absent_at_the_start_is_waited_for() {
     isolated("worker::a_token_absent_at_the_start_is_waited_for", |sandbox| {
-        sandbox.tokens.take_out();
+        sandbox.tokens.remove_tokens();
         let hsm = RunningHsm::start(sandbox.settings("n1"), fast_timing());
         wait_status(&hsm, "the token to be missed", |status| {
-            matches!(status.state, HsmState::Waiting(_)) && !status.state.needs_person()
+            matches!(status.state, HsmState::Waiting(_)) && !status.state.needs_operator()
         });
-        sandbox.tokens.put_back();
+        sandbox.tokens.restore_tokens();
         wait_status(&hsm, "the token to be found", |status| status.state == HsmState::Ready);
     });
 }
@@ -140,7 +140,7 @@ fn a_corrected_pin_is_noticed_without_a_restart() {
     isolated("worker::a_corrected_pin_is_noticed_without_a_restart", |sandbox| {
         std::fs::write(sandbox.path("pin"), "wrong").unwrap();
         let hsm = RunningHsm::start(sandbox.faulty("n1"), fast_timing());
-        let status = wait_status(&hsm, "the PIN to be refused", |s| s.state.needs_person());
+        let status = wait_status(&hsm, "the PIN to be refused", |s| s.state.needs_operator());
         assert!(status.to_string().contains("refused the PIN"), "{status}");
         // Long enough for several more login attempts, if the worker made any.
         let calls = || sandbox.control.calls().len();

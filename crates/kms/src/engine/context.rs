@@ -10,8 +10,7 @@ use crate::model::key_ref::DomainInfo;
 use crate::params::RequestId;
 
 /// All inputs of a decision except the request.
-//> Ctx RequestContext
-pub struct Ctx<'a> {
+pub struct RequestContext<'a> {
     /// The applied state. The view may be stale, since the plan guards every read.
     pub view: &'a dyn View,
     /// Encrypts and decrypts records and audit entries.
@@ -62,8 +61,12 @@ impl Caller {
     }
 
     /// Starts an audit entry for `action`, without resources and outcome. `now_ms` is Unix time.
-    //> entry new_audit_entry
-    pub fn entry(&self, action: &str, (node, region): (&str, &str), now_ms: u64) -> audit::Entry {
+    pub fn new_audit_entry(
+        &self,
+        action: &str,
+        (node, region): (&str, &str),
+        now_ms: u64,
+    ) -> audit::Entry {
         audit::Entry {
             time_ms: now_ms,
             request_id: self.request_id.as_str().to_owned(),

@@ -2,7 +2,7 @@
 
 use super::authorize::{Authorization, authorize, denial_hint};
 use super::computation::Computation;
-use super::context::Ctx;
+use super::context::RequestContext;
 use super::plan::{DecideError, Plan};
 use super::request::{Request, RequestKind};
 use super::txn_builder::{Abort, OperationOutput, TxnBuilder};
@@ -23,8 +23,10 @@ pub enum Decision {
 ///
 /// # Errors
 /// See [`decide`].
-//> decide_whole decide_blocking
-pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, DecideError> {
+pub fn decide_blocking(
+    ctx: &mut RequestContext<'_>,
+    request: &Request,
+) -> Result<Plan, DecideError> {
     loop {
         match decide(ctx, request)? {
             Decision::Plan(plan) => return Ok(plan),
@@ -38,7 +40,7 @@ pub fn decide_whole(ctx: &mut Ctx<'_>, request: &Request) -> Result<Plan, Decide
 /// # Errors
 /// [`DecideError`] if the node cannot decide. The server must then skip the commit and report an
 /// internal error.
-pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideError> {
+pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decision, DecideError> {
     let mut txn = TxnBuilder::new(ctx);
     let mut principal = None;
     let mut authorization = match request.0 {
@@ -77,8 +79,7 @@ pub fn decide(ctx: &mut Ctx<'_>, request: &Request) -> Result<Decision, DecideEr
 ///
 /// # Errors
 /// [`DecideError`] if the principal's record cannot be read.
-//> may_ask is_authorized
-pub fn may_ask(ctx: &mut Ctx<'_>, request: &Request) -> Result<bool, DecideError> {
+pub fn is_authorized(ctx: &mut RequestContext<'_>, request: &Request) -> Result<bool, DecideError> {
     let mut txn = TxnBuilder::new(ctx);
     let principal = txn.reads.principal(&txn.caller.principal)?;
     Ok(matches!(authorize(principal.as_deref(), request.action()), Authorization::Allowed { .. }))

@@ -142,7 +142,7 @@ impl IdempotencyRecord {
         idempotency_key: &[u8; 32],
         entropy: &mut dyn Entropy,
     ) -> Result<Vec<u8>, DecideError> {
-        Ok(keyring.seal_answer(idempotency_key, &self.encode_to_vec(), entropy)?)
+        Ok(keyring.encrypt_idempotency_record(idempotency_key, &self.encode_to_vec(), entropy)?)
     }
 
     pub(crate) fn decrypt(
@@ -150,7 +150,7 @@ impl IdempotencyRecord {
         idempotency_key: &[u8; 32],
         encrypted: &[u8],
     ) -> Result<Self, DecideError> {
-        let plaintext = keyring.open_answer(idempotency_key, encrypted)?;
+        let plaintext = keyring.decrypt_idempotency_record(idempotency_key, encrypted)?;
         Self::decode(plaintext.expose()).map_err(|_| DecideError::MalformedIdempotencyRecord)
     }
 }
@@ -170,7 +170,7 @@ fn truncate_message(mut message: String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use conclave_seal::keyring::ANSWER_LEN_MAX;
+    use conclave_seal::keyring::IDEMPOTENCY_RECORD_LEN_MAX;
 
     use super::*;
 
@@ -223,7 +223,7 @@ mod tests {
         let stored =
             IdempotencyRecord::new([0xff; 16], u64::MAX, Err(&Refusal::RotationLimit { arn }));
         assert!(stored.message.len() <= MESSAGE_BYTES_MAX && stored.message.ends_with('…'));
-        assert!(stored.encoded_len() <= ANSWER_LEN_MAX);
+        assert!(stored.encoded_len() <= IDEMPOTENCY_RECORD_LEN_MAX);
         let outcome = WriteOutcome {
             now_ms: u64::MAX,
             created_ms: u64::MAX,
@@ -231,6 +231,6 @@ mod tests {
             ..changed(u64::MAX, u32::MAX)
         };
         let stored = IdempotencyRecord::new([0xff; 16], u64::MAX, Ok(&outcome));
-        assert!(stored.encoded_len() <= ANSWER_LEN_MAX);
+        assert!(stored.encoded_len() <= IDEMPOTENCY_RECORD_LEN_MAX);
     }
 }

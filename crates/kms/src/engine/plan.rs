@@ -4,7 +4,7 @@ use conclave_audit::EntryError;
 use conclave_crypto::ml_kem::EncapsulateError;
 use conclave_crypto::rsa::EncryptError;
 use conclave_crypto::{GenerateError, SignError};
-use conclave_seal::keyring::AnswerError;
+use conclave_seal::keyring::IdempotencyRecordError;
 use conclave_seal::keyring::rotation::DomainKeyError;
 use conclave_store::{BodyError, ReadError, RecordId, TxnBody};
 
@@ -47,8 +47,7 @@ pub enum DecideError {
     Record { record: RecordId, source: RecordError },
     /// An idempotency record cannot be decrypted, or is too long to store.
     #[error(transparent)]
-    //> Answer IdempotencyRecord
-    Answer(#[from] AnswerError),
+    IdempotencyRecord(#[from] IdempotencyRecordError),
     /// An idempotency record was decrypted, but has invalid contents.
     #[error(
         "cannot decode the idempotency record of an earlier attempt; check that all nodes run the \

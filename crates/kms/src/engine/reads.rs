@@ -10,7 +10,7 @@ use conclave_crypto::Entropy;
 use conclave_proto::record;
 use conclave_seal::Keyring;
 use conclave_seal::keyring::rotation::{DomainKeyChange, DomainKeyEpochs, DomainKeyError};
-use conclave_store::{Family, GuardDigest, Kind, LastUse, RecordId, TimeMs, View};
+use conclave_store::{ChildSet, GuardDigest, Kind, LastUse, RecordId, TimeMs, View};
 use prost::Message;
 
 use super::cache::{Cache, CachedRecord};
@@ -22,8 +22,8 @@ use crate::model::records::{
 };
 
 pub(crate) type RecordGuards = BTreeMap<RecordId, Option<GuardDigest>>;
-pub(crate) type ChildSetGuards = BTreeMap<Family, Option<GuardDigest>>;
-pub(crate) type CountLimits = BTreeMap<Family, u32>;
+pub(crate) type ChildSetGuards = BTreeMap<ChildSet, Option<GuardDigest>>;
+pub(crate) type CountLimits = BTreeMap<ChildSet, u32>;
 
 /// The maximum number of aliases per key, as in AWS KMS.
 pub const ALIASES_MAX: u32 = 50;
@@ -140,14 +140,14 @@ impl<'a> Reads<'a> {
 
     /// The first `limit` members of a child set. The guard covers the membership of the whole set,
     /// but not the contents of the members.
-    pub(crate) fn children(&mut self, set: Family, limit: usize) -> Vec<RecordId> {
+    pub(crate) fn children(&mut self, set: ChildSet, limit: usize) -> Vec<RecordId> {
         self.guard_members(set);
-        self.view.family(&set, None, limit)
+        self.view.children(&set, None, limit)
     }
 
     /// The key of a scheduled rotation, expiry or destruction.
     pub(crate) fn scheduled_key(&mut self, record: RecordId) -> Result<Option<KeyId>, DecideError> {
-        let stored: Option<record::Due> = self.read_uncached(record)?;
+        let stored: Option<record::ScheduledAction> = self.read_uncached(record)?;
         stored.map(|due| parse_key_id(record, &due.key_id)).transpose()
     }
 
@@ -167,7 +167,7 @@ impl<'a> Reads<'a> {
     }
 
     pub(crate) fn has_room_for_key(&mut self, max: u32) -> bool {
-        self.has_room(Family::new(DOMAIN, Kind::Key), max)
+        self.has_room(ChildSet::new(DOMAIN, Kind::Key), max)
     }
 
     pub(crate) fn has_room_for_alias(&mut self, key: KeyId) -> bool {
@@ -183,7 +183,7 @@ impl<'a> Reads<'a> {
     /// Below the quota only the count is guarded, so concurrent creates conflict only for the last
     /// place. At the quota the membership is guarded, so a refusal is decided again after a
     /// deletion.
-    fn has_room(&mut self, set: Family, max: u32) -> bool {
+    fn has_room(&mut self, set: ChildSet, max: u32) -> bool {
         let has_room = self.view.count(&set) < max;
         if has_room {
             self.count_limits.insert(set, max);
@@ -193,8 +193,8 @@ impl<'a> Reads<'a> {
         has_room
     }
 
-    fn guard_members(&mut self, set: Family) {
-        self.child_set_guards.insert(set, self.view.scan_guard(&set));
+    fn guard_members(&mut self, set: ChildSet) {
+        self.child_set_guards.insert(set, self.view.set_digest(&set));
     }
 
     /// The last use of a key in the local view. A guard would conflict with every concurrent use.
@@ -219,7 +219,7 @@ impl<'a> Reads<'a> {
         after: Option<&RecordId>,
         limit: usize,
     ) -> (Vec<RecordId>, bool) {
-        split_page(self.view.family(&alias_set(key), after, limit + 1), limit)
+        split_page(self.view.children(&alias_set(key), after, limit + 1), limit)
     }
 
     pub(crate) fn unguarded_alias(
@@ -259,7 +259,7 @@ impl<'a> Reads<'a> {
     ) -> Vec<RecordId> {
         let after = after.map(grant_record_id);
         match key {
-            Some(key) => self.view.family(&grant_set(key), after.as_ref(), limit),
+            Some(key) => self.view.children(&grant_set(key), after.as_ref(), limit),
             None => self.view.list(Kind::Grant, after.as_ref(), limit),
         }
     }
@@ -316,7 +316,7 @@ impl<'a> Reads<'a> {
     ) -> Result<Option<M>, DecideError> {
         self.guard(record);
         let Some(blob) = self.view.blob(&record)? else { return Ok(None) };
-        let plaintext = self.keyring.open_record(&record, &blob)?;
+        let plaintext = self.keyring.decrypt_record(&record, &blob)?;
         let unusable = |source| DecideError::Record { record, source };
         M::decode(plaintext.expose()).map(Some).map_err(|error| unusable(error.into()))
     }
@@ -348,7 +348,7 @@ impl<'a> Reads<'a> {
         let Some(blob) = self.view.blob(&record)? else {
             return Err(DecideError::Vanished { record });
         };
-        let plaintext = self.keyring.open_record(&record, &blob)?;
+        let plaintext = self.keyring.decrypt_record(&record, &blob)?;
         let decoded = match record.kind() {
             Kind::Key => KeyRecord::decode(&plaintext).map(|key| CachedRecord::Key(Arc::new(key))),
             Kind::Alias => {
@@ -383,7 +383,7 @@ fn parse_key_id(record: RecordId, bytes: &[u8]) -> Result<KeyId, DecideError> {
 /// assumed to be unique.
 pub(crate) fn scheduled_action_record_id(at_ms: u64, id: KeyId) -> RecordId {
     let [a, b, c, d, e, f, g, h, ..] = *id.bytes();
-    RecordId::due(TimeMs(at_ms), [a, b, c, d, e, f, g, h])
+    RecordId::scheduled(TimeMs(at_ms), [a, b, c, d, e, f, g, h])
 }
 
 pub(crate) fn key_policy_record_id(key: KeyId) -> RecordId {
@@ -394,12 +394,12 @@ pub(crate) fn grant_record_id(id: GrantId) -> RecordId {
     RecordId::new(Kind::Grant, *id.bytes())
 }
 
-fn grant_set(key: KeyId) -> Family {
-    Family::new(key_record_id(key), Kind::Grant)
+fn grant_set(key: KeyId) -> ChildSet {
+    ChildSet::new(key_record_id(key), Kind::Grant)
 }
 
-fn alias_set(key: KeyId) -> Family {
-    Family::new(key_record_id(key), Kind::Alias)
+fn alias_set(key: KeyId) -> ChildSet {
+    ChildSet::new(key_record_id(key), Kind::Alias)
 }
 
 /// Cuts a page to `limit` records. The caller reads `limit + 1` records, to learn whether more

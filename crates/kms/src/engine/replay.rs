@@ -1,7 +1,7 @@
 //! The reply to a retry after the first attempt has committed. The retry is neither decided nor
 //! audited again, since the first audit entry covers the request.
 
-use super::context::Ctx;
+use super::context::RequestContext;
 use super::idempotency::IdempotencyRecord;
 use super::plan::DecideError;
 use super::request::{Request, RequestKind};
@@ -15,12 +15,12 @@ use crate::model::refusal::invalid::Invalid;
 /// # Errors
 /// [`DecideError`] if the record cannot be decrypted or decoded.
 pub fn replay(
-    ctx: &Ctx<'_>,
+    ctx: &RequestContext<'_>,
     request: &Request,
     encrypted: &[u8],
 ) -> Result<Result<Response, Refusal>, DecideError> {
     let request_id = ctx.caller.request_id.as_str();
-    let idempotency_key = ctx.keyring.token(&ctx.caller.principal, request_id);
+    let idempotency_key = ctx.keyring.idempotency_key(&ctx.caller.principal, request_id);
     let stored = IdempotencyRecord::decrypt(ctx.keyring, &idempotency_key, encrypted)?;
     match &request.0 {
         RequestKind::Write(operation, fingerprint) if stored.fingerprint == fingerprint => {

@@ -6,13 +6,13 @@ use conclave_audit::new_entry;
 use conclave_crypto::{Entropy, Secret};
 use conclave_proto::{audit, record};
 use conclave_seal::Keyring;
-use conclave_store::{RecordId, Touch, TxnBody, Write};
+use conclave_store::{RecordId, RecordUse, TxnBody, Write};
 use prost::Message;
 
 use super::audit_fields::AuditFields;
 use super::authorize::Authorization;
 use super::computation::Computation;
-use super::context::{Caller, Ctx};
+use super::context::{Caller, RequestContext};
 use super::idempotency::{IdempotencyRecord, WriteOutcome};
 use super::plan::{DecideError, Plan};
 use super::reads::{DOMAIN, Reads, RecordGuards, key_record_id, scheduled_action_record_id};
@@ -46,13 +46,13 @@ pub(crate) struct TxnBuilder<'a> {
     parameters: Vec<audit::Pair>,
     writes: Vec<Write>,
     /// The uses of keys to record if the request succeeds.
-    key_uses: Vec<Touch>,
+    key_uses: Vec<RecordUse>,
     /// Whether the response holds an import token, encrypted under the domain key.
     returns_import_token: bool,
 }
 
 impl<'a> TxnBuilder<'a> {
-    pub(crate) fn new(ctx: &'a mut Ctx<'_>) -> Self {
+    pub(crate) fn new(ctx: &'a mut RequestContext<'_>) -> Self {
         Self {
             reads: Reads::new(ctx.view, ctx.keyring, ctx.cache, &ctx.domain.account),
             keyring: ctx.keyring,
@@ -127,7 +127,7 @@ impl<'a> TxnBuilder<'a> {
             return Err(Refusal::KeyUsage { arn, usage: key.usage.name(), action }.into());
         }
         if let Some(operation) = action.use_number() {
-            self.key_uses.push(Touch { record: key_record_id(key.id), operation });
+            self.key_uses.push(RecordUse { record: key_record_id(key.id), operation });
         }
         Ok(())
     }
@@ -204,20 +204,20 @@ impl<'a> TxnBuilder<'a> {
         if let Some(at_ms) = is_due {
             let record = scheduled_action_record_id(at_ms, id);
             self.reads.guard(record);
-            let due = record::Due { key_id: id.bytes().to_vec() };
+            let due = record::ScheduledAction { key_id: id.bytes().to_vec() };
             self.put(record, &Secret::from_vec(due.encode_to_vec()));
         }
     }
 
     /// Encrypts and writes a record.
     pub(crate) fn put(&mut self, record: RecordId, plaintext: &Secret) {
-        let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
+        let blob = self.keyring.encrypt_record(&record, plaintext.expose(), self.entropy);
         self.writes.push(Write::put(record, blob));
     }
 
     /// Encrypts and writes a record as a child of `parent`.
     pub(crate) fn put_child(&mut self, parent: RecordId, record: RecordId, plaintext: &Secret) {
-        let blob = self.keyring.seal_record(&record, plaintext.expose(), self.entropy);
+        let blob = self.keyring.encrypt_record(&record, plaintext.expose(), self.entropy);
         self.writes.push(Write::put(record, blob).under(parent));
     }
 
@@ -229,7 +229,7 @@ impl<'a> TxnBuilder<'a> {
     /// ImportKeyMaterial.
     pub(crate) fn encrypt_import_token(&mut self, id: KeyId, content: &Secret) -> Vec<u8> {
         self.returns_import_token = true;
-        self.keyring.seal_import_token(id.bytes(), content, self.entropy)
+        self.keyring.encrypt_import_token(id.bytes(), content, self.entropy)
     }
 
     /// Adds writes prepared by the server or the keyring, without encrypting them.
@@ -239,7 +239,7 @@ impl<'a> TxnBuilder<'a> {
 
     /// The idempotency key, derived from the principal and the request id.
     pub(crate) fn idempotency_key(&self) -> [u8; 32] {
-        self.keyring.token(&self.caller.principal, self.caller.request_id.as_str())
+        self.keyring.idempotency_key(&self.caller.principal, self.caller.request_id.as_str())
     }
 
     /// Builds the plan, with the encrypted audit entry. A request with a `fingerprint` is a
@@ -286,13 +286,13 @@ impl<'a> TxnBuilder<'a> {
         let (guards, child_set_guards, count_limits) = self.reads.into_guards();
         let body = TxnBody {
             guards,
-            scans: child_set_guards,
-            fewer: count_limits,
+            unchanged_sets: child_set_guards,
+            quotas: count_limits,
             writes: self.writes,
-            touches: self.key_uses,
-            token: idempotency_key,
-            answer: idempotency_record,
-            ..TxnBody::new(self.now_ms, self.keyring.seal_entry(&entry, self.entropy))
+            uses: self.key_uses,
+            idempotency_key,
+            response: idempotency_record,
+            ..TxnBody::new(self.now_ms, self.keyring.encrypt_entry(&entry, self.entropy))
         };
         body.validate()?;
         Ok(Plan { body, reply: reply.map(|(response, _)| response) })
@@ -319,7 +319,7 @@ impl<'a> TxnBuilder<'a> {
             outcome: outcome as i32,
             reason: refusal.map(Refusal::reason).unwrap_or_default(),
             decided_by: authorization.decided_by(),
-            ..self.caller.entry(fields.action.name(), node, self.now_ms)
+            ..self.caller.new_audit_entry(fields.action.name(), node, self.now_ms)
         }
     }
 }

@@ -4,10 +4,10 @@
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
-use conclave_store::{Family, Kind, RecordId};
+use conclave_store::{ChildSet, Kind, RecordId};
 use prost::Message;
 
-use crate::engine::context::Ctx;
+use crate::engine::context::RequestContext;
 use crate::engine::reads::{ALIASES_MAX, key_record_id, tombstone_record_id};
 use crate::engine::request::{Request, RequestKind};
 use crate::model::material::Material;
@@ -45,9 +45,8 @@ impl Request {
     ///
     /// # Errors
     /// [`DecideError`] if the records cannot be read.
-    //> due scheduled
-    pub fn due(
-        ctx: &mut Ctx<'_>,
+    pub fn scheduled(
+        ctx: &mut RequestContext<'_>,
         due: RecordId,
         passed_ms: u64,
     ) -> Result<Option<Self>, DecideError> {
@@ -147,7 +146,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
     let record = key_record_id(key.id);
     txn.delete(record);
     for (kind, limit) in [(Kind::Alias, ALIASES_MAX as usize), (Kind::KeyPolicy, 1)] {
-        for child in txn.reads.children(Family::new(record, kind), limit) {
+        for child in txn.reads.children(ChildSet::new(record, kind), limit) {
             txn.delete(child);
         }
     }
@@ -158,7 +157,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
     };
     let tombstone = Secret::from_vec(tombstone.encode_to_vec());
     txn.put(tombstone_record_id(key.id), &tombstone);
-    if txn.reads.children(Family::new(record, Kind::Grant), 1).is_empty() {
+    if txn.reads.children(ChildSet::new(record, Kind::Grant), 1).is_empty() {
         txn.delete(due);
     }
     Ok(())
@@ -166,7 +165,7 @@ fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(
 
 /// Deletes a batch of grants. A destroyed key gets no new grants, so the batches come to an end.
 fn delete_grants(txn: &mut TxnBuilder<'_>, key: KeyId, due: RecordId) -> Result<(), Abort> {
-    let grants = Family::new(key_record_id(key), Kind::Grant);
+    let grants = ChildSet::new(key_record_id(key), Kind::Grant);
     let page = txn.reads.children(grants, GRANTS_PER_TXN_MAX);
     if page.len() < GRANTS_PER_TXN_MAX {
         txn.delete(due);

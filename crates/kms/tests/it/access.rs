@@ -5,10 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::common::{self, PRINCIPALS, Service, caller, every_request};
-use conclave_kms::{Action, Admin, AdminAction, DecideError, Refusal, Request, decide_whole};
+use conclave_kms::{
+    Action, AdminAction, AdminStep, DecideError, Refusal, Request, decide_blocking,
+};
 use conclave_proto::{audit, v1};
 use conclave_store::{
-    BlobDigest, Family, GuardDigest, Guarded, Kind, LastUse, LogIndex, MemoryStore, Outcome,
+    BlobDigest, ChildSet, FailedGuard, GuardDigest, Kind, LastUse, LogIndex, MemoryStore, Outcome,
     ReadError, RecordId, View, Write,
 };
 
@@ -111,7 +113,7 @@ fn role_by_action() {
             let plan = service.decide(&caller, request);
             let allowed = !matches!(plan.reply, Err(Refusal::Denied { .. }));
             assert_eq!(allowed, letters.contains(letter), "{principal} {action}");
-            let entry = service.keyring.open_entry(&plan.body.audit).unwrap().entry;
+            let entry = service.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
             assert_eq!((entry.action.as_str(), entry.principal.as_str()), (action, principal));
             if allowed {
                 let role = PRINCIPALS.iter().find(|(name, _)| *name == principal).unwrap().1;
@@ -145,14 +147,14 @@ impl View for Spy<'_> {
     fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
         self.store.list(kind, after, limit)
     }
-    fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.store.family(family, after, limit)
+    fn children(&self, family: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.store.children(family, after, limit)
     }
-    fn count(&self, family: &Family) -> u32 {
+    fn count(&self, family: &ChildSet) -> u32 {
         self.store.count(family)
     }
-    fn scan_guard(&self, family: &Family) -> Option<GuardDigest> {
-        self.store.scan_guard(family)
+    fn set_digest(&self, family: &ChildSet) -> Option<GuardDigest> {
+        self.store.set_digest(family)
     }
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.store.last_use(id)
@@ -205,7 +207,7 @@ fn every_read_record_is_a_guard_that_holds() {
                 changed.write(vec![Write::put(id, blob)]);
                 let outcome = changed.commit(plan.body.clone(), service.now_ms);
                 assert!(
-                    matches!(outcome, Outcome::Conflict { on, .. } if on == Some(Guarded::Record(id))),
+                    matches!(outcome, Outcome::Conflict { on, .. } if on == Some(FailedGuard::Record(id))),
                     "{principal} {request:?}: {outcome:?} although {id} changed"
                 );
                 tried += 1;
@@ -312,7 +314,7 @@ fn principals_are_listed_page_by_page() {
 fn an_admin_step_is_one_txn() {
     let mut service = Service::new();
     let record = RecordId::singleton(Kind::Admissions);
-    let request = Request::from(Admin {
+    let request = Request::from(AdminStep {
         action: AdminAction::AddNodes,
         resources: vec!["node/node-2".to_owned()],
         parameters: vec![("Peer".to_owned(), "node-2:7000".to_owned())],
@@ -337,7 +339,7 @@ fn an_admin_step_with_stale_reads_is_refused() {
     let mut service = Service::new();
     let [read, other] = [Kind::Admissions, Kind::ShareCounter].map(RecordId::singleton);
     let guards = [(read, service.store.guard(&read)), (other, service.store.guard(&other))];
-    let request = Request::from(Admin {
+    let request = Request::from(AdminStep {
         action: AdminAction::AddNodes,
         resources: vec!["node/node-2".to_owned()],
         parameters: Vec::new(),
@@ -347,7 +349,7 @@ fn an_admin_step_with_stale_reads_is_refused() {
     service.store.write(vec![Write::put(read, vec![9])]);
     let caller = caller("olga", "b");
     let plan = service.decide(&caller, &request);
-    assert!(matches!(plan.reply, Err(Refusal::Overtaken)), "{:?}", plan.reply);
+    assert!(matches!(plan.reply, Err(Refusal::Conflict)), "{:?}", plan.reply);
     assert_eq!(plan.body.guards[&read], service.store.guard(&read));
     let result = service.commit(&caller, &request, plan);
     assert!(result.line().contains("AddNodes Refused"), "{}", result.line());
@@ -367,7 +369,7 @@ fn an_undecryptable_record_is_an_internal_error() {
         let caller = service.caller("uma");
         let request = common::encrypt(&key, b"x").try_into().unwrap();
         let store = service.store.clone();
-        let decided = decide_whole(&mut service.ctx(&store, &caller), &request);
+        let decided = decide_blocking(&mut service.ctx(&store, &caller), &request);
         assert!(matches!(decided, Err(DecideError::Decrypt { .. })));
     }
 }

@@ -2,7 +2,7 @@
 
 use conclave_crypto::{Key, Secret, SeededEntropy, aead};
 use conclave_kms::KeyId;
-use conclave_kms::ciphertext::{Envelope, Header, seal};
+use conclave_kms::ciphertext::{Envelope, Header, encrypt};
 use conclave_kms::params::EncryptionContext;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
@@ -19,7 +19,7 @@ fn key(byte: u8) -> Key {
 
 fn encrypted(context: &EncryptionContext, plaintext: &[u8]) -> Vec<u8> {
     let plaintext = Secret::copy_from(plaintext);
-    seal(HEADER, &key(1), context, &plaintext, &mut SeededEntropy::from_number(1))
+    encrypt(HEADER, &key(1), context, &plaintext, &mut SeededEntropy::from_number(1))
 }
 
 /// A failure means that users can no longer decrypt existing ciphertexts.
@@ -32,13 +32,13 @@ fn golden_ciphertext() {
     let golden = hex::decode(golden).unwrap();
     let envelope = Envelope::parse(&golden).unwrap();
     assert_eq!(envelope.header, HEADER);
-    assert_eq!(envelope.open(&key(1), &context).unwrap().expose(), b"plaintext");
+    assert_eq!(envelope.decrypt(&key(1), &context).unwrap().expose(), b"plaintext");
 
     // The associated data, written down by hand.
     let mut aad = b"conclave/kms/ciphertext/v1".to_vec();
     aad.extend_from_slice(&golden[..24]);
     aad.extend_from_slice(b"\0\0\0\x02\0\0\0\x01a\0\0\0\0\0\0\0\x07purpose\0\0\0\x04test");
-    assert_eq!(aead::open(&key(1), &aad, &golden[24..]).unwrap().expose(), b"plaintext");
+    assert_eq!(aead::decrypt(&key(1), &aad, &golden[24..]).unwrap().expose(), b"plaintext");
 }
 
 /// The boundaries between names and values are authenticated.
@@ -52,9 +52,9 @@ fn contexts_of_the_same_letters_differ() {
         context(&[("a", "b"), ("c", "")]),
         context(&[]),
     ] {
-        assert!(envelope.open(&key(1), &other).is_none());
+        assert!(envelope.decrypt(&key(1), &other).is_none());
     }
-    assert!(envelope.open(&key(2), &context(&[("ab", "c")])).is_none());
+    assert!(envelope.decrypt(&key(2), &context(&[("ab", "c")])).is_none());
 }
 
 fn contexts() -> impl Strategy<Value = EncryptionContext> {
@@ -66,7 +66,7 @@ proptest! {
     #[test]
     fn every_ciphertext_decrypts(plaintext in vec(any::<u8>(), 0..300), context in contexts()) {
         let ciphertext = encrypted(&context, &plaintext);
-        let decrypted = Envelope::parse(&ciphertext).unwrap().open(&key(1), &context).unwrap();
+        let decrypted = Envelope::parse(&ciphertext).unwrap().decrypt(&key(1), &context).unwrap();
         prop_assert_eq!(decrypted.expose(), &plaintext[..]);
     }
 
@@ -80,7 +80,7 @@ proptest! {
         let mut ciphertext = encrypted(&context, &plaintext);
         let position = position.index(ciphertext.len());
         ciphertext[position] ^= 1_u8 << bit;
-        let decrypted = Envelope::parse(&ciphertext).and_then(|it| it.open(&key(1), &context));
+        let decrypted = Envelope::parse(&ciphertext).and_then(|it| it.decrypt(&key(1), &context));
         prop_assert!(decrypted.is_none());
     }
 
@@ -89,7 +89,7 @@ proptest! {
         let context = context(&[]);
         let mut ciphertext = encrypted(&context, b"plaintext");
         if longer { ciphertext.push(0) } else { ciphertext.truncate(cut.index(ciphertext.len())) }
-        let decrypted = Envelope::parse(&ciphertext).and_then(|it| it.open(&key(1), &context));
+        let decrypted = Envelope::parse(&ciphertext).and_then(|it| it.decrypt(&key(1), &context));
         prop_assert!(decrypted.is_none());
     }
 
@@ -97,13 +97,13 @@ proptest! {
     fn any_other_context_is_refused(one in contexts(), other in contexts()) {
         prop_assume!(one != other);
         let ciphertext = encrypted(&one, b"plaintext");
-        prop_assert!(Envelope::parse(&ciphertext).unwrap().open(&key(1), &other).is_none());
+        prop_assert!(Envelope::parse(&ciphertext).unwrap().decrypt(&key(1), &other).is_none());
     }
 
     #[test]
     fn no_bytes_make_it_panic(bytes in vec(any::<u8>(), 0..200)) {
         if let Some(envelope) = Envelope::parse(&bytes) {
-            prop_assert!(envelope.open(&key(1), &context(&[])).is_none());
+            prop_assert!(envelope.decrypt(&key(1), &context(&[])).is_none());
         }
     }
 }

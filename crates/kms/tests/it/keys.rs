@@ -5,7 +5,7 @@ use crate::common::{self, CallResult, Service, created, decrypt, encrypt, pairs}
 use conclave_crypto::Entropy;
 use conclave_kms::Request;
 use conclave_proto::{audit, v1};
-use conclave_store::{Guarded, Outcome};
+use conclave_store::{FailedGuard, Outcome};
 
 fn script(result: &[CallResult]) -> Vec<String> {
     result.iter().map(CallResult::line).collect()
@@ -400,7 +400,7 @@ fn the_key_quota_holds() {
     assert!(service.commit(&first, &request, plan).reply.is_ok());
     let outcome = service.store.commit(late_plan.body, service.now_ms);
     assert!(
-        matches!(outcome, Outcome::Conflict { on: Some(Guarded::Fewer(_)), .. }),
+        matches!(outcome, Outcome::Conflict { on: Some(FailedGuard::CountBelow(_)), .. }),
         "{outcome:?}"
     );
     let refused = service.call_as(&late, &request).reply.unwrap_err();

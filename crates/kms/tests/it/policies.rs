@@ -3,7 +3,7 @@
 use crate::common::{ACCOUNT, CallResult, Service, created};
 use conclave_kms::{KeyId, Request};
 use conclave_proto::v1;
-use conclave_store::{Family, Kind, Outcome, RecordId, View};
+use conclave_store::{ChildSet, Kind, Outcome, RecordId, View};
 
 const DENY_ALL: &str =
     r#"{"Statement": {"Effect": "Deny", "Principal": "*", "Action": "*", "Resource": "*"}}"#;
@@ -72,8 +72,8 @@ fn a_key_has_the_default_policy_until_it_has_another() {
         service.call("ada", listed).reply.unwrap().try_into().unwrap();
     assert_eq!((listed.policy_names, listed.truncated), (vec!["default".to_owned()], false));
     // The policy is a single child record of the key.
-    let child_set = Family::new(record(Kind::Key, &key), Kind::KeyPolicy);
-    assert_eq!(service.store.family(&child_set, None, 9), [record(Kind::KeyPolicy, &key)]);
+    let child_set = ChildSet::new(record(Kind::Key, &key), Kind::KeyPolicy);
+    assert_eq!(service.store.children(&child_set, None, 9), [record(Kind::KeyPolicy, &key)]);
 }
 
 #[test]

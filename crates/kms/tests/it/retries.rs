@@ -4,10 +4,10 @@ use crate::common::{Service, caller, created};
 use conclave_kms::{Caller, DecideError, Request, Response, replay};
 use conclave_proto::audit::Outcome;
 use conclave_proto::v1;
-use conclave_seal::keyring::AnswerError;
-use conclave_seal::keyring::resealing::Walk;
+use conclave_seal::keyring::IdempotencyRecordError;
+use conclave_seal::keyring::reencryption::RecordScan;
 use conclave_seal::keyring::rotation::RETIRE_AFTER_MS;
-use conclave_store::{Guarded, Kind, Outcome as Committed, RecordId, View};
+use conclave_store::{FailedGuard, Kind, Outcome as Committed, RecordId, View};
 
 fn keys(service: &Service) -> usize {
     service.store.list(Kind::Key, None, 100).len()
@@ -157,7 +157,7 @@ fn a_retry_without_an_idempotency_record_creates_no_key() {
     let mut service = Service::new();
     let request = create("alias/a", "");
     let mut plan = service.decide(&ada(), &request);
-    (plan.body.token, plan.body.answer) = (None, Vec::new());
+    (plan.body.idempotency_key, plan.body.response) = (None, Vec::new());
     let first = created(service.commit(&ada(), &request, plan));
     let refusal = service.call_as(&ada(), &request).reply.unwrap_err();
     assert_eq!(refusal.name(), "AlreadyExistsException");
@@ -199,7 +199,7 @@ fn rotate(service: &mut Service, request_id: &str) -> u32 {
 }
 
 fn refresh(service: &mut Service) {
-    if let Some(next) = service.keyring.refreshed(&service.store).unwrap() {
+    if let Some(next) = service.keyring.reload_if_changed(&service.store).unwrap() {
         service.keyring = next;
     }
 }
@@ -238,7 +238,7 @@ fn a_mutation_does_not_outlive_a_rotation() {
         let plan = service.decide(&ada(), &request);
         rotate(&mut service, id);
         let outcome = service.store.commit(plan.body, service.now_ms);
-        let keys = Some(Guarded::Record(RecordId::singleton(Kind::DomainKeys)));
+        let keys = Some(FailedGuard::Record(RecordId::singleton(Kind::DomainKeys)));
         assert!(matches!(outcome, Committed::Conflict { on, .. } if on == keys));
     }
     assert!(service.call_as(&ada(), &create("alias/b", "")).reply.is_ok());
@@ -254,32 +254,35 @@ fn an_idempotency_record_lasts_until_its_domain_key_is_retired() {
     rotate(&mut service, "rotation");
     assert_eq!(created(service.call_as(&ada(), &request)).key_id, first);
 
-    let (mut walk, store) = (Walk::new(&service.store).unwrap().unwrap(), service.store.clone());
+    let (mut walk, store) =
+        (RecordScan::new(&service.store).unwrap().unwrap(), service.store.clone());
     let mut again = Vec::new();
-    while !walk.is_over() {
-        let page = walk.look(&store).unwrap();
-        again.extend(service.keyring.seal_again(&page.older, &mut service.entropy).unwrap());
-        walk.pass(&page);
+    while !walk.is_finished() {
+        let page = walk.read_page(&store).unwrap();
+        again.extend(service.keyring.reencrypt_records(&page.stale, &mut service.entropy).unwrap());
+        walk.advance(&page);
     }
     service.store.write(again);
     refresh(&mut service);
-    let mut walk = Walk::new(&service.store).unwrap().unwrap();
-    while !walk.is_over() {
-        walk.pass(&walk.look(&service.store).unwrap());
+    let mut walk = RecordScan::new(&service.store).unwrap().unwrap();
+    while !walk.is_finished() {
+        walk.advance(&walk.read_page(&service.store).unwrap());
     }
     service.now_ms += RETIRE_AFTER_MS;
-    let proof = walk.nothing_older().unwrap();
+    let proof = walk.no_stale_records().unwrap();
     let retired =
         service.keyring.retire_domain_keys(&service.store, service.now_ms, proof).unwrap();
     service.store.write(retired.writes);
     refresh(&mut service);
 
     let plan = service.decide(&ada(), &request);
-    let Committed::Known { answer, .. } = service.store.commit(plan.body, service.now_ms) else {
+    let Committed::AlreadyApplied { response: answer, .. } =
+        service.store.commit(plan.body, service.now_ms)
+    else {
         panic!("the idempotency key has expired")
     };
     let store = service.store.clone();
     let result = replay(&service.ctx(&store, &ada()), &request, &answer);
-    let unknown = DecideError::Answer(AnswerError::UnknownEpoch { epoch: 1 });
+    let unknown = DecideError::IdempotencyRecord(IdempotencyRecordError::UnknownEpoch { epoch: 1 });
     assert_eq!(result.unwrap_err().to_string(), unknown.to_string());
 }

@@ -199,7 +199,8 @@ fn an_action_run_by_two_nodes_takes_effect_once() {
     let caller = service.caller("node/node-1");
     let store = service.store.clone();
     let first = service.due()[0];
-    let request = Request::due(&mut service.ctx(&store, &caller), first, late).unwrap().unwrap();
+    let request =
+        Request::scheduled(&mut service.ctx(&store, &caller), first, late).unwrap().unwrap();
     let (one, two) = (service.decide(&caller, &request), service.decide(&caller, &request));
     assert_eq!(service.commit(&caller, &request, one).line(), "ok | RotateKey Success schedule");
     let conflict = service.store.commit(two.body, late);

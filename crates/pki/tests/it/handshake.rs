@@ -7,8 +7,9 @@ use std::{sync::Arc, time::SystemTime};
 
 use crate::common::{Ca, DAY, HOST, Refused, Session, Side, ca, cluster, handshake};
 use conclave_pki::{
-    ConfigError, ExpectedPeer, Kind, TlsMaterial, api_client_config, api_server_config, explain,
-    peer_client_config, peer_identity, peer_server_config, peer_server_name,
+    ConfigError, ExpectedPeer, IdentityKind, TlsMaterial, api_client_config, api_server_config,
+    explain_handshake_error, peer_client_config, peer_identity, peer_server_config,
+    peer_server_name,
 };
 use rustls::{
     AlertDescription, ClientConfig, Error, NamedGroup, ProtocolVersion, RootCertStore,
@@ -46,8 +47,11 @@ fn refused(result: Result<Session, Box<Refused>>, by: Side, alert: AlertDescript
     let refused = result.unwrap_err();
     assert_eq!(refused.by, by, "{refused:?}");
     assert_eq!(refused.alert_received, Some(Error::AlertReceived(alert)), "{refused:?}");
-    assert!(explain(&Error::AlertReceived(alert)).contains("refused this side's certificate"));
-    let explained = explain(&refused.error);
+    assert!(
+        explain_handshake_error(&Error::AlertReceived(alert))
+            .contains("refused this side's certificate")
+    );
+    let explained = explain_handshake_error(&refused.error);
     assert!(explained.contains(words), "{explained}");
 }
 
@@ -56,10 +60,10 @@ fn the_invited_get_in_post_quantum() {
     let ca = ca("c");
     let (n1, n2, alice) = (ca.node("n1"), ca.node("n2"), ca.client("alice"));
     for (session, who, kind) in [
-        (api(&n1, &alice), "alice", Kind::Client),
-        (api(&n1, &n2), "n2", Kind::Node),
-        (peers(&n1, &n2, named("n1")), "n2", Kind::Node),
-        (peers(&n1, &n2, ExpectedPeer::AnyNode), "n2", Kind::Node),
+        (api(&n1, &alice), "alice", IdentityKind::Client),
+        (api(&n1, &n2), "n2", IdentityKind::Node),
+        (peers(&n1, &n2, named("n1")), "n2", IdentityKind::Node),
+        (peers(&n1, &n2, ExpectedPeer::AnyNode), "n2", IdentityKind::Node),
     ] {
         let session = session.unwrap();
         assert_eq!(session.version, ProtocolVersion::TLSv1_3);

@@ -10,8 +10,8 @@ use std::{
 
 use crate::common::{Ca, DAY, ca, cluster};
 use conclave_pki::{
-    Authority, CertificateSummary, DAYS_MAX, Issued, Kind, MaterialError, TlsFiles, TlsMaterial,
-    inspect, new_authority, write_private, write_public,
+    CertificateAuthority, CertificateSummary, DAYS_MAX, IdentityKind, IssuedCertificate,
+    MaterialError, TlsFiles, TlsMaterial, create_ca, inspect, write_private, write_public,
 };
 
 const NOW_SECS: u64 = 1_772_323_200; // 2026-03-01
@@ -21,12 +21,13 @@ fn now() -> SystemTime {
 }
 
 fn old_ca() -> Ca {
-    let issued = new_authority(&cluster("prod"), 100, now()).unwrap();
-    let authority = Authority::load(&issued.certificate_pem, issued.key_pem.expose()).unwrap();
+    let issued = create_ca(&cluster("prod"), 100, now()).unwrap();
+    let authority =
+        CertificateAuthority::load(&issued.certificate_pem, issued.key_pem.expose()).unwrap();
     Ca { issued, authority }
 }
 
-fn summary(issued: &Issued) -> CertificateSummary {
+fn summary(issued: &IssuedCertificate) -> CertificateSummary {
     let mut summaries = inspect(&issued.certificate_pem).unwrap();
     assert_eq!(summaries.len(), 1);
     summaries.remove(0)
@@ -75,7 +76,7 @@ fn what_cannot_be_issued_says_what_to_do() {
         let hosts: Vec<_> = hosts.iter().map(|host| (*host).to_owned()).collect();
         ca.authority.issue_node(&"n1".parse().unwrap(), &hosts, 1, now())
     };
-    let says = |result: Result<Issued, conclave_pki::IssueError>, words: &str| {
+    let says = |result: Result<IssuedCertificate, conclave_pki::IssueError>, words: &str| {
         let error = result.unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     };
@@ -102,7 +103,7 @@ fn an_authority_is_loaded_whole_or_not_at_all() {
     let client = ca.authority.issue_client(&"a".parse().unwrap(), 1, now()).unwrap();
     let (certificate, key) = (&ca.issued.certificate_pem, ca.issued.key_pem.expose());
     let says = |certificate: &str, key: &str, words: &str| {
-        let error = Authority::load(certificate, key).unwrap_err().to_string();
+        let error = CertificateAuthority::load(certificate, key).unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     };
     says(certificate, other.issued.key_pem.expose(), "created together");
@@ -123,7 +124,7 @@ fn material_from_files() {
     write_public(&files.cert, issued.certificate_pem.as_bytes()).unwrap();
     write_private(&files.key, issued.key_pem.expose().as_bytes()).unwrap();
 
-    let material = TlsMaterial::load(&files, &[Kind::Client], now).unwrap();
+    let material = TlsMaterial::load(&files, &[IdentityKind::Client], now).unwrap();
     assert_eq!(material.identity().name(), "alice");
     assert!(material.not_after() > 0);
 
@@ -131,20 +132,26 @@ fn material_from_files() {
         let error = result.unwrap_err().to_string();
         assert!(error.contains(words), "{error}");
     };
-    says(TlsMaterial::load(&files, &[Kind::Node], now), "`conclave pki issue node NAME`");
+    says(TlsMaterial::load(&files, &[IdentityKind::Node], now), "`conclave pki issue node NAME`");
     let later = now + 2 * DAY;
-    says(TlsMaterial::load(&files, &[Kind::Client], later), "conclave pki issue client alice");
-    says(TlsMaterial::load(&files, &[Kind::Client], later), "expired on 2");
+    says(
+        TlsMaterial::load(&files, &[IdentityKind::Client], later),
+        "conclave pki issue client alice",
+    );
+    says(TlsMaterial::load(&files, &[IdentityKind::Client], later), "expired on 2");
     let early = now - 2 * DAY;
-    says(TlsMaterial::load(&files, &[Kind::Client], early), "valid only from");
+    says(TlsMaterial::load(&files, &[IdentityKind::Client], early), "valid only from");
     let missing = TlsFiles { ca: path("none"), ..files.clone() };
-    says(TlsMaterial::load(&missing, &[Kind::Client], now), "cannot read");
+    says(TlsMaterial::load(&missing, &[IdentityKind::Client], now), "cannot read");
     let swapped = TlsFiles { cert: path("a.key"), ..files.clone() };
-    says(TlsMaterial::load(&swapped, &[Kind::Client], now), "the certificate file holds no");
+    says(
+        TlsMaterial::load(&swapped, &[IdentityKind::Client], now),
+        "the certificate file holds no",
+    );
 
     let permissions = std::fs::Permissions::from_mode(0o644);
     std::fs::set_permissions(Path::new(&files.key), permissions).unwrap();
-    says(TlsMaterial::load(&files, &[Kind::Client], now), "chmod 600");
+    says(TlsMaterial::load(&files, &[IdentityKind::Client], now), "chmod 600");
 }
 
 #[test]
@@ -155,7 +162,13 @@ fn material_fits_together() {
     let (first, second) = (issue(&ca), issue(&ca));
     let load = |ca: &Ca, certificate: &str, key: &str| {
         let ca = ca.issued.certificate_pem.as_bytes();
-        TlsMaterial::from_pem(ca, certificate.as_bytes(), key.as_bytes(), &[Kind::Client], now)
+        TlsMaterial::from_pem(
+            ca,
+            certificate.as_bytes(),
+            key.as_bytes(),
+            &[IdentityKind::Client],
+            now,
+        )
     };
     let certificate = &first.certificate_pem;
     load(&ca, certificate, first.key_pem.expose()).unwrap();

@@ -3,7 +3,7 @@
 use std::time::SystemTime;
 
 use crate::common::{self, Ca, DAY, ca};
-use conclave_pki::{BundleError, Kind, MaterialError, TlsMaterial, bundle_authorities};
+use conclave_pki::{BundleError, IdentityKind, MaterialError, TlsMaterial, bundle_cas};
 
 fn node(ca: &Ca, trusted: &str, days: u32) -> TlsMaterial {
     let hosts = [common::HOST.to_owned()];
@@ -13,7 +13,7 @@ fn node(ca: &Ca, trusted: &str, days: u32) -> TlsMaterial {
         trusted.as_bytes(),
         issued.certificate_pem.as_bytes(),
         issued.key_pem.expose().as_bytes(),
-        &[Kind::Node],
+        &[IdentityKind::Node],
         now,
     )
     .unwrap()
@@ -24,15 +24,15 @@ fn two_authorities_stand_in_one_bundle_once_each() {
     let (old, new, other) = (ca("c"), ca("c"), ca("other"));
     let [old_pem, new_pem, other_pem] =
         [&old, &new, &other].map(|ca| ca.issued.certificate_pem.clone());
-    let both = bundle_authorities(&[&old_pem, &new_pem, &old_pem]).unwrap();
+    let both = bundle_cas(&[&old_pem, &new_pem, &old_pem]).unwrap();
     assert_eq!(both.matches("BEGIN CERTIFICATE").count(), 2);
-    assert_eq!(bundle_authorities(&[&both]).unwrap(), both, "a bundle can be bundled");
+    assert_eq!(bundle_cas(&[&both]).unwrap(), both, "a bundle can be bundled");
 
     for ca in [&old, &new] {
         let material = node(ca, &both, 20);
-        assert_eq!(material.authorities(), 2);
-        let end = node(ca, &ca.issued.certificate_pem, 20).authority_not_after();
-        assert_eq!(material.authority_not_after(), end);
+        assert_eq!(material.ca_count(), 2);
+        let end = node(ca, &ca.issued.certificate_pem, 20).ca_not_after();
+        assert_eq!(material.ca_not_after(), end);
         assert!(material.not_after() < end);
     }
     let leaf = old.authority.issue_client(&"a".parse().unwrap(), 1, SystemTime::now()).unwrap();
@@ -42,7 +42,7 @@ fn two_authorities_stand_in_one_bundle_once_each() {
         (vec![&leaf.certificate_pem], "not a CA certificate"),
         (vec![&old_pem[..100]], "not intact PEM"),
     ] {
-        let error: BundleError = bundle_authorities(&pems).unwrap_err();
+        let error: BundleError = bundle_cas(&pems).unwrap_err();
         assert!(error.to_string().contains(refused), "{error}");
     }
 }
@@ -60,7 +60,7 @@ fn only_the_same_name_replaces_and_only_the_trusted_stay() {
 
     let (now, both) = (
         SystemTime::now(),
-        bundle_authorities(&[&old.issued.certificate_pem, &new.issued.certificate_pem]).unwrap(),
+        bundle_cas(&[&old.issued.certificate_pem, &new.issued.certificate_pem]).unwrap(),
     );
     let issued = old.authority.issue_client(&"a".parse().unwrap(), 2, now).unwrap();
     let chain = vec![der(&issued.certificate_pem)];

@@ -1,7 +1,8 @@
 //! Tables of valid and invalid documents, evaluation, and random input for the parser.
 
 use conclave_policy::{
-    Comparison, POLICY_BYTES_MAX, Policy, Principal, Question, StatementEffect, Values, Version,
+    AccessRequest, Comparison, POLICY_BYTES_MAX, Policy, Principal, StatementEffect, Values,
+    Version,
 };
 use proptest::prelude::*;
 
@@ -266,13 +267,13 @@ fn unconditional_access_needs_an_allow_and_no_deny() {
     for (statements, expected) in cases {
         let document = format!(r#"{{"Statement": [{{{}}}]}}"#, statements.join("}, {"));
         let policy = Policy::parse(&document).expect("a valid policy");
-        let request = Question {
+        let request = AccessRequest {
             account: ACCOUNT,
             principal: "uma",
             action: "kms:PutKeyPolicy",
             resource: KEY,
         };
-        assert_eq!(policy.allows_surely(&request), *expected, "{document}");
+        assert_eq!(policy.allows_unconditionally(&request), *expected, "{document}");
     }
 }
 

@@ -10,19 +10,18 @@ use crate::disk::FileError;
 /// Raft id.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
-//> SegmentsError AuditLogError
-pub enum SegmentsError {
+pub enum AuditLogError {
     #[error("audit log: {0}")]
     File(#[from] FileError),
     #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
-    Header { file: PathBuf, source: segment::HeaderFault },
+    Header { file: PathBuf, source: segment::HeaderError },
     /// A file's header has the wrong segment number, domain or first index.
     #[error("audit log: {} is not the expected segment; replace this node with `conclave node replace`", file.display())]
     Misplaced { file: PathBuf },
     #[error("audit log: {}: {source}; replace this node with `conclave node replace`", file.display())]
-    Frame { file: PathBuf, source: segment::Fault },
+    Frame { file: PathBuf, source: segment::FrameError },
     #[error("audit log: {} at byte {offset}: {source}; replace this node with `conclave node replace`", file.display())]
-    Chain { file: PathBuf, offset: u64, source: conclave_audit::StepError },
+    Chain { file: PathBuf, offset: u64, source: conclave_audit::ChainError },
     /// The files do not end at the chain end of the last durable snapshot.
     #[error(
         "audit log: {} has {found} entries and does not match the chain of {named} entries in the last snapshot; replace this node with `conclave node replace`", dir.display()
@@ -45,7 +44,7 @@ pub enum SegmentsError {
     Absent { first: u64, end: u64, have: u64 },
 }
 
-impl SegmentsError {
+impl AuditLogError {
     /// Whether the files differ from the written data.
     pub(crate) fn is_damage(&self) -> bool {
         match self {

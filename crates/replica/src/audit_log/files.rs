@@ -9,9 +9,9 @@ use std::thread::JoinHandle;
 
 use conclave_audit::DomainId;
 use conclave_audit::segment::{self, Header};
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 
-use super::error::SegmentsError;
+use super::error::AuditLogError;
 use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
 use super::scan::truncate_to;
 use crate::disk::{FileError, OnFile, create_dir, is_transient, no_follow};
@@ -62,7 +62,7 @@ impl AuditLog {
         dir: &Path,
         domain: DomainId,
         keep: ChainEnd,
-    ) -> Result<Self, SegmentsError> {
+    ) -> Result<Self, AuditLogError> {
         create_dir(dir).on(dir)?;
         let (segments, anchors) = truncate_to(dir, domain, keep)?;
         let mut tail = None;
@@ -94,10 +94,10 @@ impl AuditLog {
     }
 
     /// Buffers the next chain entry for segment `number`, until [`AuditLog::write`].
-    pub(crate) fn append(&mut self, number: u64, entry: &Step) -> Result<(), SegmentsError> {
+    pub(crate) fn append(&mut self, number: u64, entry: &ChainEntry) -> Result<(), AuditLogError> {
         let (current, end) = (self.segments.last().map_or(0, |last| last.number), self.end());
         if entry.index != end || number < current || number > current + 1 {
-            return Err(SegmentsError::OutOfOrder { index: entry.index, number, end, current });
+            return Err(AuditLogError::OutOfOrder { index: entry.index, number, end, current });
         }
         if number != current {
             let header = Header { number, first_index: end, domain: self.domain };
@@ -128,7 +128,7 @@ impl AuditLog {
     /// On a full disk, the rest stays in memory until the next call. After a crash, the replay
     /// would write the entries again. The buffer stays bounded, because the Raft log soon stops
     /// accepting entries.
-    pub(crate) fn write(&mut self) -> Result<(), SegmentsError> {
+    pub(crate) fn write(&mut self) -> Result<(), AuditLogError> {
         while let Some(next) = self.pending.front_mut() {
             let path = segment_path(&self.dir, next.number);
             let tail = match self.tail.take() {
@@ -162,7 +162,7 @@ impl AuditLog {
     }
 
     /// Makes everything appended durable.
-    pub(crate) fn sync(&mut self) -> Result<(), SegmentsError> {
+    pub(crate) fn sync(&mut self) -> Result<(), AuditLogError> {
         if let Some(unsynced) = self.unsynced()? {
             unsynced.sync()?;
         }
@@ -170,7 +170,7 @@ impl AuditLog {
     }
 
     /// Returns the files that need a sync, so that the caller can sync without blocking appends.
-    pub(crate) fn unsynced(&mut self) -> Result<Option<UnsyncedFiles>, SegmentsError> {
+    pub(crate) fn unsynced(&mut self) -> Result<Option<UnsyncedFiles>, AuditLogError> {
         self.write()?;
         if !self.pending.is_empty() {
             return Err(io::Error::from(ErrorKind::StorageFull)).on(&self.dir)?;
@@ -183,7 +183,7 @@ impl AuditLog {
 }
 
 /// Creates the next file. `None` if disk space or file descriptors are exhausted for now.
-fn create_tail(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
+fn create_tail(number: u64, dir: &Path) -> Result<Option<Tail>, AuditLogError> {
     let path = segment_path(dir, number);
     // An attempt on a full disk may have left an empty file. A start removes any other leftovers.
     let file = match no_follow().append(true).create(true).open(&path) {
@@ -191,7 +191,7 @@ fn create_tail(number: u64, dir: &Path) -> Result<Option<Tail>, SegmentsError> {
         file => file.on(&path)?,
     };
     if file.metadata().on(&path)?.len() != 0 {
-        return Err(SegmentsError::Misplaced { file: path });
+        return Err(AuditLogError::Misplaced { file: path });
     }
     Ok(Some(Tail { number, file }))
 }

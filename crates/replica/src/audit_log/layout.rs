@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use conclave_audit::{Hash, segment};
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 
 /// The distance between two chain entries whose file offsets are kept in memory.
 const MARK_INTERVAL: u64 = 64;
@@ -55,7 +55,7 @@ pub(crate) struct ChainEnd {
 impl ChainEnd {
     /// The end that `entry` claims. Apply and the segment reader produce only hashes of the right
     /// length.
-    pub(super) fn after(entry: &Step) -> Self {
+    pub(super) fn after(entry: &ChainEntry) -> Self {
         Self { size: entry.index + 1, hash: entry.hash.as_slice().try_into().unwrap_or_default() }
     }
 }

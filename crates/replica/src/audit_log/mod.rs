@@ -19,7 +19,7 @@ mod scrub;
 mod tests;
 mod verify;
 
-pub use self::error::SegmentsError;
+pub use self::error::AuditLogError;
 pub use self::read::CHAIN_ENTRIES_PER_READ_MAX;
 
 pub(crate) use self::files::AuditLog;

@@ -5,9 +5,9 @@ use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
 use conclave_audit::segment::{HEADER_LEN, Reader};
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 
-use super::error::SegmentsError;
+use super::error::AuditLogError;
 use super::files::AuditLog;
 use super::layout::segment_path;
 use crate::disk::OnFile;
@@ -33,15 +33,15 @@ struct FileRange {
 impl AuditLog {
     /// Plans to read the entries `first..end`, at most [`CHAIN_ENTRIES_PER_READ_MAX`]. Entries that
     /// wait for disk space count as absent. A plan stays valid, because written bytes never change.
-    pub(crate) fn plan(&self, first: u64, end: u64) -> Result<ReadPlan, SegmentsError> {
+    pub(crate) fn plan(&self, first: u64, end: u64) -> Result<ReadPlan, AuditLogError> {
         self.check_written(first, end)?;
         Ok(self.locate(first, end.min(first.saturating_add(CHAIN_ENTRIES_PER_READ_MAX))))
     }
 
-    pub(super) fn check_written(&self, first: u64, end: u64) -> Result<(), SegmentsError> {
+    pub(super) fn check_written(&self, first: u64, end: u64) -> Result<(), AuditLogError> {
         let have = self.written.size;
         if first > end || end > have {
-            return Err(SegmentsError::Absent { first, end, have });
+            return Err(AuditLogError::Absent { first, end, have });
         }
         Ok(())
     }
@@ -67,7 +67,7 @@ impl AuditLog {
 
 impl ReadPlan {
     /// Reads the entries, and verifies the checksum of each frame.
-    pub(crate) fn run(self) -> Result<Vec<Step>, SegmentsError> {
+    pub(crate) fn run(self) -> Result<Vec<ChainEntry>, AuditLogError> {
         let mut entries = Vec::new();
         for part in &self.parts {
             let bytes = part.read()?;
@@ -76,9 +76,9 @@ impl ReadPlan {
             while let Some(frame) =
                 reader.next_frame().map_err(|source| part.frame_error(source))?
             {
-                let next = frame.step.index + 1;
+                let next = frame.chain_entry.index + 1;
                 if next > self.first {
-                    entries.push(frame.step);
+                    entries.push(frame.chain_entry);
                 }
                 if next >= self.end {
                     break;
@@ -86,14 +86,14 @@ impl ReadPlan {
             }
         }
         if entries.len() as u64 != self.end - self.first {
-            return Err(SegmentsError::Changed { first: self.first, end: self.end });
+            return Err(AuditLogError::Changed { first: self.first, end: self.end });
         }
         Ok(entries)
     }
 }
 
 impl FileRange {
-    fn read(&self) -> Result<Vec<u8>, SegmentsError> {
+    fn read(&self) -> Result<Vec<u8>, AuditLogError> {
         let path: &Path = &self.path;
         let mut file = File::open(path).on(path)?;
         file.seek(SeekFrom::Start(self.offset)).on(path)?;
@@ -102,7 +102,7 @@ impl FileRange {
         Ok(bytes)
     }
 
-    fn frame_error(&self, source: conclave_audit::segment::Fault) -> SegmentsError {
-        SegmentsError::Frame { file: self.path.clone(), source }
+    fn frame_error(&self, source: conclave_audit::segment::FrameError) -> AuditLogError {
+        AuditLogError::Frame { file: self.path.clone(), source }
     }
 }

@@ -7,9 +7,9 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use conclave_audit::segment::{HEADER_LEN, Header, Reader, parse_header};
-use conclave_audit::{DomainId, Head, check_step};
+use conclave_audit::{DomainId, Head, check_chain_entry};
 
-use super::error::SegmentsError;
+use super::error::AuditLogError;
 use super::layout::{ANCHOR_INTERVAL, ChainEnd, Segment, segment_path};
 use crate::disk::{FileError, OnFile, no_follow, sync_dir};
 
@@ -19,7 +19,7 @@ pub(super) fn truncate_to(
     dir: &Path,
     domain: DomainId,
     keep: ChainEnd,
-) -> Result<(Vec<Segment>, Vec<ChainEnd>), SegmentsError> {
+) -> Result<(Vec<Segment>, Vec<ChainEnd>), AuditLogError> {
     let mut files = list_files(dir)?;
     let mut segments = segments_from_headers(&mut files, domain, keep)?;
     let genesis = ChainEnd { size: 0, hash: Head::genesis(&domain).hash };
@@ -35,7 +35,7 @@ pub(super) fn truncate_to(
     let at = *anchors.last().unwrap_or(&genesis);
     if at != keep {
         let (dir, found, named) = (dir.to_owned(), at.size, keep.size);
-        return Err(SegmentsError::Differs { dir, found, named });
+        return Err(AuditLogError::Differs { dir, found, named });
     }
     for path in files.into_values() {
         fs::remove_file(&path).on(&path)?;
@@ -49,7 +49,7 @@ fn segments_from_headers(
     files: &mut BTreeMap<u64, PathBuf>,
     domain: DomainId,
     keep: ChainEnd,
-) -> Result<Vec<Segment>, SegmentsError> {
+) -> Result<Vec<Segment>, AuditLogError> {
     let mut segments: Vec<Segment> = Vec::new();
     loop {
         let number = segments.len() as u64 + 1;
@@ -64,12 +64,12 @@ fn segments_from_headers(
             // will differ.
             Err(_) if !segments.is_empty() => return Ok(segments),
             Err(_) if keep.size == 0 => return Ok(segments),
-            Err(source) => return Err(SegmentsError::Header { file: path.clone(), source }),
+            Err(source) => return Err(AuditLogError::Header { file: path.clone(), source }),
         };
         let least = segments.last().map_or(0, |last| last.first + 1);
         let begins = header.first_index >= least && (number > 1 || header.first_index == 0);
         if header.number != number || header.domain != domain || !begins {
-            return Err(SegmentsError::Misplaced { file: path.clone() });
+            return Err(AuditLogError::Misplaced { file: path.clone() });
         }
         if header.first_index >= keep.size {
             return Ok(segments);
@@ -103,14 +103,14 @@ pub(super) fn scan(
     expected: Header,
     anchors: &mut Vec<ChainEnd>,
     until: u64,
-) -> Result<Segment, SegmentsError> {
+) -> Result<Segment, AuditLogError> {
     let mut bytes = Vec::new();
     File::open(path).and_then(|mut file| file.read_to_end(&mut bytes)).on(path)?;
     let file = || path.to_owned();
     let header =
-        parse_header(&bytes).map_err(|source| SegmentsError::Header { file: file(), source })?;
+        parse_header(&bytes).map_err(|source| AuditLogError::Header { file: file(), source })?;
     if header != expected {
-        return Err(SegmentsError::Misplaced { file: file() });
+        return Err(AuditLogError::Misplaced { file: file() });
     }
     let mut segment = Segment::new(header.number, header.first_index);
     let mut reader = Reader::resume(&bytes[HEADER_LEN..], HEADER_LEN as u64, header.first_index);
@@ -118,14 +118,14 @@ pub(super) fn scan(
     while segment.end < until {
         let offset = reader.offset();
         let frame =
-            reader.next_frame().map_err(|source| SegmentsError::Frame { file: file(), source })?;
+            reader.next_frame().map_err(|source| AuditLogError::Frame { file: file(), source })?;
         let Some(frame) = frame else { break };
         if let Some(before) = at {
-            check_step(&before.hash, segment.end, &frame.step)
-                .map_err(|source| SegmentsError::Chain { file: file(), offset, source })?;
+            check_chain_entry(&before.hash, segment.end, &frame.chain_entry)
+                .map_err(|source| AuditLogError::Chain { file: file(), offset, source })?;
         }
         segment.add_entry(frame.end);
-        at = Some(ChainEnd::after(&frame.step));
+        at = Some(ChainEnd::after(&frame.chain_entry));
         if anchors.is_empty() || segment.end.is_multiple_of(ANCHOR_INTERVAL) {
             anchors.extend(at);
         }

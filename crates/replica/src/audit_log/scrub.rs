@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use conclave_audit::segment::Header;
 use conclave_audit::{DomainId, Head};
 
-use super::error::SegmentsError;
+use super::error::AuditLogError;
 use super::files::AuditLog;
 use super::layout::{ChainEnd, Marks, Segment, segment_path};
 use super::scan::scan;
@@ -62,7 +62,7 @@ impl Scrub {
     pub(crate) fn run(
         self,
         should_continue: impl Fn() -> bool,
-    ) -> Result<ScrubResult, SegmentsError> {
+    ) -> Result<ScrubResult, AuditLogError> {
         let mut anchors = vec![ChainEnd { size: 0, hash: Head::genesis(&self.domain).hash }];
         let mut marks = Vec::new();
         let header = |number, first_index| Header { number, first_index, domain: self.domain };
@@ -73,7 +73,7 @@ impl Scrub {
             let path = segment_path(&self.dir, number);
             let segment = scan(&path, header(number, first), &mut anchors, u64::MAX)?;
             if segment.end != named {
-                return Err(SegmentsError::Differs { dir: path, found: segment.end, named });
+                return Err(AuditLogError::Differs { dir: path, found: segment.end, named });
             }
             marks.push(segment.marks);
         }
@@ -81,7 +81,7 @@ impl Scrub {
             scan(&segment_path(&self.dir, number), header(number, first), &mut anchors, first + 1)?;
         }
         if anchors.pop() != Some(self.trusted) {
-            return Err(SegmentsError::Changed { first: 0, end: self.trusted.size });
+            return Err(AuditLogError::Changed { first: 0, end: self.trusted.size });
         }
         Ok(ScrubResult { marks, anchors })
     }

@@ -3,33 +3,37 @@
 use std::fs::{self, File};
 use std::path::Path;
 
-use conclave_audit::{DomainId, Head, StepData, segment};
-use conclave_proto::audit::{SealedEntry, Step};
+use conclave_audit::{ChainFields, DomainId, Head, segment};
+use conclave_proto::audit::{ChainEntry, EncryptedEntry};
 
-use super::error::SegmentsError;
+use super::error::AuditLogError;
 use super::files::AuditLog;
 use super::layout::{ChainEnd, segment_path};
 
 const DOMAIN: DomainId = [7; 16];
 
 /// A chain of `count` entries, and the chain end of each prefix.
-fn chain(count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+fn chain(count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
     chain_of(1, count)
 }
 
-fn chain_of(byte: u8, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+fn chain_of(byte: u8, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
     let mut head = Head::genesis(&DOMAIN);
     let mut ends = vec![ChainEnd { size: 0, hash: head.hash }];
     let mut entries = Vec::new();
     for index in 0..count {
-        let mut entry = Step {
+        let mut entry = ChainEntry {
             index,
             sequence: index + 1,
             log_index: index,
-            entry: Some(SealedEntry { key: 1, commitment: vec![byte; 32], sealed: vec![9; 40] }),
-            ..Step::default()
+            entry: Some(EncryptedEntry {
+                key: 1,
+                commitment: vec![byte; 32],
+                ciphertext: vec![9; 40],
+            }),
+            ..ChainEntry::default()
         };
-        entry.hash = head.append(&StepData::from_proto(&entry).unwrap()).to_vec();
+        entry.hash = head.append(&ChainFields::from_proto(&entry).unwrap()).to_vec();
         ends.push(ChainEnd { size: head.size, hash: head.hash });
         entries.push(entry);
     }
@@ -37,18 +41,18 @@ fn chain_of(byte: u8, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
 }
 
 /// Writes ten entries per segment.
-fn write(audit_log: &mut AuditLog, entries: &[Step]) {
+fn write(audit_log: &mut AuditLog, entries: &[ChainEntry]) {
     for entry in entries {
         audit_log.append(entry.index / 10 + 1, entry).unwrap();
     }
     audit_log.write().unwrap();
 }
 
-fn read(audit_log: &AuditLog, first: u64, end: u64) -> Vec<Step> {
+fn read(audit_log: &AuditLog, first: u64, end: u64) -> Vec<ChainEntry> {
     audit_log.plan(first, end).unwrap().run().unwrap()
 }
 
-fn written(dir: &Path, count: u64) -> (Vec<Step>, Vec<ChainEnd>) {
+fn written(dir: &Path, count: u64) -> (Vec<ChainEntry>, Vec<ChainEnd>) {
     let (entries, ends) = chain(count);
     let mut audit_log = AuditLog::open(dir, DOMAIN, ends[0]).unwrap();
     write(&mut audit_log, &entries);
@@ -76,7 +80,7 @@ fn reads_any_range_across_segments() {
     for (first, end) in [(0, 0), (0, 1), (9, 11), (63, 66), (100, 205), (204, 205), (205, 205)] {
         assert_eq!(read(&audit_log, first, end), &entries[first as usize..end as usize]);
     }
-    assert!(matches!(audit_log.plan(0, 206), Err(SegmentsError::Absent { have: 205, .. })));
+    assert!(matches!(audit_log.plan(0, 206), Err(AuditLogError::Absent { have: 205, .. })));
 }
 
 #[test]
@@ -102,7 +106,7 @@ fn a_torn_end_beyond_the_snapshot_is_cut() {
 }
 
 /// Runs all checks of a start.
-fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, SegmentsError> {
+fn open_and_scrub(dir: &Path, keep: ChainEnd) -> Result<AuditLog, AuditLogError> {
     let mut audit_log = AuditLog::open(dir, DOMAIN, keep)?;
     audit_log.finish_scrub(audit_log.scrub().run(|| true)?);
     Ok(audit_log)
@@ -141,7 +145,7 @@ fn damage_below_the_snapshot_is_found() {
         fs::remove_file(&file).unwrap();
         assert!(matches!(
             AuditLog::open(dir.path(), DOMAIN, ends[35]),
-            Err(SegmentsError::Differs { named: 35, .. })
+            Err(AuditLogError::Differs { named: 35, .. })
         ));
         fs::write(&file, &bytes).unwrap();
     }
@@ -149,7 +153,7 @@ fn damage_below_the_snapshot_is_found() {
     let other = ChainEnd { hash: [0; 32], ..ends[35] };
     assert!(matches!(
         AuditLog::open(dir.path(), DOMAIN, other),
-        Err(SegmentsError::Differs { found: 35, .. })
+        Err(AuditLogError::Differs { found: 35, .. })
     ));
     assert!(open_and_scrub(dir.path(), ends[35]).is_ok());
 }
@@ -164,7 +168,7 @@ fn files_of_two_histories_do_not_join() {
     fs::write(&first, bytes).unwrap();
     assert!(matches!(
         open_and_scrub(dir.path(), ends[25]),
-        Err(SegmentsError::Chain { file, .. }) if file == segment_path(dir.path(), 2)
+        Err(AuditLogError::Chain { file, .. }) if file == segment_path(dir.path(), 2)
     ));
 }
 
@@ -173,7 +177,7 @@ fn verified_reads_cover_any_range_after_the_scrub() {
     let dir = tempfile::tempdir().unwrap();
     let (entries, ends) = written(dir.path(), 600);
     let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[305]).unwrap();
-    assert!(matches!(unchecked.plan_verified(300, 305), Err(SegmentsError::Unchecked)));
+    assert!(matches!(unchecked.plan_verified(300, 305), Err(AuditLogError::Unchecked)));
     let mut audit_log = open_and_scrub(dir.path(), ends[305]).unwrap();
     write(&mut audit_log, &entries[305..]);
     let edges = [0, 1, 10, 255, 256, 257, 300, 301, 305, 306, 512, 599, 600];
@@ -193,10 +197,10 @@ fn a_history_that_changes_after_the_start_is_refused() {
     let unchecked = AuditLog::open(dir.path(), DOMAIN, ends[25]).unwrap();
     let checked = open_and_scrub(dir.path(), ends[25]).unwrap();
     write(&mut AuditLog::open(dir.path(), DOMAIN, ends[0]).unwrap(), &chain_of(2, 25).0);
-    assert!(matches!(unchecked.scrub().run(|| true), Err(SegmentsError::Changed { .. })));
+    assert!(matches!(unchecked.scrub().run(|| true), Err(AuditLogError::Changed { .. })));
     for first in 0..25 {
         let read = checked.plan_verified(first, first + 1).unwrap().run();
-        assert!(matches!(read, Err(SegmentsError::Changed { .. })));
+        assert!(matches!(read, Err(AuditLogError::Changed { .. })));
     }
 }
 
@@ -244,7 +248,7 @@ fn a_new_segment_waits_for_disk_space() {
     write(&mut audit_log, &entries[15..35]);
     assert!(audit_log.pending_bytes() > 0, "the disk was to be full");
     assert!(audit_log.unsynced().is_err(), "no snapshot may name what is not on the disk");
-    assert!(matches!(audit_log.plan(0, 35), Err(SegmentsError::Absent { have: 15, .. })));
+    assert!(matches!(audit_log.plan(0, 35), Err(AuditLogError::Absent { have: 15, .. })));
     assert_eq!(audit_log.plan_verified(0, 15).unwrap().run().unwrap(), &entries[..15]);
 
     disk.grow(100);

@@ -3,10 +3,10 @@
 
 use std::ops::Range;
 
-use conclave_audit::check_step;
-use conclave_proto::audit::Step;
+use conclave_audit::check_chain_entry;
+use conclave_proto::audit::ChainEntry;
 
-use super::error::SegmentsError;
+use super::error::AuditLogError;
 use super::files::AuditLog;
 use super::layout::ChainEnd;
 use super::read::{CHAIN_ENTRIES_PER_READ_MAX, ReadPlan};
@@ -28,11 +28,11 @@ impl AuditLog {
         &self,
         first: u64,
         end: u64,
-    ) -> Result<VerifiedReadPlan, SegmentsError> {
+    ) -> Result<VerifiedReadPlan, AuditLogError> {
         self.check_written(first, end)?;
         let end = end.min(first.saturating_add(CHAIN_ENTRIES_PER_READ_MAX));
         let before = &self.anchors[..self.anchors.partition_point(|it| it.size <= first)];
-        let from = *before.last().ok_or(SegmentsError::Unchecked)?;
+        let from = *before.last().ok_or(AuditLogError::Unchecked)?;
         let after = self.anchors.get(self.anchors.partition_point(|it| it.size < end));
         let to = *after.filter(|it| it.size <= self.written.size).unwrap_or(&self.written);
         Ok(VerifiedReadPlan { plan: self.locate(from.size, to.size), from, to, wanted: first..end })
@@ -40,13 +40,14 @@ impl AuditLog {
 }
 
 impl VerifiedReadPlan {
-    pub(crate) fn run(self) -> Result<Vec<Step>, SegmentsError> {
+    pub(crate) fn run(self) -> Result<Vec<ChainEntry>, AuditLogError> {
         let mut entries = self.plan.run()?;
         let mut numbered = (self.from.size..).zip(&entries);
-        let hash = numbered
-            .try_fold(self.from.hash, |hash, (index, entry)| check_step(&hash, index, entry));
+        let hash = numbered.try_fold(self.from.hash, |hash, (index, entry)| {
+            check_chain_entry(&hash, index, entry)
+        });
         if hash.ok() != Some(self.to.hash) {
-            return Err(SegmentsError::Changed { first: self.from.size, end: self.to.size });
+            return Err(AuditLogError::Changed { first: self.from.size, end: self.to.size });
         }
         entries.retain(|entry| self.wanted.contains(&entry.index));
         Ok(entries)

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_proto::peer::{AttendRequest, AttendResponse};
+use conclave_proto::peer::{WatchLeaderRequest, WatchLeaderResponse};
 use openraft::async_runtime::WatchReceiver;
 use tonic::Status;
 
@@ -141,7 +141,7 @@ async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: boo
     };
     let sent_at = Instant::now();
     let first = async {
-        let mut responses = client.attend(AttendRequest {}).await?.into_inner();
+        let mut responses = client.watch_leader(WatchLeaderRequest {}).await?.into_inner();
         let first = responses.message().await?;
         Ok::<_, Status>((first, responses))
     };
@@ -152,7 +152,7 @@ async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: boo
         Err(_) => return WatchEnd::Failed(Status::deadline_exceeded("the leader does not answer")),
     };
     match first {
-        Some(response) if response.leads && response.term == vote.leader_id.term => {
+        Some(response) if response.is_leader && response.term == vote.leader_id.term => {
             record_report(core, &response)
         }
         Some(response) if response.term >= vote.leader_id.term => return WatchEnd::LeaderGone,
@@ -174,7 +174,7 @@ async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: boo
 
 /// Passes the leader's report to the quorum monitor. A follower needs two connections: its own for
 /// proposals, which carried the report, and the leader's for the log. So the older contact counts.
-fn record_report(core: &Core, report: &AttendResponse) {
+fn record_report(core: &Core, report: &WatchLeaderResponse) {
     let now = Instant::now();
     let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));
     let acked = age.and_then(|age| now.checked_sub(age));

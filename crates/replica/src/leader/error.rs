@@ -10,14 +10,12 @@ pub struct Unavailable;
 /// Why a membership change or a leadership transfer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages describe the variants and their fields")]
-//> MembersError MembershipError
-pub enum MembersError {
+pub enum MembershipError {
     #[error("{0}")]
     Refused(String),
     /// A guarded record has changed. The request had no effect.
     #[error("a record has changed since the membership change was planned; try again")]
-    //> Overtaken Conflict
-    Overtaken,
+    Conflict,
     #[error("this node is not the leader")]
     NotLeader(Option<RaftId>),
     /// The change may have taken effect, or may take effect later.
@@ -27,8 +25,8 @@ pub enum MembersError {
     Unavailable,
 }
 
-impl From<Unavailable> for MembersError {
+impl From<Unavailable> for MembershipError {
     fn from(_: Unavailable) -> Self {
-        MembersError::Unavailable
+        MembershipError::Unavailable
     }
 }

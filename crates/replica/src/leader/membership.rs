@@ -22,7 +22,7 @@ use openraft::{ChangeMembers, LogIdOptionExt};
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockWriteGuard};
 use tonic::Status;
 
-use super::error::MembersError;
+use super::error::MembershipError;
 use super::write::WriteError;
 use crate::codec::{NODE_TEXT_BYTES_MAX, NODES_MAX};
 use crate::core::{Core, RaftMetrics};
@@ -64,7 +64,7 @@ impl Core {
             Ok(log_index) => Result::LogIndex(log_index),
             Err(ChangeError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
             Err(ChangeError::Refused(reason)) => Result::Refused(reason),
-            Err(ChangeError::Conflict) => Result::Refused(MembersError::Overtaken.to_string()),
+            Err(ChangeError::Conflict) => Result::Refused(MembershipError::Conflict.to_string()),
         };
         AddLearnerResponse { result: Some(result) }
     }
@@ -132,9 +132,9 @@ impl Core {
             Ok(log_index) => Result::LogIndex(log_index),
             Err(ChangeError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
             Err(ChangeError::Refused(reason)) => Result::Refused(reason),
-            Err(ChangeError::Conflict) => Result::Refused(MembersError::Overtaken.to_string()),
+            Err(ChangeError::Conflict) => Result::Refused(MembershipError::Conflict.to_string()),
         };
-        ChangeMembersResponse { result: Some(result), overtaken }
+        ChangeMembersResponse { result: Some(result), conflict: overtaken }
     }
 
     async fn change_members(
@@ -325,7 +325,7 @@ impl VoterChange {
                 digest => GuardDigest::parse(digest).map(Some),
             };
             let (Ok(record), Ok(digest), None) =
-                (RecordId::parse(&guard.record), digest, &guard.family)
+                (RecordId::parse(&guard.record), digest, &guard.child_set)
             else {
                 return refused("a guard has an invalid record id or digest");
             };

@@ -7,7 +7,7 @@ mod membership;
 mod tasks;
 mod write;
 
-pub use self::error::{MembersError, Unavailable};
+pub use self::error::{MembershipError, Unavailable};
 
 pub(crate) use self::forward::LeaderCallError;
 pub(crate) use self::membership::is_well_formed;

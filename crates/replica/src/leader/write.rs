@@ -81,7 +81,9 @@ impl Core {
         use propose_response::Result;
         let op = match request.op {
             Some(propose_request::Op::Batch(batch)) => Some(command::Op::Batch(batch)),
-            Some(propose_request::Op::RegisterWriter(it)) => Some(command::Op::RegisterWriter(it)),
+            Some(propose_request::Op::RegisterSession(it)) => {
+                Some(command::Op::RegisterSession(it))
+            }
             Some(propose_request::Op::Checkpoint(it)) => Some(command::Op::Checkpoint(it)),
             None => None,
         };

@@ -14,7 +14,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 
 use super::dir::{LogDir, SegmentFile};
-use super::format::ids::{Owner, SegmentNumber};
+use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::segment::Header;
 use super::new_segment::{FILL_BYTES_MAX, create_segment};
 use crate::disk::is_transient;
@@ -30,15 +30,13 @@ const FILL_PAUSE: Duration = Duration::from_millis(2);
 
 /// Whether the log has space to grow.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-//> Room DiskSpace
-pub enum Room {
+pub enum DiskSpace {
     /// The next segment exists or can be created.
     #[default]
     Enough,
     /// The next segment cannot be created, but the current segment still has space. A leader should
     /// transfer leadership now.
-    //> Short Low
-    Short,
+    Low,
     /// All segments are full. Writes wait, unacknowledged, until there is space.
     Exhausted,
 }
@@ -55,11 +53,11 @@ pub(super) struct SegmentAllocator {
 #[derive(Debug)]
 struct Shared {
     dir: Arc<dyn LogDir>,
-    owner: Owner,
+    owner: LogOwner,
     segment_bytes: u32,
     state: Mutex<State>,
     changed: Condvar,
-    disk_space: watch::Sender<Room>,
+    disk_space: watch::Sender<DiskSpace>,
 }
 
 #[derive(Debug)]
@@ -83,7 +81,7 @@ impl SegmentAllocator {
     /// number.
     pub(super) fn start(
         dir: Arc<dyn LogDir>,
-        owner: Owner,
+        owner: LogOwner,
         segment_bytes: u32,
         ready: VecDeque<BlankSegment>,
         next: SegmentNumber,
@@ -104,7 +102,7 @@ impl SegmentAllocator {
             segment_bytes,
             state: Mutex::new(state),
             changed: Condvar::new(),
-            disk_space: watch::Sender::new(Room::Enough),
+            disk_space: watch::Sender::new(DiskSpace::Enough),
         });
         let thread = std::thread::Builder::new().name("raft-log-supply".to_owned());
         let runs = shared.clone();
@@ -142,7 +140,7 @@ impl SegmentAllocator {
         self.shared.changed(&state);
     }
 
-    pub(super) fn disk_space(&self) -> watch::Receiver<Room> {
+    pub(super) fn disk_space(&self) -> watch::Receiver<DiskSpace> {
         self.shared.disk_space.subscribe()
     }
 
@@ -181,9 +179,9 @@ impl Shared {
     /// Publishes the state of the disk space, and wakes the waiting threads.
     fn changed(&self, state: &State) {
         let disk_space = match (&state.disk_full_error, state.is_waited_for) {
-            (None, _) => Room::Enough,
-            (Some(_), false) => Room::Short,
-            (Some(_), true) => Room::Exhausted,
+            (None, _) => DiskSpace::Enough,
+            (Some(_), false) => DiskSpace::Low,
+            (Some(_), true) => DiskSpace::Exhausted,
         };
         self.disk_space
             .send_if_modified(|known| std::mem::replace(known, disk_space) != disk_space);

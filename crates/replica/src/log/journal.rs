@@ -15,7 +15,7 @@ use super::allocator::SegmentAllocator;
 use super::dir::{LogDir, SegmentFile};
 use super::error::Damage;
 use super::format::history::{HistoryDigest, LogEnd};
-use super::format::ids::{Owner, SegmentNumber};
+use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::{
     LogChange, LogMeta, Prologue, SMALL_FRAME_MAX, TAG_FRAME, encode_change, encode_prologue,
     encode_tag, framed_len,
@@ -35,7 +35,7 @@ const BATCH_BYTES_MAX: usize = 2 << 20;
 
 /// The writing end of a log.
 pub(super) struct Journal {
-    owner: Owner,
+    owner: LogOwner,
     files: Arc<OpenFiles>,
     allocator: Arc<SegmentAllocator>,
     /// Oldest first. The last segment is being written.
@@ -76,7 +76,7 @@ pub(super) fn record_bytes_max(segment_bytes: u32) -> usize {
 /// Creates the first segment of a new log.
 pub(super) fn create_first_segment(
     dir: &dyn LogDir,
-    owner: Owner,
+    owner: LogOwner,
     segment_bytes: u32,
 ) -> io::Result<()> {
     let header = Header { owner, number: SegmentNumber::FIRST, bytes: segment_bytes };
@@ -100,7 +100,7 @@ impl Journal {
     /// authenticate the log with the returned [`LogEnd`].
     pub(super) fn open(
         dir: Arc<dyn LogDir>,
-        owner: Owner,
+        owner: LogOwner,
         segment_bytes: u32,
         memory: &mut MemoryLog,
     ) -> Result<(Self, LogEnd), ReplayError> {

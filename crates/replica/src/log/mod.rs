@@ -27,11 +27,11 @@ mod replay;
 mod store;
 mod writer;
 
-pub use self::allocator::Room;
+pub use self::allocator::DiskSpace;
 pub use self::dir::{LogDir, SegmentFile};
 pub use self::error::{Damage, OpenError};
 pub use self::format::history::LogEnd;
-pub use self::format::ids::Owner;
+pub use self::format::ids::LogOwner;
 pub use self::store::{LogStore, READ_BYTES_MAX};
 
 pub(crate) use self::store::MacWriter;

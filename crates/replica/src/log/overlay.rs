@@ -12,14 +12,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::dir::{LogDir, SegmentFile};
 use super::error::OpenError;
-use super::format::ids::Owner;
+use super::format::ids::LogOwner;
 use super::format::segment::SEGMENT_BYTES;
 use super::store::LogStore;
 use crate::disk::DiskMac;
 
 impl LogStore {
     /// Opens the log in `path` for reading. Appends never reach the disk.
-    pub(crate) fn open_read_only(path: &Path, owner: Owner) -> Result<Self, OpenError> {
+    pub(crate) fn open_read_only(path: &Path, owner: LogOwner) -> Result<Self, OpenError> {
         let dir = OverlayDir { path: path.to_owned(), files: Mutex::default() };
         Self::start(Arc::new(dir), owner, SEGMENT_BYTES, path, Arc::new(DiskMac::disabled()))
     }

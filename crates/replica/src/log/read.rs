@@ -9,7 +9,7 @@ use conclave_crypto::sha256;
 
 use super::dir::SegmentFile;
 use super::error::Damage;
-use super::format::ids::{Owner, SegmentNumber};
+use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::decode_entry_record;
 use super::format::sector::{SECTOR, Salt, extract_payload, span};
 use super::memory::Slot;
@@ -23,12 +23,15 @@ const GAP_BYTES_MAX: u32 = 16 << 10;
 /// The open segment files, shared with the readers.
 #[derive(Debug)]
 pub(super) struct OpenFiles {
-    owner: Owner,
+    owner: LogOwner,
     open: RwLock<BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>>,
 }
 
 impl OpenFiles {
-    pub(super) fn new(owner: Owner, open: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>) -> Self {
+    pub(super) fn new(
+        owner: LogOwner,
+        open: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
+    ) -> Self {
         Self { owner, open: RwLock::new(open) }
     }
 

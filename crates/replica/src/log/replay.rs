@@ -18,7 +18,7 @@ use super::allocator::BlankSegment;
 use super::dir::{LogDir, SegmentFile};
 use super::error::Damage;
 use super::format::history::HistoryDigest;
-use super::format::ids::{Owner, SegmentNumber};
+use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::{LogChange, Prologue, Record, RecordError, decode};
 use super::format::sector::{
     BatchNumber, SECTOR, Salt, Sector, Written, decode_sector, file_offset, page_from,
@@ -84,7 +84,7 @@ pub(super) fn segment_numbers(dir: &dyn LogDir) -> io::Result<Vec<SegmentNumber>
 /// Checks all segments, and replays their records into `memory`.
 pub(super) fn replay_log(
     dir: &dyn LogDir,
-    owner: Owner,
+    owner: LogOwner,
     memory: &mut MemoryLog,
 ) -> Result<ReplayedLog, ReplayError> {
     // A killed process may have renamed segments without syncing the directory.
@@ -145,7 +145,7 @@ pub(super) fn replay_log(
 /// Reads a whole file and checks its header and its size.
 fn read_segment(
     file: &dyn SegmentFile,
-    owner: Owner,
+    owner: LogOwner,
     number: SegmentNumber,
     bytes: &mut Vec<u8>,
 ) -> Result<Header, ReplayError> {
@@ -161,7 +161,7 @@ fn read_segment(
         HeaderError::Damaged => Damage::Header { segment }.into(),
     })?;
     if header.owner != owner || header.number != number {
-        let Header { owner: Owner { domain, raft_id }, number, .. } = header;
+        let Header { owner: LogOwner { domain, raft_id }, number, .. } = header;
         let domain = u128::from_be_bytes(domain);
         let number = number.0;
         let found = format!("segment {number:08x} of Raft id {raft_id} in domain {domain:032x}");

@@ -13,11 +13,11 @@ use openraft::storage::{LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::{oneshot, watch};
 
-use super::allocator::{Room, SegmentAllocator};
+use super::allocator::{DiskSpace, SegmentAllocator};
 use super::dir::{LogDir, OsDir};
 use super::error::OpenError;
 use super::format::history::LogEnd;
-use super::format::ids::Owner;
+use super::format::ids::LogOwner;
 use super::format::record::{Bounds, framed_len};
 use super::format::segment::{FORMAT, SEGMENT_BYTES, SEGMENT_BYTES_MIN};
 use super::journal::{Journal, create_first_segment, record_bytes_max};
@@ -88,14 +88,14 @@ impl Drop for Inner {
 impl LogStore {
     /// Opens and checks the log in the directory `path`, or creates a log if the directory is
     /// missing. The log has no MACs. Blocks the thread.
-    pub fn open(path: &Path, owner: Owner) -> Result<Self, OpenError> {
+    pub fn open(path: &Path, owner: LogOwner) -> Result<Self, OpenError> {
         Self::open_with(path, owner, Arc::new(DiskMac::disabled()))
     }
 
     /// Like [`LogStore::open`], for a log with MACs. Nothing is written before the key is known.
     pub(crate) fn open_with(
         path: &Path,
-        owner: Owner,
+        owner: LogOwner,
         mac: Arc<DiskMac>,
     ) -> Result<Self, OpenError> {
         let failed = |source| OpenError::Io { path: path.to_owned(), source };
@@ -117,7 +117,7 @@ impl LogStore {
     /// faults. An empty directory is a new log.
     pub fn open_on(
         dir: Arc<dyn LogDir>,
-        owner: Owner,
+        owner: LogOwner,
         segment_bytes: u32,
     ) -> Result<Self, OpenError> {
         let path = PathBuf::from(format!("{dir:?}"));
@@ -131,7 +131,7 @@ impl LogStore {
 
     pub(super) fn start(
         dir: Arc<dyn LogDir>,
-        owner: Owner,
+        owner: LogOwner,
         segment_bytes: u32,
         path: &Path,
         mac: Arc<DiskMac>,
@@ -205,7 +205,7 @@ impl LogStore {
     }
 
     /// Subscribes to the state of the free disk space.
-    pub fn disk_space(&self) -> watch::Receiver<Room> {
+    pub fn disk_space(&self) -> watch::Receiver<DiskSpace> {
         self.inner.allocator.disk_space()
     }
 
@@ -426,7 +426,7 @@ impl RaftLogReader<Types> for LogStore {
 }
 
 /// Creates a log atomically, so that a directory without segments always means damage.
-fn create_log_dir(path: &Path, owner: Owner) -> io::Result<()> {
+fn create_log_dir(path: &Path, owner: LogOwner) -> io::Result<()> {
     let unfinished = path.with_added_extension("tmp");
     match fs::remove_dir_all(&unfinished) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

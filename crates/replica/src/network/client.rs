@@ -48,7 +48,10 @@ impl PeerNetwork {
 
     /// Records the target's disk position. A rolled-back node is treated as unreachable, because
     /// its votes and acknowledgements must not count.
-    fn record_disk_position(&self, held: Option<&proto::Held>) -> Result<(), Unreachable<Types>> {
+    fn record_disk_position(
+        &self,
+        held: Option<&proto::DiskPosition>,
+    ) -> Result<(), Unreachable<Types>> {
         self.rollback.record(self.target, held).map_err(|rolled_back| {
             tracing::error!(node = self.node.name, error = %rolled_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
             Unreachable::new(&rolled_back)
@@ -66,7 +69,7 @@ impl PeerNetwork {
             prev: rpc.prev_log_id.as_ref().map(codec::log_id_to_proto),
             entries,
             committed: rpc.leader_commit.as_ref().map(codec::log_id_to_proto),
-            held: Some(self.rollback.own_position()),
+            position: Some(self.rollback.own_position()),
         }
     }
 
@@ -75,7 +78,7 @@ impl PeerNetwork {
         &self,
         response: proto::AppendEntriesResponse,
     ) -> Result<AppendEntriesResponse<Types>, Unreachable<Types>> {
-        self.record_disk_position(response.held.as_ref())?;
+        self.record_disk_position(response.position.as_ref())?;
         if response.clock_ms != 0 {
             self.clock.record_sample(self.target, response.clock_ms, Instant::now());
         }
@@ -159,12 +162,12 @@ impl PeerNetwork {
             last_log_id: rpc.last_log_id.as_ref().map(codec::log_id_to_proto),
             pre_vote,
             leader_transfer: rpc.leadership_transfer,
-            held: Some(self.rollback.own_position()),
+            position: Some(self.rollback.own_position()),
         };
         let timeout = option.hard_ttl().max(VOTE_TIMEOUT);
         let response =
             self.log_reachability(call_with_timeout(timeout, client.vote(request)).await)?;
-        self.record_disk_position(response.held.as_ref())?;
+        self.record_disk_position(response.position.as_ref())?;
         let vote = codec::require_vote(response.vote.as_ref(), "VoteResponse.vote");
         let vote = vote.map_err(|error| Unreachable::new(&error))?;
         self.check_term(&vote)?;

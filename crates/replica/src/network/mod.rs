@@ -8,7 +8,7 @@ mod raft_network;
 mod replication_stream;
 
 pub use self::caller::PeerCaller;
-pub use self::peers::{Addressed, Identity, MESSAGE_BYTES_MAX, PeerDialer};
+pub use self::peers::{DomainIdentity, MESSAGE_BYTES_MAX, PeerDialer, TargetInterceptor};
 
 pub(crate) use self::caller::{check, is_possible};
 pub(crate) use self::peers::{PeerClient, Peers, is_connection_refused};

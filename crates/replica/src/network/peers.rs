@@ -36,12 +36,12 @@ pub trait PeerDialer: Send + Sync + 'static {
     fn dial(&self, name: &str, addr: &str) -> Channel;
 }
 
-pub(crate) type PeerClient = ReplicationClient<InterceptedService<Channel, Addressed>>;
+pub(crate) type PeerClient = ReplicationClient<InterceptedService<Channel, TargetInterceptor>>;
 
 /// The connections of one replica.
 pub(crate) struct Peers {
     dialer: Arc<dyn PeerDialer>,
-    identity: Identity,
+    identity: DomainIdentity,
     /// By name and address.
     channels: Mutex<HashMap<(String, String), Channel>>,
     /// The nodes that did not answer the last call.
@@ -52,7 +52,7 @@ impl Peers {
     pub(crate) fn new(config: &ReplicaConfig, dialer: Arc<dyn PeerDialer>) -> Self {
         Self {
             dialer,
-            identity: Identity::new(&config.cluster, config.domain_id),
+            identity: DomainIdentity::new(&config.cluster, config.domain_id),
             channels: Mutex::default(),
             silent: Mutex::default(),
         }
@@ -106,13 +106,12 @@ impl Peers {
 
 /// The cluster and the domain that every call to a replica must name.
 #[derive(Clone)]
-//> Identity DomainIdentity
-pub struct Identity {
+pub struct DomainIdentity {
     cluster: String,
     domain: String,
 }
 
-impl Identity {
+impl DomainIdentity {
     /// The identity of a domain in a cluster.
     pub fn new(cluster: &str, domain_id: [u8; 16]) -> Self {
         let domain = domain_id.iter().map(|byte| format!("{byte:02x}")).collect();
@@ -120,12 +119,12 @@ impl Identity {
     }
 
     /// An interceptor for calls to the node with the Raft id `target`.
-    pub fn addressed_to(&self, target: RaftId) -> Result<Addressed, Status> {
+    pub fn addressed_to(&self, target: RaftId) -> Result<TargetInterceptor, Status> {
         let ascii = |text: &str| {
             MetadataValue::try_from(text)
                 .map_err(|_| Status::internal("the cluster name is not printable ASCII"))
         };
-        Ok(Addressed {
+        Ok(TargetInterceptor {
             cluster: ascii(&self.cluster)?,
             domain: ascii(&self.domain)?,
             raft_id: MetadataValue::from(target),
@@ -153,14 +152,13 @@ impl Identity {
 
 /// Adds the target's cluster, domain and Raft id to each call.
 #[derive(Clone)]
-//> Addressed TargetInterceptor
-pub struct Addressed {
+pub struct TargetInterceptor {
     cluster: MetadataValue<Ascii>,
     domain: MetadataValue<Ascii>,
     raft_id: MetadataValue<Ascii>,
 }
 
-impl Interceptor for Addressed {
+impl Interceptor for TargetInterceptor {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         let metadata = request.metadata_mut();
         metadata.insert(CLUSTER, self.cluster.clone());

@@ -11,9 +11,11 @@ use std::time::{Duration, Instant};
 
 use conclave_proto::peer::{self, propose_request};
 use conclave_proto::store as proto;
-use conclave_store::{BatchBuilder, Outcome, PushError, Registered, Rejection, TxnBody, TxnId};
+use conclave_store::{
+    BatchBuilder, Outcome, PushError, RegisteredSession, Rejection, TxnBody, TxnId,
+};
 
-use super::outcome::{Decided, ProposeError};
+use super::outcome::{ProposeError, TxnOutcome};
 use crate::types::RaftId;
 
 /// With one batch per [`BATCH_DELAY_MAX`], no txn waits for an earlier response as long as a commit
@@ -33,7 +35,7 @@ pub const BATCH_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(25);
 
 /// The result of one txn.
-pub type TxnResult = Result<Decided, ProposeError>;
+pub type TxnResult = Result<TxnOutcome, ProposeError>;
 
 /// The state of a node's proposer. A *ticket* of type `T` identifies the caller of a txn.
 pub struct Batcher<T> {
@@ -118,10 +120,10 @@ impl<T> Batcher<T> {
         }
         let Some(session) = self.session else {
             let register =
-                proto::RegisterWriter { raft_id: self.raft_id, nonce: self.nonce.to_vec() };
+                proto::RegisterSession { raft_id: self.raft_id, nonce: self.nonce.to_vec() };
             let is_first = !std::mem::replace(&mut self.registering, true);
             return is_first.then_some((
-                propose_request::Op::RegisterWriter(register),
+                propose_request::Op::RegisterSession(register),
                 InFlight::Registration,
             ));
         };
@@ -173,9 +175,9 @@ impl<T> Batcher<T> {
     }
 
     /// Handles an applied session registration of any node.
-    pub fn record_registration(&mut self, registered: Registered) {
+    pub fn record_registration(&mut self, registered: RegisteredSession) {
         if (registered.raft_id, registered.nonce) == (self.raft_id, self.nonce) {
-            self.adopt_session(registered.writer);
+            self.adopt_session(registered.session);
         }
     }
 
@@ -183,7 +185,7 @@ impl<T> Batcher<T> {
     pub fn record_outcomes(&mut self, outcomes: &[proto::Outcome]) {
         for outcome in outcomes {
             match Outcome::from_proto(outcome) {
-                Ok((id, outcome)) => self.resolve((id.writer, id.sequence), outcome),
+                Ok((id, outcome)) => self.resolve((id.session, id.sequence), outcome),
                 Err(error) => {
                     tracing::error!(%error, "cannot decode the outcome of a txn: check the versions of the nodes")
                 }
@@ -249,7 +251,7 @@ impl<T> Batcher<T> {
                 self.retries.remove(&number);
                 continue;
             };
-            let id = TxnId { writer: number.0, sequence: number.1 };
+            let id = TxnId { session: number.0, sequence: number.1 };
             if batch.push(id, &sent.waiting.body).is_err() {
                 return (batch, txns); // The txn was valid before, so the batch is full.
             }
@@ -259,7 +261,7 @@ impl<T> Batcher<T> {
         }
         while let Some(waiting) = self.waiting.pop_front() {
             let number = (session, self.next_sequence);
-            match batch.push(TxnId { writer: session, sequence: number.1 }, &waiting.body) {
+            match batch.push(TxnId { session, sequence: number.1 }, &waiting.body) {
                 Ok(()) => {
                     self.next_sequence += 1;
                     self.sent.insert(number, SentTxn { waiting, proposals: 1 });
@@ -290,12 +292,12 @@ impl<T> Batcher<T> {
     fn resolve(&mut self, number: TxnNumber, outcome: Outcome) {
         let Some(SentTxn { waiting, proposals }) = self.sent.remove(&number) else { return };
         let result = match outcome {
-            Outcome::Committed(revision) => Ok(Decided::Committed(revision)),
-            Outcome::Conflict { log_index, on } => Ok(Decided::Conflict { log_index, on }),
-            Outcome::Known { revision, answer } => {
-                Ok(Decided::Known { revision, answer: answer.to_vec() })
+            Outcome::Committed(revision) => Ok(TxnOutcome::Committed(revision)),
+            Outcome::Conflict { log_index, on } => Ok(TxnOutcome::Conflict { log_index, on }),
+            Outcome::AlreadyApplied { revision, response: answer } => {
+                Ok(TxnOutcome::AlreadyApplied { revision, response: answer.to_vec() })
             }
-            Outcome::Rejected(Rejection::UnknownWriter | Rejection::BelowWindow) => {
+            Outcome::Rejected(Rejection::UnknownSession | Rejection::SequenceTooOld) => {
                 if self.session == Some(number.0) {
                     self.session = None;
                 }

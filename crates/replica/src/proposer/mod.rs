@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use conclave_proto::peer::{self, ProposeRequest, propose_request, propose_response};
 use conclave_store::TxnBody;
-use conclave_store::limits::WRITER_WINDOW;
+use conclave_store::limits::MAX_OUTCOMES_PER_SESSION;
 use openraft::async_runtime::WatchReceiver;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio::task::JoinHandle;
@@ -21,14 +21,17 @@ use self::batcher::{BATCH_TIMEOUT, Batcher, InFlight, TxnResult};
 use crate::core::Core;
 use crate::state_machine::ProposerEvent;
 
-pub use self::outcome::{Decided, ProposeError};
+pub use self::outcome::{ProposeError, TxnOutcome};
 
 /// The limit for queued and in-flight txns. Further txns fail with [`ProposeError::Overloaded`].
 pub const QUEUE_MAX: usize = 16_384;
 /// How often deadlines are checked.
 const TICK: Duration = Duration::from_millis(20);
 
-const _: () = assert!(QUEUE_MAX < WRITER_WINDOW, "no txn in flight falls out of the session table");
+const _: () = assert!(
+    QUEUE_MAX < MAX_OUTCOMES_PER_SESSION,
+    "no txn in flight falls out of the session table"
+);
 
 /// A handle for submitting txns.
 #[derive(Clone)]

@@ -1,11 +1,10 @@
 //! The result of a proposed txn.
 
-use conclave_store::{BodyError, Guarded, LogIndex, Revision};
+use conclave_store::{BodyError, FailedGuard, LogIndex, Revision};
 
 /// How a txn ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//> Decided TxnOutcome
-pub enum Decided {
+pub enum TxnOutcome {
     /// The txn took effect.
     Committed(Revision),
     /// The txn had no effect, because the state has changed since the decision.
@@ -13,15 +12,14 @@ pub enum Decided {
         /// The caller should wait until this index is applied, then decide again.
         log_index: LogIndex,
         /// The first guard that failed; `None`: the decision was too old.
-        on: Option<Guarded>,
+        on: Option<FailedGuard>,
     },
     /// The txn had no effect, because its idempotency key was used before.
-    //> Known AlreadyApplied
-    Known {
+    AlreadyApplied {
         /// The revision of the original txn.
         revision: Revision,
         /// The encrypted response of the original txn.
-        answer: Vec<u8>,
+        response: Vec<u8>,
     },
 }
 

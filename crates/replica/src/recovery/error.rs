@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use crate::audit_log::SegmentsError;
+use crate::audit_log::AuditLogError;
 use crate::disk::FileError;
 use crate::log::OpenError;
 use crate::snapshot::SnapshotError;
@@ -38,7 +38,7 @@ pub enum RecoveryError {
     #[error(transparent)]
     Snapshot(#[from] SnapshotError),
     #[error(transparent)]
-    AuditLog(#[from] SegmentsError),
+    AuditLog(#[from] AuditLogError),
     /// The log contains an entry that this version must not apply.
     #[error(transparent)]
     Fatal(#[from] conclave_store::Fatal),

@@ -15,4 +15,4 @@ mod source;
 pub use self::error::RecoveryError;
 pub use self::read::read;
 pub use self::rebuild::{INDEX_GAP, rebuild};
-pub use self::source::{Holding, Source};
+pub use self::source::{Source, SourceContents};

@@ -12,10 +12,10 @@ use openraft::storage::RaftLogStorage;
 use prost::Message;
 
 use super::error::RecoveryError;
-use super::source::{Holding, Source, SourceMacs};
+use super::source::{Source, SourceContents, SourceMacs};
 use crate::config::ReplicaConfig;
 use crate::disk::OnFile;
-use crate::log::{LogStore, Owner};
+use crate::log::{LogOwner, LogStore};
 use crate::snapshot::{SnapshotReader, SnapshotStore, index_of};
 use crate::state_machine::{ApplyError, RestoredState};
 use crate::types::{Entry, LogId};
@@ -24,7 +24,7 @@ use crate::types::{Entry, LogId};
 ///
 /// # Errors
 /// If the source is empty or damaged, or the log does not continue the snapshot.
-pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
+pub async fn read(source: &Source) -> Result<SourceContents, RecoveryError> {
     let files = SourceFiles::open(source)?;
     let config = files.config();
     let snapshots = SnapshotStore::detached(&config);
@@ -75,7 +75,7 @@ pub async fn read(source: &Source) -> Result<Holding, RecoveryError> {
         }
     }
     let last = last.ok_or_else(|| RecoveryError::Empty { path: files.path.clone() })?;
-    Ok(Holding {
+    Ok(SourceContents {
         domain_id: config.domain_id,
         snapshot_index,
         last,
@@ -102,7 +102,7 @@ pub(super) struct SourceFiles {
     pub(super) snapshot: Option<PathBuf>,
     pub(super) audit: PathBuf,
     domain_id: [u8; 16],
-    log: Option<(PathBuf, Owner)>,
+    log: Option<(PathBuf, LogOwner)>,
 }
 
 impl SourceFiles {
@@ -110,7 +110,7 @@ impl SourceFiles {
         match source {
             Source::Disk { dir, domain_id, raft_id } => {
                 let config = ReplicaConfig::new(dir, "", *domain_id, *raft_id, "");
-                let owner = Owner { domain: *domain_id, raft_id: *raft_id };
+                let owner = LogOwner { domain: *domain_id, raft_id: *raft_id };
                 Ok(Self {
                     path: dir.clone(),
                     snapshot: newest_snapshot(&config.snapshot_dir())?,

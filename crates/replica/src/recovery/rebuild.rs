@@ -14,11 +14,11 @@ use tokio::sync::mpsc;
 
 use super::error::RecoveryError;
 use super::read::{LogPages, SourceFiles};
-use super::source::{Holding, Source, SourceMacs};
+use super::source::{Source, SourceContents, SourceMacs};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::disk::{DiskMac, FileError, OnFile, create_dir, sync_dir};
-use crate::log::{LogStore, Owner};
+use crate::log::{LogOwner, LogStore};
 use crate::rollback::RollbackDetector;
 use crate::snapshot::SnapshotStore;
 use crate::state_machine::{AppliedState, RestoredState};
@@ -38,7 +38,7 @@ pub const INDEX_GAP: u64 = 1 << 40;
 /// After an error, the content of `dir` is unusable.
 pub async fn rebuild(
     source: &Source,
-    summary: &Holding,
+    summary: &SourceContents,
     dir: &Path,
     node: PeerNode,
     disk_key: Key,
@@ -76,7 +76,7 @@ fn unused_index_after(index: u64) -> u64 {
 }
 
 /// Copies the audit segments unverified. The replay verifies the copies against the chain.
-fn copy_segments(from: &Path, to: &Path, summary: &Holding) -> Result<(), RecoveryError> {
+fn copy_segments(from: &Path, to: &Path, summary: &SourceContents) -> Result<(), RecoveryError> {
     create_dir(to).on(to)?;
     let entries = match fs::read_dir(from) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
@@ -153,7 +153,7 @@ async fn begin_log(
     vote: Vote,
     mac: Arc<DiskMac>,
 ) -> Result<(), RecoveryError> {
-    let owner = Owner { domain: config.domain_id, raft_id: config.raft_id };
+    let owner = LogOwner { domain: config.domain_id, raft_id: config.raft_id };
     let mut log = LogStore::open_with(&config.log_dir(), owner, mac)?;
     log.save_vote(&vote).await?;
     log.purge(begins).await?;

@@ -34,8 +34,7 @@ pub enum Source {
 
 /// A summary of the content of a [`Source`].
 #[derive(Clone, Debug)]
-//> Holding SourceSummary
-pub struct Holding {
+pub struct SourceContents {
     /// The domain.
     pub domain_id: [u8; 16],
     /// Log index of the snapshot, if there is one.
@@ -68,10 +67,9 @@ pub(super) struct SourceMacs {
     pub(super) log: Option<LogEnd>,
 }
 
-impl Holding {
+impl SourceContents {
     /// Whether the snapshot and the log were each written under one of `keys`.
-    //> is_under is_authentic
-    pub fn is_under(&self, keys: &[Key]) -> bool {
+    pub fn is_authentic(&self, keys: &[Key]) -> bool {
         let SourceMacs { snapshot, log } = &self.macs;
         let is_own = |snapshot: &CheckedSnapshot| keys.iter().any(|key| snapshot.is_authentic(key));
         snapshot.as_ref().is_none_or(is_own)
@@ -79,8 +77,7 @@ impl Holding {
     }
 
     /// The number of log entries that are not known to be committed.
-    //> uncertain uncertain_entries
-    pub fn uncertain(&self) -> u64 {
+    pub fn uncertain_entries(&self) -> u64 {
         self.last.index.saturating_sub(self.committed_index)
     }
 }

@@ -15,7 +15,7 @@ use openraft::errors::RaftError;
 use tonic::Code;
 
 use super::{RETRY_AFTER, Replica, remaining};
-use crate::leader::{LeaderCallError, MembersError};
+use crate::leader::{LeaderCallError, MembershipError};
 use crate::types::{PeerNode, RaftId};
 
 impl Replica {
@@ -24,12 +24,12 @@ impl Replica {
     pub fn initialize(
         &self,
         members: BTreeMap<RaftId, PeerNode>,
-    ) -> BoxFuture<'_, Result<(), MembersError>> {
+    ) -> BoxFuture<'_, Result<(), MembershipError>> {
         async move {
             match self.core.raft.initialize(members).await {
                 Ok(()) => Ok(()),
-                Err(RaftError::Fatal(_)) => Err(MembersError::Unavailable),
-                Err(error) => Err(MembersError::Refused(error.to_string())),
+                Err(RaftError::Fatal(_)) => Err(MembershipError::Unavailable),
+                Err(error) => Err(MembershipError::Refused(error.to_string())),
             }
         }
         .boxed()
@@ -41,7 +41,7 @@ impl Replica {
         raft_id: RaftId,
         node: PeerNode,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<u64, MembersError>> {
+    ) -> BoxFuture<'_, Result<u64, MembershipError>> {
         async move {
             use add_learner_response::Result;
             loop {
@@ -50,10 +50,12 @@ impl Replica {
                 match self.core.call_leader(request, remaining(deadline)?).await {
                     Ok(response) => match response.result {
                         Some(Result::LogIndex(index)) => return Ok(index),
-                        Some(Result::Refused(reason)) => return Err(MembersError::Refused(reason)),
+                        Some(Result::Refused(reason)) => {
+                            return Err(MembershipError::Refused(reason));
+                        }
                         Some(Result::NotLeader(_)) | None => {}
                     },
-                    Err(LeaderCallError::Stopped) => return Err(MembersError::Unavailable),
+                    Err(LeaderCallError::Stopped) => return Err(MembershipError::Unavailable),
                     Err(error) => tracing::debug!(%error, "no learner added yet"),
                 }
                 self.core.pause_before_retry(RETRY_AFTER).await;
@@ -74,14 +76,14 @@ impl Replica {
         change: MemberChange,
         guards: &'a BTreeMap<RecordId, Option<GuardDigest>>,
         deadline: Instant,
-    ) -> BoxFuture<'a, Result<u64, MembersError>> {
+    ) -> BoxFuture<'a, Result<u64, MembershipError>> {
         async move {
             use change_members_response::Result;
             let voters: BTreeSet<RaftId> = voters.iter().copied().collect();
             let guard = |(record, digest): (&RecordId, &Option<GuardDigest>)| Guard {
                 record: record.to_bytes().to_vec(),
                 digest: digest.map(|digest| digest.0.to_vec()).unwrap_or_default(),
-                family: None,
+                child_set: None,
             };
             let guards: Vec<Guard> = guards.iter().map(guard).collect();
             loop {
@@ -93,18 +95,20 @@ impl Replica {
                 match self.core.call_leader(request, remaining(deadline)?).await {
                     Ok(response) => match response.result {
                         Some(Result::LogIndex(index)) => return Ok(index),
-                        Some(Result::Refused(_)) if response.overtaken => {
-                            return Err(MembersError::Overtaken);
+                        Some(Result::Refused(_)) if response.conflict => {
+                            return Err(MembershipError::Conflict);
                         }
-                        Some(Result::Refused(reason)) => return Err(MembersError::Refused(reason)),
+                        Some(Result::Refused(reason)) => {
+                            return Err(MembershipError::Refused(reason));
+                        }
                         Some(Result::NotLeader(_)) | None => {}
                     },
                     Err(LeaderCallError::NoLeader) => {}
                     // The leader does not know yet that this node is open.
                     Err(LeaderCallError::Failed(status))
                         if status.code() == Code::PermissionDenied => {}
-                    Err(LeaderCallError::Stopped) => return Err(MembersError::Unavailable),
-                    Err(error) => return Err(MembersError::OutcomeUnknown(error.to_string())),
+                    Err(LeaderCallError::Stopped) => return Err(MembershipError::Unavailable),
+                    Err(error) => return Err(MembershipError::OutcomeUnknown(error.to_string())),
                 }
                 self.core.pause_before_retry(RETRY_AFTER).await;
             }
@@ -114,20 +118,20 @@ impl Replica {
 
     /// Transfers the leadership from this node to the voter `to`, and waits until another node
     /// leads.
-    pub fn transfer_leader(&self, to: RaftId) -> BoxFuture<'_, Result<(), MembersError>> {
+    pub fn transfer_leader(&self, to: RaftId) -> BoxFuture<'_, Result<(), MembershipError>> {
         async move {
             let metrics = self.core.metrics();
             if !metrics.state.is_leader() {
-                return Err(MembersError::NotLeader(metrics.current_leader));
+                return Err(MembershipError::NotLeader(metrics.current_leader));
             }
             if to == self.core.own_id() {
                 return Ok(());
             }
             if !metrics.membership_config.voter_ids().any(|id| id == to) {
-                return Err(MembersError::Refused(format!("Raft id {to} is not a voter")));
+                return Err(MembershipError::Refused(format!("Raft id {to} is not a voter")));
             }
             let trigger = self.core.raft.trigger();
-            trigger.transfer_leader(to).await.map_err(|_| MembersError::Unavailable)?;
+            trigger.transfer_leader(to).await.map_err(|_| MembershipError::Unavailable)?;
             let timeout = Duration::from_millis(2 * self.core.config.election_max_ms);
             let wait = self.core.raft.wait(Some(timeout));
             let own = self.core.own_id();
@@ -135,7 +139,7 @@ impl Replica {
                 metrics.current_leader.is_some_and(|leader| leader != own)
             };
             wait.metrics(gone, "leadership moves").await.map(drop).map_err(|_| {
-                MembersError::Refused(format!("Raft id {to} did not take over in time"))
+                MembershipError::Refused(format!("Raft id {to} did not take over in time"))
             })
         }
         .boxed()

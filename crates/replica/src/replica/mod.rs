@@ -13,22 +13,22 @@ use std::sync::{Arc, Mutex as StdMutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::Key;
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use conclave_proto::peer::replication_server::ReplicationServer;
 use conclave_proto::peer::{ReadIndexRequest, read_index_response};
-use conclave_store::{CheckpointNote, TxnBody};
+use conclave_store::{StateCheckpoint, TxnBody};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-use crate::audit_log::SegmentsError;
+use crate::audit_log::AuditLogError;
 use crate::core::{Core, stop_replica};
 use crate::counters::Counters;
 use crate::disk::FileError;
 use crate::leader::{LeaderCallError, Unavailable};
-use crate::proposer::{Decided, ProposeError, Proposer};
-use crate::readiness::Standing;
+use crate::proposer::{ProposeError, Proposer, TxnOutcome};
+use crate::readiness::Readiness;
 use crate::service::ReplicationService;
 use crate::startup_check::{propose_checkpoint, stop_if_damaged};
 use crate::state_machine::AppliedView;
@@ -63,7 +63,7 @@ impl Replica {
         &self,
         body: TxnBody,
         deadline: Instant,
-    ) -> BoxFuture<'_, Result<Decided, ProposeError>> {
+    ) -> BoxFuture<'_, Result<TxnOutcome, ProposeError>> {
         async move {
             if !self.core.readiness.wait_until_ready(deadline).await {
                 return Err(ProposeError::Unavailable);
@@ -88,8 +88,7 @@ impl Replica {
     ///
     /// `None` if the log, the snapshot or the rollback detector's file matches none of `keys`.
     /// During a key change, the three files may have different keys.
-    //> wrote_disk authenticate_disk
-    pub fn wrote_disk(&self, keys: Vec<Key>) -> Option<Key> {
+    pub fn authenticate_disk(&self, keys: Vec<Key>) -> Option<Key> {
         let Core { log_end, snapshots, rollback, .. } = &*self.core;
         let is_own = keys.iter().any(|key| snapshots.is_authentic(key))
             && keys.iter().any(|key| rollback.is_authentic(key));
@@ -112,27 +111,23 @@ impl Replica {
     ///
     /// # Errors
     /// If a disk write fails, or the replica has stopped.
-    //> write_code write_mac
-    pub async fn write_code(&self) -> io::Result<()> {
+    pub async fn write_mac(&self) -> io::Result<()> {
         self.core.mac_writer.write_mac().await
     }
 
     /// Stops Raft until the process restarts. [`Replica::status`] shows the reason.
-    //> give_up stop_with_reason
-    pub fn give_up(&self, reason: String) {
+    pub fn stop_with_reason(&self, reason: String) {
         stop_replica(&self.core, reason);
     }
 
     /// Starts or suspends the participation in Raft. The replica of a sealed node does not vote,
     /// acknowledge or propose, but its state stays readable.
-    //> take_part set_participating
-    pub fn take_part(&self, participates: bool) {
+    pub fn set_participating(&self, participates: bool) {
         self.core.readiness.set_participating(participates);
     }
 
     /// The progress of the startup checks. Proposals wait for [`Readiness::Ready`].
-    //> standing readiness
-    pub fn standing(&self) -> Standing {
+    pub fn readiness(&self) -> Readiness {
         self.core.readiness.get()
     }
 
@@ -199,8 +194,7 @@ impl Replica {
     /// last seconds, in milliseconds since 1970. Must be called regularly.
     ///
     /// `None` on a follower, and while too few voters respond.
-    //> passed_ms majority_time_ms
-    pub fn passed_ms(&self) -> Option<u64> {
+    pub fn majority_time_ms(&self) -> Option<u64> {
         let metrics = self.core.metrics();
         let configs = metrics.membership_config.get_joint_config();
         let (clock, now) = (&self.core.clock, Instant::now());
@@ -225,7 +219,7 @@ impl Replica {
     }
 
     /// The digests at the most recent checkpoints, oldest first.
-    pub fn checkpoints(&self) -> Vec<CheckpointNote> {
+    pub fn checkpoints(&self) -> Vec<StateCheckpoint> {
         self.core.applied.checkpoints()
     }
 
@@ -237,8 +231,7 @@ impl Replica {
     /// Reads the chain entries `first..end` of the audit log, at most
     /// [`CHAIN_ENTRIES_PER_READ_MAX`](crate::CHAIN_ENTRIES_PER_READ_MAX). Verifies the entries from
     /// the disk against hashes in memory.
-    //> steps chain_entries
-    pub fn steps(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
+    pub fn chain_entries(&self, first: u64, end: u64) -> Result<Vec<ChainEntry>, AuditLogError> {
         self.core
             .applied
             .chain_entries(first, end)
@@ -247,8 +240,7 @@ impl Replica {
 
     /// Lets other nodes go first in elections, for example because this node is sealed or about to
     /// stop. The node still votes, and leads if no other node does.
-    //> set_reluctant set_yield_leadership
-    pub fn set_reluctant(&self, yield_leadership: bool) {
+    pub fn set_yield_leadership(&self, yield_leadership: bool) {
         self.core.yield_leadership.store(yield_leadership, Ordering::Relaxed);
     }
 
@@ -258,16 +250,17 @@ impl Replica {
     }
 
     /// Forgets the recorded disk positions of the other nodes.
-    //> forget_disks forget_peer_positions
-    pub fn forget_disks(&self) {
+    pub fn forget_peer_positions(&self) {
         self.core.rollback.forget();
     }
 
     /// Waits until a majority of the voters has saved a commit index that covers all writes
     /// acknowledged before the call. A node saves a commit index only together with later entries,
     /// so two more entries are proposed.
-    //> settle persist_commit_index
-    pub fn settle(&self, deadline: Instant) -> BoxFuture<'_, Result<(), Unavailable>> {
+    pub fn persist_commit_index(
+        &self,
+        deadline: Instant,
+    ) -> BoxFuture<'_, Result<(), Unavailable>> {
         async move {
             let mut left = 2;
             while left > 0 {

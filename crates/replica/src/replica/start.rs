@@ -18,8 +18,8 @@ use crate::disk::{DiskMac, FileError, OnFile, create_dir};
 use crate::election::{run_election_timer, watch_leaders};
 use crate::leader::{run_periodic_tasks, send_heartbeats};
 use crate::liveness::{LeaderMonitor, QuorumMonitor};
-use crate::log::{LogStore, Owner};
-use crate::network::{Identity, NetworkFactory, PeerDialer, Peers};
+use crate::log::{LogOwner, LogStore};
+use crate::network::{DomainIdentity, NetworkFactory, PeerDialer, Peers};
 use crate::proposer::Proposer;
 use crate::raft_adapter::StateMachineAdapter;
 use crate::readiness::ReadinessTracker;
@@ -47,7 +47,7 @@ impl Replica {
         let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
         let counters = Arc::new(Counters::default());
         let (events, event_receiver) = mpsc::unbounded_channel();
-        let mac = match config.starts_silent {
+        let mac = match config.starts_sealed {
             true => DiskMac::pending(),
             false => DiskMac::disabled(),
         };
@@ -74,7 +74,7 @@ impl Replica {
             log.log_state().on(&config.data_dir)?.last_log_id.map_or(0, |last| last.index);
         let rollback =
             Arc::new(RollbackDetector::open(&config.data_dir, run_id, disk_position, mac.clone()));
-        let readiness = Arc::new(ReadinessTracker::new(config.starts_silent));
+        let readiness = Arc::new(ReadinessTracker::new(config.starts_sealed));
         let network = NetworkFactory {
             peers: peers.clone(),
             clock: clock.clone(),
@@ -95,7 +95,7 @@ impl Replica {
         let longest = Duration::from_millis(config.election_max_ms);
         let leader_monitor = LeaderMonitor::new(shortest, longest, Instant::now());
         let core = Arc::new(Core {
-            identity: Identity::new(&config.cluster, config.domain_id),
+            identity: DomainIdentity::new(&config.cluster, config.domain_id),
             config,
             raft,
             applied,
@@ -153,7 +153,7 @@ fn open(
     clock: Arc<ClusterClock>,
     counters: Arc<Counters>,
 ) -> Result<Opened, StartError> {
-    let owner = Owner { domain: config.domain_id, raft_id: config.raft_id };
+    let owner = LogOwner { domain: config.domain_id, raft_id: config.raft_id };
     let log = LogStore::open_with(&config.log_dir(), owner, mac.clone())?;
     let (snapshots, restored) = SnapshotStore::open(config, mac.clone())?;
     let restored = restored.unwrap_or_else(|| RestoredState::initial(config));

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
 
 use crate::core::Core;
-use crate::log::Room;
-use crate::readiness::Standing;
+use crate::log::DiskSpace;
+use crate::readiness::Readiness;
 use crate::types::{PeerNode, RaftId};
 
 /// A replica's own view of its state and of the cluster.
@@ -44,11 +44,9 @@ pub struct ReplicaStatus {
     /// The last log entry that was purged.
     pub purged_index: Option<u64>,
     /// The progress of the startup checks.
-    //> standing readiness
-    pub standing: Standing,
+    pub readiness: Readiness,
     /// Whether the log has space to grow.
-    //> log_room disk_space
-    pub log_room: Room,
+    pub disk_space: DiskSpace,
     /// Why Raft has stopped. `None` while Raft runs.
     pub stopped: Option<String>,
 }
@@ -90,8 +88,8 @@ impl ReplicaStatus {
             spare_voters,
             snapshot_index: core.snapshots.index(),
             purged_index: metrics.purged.map(|id| id.index),
-            standing: core.readiness.get(),
-            log_room: *core.disk_space.borrow(),
+            readiness: core.readiness.get(),
+            disk_space: *core.disk_space.borrow(),
             stopped: stopped.map(|fatal| stop_reason.unwrap_or_else(|| fatal.to_string())),
         }
     }

@@ -124,7 +124,7 @@ impl RollbackDetector {
     }
 
     /// The position of the local disk, for outgoing messages.
-    pub(crate) fn own_position(&self) -> proto::Held {
+    pub(crate) fn own_position(&self) -> proto::DiskPosition {
         self.own_position.get().to_proto(self.run_id)
     }
 
@@ -132,10 +132,10 @@ impl RollbackDetector {
     pub(crate) fn record(
         &self,
         raft_id: RaftId,
-        reported: Option<&proto::Held>,
+        reported: Option<&proto::DiskPosition>,
     ) -> Result<(), DiskRolledBack> {
         let Some(reported) = reported else { return Ok(()) };
-        let (run_id, now) = (reported.start, DiskPosition::from_proto(reported));
+        let (run_id, now) = (reported.boot_id, DiskPosition::from_proto(reported));
         let mut seen = self.seen();
         if seen.by_id.len() >= PEERS_MAX && !seen.by_id.contains_key(&raft_id) {
             return Ok(());
@@ -204,17 +204,17 @@ fn encode_positions(by_id: &BTreeMap<RaftId, PeerPosition>) -> Vec<u8> {
 fn encode(by_id: &BTreeMap<RaftId, PeerPosition>, key: Option<&Key>) -> Vec<u8> {
     let code = key.map(|key| peer_positions_mac(key, &encode_positions(by_id)));
     let code = code.map(Bytes::from_owner).unwrap_or_default();
-    let bytes = proto::SeenFile { code, ..to_proto(by_id) }.encode_to_vec();
+    let bytes = proto::PeerPositionFile { mac: code, ..to_proto(by_id) }.encode_to_vec();
     [crc32c::crc32c(&bytes).to_be_bytes().as_slice(), &bytes].concat()
 }
 
-fn to_proto(by_id: &BTreeMap<RaftId, PeerPosition>) -> proto::SeenFile {
-    let seen = by_id.iter().map(|(raft_id, peer)| proto::Seen {
+fn to_proto(by_id: &BTreeMap<RaftId, PeerPosition>) -> proto::PeerPositionFile {
+    let seen = by_id.iter().map(|(raft_id, peer)| proto::PeerPosition {
         raft_id: *raft_id,
-        held: Some(peer.current.to_proto(peer.run_id)),
-        before: Some(peer.before.to_proto(0)),
+        position: Some(peer.current.to_proto(peer.run_id)),
+        earlier_position: Some(peer.before.to_proto(0)),
     });
-    proto::SeenFile { seen: seen.collect(), code: Bytes::new() }
+    proto::PeerPositionFile { peers: seen.collect(), mac: Bytes::new() }
 }
 
 /// Returns the positions and the MAC.
@@ -223,17 +223,17 @@ fn decode(bytes: &[u8]) -> Option<(BTreeMap<RaftId, PeerPosition>, Bytes)> {
     if crc32c::crc32c(bytes).to_be_bytes() != *crc {
         return None;
     }
-    let file = proto::SeenFile::decode(bytes).ok()?;
-    let peer = |seen: proto::Seen| {
-        let (held, before) = (seen.held?, seen.before?);
-        let (run_id, held) = (held.start, DiskPosition::from_proto(&held));
+    let file = proto::PeerPositionFile::decode(bytes).ok()?;
+    let peer = |seen: proto::PeerPosition| {
+        let (held, before) = (seen.position?, seen.earlier_position?);
+        let (run_id, held) = (held.boot_id, DiskPosition::from_proto(&held));
         Some((
             seen.raft_id,
             PeerPosition { run_id, current: held, before: DiskPosition::from_proto(&before) },
         ))
     };
-    let by_id = file.seen.into_iter().take(PEERS_MAX).map(peer).collect::<Option<_>>()?;
-    Some((by_id, file.code))
+    let by_id = file.peers.into_iter().take(PEERS_MAX).map(peer).collect::<Option<_>>()?;
+    Some((by_id, file.mac))
 }
 
 #[cfg(test)]
@@ -244,8 +244,8 @@ mod tests {
         RollbackDetector::open(dir, 1, Arc::default(), Arc::new(DiskMac::disabled()))
     }
 
-    fn position(term: u64, index: u64, run_id: u64) -> proto::Held {
-        proto::Held { term, leader: 1, committed: true, index, start: run_id }
+    fn position(term: u64, index: u64, run_id: u64) -> proto::DiskPosition {
+        proto::DiskPosition { term, leader: 1, committed: true, index, boot_id: run_id }
     }
 
     #[test]

@@ -36,13 +36,13 @@ impl DiskPosition {
     }
 
     /// The wire form, together with the run id of the disk's node.
-    pub(crate) fn to_proto(self, run_id: u64) -> proto::Held {
+    pub(crate) fn to_proto(self, run_id: u64) -> proto::DiskPosition {
         let Self { term, leader, is_committed, index } = self;
-        proto::Held { term, leader, committed: is_committed, index, start: run_id }
+        proto::DiskPosition { term, leader, committed: is_committed, index, boot_id: run_id }
     }
 
     /// All values are valid.
-    pub(crate) fn from_proto(position: &proto::Held) -> Self {
+    pub(crate) fn from_proto(position: &proto::DiskPosition) -> Self {
         Self {
             term: position.term,
             leader: position.leader,

@@ -26,7 +26,7 @@ pub(crate) fn append_from_proto(
     caller: Option<&PeerCaller>,
 ) -> Result<AppendEntriesRequest<Types>, Status> {
     core.readiness.check_may_vote()?;
-    check_sender(core, request.vote.as_ref(), request.held.as_ref(), caller)?;
+    check_sender(core, request.vote.as_ref(), request.position.as_ref(), caller)?;
     let request = parse_append(request).map_err(malformed)?;
     check_commands(&request.entries)?;
     let leader = request.vote.leader_id;
@@ -73,7 +73,7 @@ pub(crate) fn append_to_proto(
     proto::AppendEntriesResponse {
         result: Some(append_result_to_proto(response)),
         clock_ms: core.clock.own_ms(),
-        held: Some(core.rollback.own_position()),
+        position: Some(core.rollback.own_position()),
     }
 }
 

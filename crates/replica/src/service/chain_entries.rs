@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use conclave_proto::audit::Step;
-use conclave_proto::peer::FetchStepsResponse;
+use conclave_proto::audit::ChainEntry;
+use conclave_proto::peer::FetchChainEntriesResponse;
 use prost::Message;
 use tokio::sync::mpsc;
 use tonic::Status;
 
-use crate::audit_log::SegmentsError;
+use crate::audit_log::AuditLogError;
 use crate::core::Core;
 use crate::startup_check::stop_if_damaged;
 
@@ -20,12 +20,12 @@ pub(super) fn send_chain_entries(
     core: &Arc<Core>,
     mut first: u64,
     end: u64,
-    responses: &mpsc::Sender<Result<FetchStepsResponse, Status>>,
+    responses: &mpsc::Sender<Result<FetchChainEntriesResponse, Status>>,
 ) {
     while first < end {
         let read = match core.applied.chain_entries(first, end) {
             // The peer verifies the chain too, and must not wait for the scrub.
-            Err(SegmentsError::Unchecked) => {
+            Err(AuditLogError::Unchecked) => {
                 let plan = core.applied.audit_log().plan(first, end);
                 plan.and_then(|reading| reading.run())
             }
@@ -35,7 +35,7 @@ pub(super) fn send_chain_entries(
             Ok(entries) => entries,
             Err(error) => {
                 let status = match error {
-                    SegmentsError::Absent { .. } => Status::out_of_range(error.to_string()),
+                    AuditLogError::Absent { .. } => Status::out_of_range(error.to_string()),
                     error => {
                         stop_if_damaged(core, &error);
                         tracing::error!(%error, "cannot read audit entries for a peer: check this node's disk");
@@ -48,14 +48,14 @@ pub(super) fn send_chain_entries(
         };
         first += entries.len() as u64;
         for entries in split_into_responses(entries) {
-            if responses.blocking_send(Ok(FetchStepsResponse { steps: entries })).is_err() {
+            if responses.blocking_send(Ok(FetchChainEntriesResponse { entries })).is_err() {
                 return;
             }
         }
     }
 }
 
-fn split_into_responses(entries: Vec<Step>) -> Vec<Vec<Step>> {
+fn split_into_responses(entries: Vec<ChainEntry>) -> Vec<Vec<ChainEntry>> {
     let mut responses = vec![Vec::new()];
     let mut bytes = 0;
     for entry in entries {

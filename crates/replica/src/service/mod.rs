@@ -14,10 +14,11 @@ use std::time::{Duration, Instant};
 
 use conclave_proto::peer::replication_server::{Replication, ReplicationServer};
 use conclave_proto::peer::{
-    AddLearnerRequest, AddLearnerResponse, AttendRequest, AttendResponse, ChangeMembersRequest,
-    ChangeMembersResponse, FetchStepsRequest, FetchStepsResponse, NotedRequest, NotedResponse,
-    ProposeRequest, ProposeResponse, ReadIndexRequest, ReadIndexResponse, TransferLeaderResponse,
-    WitnessRequest, WitnessResponse,
+    AddLearnerRequest, AddLearnerResponse, ChangeMembersRequest, ChangeMembersResponse,
+    FetchChainEntriesRequest, FetchChainEntriesResponse, GetCheckpointRequest,
+    GetCheckpointResponse, GetPeerPositionRequest, GetPeerPositionResponse, ProposeRequest,
+    ProposeResponse, ReadIndexRequest, ReadIndexResponse, TransferLeaderResponse,
+    WatchLeaderRequest, WatchLeaderResponse,
 };
 use conclave_proto::raft as proto;
 use futures::StreamExt;
@@ -94,7 +95,12 @@ impl Replication for ReplicationService {
         let caller = PeerCaller::of(&request);
         let request = self.accept(request)?;
         self.core.readiness.check_may_vote()?;
-        check_sender(&self.core, request.vote.as_ref(), request.held.as_ref(), caller.as_ref())?;
+        check_sender(
+            &self.core,
+            request.vote.as_ref(),
+            request.position.as_ref(),
+            caller.as_ref(),
+        )?;
         let vote = require_vote(request.vote.as_ref(), "VoteRequest.vote")?;
         let last_log_id = request.last_log_id.as_ref().map(codec::log_id_from_proto);
         let mut rpc = VoteRequest::new(vote, last_log_id);
@@ -114,7 +120,7 @@ impl Replication for ReplicationService {
             vote_granted: response.vote_granted && !keeps_leader,
             last_log_id: response.last_log_id.as_ref().map(codec::log_id_to_proto),
             clock_ms: self.core.clock.own_ms(),
-            held: Some(self.core.rollback.own_position()),
+            position: Some(self.core.rollback.own_position()),
         }))
     }
 
@@ -150,12 +156,13 @@ impl Replication for ReplicationService {
         Ok(Response::new(TransferLeaderResponse { higher_vote }))
     }
 
-    type AttendStream = Pin<Box<dyn futures::Stream<Item = Result<AttendResponse, Status>> + Send>>;
+    type WatchLeaderStream =
+        Pin<Box<dyn futures::Stream<Item = Result<WatchLeaderResponse, Status>> + Send>>;
 
-    async fn attend(
+    async fn watch_leader(
         &self,
-        request: Request<AttendRequest>,
-    ) -> Result<Response<Self::AttendStream>, Status> {
+        request: Request<WatchLeaderRequest>,
+    ) -> Result<Response<Self::WatchLeaderStream>, Status> {
         self.accept(request)?;
         let core = self.core.clone();
         if core.is_stopped() {
@@ -205,39 +212,39 @@ impl Replication for ReplicationService {
         Ok(Response::new(self.core.handle_change_members(request, caller).await))
     }
 
-    async fn witness(
+    async fn get_peer_position(
         &self,
-        request: Request<WitnessRequest>,
-    ) -> Result<Response<WitnessResponse>, Status> {
-        let WitnessRequest { raft_id, start } = self.accept(request)?;
+        request: Request<GetPeerPositionRequest>,
+    ) -> Result<Response<GetPeerPositionResponse>, Status> {
+        let GetPeerPositionRequest { raft_id, boot_id: start } = self.accept(request)?;
         let held = self.core.rollback.before(raft_id, start).map(|held| held.to_proto(0));
-        Ok(Response::new(WitnessResponse { held }))
+        Ok(Response::new(GetPeerPositionResponse { position: held }))
     }
 
-    async fn noted(
+    async fn get_checkpoint(
         &self,
-        request: Request<NotedRequest>,
-    ) -> Result<Response<NotedResponse>, Status> {
-        let NotedRequest { log_index } = self.accept(request)?;
+        request: Request<GetCheckpointRequest>,
+    ) -> Result<Response<GetCheckpointResponse>, Status> {
+        let GetCheckpointRequest { log_index } = self.accept(request)?;
         let checkpoints = self.core.applied.checkpoints();
         let checkpoint = checkpoints.into_iter().find(|checkpoint| checkpoint.index.0 == log_index);
-        Ok(Response::new(checkpoint.map_or_else(NotedResponse::default, |checkpoint| {
-            NotedResponse {
-                noted: true,
+        Ok(Response::new(checkpoint.map_or_else(GetCheckpointResponse::default, |checkpoint| {
+            GetCheckpointResponse {
+                found: true,
                 state_digest: checkpoint.state_digest.to_vec(),
                 audit_head: checkpoint.head.to_vec(),
             }
         })))
     }
 
-    type FetchStepsStream =
-        Pin<Box<dyn futures::Stream<Item = Result<FetchStepsResponse, Status>> + Send>>;
+    type FetchChainEntriesStream =
+        Pin<Box<dyn futures::Stream<Item = Result<FetchChainEntriesResponse, Status>> + Send>>;
 
-    async fn fetch_steps(
+    async fn fetch_chain_entries(
         &self,
-        request: Request<FetchStepsRequest>,
-    ) -> Result<Response<Self::FetchStepsStream>, Status> {
-        let FetchStepsRequest { first, end } = self.accept(request)?;
+        request: Request<FetchChainEntriesRequest>,
+    ) -> Result<Response<Self::FetchChainEntriesStream>, Status> {
+        let FetchChainEntriesRequest { first, end } = self.accept(request)?;
         let (responses, receiver) = mpsc::channel(RESPONSES_AHEAD);
         let core = self.core.clone();
         tokio::task::spawn_blocking(move || send_chain_entries(&core, first, end, &responses));
@@ -245,11 +252,11 @@ impl Replication for ReplicationService {
     }
 }
 
-fn leader_report(core: &Core) -> AttendResponse {
+fn leader_report(core: &Core) -> WatchLeaderResponse {
     let metrics = core.metrics();
     let age_ms = |at: Instant| u32::try_from(at.elapsed().as_millis()).ok();
-    AttendResponse {
-        leads: metrics.state.is_leader(),
+    WatchLeaderResponse {
+        is_leader: metrics.state.is_leader(),
         term: metrics.current_term,
         quorum_age_ms: core.quorum_acked().and_then(age_ms),
     }

@@ -12,7 +12,7 @@ use crate::network::{PeerCaller, is_possible};
 pub(super) fn check_sender(
     core: &Core,
     vote: Option<&proto::Vote>,
-    position: Option<&proto::Held>,
+    position: Option<&proto::DiskPosition>,
     caller: Option<&PeerCaller>,
 ) -> Result<(), Status> {
     let Some(vote) = vote else { return Ok(()) };

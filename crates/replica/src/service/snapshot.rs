@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_proto::peer::FetchStepsRequest;
+use conclave_proto::peer::FetchChainEntriesRequest;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
 use tokio::time::timeout;
@@ -169,10 +169,10 @@ async fn fetch_from(
     let mut client = core.peers.client(member, node)?;
     let (first, end) = stager.missing();
     let late = |_| Status::deadline_exceeded("timeout while waiting for audit entries");
-    let call = client.fetch_steps(FetchStepsRequest { first, end });
+    let call = client.fetch_chain_entries(FetchChainEntriesRequest { first, end });
     let mut responses = timeout(CHUNK_TIMEOUT, call).await.map_err(late)??.into_inner();
     while let Some(response) = timeout(CHUNK_TIMEOUT, responses.message()).await.map_err(late)?? {
-        for entry in &response.steps {
+        for entry in &response.entries {
             stager.push(entry).map_err(failed)?;
         }
     }

@@ -4,7 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use super::file::SnapshotFileError;
-use crate::audit_log::SegmentsError;
+use crate::audit_log::AuditLogError;
 use crate::codec::CodecError;
 use crate::disk::{FileError, is_transient};
 
@@ -34,7 +34,7 @@ pub enum SnapshotError {
     #[error("cannot write a snapshot before the first log entry is applied")]
     NothingApplied,
     #[error(transparent)]
-    AuditLog(#[from] SegmentsError),
+    AuditLog(#[from] AuditLogError),
     #[error("the fetched audit entries do not lead to the snapshot's chain head")]
     ChainMismatch,
     /// openraft tried to install a snapshot that was never received, which is a bug.
@@ -48,7 +48,7 @@ impl SnapshotError {
         match self {
             Self::File(error)
             | Self::Snapshot(SnapshotFileError::File(error))
-            | Self::AuditLog(SegmentsError::File(error)) => is_transient(&error.source),
+            | Self::AuditLog(AuditLogError::File(error)) => is_transient(&error.source),
             _ => false,
         }
     }

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
 
-use conclave_audit::check_step;
+use conclave_audit::check_chain_entry;
 use conclave_audit::segment::FRAME_OVERHEAD;
 use conclave_store::{SegmentPosition, State};
 use prost::Message;
@@ -119,8 +119,8 @@ fn append_entries(
     let (mut at, mut position) = applied.read(|content| end_of(&content.state));
     let mut audit_log = applied.audit_log();
     staged.for_each(at.size, |entry| {
-        let hash =
-            check_step(&at.hash, at.size, &entry).map_err(|_| SnapshotError::ChainMismatch)?;
+        let hash = check_chain_entry(&at.hash, at.size, &entry)
+            .map_err(|_| SnapshotError::ChainMismatch)?;
         at = ChainEnd { size: at.size + 1, hash };
         advance_position(&mut position, entry.index, (FRAME_OVERHEAD + entry.encoded_len()) as u64);
         audit_log.append(position.number, &entry)?;

@@ -7,9 +7,9 @@ use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::{Path, PathBuf};
 
-use conclave_audit::check_step;
+use conclave_audit::check_chain_entry;
 use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD, Reader, encode_frame};
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 
 use super::error::SnapshotError;
 use crate::audit_log::ChainEnd;
@@ -51,8 +51,8 @@ impl EntryStager {
 
     /// Adds the next entry. An entry that breaks the chain is refused without side effects, so the
     /// caller can try another member.
-    pub(crate) fn push(&mut self, entry: &Step) -> Result<(), SnapshotError> {
-        let hash = check_step(&self.at.hash, self.at.size, entry)
+    pub(crate) fn push(&mut self, entry: &ChainEntry) -> Result<(), SnapshotError> {
+        let hash = check_chain_entry(&self.at.hash, self.at.size, entry)
             .map_err(|_| SnapshotError::ChainMismatch)?;
         let next = ChainEnd { size: self.at.size + 1, hash };
         if next.size > self.target.size || (next.size == self.target.size && next != self.target) {
@@ -78,7 +78,7 @@ impl StagedEntries {
     pub(super) fn for_each(
         &self,
         from: u64,
-        mut take: impl FnMut(Step) -> Result<(), SnapshotError>,
+        mut take: impl FnMut(ChainEntry) -> Result<(), SnapshotError>,
     ) -> Result<(), SnapshotError> {
         if from < self.first {
             return Err(SnapshotError::ChainMismatch);
@@ -95,7 +95,7 @@ impl StagedEntries {
             let read = read.ok().flatten().ok_or(SnapshotError::ChainMismatch)?;
             offset = read.end;
             if index >= from {
-                take(read.step)?;
+                take(read.chain_entry)?;
             }
         }
         Ok(())

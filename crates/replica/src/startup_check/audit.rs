@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::audit_log::SegmentsError;
+use crate::audit_log::AuditLogError;
 use crate::core::{Core, stop_replica};
 
 /// Verifies the older files of the audit log. The start reads only the newest file, to be quick.
@@ -20,7 +20,7 @@ pub(crate) fn verify_audit_files(core: &Arc<Core>) {
 }
 
 /// Stops the replica if `error` means that the audit log is damaged.
-pub(crate) fn stop_if_damaged(core: &Arc<Core>, error: &SegmentsError) {
+pub(crate) fn stop_if_damaged(core: &Arc<Core>, error: &AuditLogError) {
     if error.is_damage() {
         stop_replica(core, error.to_string());
     }

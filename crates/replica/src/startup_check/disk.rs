@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_proto::peer::WitnessRequest;
+use conclave_proto::peer::GetPeerPositionRequest;
 use futures::future::join_all;
 use tonic::{Code, Status};
 
@@ -101,11 +101,12 @@ async fn get_peer_position(
     id: RaftId,
     node: &PeerNode,
 ) -> Result<DiskPosition, Status> {
-    let request = WitnessRequest { raft_id: core.own_id(), start: core.rollback.run_id() };
+    let request =
+        GetPeerPositionRequest { raft_id: core.own_id(), boot_id: core.rollback.run_id() };
     let mut client = core.peers.client(id, node)?;
-    match tokio::time::timeout(RPC_TIMEOUT, client.witness(request)).await {
+    match tokio::time::timeout(RPC_TIMEOUT, client.get_peer_position(request)).await {
         Ok(Ok(response)) => {
-            let seen = response.into_inner().held;
+            let seen = response.into_inner().position;
             Ok(seen.as_ref().map(DiskPosition::from_proto).unwrap_or_default())
         }
         Ok(Err(status)) => match status.code() {

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_proto::peer::{
-    NotedRequest, NotedResponse, ProposeRequest, propose_request, propose_response,
+    GetCheckpointRequest, GetCheckpointResponse, ProposeRequest, propose_request, propose_response,
 };
 use conclave_proto::store::Checkpoint;
-use conclave_store::CheckpointNote;
+use conclave_store::StateCheckpoint;
 use futures::future::join_all;
 
 use super::voters::{RETRY_INTERVAL, RPC_TIMEOUT, other_voters};
 use crate::core::{Core, stop_replica};
-use crate::readiness::Standing;
+use crate::readiness::Readiness;
 use crate::types::{PeerNode, RaftId};
 
 /// Slower voters need time to apply the same checkpoint.
@@ -55,7 +55,7 @@ pub(super) async fn check_state(core: &Arc<Core>, last_log_index: u64) {
                 // A majority has just answered, so the first request need not wait for the leader's
                 // next report.
                 core.quorum.update(Some(Instant::now()), Instant::now());
-                core.readiness.set(Standing::Proven);
+                core.readiness.set(Readiness::Ready);
             }
             Comparison::Mismatch => {
                 stop_replica(
@@ -75,7 +75,7 @@ pub(super) async fn check_state(core: &Arc<Core>, last_log_index: u64) {
                 };
                 let (missing, differing) = (names(missing), names(differing));
                 let has_diverged = !differing.is_empty();
-                let readiness = Standing::CheckingState { missing, differing };
+                let readiness = Readiness::CheckingState { missing, differing };
                 if has_diverged && readiness != core.readiness.get() {
                     tracing::error!(
                         %readiness,
@@ -106,7 +106,7 @@ pub(crate) async fn propose_checkpoint(core: &Arc<Core>) -> bool {
 }
 
 /// Asks the other voters until a majority decides, all have responded, or the time is up.
-async fn compare_checkpoint(core: &Arc<Core>, own: &CheckpointNote) -> Comparison {
+async fn compare_checkpoint(core: &Arc<Core>, own: &StateCheckpoint) -> Comparison {
     let deadline = Instant::now() + COMPARE_TIMEOUT;
     let mut matching = BTreeSet::from([core.own_id()]);
     let mut differing = BTreeSet::new();
@@ -143,11 +143,11 @@ async fn get_checkpoint(
     id: RaftId,
     node: &PeerNode,
     log_index: u64,
-) -> Option<NotedResponse> {
+) -> Option<GetCheckpointResponse> {
     let mut client = core.peers.client(id, node).ok()?;
-    let call = client.noted(NotedRequest { log_index });
+    let call = client.get_checkpoint(GetCheckpointRequest { log_index });
     let response = tokio::time::timeout(RPC_TIMEOUT, call).await.ok()?.ok()?.into_inner();
-    response.noted.then_some(response)
+    response.found.then_some(response)
 }
 
 #[derive(Debug, PartialEq, Eq)]

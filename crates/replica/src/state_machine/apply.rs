@@ -8,16 +8,16 @@ use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use conclave_proto::store::{self as proto, outcome};
-use conclave_store::{CheckpointNote, Registered};
+use conclave_store::{RegisteredSession, StateCheckpoint};
 use tokio::sync::{mpsc, watch};
 
 use super::content::{AppliedContent, Record, RestoredState};
 use super::error::{ApplyError, RecordError};
 use super::index::{BlobIndex, IndexBatch};
 use super::view::AppliedView;
-use crate::audit_log::{AuditLog, SegmentsError};
+use crate::audit_log::{AuditLog, AuditLogError};
 use crate::clock::ClusterClock;
 use crate::config::ReplicaConfig;
 use crate::counters::Counters;
@@ -31,7 +31,7 @@ pub(crate) struct AppliedState {
     pub(super) content: RwLock<AppliedContent>,
     audit_log: Mutex<AuditLog>,
     applied_index: watch::Sender<u64>,
-    checkpoints: Mutex<VecDeque<CheckpointNote>>,
+    checkpoints: Mutex<VecDeque<StateCheckpoint>>,
     /// The id of the proposer's client session. The proposer gets only the outcomes of this
     /// session.
     own_session: AtomicU64,
@@ -46,7 +46,7 @@ pub(crate) struct AppliedState {
 #[derive(Debug)]
 pub(crate) enum ProposerEvent {
     /// A client session was registered.
-    Registered(Registered),
+    Registered(RegisteredSession),
     /// Txns of the proposer's session were applied.
     Outcomes(Vec<proto::Outcome>),
     /// The replica is shutting down.
@@ -97,10 +97,14 @@ impl AppliedState {
 
     /// Reads verified chain entries from the disk. Entries beyond the applied head belong to an
     /// unfinished snapshot install, and are not trusted.
-    pub(crate) fn chain_entries(&self, first: u64, end: u64) -> Result<Vec<Step>, SegmentsError> {
+    pub(crate) fn chain_entries(
+        &self,
+        first: u64,
+        end: u64,
+    ) -> Result<Vec<ChainEntry>, AuditLogError> {
         let have = self.read(|content| content.state.head().size);
         if end > have {
-            return Err(SegmentsError::Absent { first, end, have });
+            return Err(AuditLogError::Absent { first, end, have });
         }
         let plan = self.audit_log().plan_verified(first, end)?;
         plan.run()
@@ -112,7 +116,7 @@ impl AppliedState {
         self.audit_log.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn checkpoints(&self) -> Vec<CheckpointNote> {
+    pub(crate) fn checkpoints(&self) -> Vec<StateCheckpoint> {
         self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner).iter().copied().collect()
     }
 
@@ -168,7 +172,7 @@ impl AppliedState {
         let outcomes = round.replies.iter().flat_map(|reply| &reply.outcomes);
         outcomes.clone().for_each(|outcome| self.count(outcome));
         let own = self.own_session.load(Ordering::Relaxed);
-        let own: Vec<_> = outcomes.filter(|outcome| outcome.writer == own).cloned().collect();
+        let own: Vec<_> = outcomes.filter(|outcome| outcome.session == own).cloned().collect();
         self.applied_index.send_replace(round.applied_index);
         {
             let mut kept = self.checkpoints.lock().unwrap_or_else(PoisonError::into_inner);
@@ -190,7 +194,7 @@ impl AppliedState {
         match outcome.result {
             Some(outcome::Result::Committed(_)) => self.counters.committed_txns.increment(),
             Some(outcome::Result::Conflict(_)) => self.counters.conflicts.increment(),
-            Some(outcome::Result::Known(_)) => self.counters.already_applied.increment(),
+            Some(outcome::Result::AlreadyApplied(_)) => self.counters.already_applied.increment(),
             Some(outcome::Result::Rejected(_)) | None => self.counters.rejections.increment(),
         }
     }
@@ -246,9 +250,9 @@ pub(super) const UNPOISONED: &str =
 #[derive(Default)]
 struct ApplyRound {
     replies: Vec<ApplyReply>,
-    chain_entries: Vec<(u64, Step)>,
-    checkpoints: Vec<CheckpointNote>,
-    registered: Vec<Registered>,
+    chain_entries: Vec<(u64, ChainEntry)>,
+    checkpoints: Vec<StateCheckpoint>,
+    registered: Vec<RegisteredSession>,
     time_ms: Option<u64>,
     applied_index: u64,
     bytes: u64,
@@ -275,7 +279,7 @@ impl ApplyRound {
                     content.keep_pre_image(record)?;
                     batch.set(record, blob.as_deref(), index)?;
                 }
-                self.chain_entries.extend(applied.steps);
+                self.chain_entries.extend(applied.chain_entries);
                 self.checkpoints.extend(applied.checkpoint);
                 self.registered.extend(applied.registered);
                 let time_ms = content.state.time().0;

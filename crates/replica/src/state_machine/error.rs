@@ -3,7 +3,7 @@
 use conclave_store::Fatal;
 
 use super::index::IndexError;
-use crate::audit_log::SegmentsError;
+use crate::audit_log::AuditLogError;
 
 /// An error from the source of the records.
 pub(crate) type RecordError = Box<dyn std::error::Error + Send + Sync>;
@@ -20,7 +20,7 @@ pub enum ApplyError {
     )]
     Command { index: u64, source: prost::DecodeError },
     #[error(transparent)]
-    AuditLog(#[from] SegmentsError),
+    AuditLog(#[from] AuditLogError),
     #[error(transparent)]
     BlobIndex(#[from] IndexError),
     /// A record cannot be read from the snapshot.

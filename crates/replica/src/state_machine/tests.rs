@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_proto::audit::SealedEntry;
+use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store::command::Op;
 use conclave_proto::store::{self as proto, outcome};
 use conclave_store::{BatchBuilder, Fatal, Kind, ReadError, RecordId, TxnBody, TxnId, View, Write};
@@ -37,8 +37,8 @@ impl Fixture {
         let applied = AppliedState::open(&config, nothing, events, clock, Arc::default()).unwrap();
         let mut fixture =
             Fixture { config, applied: Arc::new(applied), next: 1, _dir: dir, _events };
-        let register = proto::RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
-        fixture.apply(Op::RegisterWriter(register));
+        let register = proto::RegisterSession { raft_id: 1, nonce: vec![0; 16] };
+        fixture.apply(Op::RegisterSession(register));
         fixture
     }
 
@@ -56,10 +56,10 @@ impl Fixture {
             Some(blob) => Write::put(record(*id), blob.as_bytes().to_vec()),
             None => Write::delete(record(*id)),
         });
-        let audit = SealedEntry { key: 1, commitment: vec![0; 32], sealed: vec![1] };
+        let audit = EncryptedEntry { key: 1, commitment: vec![0; 32], ciphertext: vec![1] };
         let body = TxnBody { writes: writes.collect(), ..TxnBody::new(10, audit) };
         let mut batch = BatchBuilder::new();
-        batch.push(TxnId { writer: SESSION, sequence: self.next }, &body).unwrap();
+        batch.push(TxnId { session: SESSION, sequence: self.next }, &body).unwrap();
         let reply = self.apply(Op::Batch(batch.finish(0, [0; 32])));
         assert!(matches!(reply.outcomes[0].result, Some(outcome::Result::Committed(_))));
     }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, RwLockReadGuard};
 
 use conclave_store::{
-    BlobDigest, Family, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId, State, View,
+    BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, ReadError, RecordId, State, View,
 };
 
 use super::content::AppliedContent;
@@ -37,16 +37,16 @@ impl View for AppliedView<'_> {
         self.content.state.list(kind, after, limit)
     }
 
-    fn family(&self, family: &Family, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.content.state.family(family, after, limit)
+    fn children(&self, family: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.content.state.children(family, after, limit)
     }
 
-    fn count(&self, family: &Family) -> u32 {
+    fn count(&self, family: &ChildSet) -> u32 {
         self.content.state.count(family)
     }
 
-    fn scan_guard(&self, family: &Family) -> Option<GuardDigest> {
-        self.content.state.scan_guard(family)
+    fn set_digest(&self, family: &ChildSet) -> Option<GuardDigest> {
+        self.content.state.set_digest(family)
     }
 
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {

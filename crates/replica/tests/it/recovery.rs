@@ -7,10 +7,10 @@ use std::path::{Path, PathBuf};
 use crate::common::{Cluster, DOMAIN, Tweak, all_chain_entries, number_of, record};
 use crate::log_support::append;
 use conclave_crypto::Key;
-use conclave_replica::log::{LogStore, Owner};
+use conclave_replica::log::{LogOwner, LogStore};
 use conclave_replica::recovery::{INDEX_GAP, RecoveryError, Source, read, rebuild};
 use conclave_replica::types::{Entry, Leader, LogId, Payload};
-use conclave_replica::{PeerNode, Standing};
+use conclave_replica::{PeerNode, Readiness};
 use conclave_store::View;
 
 const SNAPSHOTS: Tweak = |config| config.snapshot_every = 40;
@@ -78,7 +78,7 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     let revision = cluster.commit(raft_id, count).await;
     assert!(revision.log_index.0 > raft_id);
     let node = cluster.node(raft_id);
-    assert_eq!(node.standing(), Standing::Proven);
+    assert_eq!(node.readiness(), Readiness::Ready);
     assert_eq!(node.status().voters, [raft_id]);
     let numbers: Vec<u64> = all_chain_entries(node).iter().map(number_of).collect();
     assert_eq!(numbers, (0..=count).collect::<Vec<_>>());
@@ -162,7 +162,7 @@ async fn a_log_of_another_history_does_not_continue_a_snapshot() {
     let (source, path) = (source(&cluster, 1), cluster.data_dir(1).join("raft"));
     let summary = read(&source).await.unwrap();
     fs::remove_dir_all(&path).unwrap();
-    let mut log = LogStore::open(&path, Owner { domain: DOMAIN, raft_id: 1 }).unwrap();
+    let mut log = LogStore::open(&path, LogOwner { domain: DOMAIN, raft_id: 1 }).unwrap();
     let entry = |index| Entry {
         log_id: LogId::new(Leader { term: 0, node_id: 1 }, index),
         payload: Payload::default(),

@@ -3,7 +3,7 @@
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
-use conclave_proto::audit::{Entry, Opening, SealedEntry};
+use conclave_proto::audit::{EncryptedEntry, Entry, Opening};
 use prost::Message;
 
 use super::Keyring;
@@ -13,8 +13,7 @@ const SALT_LEN: usize = 32;
 
 /// A decrypted audit entry that matches its commitment.
 #[derive(Debug, Clone, PartialEq)]
-//> OpenedEntry DecryptedEntry
-pub struct OpenedEntry {
+pub struct DecryptedEntry {
     /// The salt of the commitment.
     pub salt: [u8; SALT_LEN],
     /// The canonical encoding that the commitment covers.
@@ -25,25 +24,24 @@ pub struct OpenedEntry {
 
 impl Keyring {
     /// Encrypts an audit entry under the newest audit key.
-    //> seal_entry encrypt_entry
-    pub fn seal_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> SealedEntry {
+    pub fn encrypt_entry(&self, entry: &Entry, entropy: &mut dyn Entropy) -> EncryptedEntry {
         let (&number, key) =
             self.secrets.audit.last_key_value().expect("a keyring has at least one audit key");
         let (commitment, opening) = commit(entry, entropy);
-        let sealed = aead::seal(key, entropy, &labels::audit_aad(self.domain, number), &opening);
-        SealedEntry { key: number, commitment, sealed }
+        let sealed = aead::encrypt(key, entropy, &labels::audit_aad(self.domain, number), &opening);
+        EncryptedEntry { key: number, commitment, ciphertext: sealed }
     }
 
     /// Decrypts an audit entry under any audit key, and verifies the commitment.
     ///
     /// # Errors
     /// [`EntryError`].
-    //> open_entry decrypt_entry
-    pub fn open_entry(&self, encrypted: &SealedEntry) -> Result<OpenedEntry, EntryError> {
+    pub fn decrypt_entry(&self, encrypted: &EncryptedEntry) -> Result<DecryptedEntry, EntryError> {
         let number = encrypted.key;
         let key = self.secrets.audit.get(&number).ok_or(EntryError::UnknownKey { key: number })?;
-        let opening = aead::open(key, &labels::audit_aad(self.domain, number), &encrypted.sealed)
-            .map_err(|_| EntryError::NotAuthentic { key: number })?;
+        let opening =
+            aead::decrypt(key, &labels::audit_aad(self.domain, number), &encrypted.ciphertext)
+                .map_err(|_| EntryError::NotAuthentic { key: number })?;
         let opening = Opening::decode(opening.expose()).map_err(|_| EntryError::Encoding)?;
         let salt = opening.salt.as_slice().try_into().map_err(|_| EntryError::Encoding)?;
         if conclave_audit::commitment(&salt, &opening.entry)[..] != encrypted.commitment[..] {
@@ -51,7 +49,7 @@ impl Keyring {
         }
         let entry =
             conclave_audit::decode_entry(&opening.entry).map_err(|_| EntryError::Encoding)?;
-        Ok(OpenedEntry { salt, encoded: opening.entry, entry })
+        Ok(DecryptedEntry { salt, encoded: opening.entry, entry })
     }
 }
 

@@ -14,8 +14,7 @@ use crate::labels;
 
 impl Keyring {
     /// Encrypts an import token under the current domain key, bound to `key_id`.
-    //> seal_import_token encrypt_import_token
-    pub fn seal_import_token(
+    pub fn encrypt_import_token(
         &self,
         key_id: &[u8; 16],
         content: &Secret,
@@ -25,7 +24,7 @@ impl Keyring {
             self.domain_keys.get(&self.current).expect("checked when the keyring was created");
         let aad = labels::import_token_aad(self.domain, self.current, key_id);
         let mut encrypted = self.current.to_be_bytes().to_vec();
-        encrypted.extend_from_slice(&aead::seal(key, entropy, &aad, content.expose()));
+        encrypted.extend_from_slice(&aead::encrypt(key, entropy, &aad, content.expose()));
         encrypted
     }
 
@@ -34,8 +33,7 @@ impl Keyring {
     /// # Errors
     /// [`ImportTokenError`] if the token is not for `key_id` in this domain, or the domain key was
     /// rotated.
-    //> open_import_token decrypt_import_token
-    pub fn open_import_token(
+    pub fn decrypt_import_token(
         &self,
         key_id: &[u8; 16],
         encrypted: &[u8],
@@ -48,7 +46,7 @@ impl Keyring {
         }
         let key = self.domain_keys.get(&epoch).ok_or(ImportTokenError::NotAuthentic)?;
         let aad = labels::import_token_aad(self.domain, epoch, key_id);
-        aead::open(key, &aad, encrypted).map_err(|_| ImportTokenError::NotAuthentic)
+        aead::decrypt(key, &aad, encrypted).map_err(|_| ImportTokenError::NotAuthentic)
     }
 }
 

@@ -40,7 +40,7 @@ impl Keyring {
             .and_then(|record| record.id.try_into().map(DomainId).ok())
             .ok_or(KeyringError::Public { kind: Kind::Domain })?;
         let epochs = ShareEpochs::parse(&read_public_record(view, Kind::ShareEpoch)?)?;
-        let epoch = epochs.of_root(domain, root).ok_or(KeyringError::OtherRoot)?.number;
+        let epoch = epochs.find_by_root(domain, root).ok_or(KeyringError::OtherRoot)?.number;
         let keys = domain_keys_record(view)?;
         let domain_keys = unwrap_domain_keys(root, domain, epoch, &keys)?;
         let root = (root.duplicate(), epoch);
@@ -55,8 +55,7 @@ impl Keyring {
     ///
     /// # Errors
     /// See [`Keyring::open`].
-    //> refreshed reload_if_changed
-    pub fn refreshed(&self, view: &dyn View) -> Result<Option<Self>, KeyringError> {
+    pub fn reload_if_changed(&self, view: &dyn View) -> Result<Option<Self>, KeyringError> {
         if digests(view) == self.source_digests {
             return Ok(None);
         }
@@ -178,7 +177,7 @@ impl Keyring {
         number: u64,
         entropy: &mut dyn Entropy,
     ) -> Vec<u8> {
-        self.seal_record(id, &encode_secret_key(key, number), entropy)
+        self.encrypt_record(id, &encode_secret_key(key, number), entropy)
     }
 }
 
@@ -205,7 +204,7 @@ fn unwrap_domain_keys(
     let mut domain_keys = BTreeMap::new();
     for wrap in keys.wraps.iter().filter(|wrap| wrap.share_epoch == epoch.0) {
         let aad = labels::domain_key_aad(domain, wrap.epoch, epoch);
-        let key = aead::open(&wrap_key, &aad, &wrap.wrapped)
+        let key = aead::decrypt(&wrap_key, &aad, &wrap.wrapped)
             .ok()
             .and_then(|key| Key::from_slice(key.expose()).ok())
             .ok_or(KeyringError::DomainKey { epoch: wrap.epoch })?;

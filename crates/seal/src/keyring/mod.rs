@@ -25,10 +25,9 @@ use conclave_proto::record;
 use conclave_store::{BlobDigest, Kind, RecordId};
 use prost::Message;
 
-pub use entries::{EntryError, OpenedEntry};
+pub use entries::{DecryptedEntry, EntryError};
 pub use import_token::ImportTokenError;
 pub use load::KeyringError;
-pub use reencryption as resealing;
 
 use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber};
@@ -44,8 +43,7 @@ pub const ENCRYPTED_RECORD_FORMAT: u32 = 1;
 
 /// The maximum plaintext length of an idempotency record, in bytes. The ciphertext then has 256
 /// bytes, the limit of the store.
-//> ANSWER_LEN_MAX IDEMPOTENCY_RECORD_LEN_MAX
-pub const ANSWER_LEN_MAX: usize = 256 - 4 - aead::OVERHEAD;
+pub const IDEMPOTENCY_RECORD_LEN_MAX: usize = 256 - 4 - aead::OVERHEAD;
 
 /// All keys of one domain.
 pub struct Keyring {
@@ -135,8 +133,7 @@ impl Keyring {
 
     /// Signs a dealing for the holders to store. Returns `None` if the keyring does not have the
     /// identity key of `operator` yet.
-    //> plan sign_plan
-    pub fn plan(&self, dealing: ShareEpoch, operator: OperatorKeyRecord) -> Option<Plan> {
+    pub fn sign_plan(&self, dealing: ShareEpoch, operator: OperatorKeyRecord) -> Option<Plan> {
         let is_current = *self.identity_key().keys() == operator.identity;
         is_current.then(|| Plan::new(dealing, operator, self.domain, self.identity_key()))
     }
@@ -154,13 +151,12 @@ impl Keyring {
         member: &Recipient,
         entropy: &mut dyn Entropy,
     ) -> Option<Delivery> {
-        plan.dealing.share_of(self.domain, &self.root, member.raft_id).ok()?;
+        plan.dealing.derive_share(self.domain, &self.root, member.raft_id).ok()?;
         Delivery::new(member, self.domain, plan, &self.root, entropy).ok()
     }
 
     /// Encrypts a record under the current domain key. The ciphertext is bound to `id`.
-    //> seal_record encrypt_record
-    pub fn seal_record(
+    pub fn encrypt_record(
         &self,
         id: &RecordId,
         plaintext: &[u8],
@@ -175,8 +171,7 @@ impl Keyring {
     ///
     /// # Errors
     /// [`RecordError`] unless a keyring of this domain encrypted the blob for `id`.
-    //> open_record decrypt_record
-    pub fn open_record(&self, id: &RecordId, blob: &[u8]) -> Result<Secret, RecordError> {
+    pub fn decrypt_record(&self, id: &RecordId, blob: &[u8]) -> Result<Secret, RecordError> {
         decrypt_blob(self.domain, &self.domain_keys, id, blob)
     }
 
@@ -190,8 +185,7 @@ impl Keyring {
     }
 
     /// Derives the idempotency key that identifies retries of a mutation.
-    //> token idempotency_key
-    pub fn token(&self, principal: &str, request_id: &str) -> [u8; 32] {
+    pub fn idempotency_key(&self, principal: &str, request_id: &str) -> [u8; 32] {
         hmac_sha256(
             &self.idempotency_secret,
             &[&labels::idempotency_key_message(principal, request_id)],
@@ -212,21 +206,20 @@ impl Keyring {
     ///
     /// # Errors
     /// [`IdempotencyRecordError::TooLong`] beyond [`IDEMPOTENCY_RECORD_LEN_MAX`] bytes.
-    //> seal_answer encrypt_idempotency_record
-    pub fn seal_answer(
+    pub fn encrypt_idempotency_record(
         &self,
         idempotency_key: &[u8; 32],
         plaintext: &[u8],
         entropy: &mut dyn Entropy,
-    ) -> Result<Vec<u8>, AnswerError> {
-        if plaintext.len() > ANSWER_LEN_MAX {
-            return Err(AnswerError::TooLong { found: plaintext.len() });
+    ) -> Result<Vec<u8>, IdempotencyRecordError> {
+        if plaintext.len() > IDEMPOTENCY_RECORD_LEN_MAX {
+            return Err(IdempotencyRecordError::TooLong { found: plaintext.len() });
         }
         let aad = labels::idempotency_record_aad(self.domain, self.current, idempotency_key);
         let key =
             self.domain_keys.get(&self.current).expect("checked when the keyring was created");
         let mut encrypted = self.current.to_be_bytes().to_vec();
-        encrypted.extend_from_slice(&aead::seal(key, entropy, &aad, plaintext));
+        encrypted.extend_from_slice(&aead::encrypt(key, entropy, &aad, plaintext));
         Ok(encrypted)
     }
 
@@ -235,18 +228,18 @@ impl Keyring {
     /// # Errors
     /// [`IdempotencyRecordError`] unless the record was encrypted for `idempotency_key` in this
     /// domain.
-    //> open_answer decrypt_idempotency_record
-    pub fn open_answer(
+    pub fn decrypt_idempotency_record(
         &self,
         idempotency_key: &[u8; 32],
         encrypted: &[u8],
-    ) -> Result<Secret, AnswerError> {
+    ) -> Result<Secret, IdempotencyRecordError> {
         let (epoch, ciphertext) =
-            encrypted.split_first_chunk::<4>().ok_or(AnswerError::NotAuthentic)?;
+            encrypted.split_first_chunk::<4>().ok_or(IdempotencyRecordError::NotAuthentic)?;
         let epoch = u32::from_be_bytes(*epoch);
-        let key = self.domain_keys.get(&epoch).ok_or(AnswerError::UnknownEpoch { epoch })?;
+        let key =
+            self.domain_keys.get(&epoch).ok_or(IdempotencyRecordError::UnknownEpoch { epoch })?;
         let aad = labels::idempotency_record_aad(self.domain, epoch, idempotency_key);
-        aead::open(key, &aad, ciphertext).map_err(|_| AnswerError::NotAuthentic)
+        aead::decrypt(key, &aad, ciphertext).map_err(|_| IdempotencyRecordError::NotAuthentic)
     }
 }
 
@@ -267,7 +260,7 @@ fn wrap_domain_key(
 ) -> record::DomainKeyWrap {
     let wrap_key = labels::domain_wrap_key(root, domain, epoch);
     let aad = labels::domain_key_aad(domain, number, epoch);
-    let wrapped = aead::seal(&wrap_key, entropy, &aad, key.expose());
+    let wrapped = aead::encrypt(&wrap_key, entropy, &aad, key.expose());
     record::DomainKeyWrap { epoch: number, share_epoch: epoch.0, wrapped }
 }
 
@@ -284,8 +277,9 @@ fn encrypt_blob(
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
     let aad = record_aad(domain, id, ENCRYPTED_RECORD_FORMAT);
-    let sealed = aead::seal(key, entropy, &aad, plaintext);
-    record::SealedBlob { format: ENCRYPTED_RECORD_FORMAT, epoch, sealed }.encode_to_vec()
+    let sealed = aead::encrypt(key, entropy, &aad, plaintext);
+    record::EncryptedRecord { format: ENCRYPTED_RECORD_FORMAT, epoch, ciphertext: sealed }
+        .encode_to_vec()
 }
 
 fn decrypt_blob(
@@ -295,7 +289,8 @@ fn decrypt_blob(
     blob: &[u8],
 ) -> Result<Secret, RecordError> {
     let record = *id;
-    let blob = record::SealedBlob::decode(blob).map_err(|_| RecordError::Encoding { record })?;
+    let blob =
+        record::EncryptedRecord::decode(blob).map_err(|_| RecordError::Encoding { record })?;
     if blob.format != ENCRYPTED_RECORD_FORMAT {
         return Err(RecordError::Format { record, found: blob.format });
     }
@@ -303,7 +298,7 @@ fn decrypt_blob(
         .get(&blob.epoch)
         .ok_or(RecordError::UnknownEpoch { record, epoch: blob.epoch })?;
     let aad = record_aad(domain, id, blob.format);
-    aead::open(key, &aad, &blob.sealed).map_err(|_| RecordError::NotAuthentic { record })
+    aead::decrypt(key, &aad, &blob.ciphertext).map_err(|_| RecordError::NotAuthentic { record })
 }
 
 /// A record cannot be decrypted. The error never occurs on a healthy replica.
@@ -327,9 +322,11 @@ pub enum RecordError {
 /// An idempotency record cannot be encrypted or decrypted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "the error messages are the documentation")]
-//> AnswerError IdempotencyRecordError
-pub enum AnswerError {
-    #[error("the idempotency record has {found} bytes, and the limit is {}", ANSWER_LEN_MAX)]
+pub enum IdempotencyRecordError {
+    #[error(
+        "the idempotency record has {found} bytes, and the limit is {}",
+        IDEMPOTENCY_RECORD_LEN_MAX
+    )]
     TooLong { found: usize },
     #[error("the idempotency record was altered, or belongs to another request")]
     NotAuthentic,

@@ -24,24 +24,20 @@ pub const PAGE_BYTES_MAX: usize = 256 << 10;
 
 /// A scan over all encrypted records, ordered by kind and id.
 #[derive(Debug)]
-//> Walk RecordScan
-pub struct Walk {
+pub struct RecordScan {
     /// Records under a lower epoch are stale.
     newest: u32,
     after: Option<RecordId>,
     kind: Option<Kind>,
-    //> older stale
-    older: u64,
+    stale: u64,
     scanned: u64,
 }
 
 /// A page of a scan, read from a single view.
 #[derive(Debug)]
-//> Page ScanPage
-pub struct Page {
+pub struct ScanPage {
     /// The records under older domain keys.
-    //> older stale
-    pub older: Vec<Older>,
+    pub stale: Vec<StaleRecord>,
     scanned: u64,
     after: Option<RecordId>,
     kind: Option<Kind>,
@@ -49,8 +45,7 @@ pub struct Page {
 
 /// A record under an older domain key.
 #[derive(Debug, Clone)]
-//> Older StaleRecord
-pub struct Older {
+pub struct StaleRecord {
     /// The id of the record.
     pub id: RecordId,
     /// The ciphertext as read.
@@ -63,18 +58,16 @@ pub struct Older {
 /// to an older epoch, so the proof stays valid (see [`super::rotation`]). Only a [`RecordScan`]
 /// creates the proof.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> NothingOlder NoStaleRecords
-pub struct NothingOlder(u32);
+pub struct NoStaleRecords(u32);
 
-impl NothingOlder {
+impl NoStaleRecords {
     /// The lowest epoch that a record can have.
-    //> than epoch_min
-    pub fn than(self) -> u32 {
+    pub fn epoch_min(self) -> u32 {
         self.0
     }
 }
 
-impl Walk {
+impl RecordScan {
     /// Starts a scan for records under older domain keys than the current key in `view`. Returns
     /// `None` if `view` has no domain keys.
     ///
@@ -87,7 +80,7 @@ impl Walk {
             newest: epochs.current,
             after: None,
             kind,
-            older: 0,
+            stale: 0,
             scanned: 0,
         }))
     }
@@ -98,20 +91,17 @@ impl Walk {
     }
 
     /// The number of scanned records that were stale when read.
-    //> older stale
-    pub fn older(&self) -> u64 {
-        self.older
+    pub fn stale(&self) -> u64 {
+        self.stale
     }
 
     /// The number of scanned records.
-    //> seen scanned
-    pub fn seen(&self) -> u64 {
+    pub fn scanned(&self) -> u64 {
         self.scanned
     }
 
     /// Whether the scan has advanced past the last page.
-    //> is_over is_finished
-    pub fn is_over(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.kind.is_none()
     }
 
@@ -120,22 +110,22 @@ impl Walk {
     ///
     /// # Errors
     /// [`RecordScanError`] if a blob cannot be read or is not an encrypted record.
-    //> look read_page
-    pub fn look(&self, view: &dyn View) -> Result<Page, RecordScanError> {
-        let mut page = Page { older: Vec::new(), scanned: 0, after: self.after, kind: self.kind };
+    pub fn read_page(&self, view: &dyn View) -> Result<ScanPage, RecordScanError> {
+        let mut page =
+            ScanPage { stale: Vec::new(), scanned: 0, after: self.after, kind: self.kind };
         let Some(kind) = self.kind else { return Ok(page) };
         let ids = view.list(kind, self.after.as_ref(), PAGE_RECORDS_MAX);
         let is_last = ids.len() < PAGE_RECORDS_MAX;
         let mut bytes = 0;
         for id in ids {
             let Some(blob) = view.blob(&id)? else { continue };
-            let epoch = sealed_epoch(&blob).ok_or(RecordScanError::NotEncrypted { record: id })?;
+            let epoch = record_epoch(&blob).ok_or(RecordScanError::NotEncrypted { record: id })?;
             if epoch < self.newest {
-                if bytes + blob.len() > PAGE_BYTES_MAX && !page.older.is_empty() {
+                if bytes + blob.len() > PAGE_BYTES_MAX && !page.stale.is_empty() {
                     return Ok(page);
                 }
                 bytes += blob.len();
-                page.older.push(Older { id, guard: view.guard(&id), blob });
+                page.stale.push(StaleRecord { id, guard: view.guard(&id), blob });
             }
             page.scanned += 1;
             page.after = Some(id);
@@ -148,17 +138,15 @@ impl Walk {
     }
 
     /// Advances the scan past `page`.
-    //> pass advance
-    pub fn pass(&mut self, page: &Page) {
-        self.older += page.older.len() as u64;
+    pub fn advance(&mut self, page: &ScanPage) {
+        self.stale += page.stale.len() as u64;
         self.scanned += page.scanned;
         (self.after, self.kind) = (page.after, page.kind);
     }
 
     /// Returns the proof if the scan has finished without finding a stale record.
-    //> nothing_older no_stale_records
-    pub fn nothing_older(&self) -> Option<NothingOlder> {
-        (self.is_over() && self.older == 0).then_some(NothingOlder(self.newest))
+    pub fn no_stale_records(&self) -> Option<NoStaleRecords> {
+        (self.is_finished() && self.stale == 0).then_some(NoStaleRecords(self.newest))
     }
 }
 
@@ -168,25 +156,23 @@ impl Keyring {
     ///
     /// # Errors
     /// [`RecordError`] if a record cannot be decrypted.
-    //> seal_again reencrypt_records
-    pub fn seal_again(
+    pub fn reencrypt_records(
         &self,
-        stale: &[Older],
+        stale: &[StaleRecord],
         entropy: &mut dyn Entropy,
     ) -> Result<Vec<Write>, RecordError> {
         let mut writes = Vec::with_capacity(stale.len());
-        for Older { id, blob, .. } in stale {
-            let plaintext = self.open_record(id, blob)?;
-            writes.push(Write::put(*id, self.seal_record(id, plaintext.expose(), entropy)));
+        for StaleRecord { id, blob, .. } in stale {
+            let plaintext = self.decrypt_record(id, blob)?;
+            writes.push(Write::put(*id, self.encrypt_record(id, plaintext.expose(), entropy)));
         }
         Ok(writes)
     }
 }
 
 /// The domain key epoch in the header of an encrypted record, or `None` for a malformed blob.
-//> sealed_epoch record_epoch
-pub fn sealed_epoch(blob: &[u8]) -> Option<u32> {
-    record::SealedBlob::decode(blob).ok().map(|blob| blob.epoch)
+pub fn record_epoch(blob: &[u8]) -> Option<u32> {
+    record::EncryptedRecord::decode(blob).ok().map(|blob| blob.epoch)
 }
 
 fn encrypted_kinds() -> impl Iterator<Item = Kind> {

@@ -23,7 +23,7 @@ use prost::Message;
 use super::key_epochs::DOMAIN_KEYS;
 pub use super::key_epochs::DomainKeyEpochs;
 use super::load::encode_secret_key;
-use super::reencryption::NothingOlder;
+use super::reencryption::NoStaleRecords;
 use super::{Keyring, encrypt_blob, wrap_domain_key};
 
 use crate::shares::epochs::ShareEpochs;
@@ -135,14 +135,14 @@ impl Keyring {
         &self,
         view: &dyn View,
         now_ms: u64,
-        proof: NothingOlder,
+        proof: NoStaleRecords,
     ) -> Result<DomainKeyChange, DomainKeyError> {
         let mut record = self.domain_keys_record(view)?;
         let in_use_for_ms = now_ms.saturating_sub(record.since_ms);
         if in_use_for_ms < RETIRE_AFTER_MS {
             return Err(DomainKeyError::TooSoon { left_ms: RETIRE_AFTER_MS - in_use_for_ms });
         }
-        record.wraps.retain(|wrap| wrap.epoch >= proof.than() || wrap.epoch == record.current);
+        record.wraps.retain(|wrap| wrap.epoch >= proof.epoch_min() || wrap.epoch == record.current);
         Ok(self.build_change(view, &record))
     }
 

@@ -59,8 +59,7 @@ impl SealState {
 /// An action that the caller must execute.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "the variants describe their fields")]
-//> Effect SealEffect
-pub enum Effect {
+pub enum SealEffect {
     /// Write the file `shares/<epoch>`, durably.
     PersistShare { epoch: EpochNumber, bytes: Vec<u8> },
     /// Delete the file `shares/<epoch>`.
@@ -135,23 +134,20 @@ impl NodeSeal {
     }
 
     /// Handles an applied operator key record.
-    //> operator_key_changed on_operator_key_changed
-    pub fn operator_key_changed(&mut self, record: OperatorKeyRecord) {
+    pub fn on_operator_key_changed(&mut self, record: OperatorKeyRecord) {
         self.operator = Some(record);
     }
 
     /// Wipes all keys and operator shares from memory. The wrapped shares stay.
-    //> seal_now wipe
-    pub fn seal_now(&mut self) {
+    pub fn wipe(&mut self) {
         self.pool.clear();
         self.secrets = Secrets::default();
     }
 
     /// Handles `operator seal`: like [`NodeSeal::wipe`], but the HSM does not unseal the node
     /// again.
-    //> seal_by_order seal_by_operator
-    pub fn seal_by_order(&mut self) {
-        self.seal_now();
+    pub fn seal_by_operator(&mut self) {
+        self.wipe();
         self.operator_sealed = true;
     }
 

@@ -11,7 +11,7 @@ use crate::shares::epoch::ShareEpoch;
 use crate::shares::epochs::ShareEpochs;
 use crate::shares::seal_kind::SealKind;
 use crate::shares::stored::StoredShare;
-use crate::shares::wrapped::{Wrap, WrappedShare};
+use crate::shares::wrapped::{WrappedShare, WrappingKey};
 
 impl NodeSeal {
     /// The current state.
@@ -51,8 +51,11 @@ impl NodeSeal {
 
     /// Whether `record` matches [`NodeSeal::signed_operator`]. Returns `None` without a signed
     /// record.
-    //> confirms matches_signed_operator
-    pub fn confirms(&self, newest: EpochNumber, record: &OperatorKeyRecord) -> Option<bool> {
+    pub fn matches_signed_operator(
+        &self,
+        newest: EpochNumber,
+        record: &OperatorKeyRecord,
+    ) -> Option<bool> {
         let signed = self.signed_operator(newest)?;
         let is_previous = match (&record.previous, &signed.previous) {
             (None, _) => true,
@@ -83,8 +86,7 @@ impl NodeSeal {
     ///
     /// While two dealings are active, a node needs both root keys. A peer may hold only one of the
     /// keys, and the proof of being open needs a common root key.
-    //> wanted dealings_to_collect
-    pub fn wanted(&self) -> Vec<&ShareEpoch> {
+    pub fn dealings_to_collect(&self) -> Vec<&ShareEpoch> {
         let Secrets { own, opened, .. } = &self.secrets;
         let is_active = |number: EpochNumber| {
             let records = self.epochs.as_ref().filter(|_| !opened.is_empty());
@@ -98,10 +100,9 @@ impl NodeSeal {
     }
 
     /// The next share for the HSM to unwrap. Returns `None` after an `operator seal`.
-    //> to_unwrap next_share_to_unwrap
-    pub fn to_unwrap(&self) -> Option<&WrappedShare> {
+    pub fn next_share_to_unwrap(&self) -> Option<&WrappedShare> {
         let locked = |share: &&WrappedShare| {
-            share.wrap == Wrap::Pkcs11 && !self.secrets.own.contains_key(&share.epoch)
+            share.wrap == WrappingKey::Pkcs11 && !self.secrets.own.contains_key(&share.epoch)
         };
         self.shares
             .values()
@@ -112,8 +113,7 @@ impl NodeSeal {
 
     /// The next share to rewrap because its seal is not `kind`. Returns `None` unless the node is
     /// open.
-    //> to_rewrap next_share_to_rewrap
-    pub fn to_rewrap(&self, kind: SealKind) -> Option<(EpochNumber, &Share)> {
+    pub fn next_share_to_rewrap(&self, kind: SealKind) -> Option<(EpochNumber, &Share)> {
         let other = |share: &&WrappedShare| share.wrap.kind() != kind;
         let epoch = self.shares.values().map(|stored| &stored.share).rfind(other)?.epoch;
         let own = self.secrets.own.get(&epoch).filter(|_| self.state() == SealState::Open)?;
@@ -121,20 +121,17 @@ impl NodeSeal {
     }
 
     /// The seal of the stored share of `epoch`, if any.
-    //> sealed_with seal_kind
-    pub fn sealed_with(&self, epoch: EpochNumber) -> Option<SealKind> {
+    pub fn seal_kind(&self, epoch: EpochNumber) -> Option<SealKind> {
         self.shares.get(&epoch).map(|stored| stored.share.wrap.kind())
     }
 
     /// The stored share of `epoch`, if any.
-    //> kept_share stored_share
-    pub fn kept_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
+    pub fn stored_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
         self.shares.get(&epoch)
     }
 
     /// The epoch and the seal of every stored share.
-    //> kept stored_epochs
-    pub fn kept(&self) -> Vec<(EpochNumber, SealKind)> {
+    pub fn stored_epochs(&self) -> Vec<(EpochNumber, SealKind)> {
         self.shares.iter().map(|(epoch, stored)| (*epoch, stored.share.wrap.kind())).collect()
     }
 
@@ -145,10 +142,9 @@ impl NodeSeal {
 
     /// Whether the HSM key of `epoch` is no longer needed. The key of an uncommitted dealing may
     /// still be about to wrap a share.
-    //> is_token_key_gone is_hsm_key_unused
-    pub fn is_token_key_gone(&self, epoch: EpochNumber) -> bool {
+    pub fn is_hsm_key_unused(&self, epoch: EpochNumber) -> bool {
         match self.shares.get(&epoch) {
-            Some(stored) => stored.share.wrap != Wrap::Pkcs11,
+            Some(stored) => stored.share.wrap != WrappingKey::Pkcs11,
             None => self.epochs.as_ref().is_some_and(|epochs| {
                 let newest = epochs.newest();
                 epoch < newest.number || epoch == newest.number && newest.holder(self.me).is_none()
@@ -157,8 +153,7 @@ impl NodeSeal {
     }
 
     /// The reason why the node is not open, for the status output. Empty for an open node.
-    //> waits_for wait_reason
-    pub fn waits_for(&self) -> String {
+    pub fn wait_reason(&self) -> String {
         match (self.state(), self.shares.values().next_back()) {
             (SealState::Open, _) => String::new(),
             (SealState::ShareReady, _) => {
@@ -168,7 +163,7 @@ impl NodeSeal {
                     let (threshold, number) = (dealing.threshold, dealing.number);
                     format!("has {} of {threshold} shares of epoch {number}", others + 1)
                 };
-                self.wanted().into_iter().map(progress).collect::<Vec<_>>().join(", ")
+                self.dealings_to_collect().into_iter().map(progress).collect::<Vec<_>>().join(", ")
             }
             (SealState::Sealed, None) => match &self.epochs {
                 None => "waiting for the domain's records".to_owned(),
@@ -194,8 +189,7 @@ impl NodeSeal {
     ///
     /// Older root keys must never be trusted again, even if the records list them as active. The
     /// thief has the older key, and may have isolated this node and forged the records.
-    //> since_theft trusted_epoch_min
-    pub fn since_theft(&self) -> EpochNumber {
+    pub fn trusted_epoch_min(&self) -> EpochNumber {
         for (&epoch, stored) in self.shares.iter().rev() {
             let is_active = self.epochs.as_ref().is_some_and(|epochs| epochs.get(epoch).is_some());
             if stored.after_theft && is_active && self.secrets.opened.contains(&epoch) {

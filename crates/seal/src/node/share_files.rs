@@ -6,12 +6,12 @@ use conclave_crypto::Entropy;
 use conclave_crypto::secret::Key;
 use conclave_planted_bugs::Bug;
 
-use super::{Effect, NodeSeal, SealState, Secrets, StoreShareError};
+use super::{NodeSeal, SealEffect, SealState, Secrets, StoreShareError};
 use crate::ids::EpochNumber;
 use crate::shares::epoch::DealtShare;
-use crate::shares::epochs::{Dealings, ShareEpochs};
+use crate::shares::epochs::{DealingState, ShareEpochs};
 use crate::shares::stored::{Plan, STORED_SHARE_LEN_MAX, StoredShare};
-use crate::shares::wrapped::{UnwrapError, Wrap, WrappedShare};
+use crate::shares::wrapped::{UnwrapError, WrappedShare, WrappingKey};
 
 impl NodeSeal {
     /// Stores the delivered share `own`. `stored` contains the share wrapped by the node's seal.
@@ -23,7 +23,7 @@ impl NodeSeal {
         &mut self,
         stored: StoredShare,
         own: DealtShare,
-    ) -> Result<Vec<Effect>, StoreShareError> {
+    ) -> Result<Vec<SealEffect>, StoreShareError> {
         let StoredShare { share, plan, .. } = &stored;
         let dealing = &plan.dealing;
         let number = dealing.number;
@@ -50,7 +50,7 @@ impl NodeSeal {
             if stored.plan.dealing.root_check != dealing.root_check {
                 return Err(StoreShareError::OtherPlan);
             }
-            return Ok(vec![Effect::PersistShare { epoch: number, bytes: stored.encode() }]);
+            return Ok(vec![SealEffect::PersistShare { epoch: number, bytes: stored.encode() }]);
         }
         // Open nodes encrypt every new root key to the operators in the plan. Compare with the
         // committed plan, because an abandoned plan may have different operators.
@@ -61,7 +61,7 @@ impl NodeSeal {
         // Use the plan and not the records, because a recovered domain may continue with the
         // previous operators.
         let wanted = plan.operator.generation;
-        if let Wrap::Operator(found) = share.wrap
+        if let WrappingKey::Operator(found) = share.wrap
             && found != wanted
         {
             return Err(StoreShareError::OtherGeneration { found, wanted });
@@ -74,22 +74,21 @@ impl NodeSeal {
         dealing.check_share(self.domain, self.me, &own).map_err(UnwrapError::from)?;
         self.secrets.own.insert(number, own);
         self.secrets.disk_secrets.insert(number, disk_secret);
-        let mut effects = vec![Effect::PersistShare { epoch: number, bytes }];
+        let mut effects = vec![SealEffect::PersistShare { epoch: number, bytes }];
         self.shares.insert(number, stored);
         effects.extend(self.advance());
         Ok(effects)
     }
 
     /// Handles a share-epoch record that was just applied, or was read at startup.
-    //> epochs_changed on_epochs_changed
-    pub fn epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<Effect> {
+    pub fn on_epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<SealEffect> {
         let mut effects = Vec::new();
         // Only former holders are wiped: the operator key may have opened a node that is about to
         // become a holder.
         let was_holder = self.epochs.as_ref().is_some_and(|known| known.is_holder(self.me));
         if was_holder && !epochs.is_holder(self.me) && self.state() != SealState::Sealed {
-            self.seal_now();
-            effects.push(Effect::DropKeyring);
+            self.wipe();
+            effects.push(SealEffect::DropKeyring);
         }
 
         let (complete, newest) = (epochs.complete.number, epochs.newest().number);
@@ -102,7 +101,7 @@ impl NodeSeal {
         let is_safe =
             self.shares.contains_key(&complete) || epochs.complete.holder(self.me).is_none();
         let gone = self.shares.extract_if(.., |number, _| is_obsolete(number) && is_safe);
-        effects.extend(gone.map(|(epoch, _)| Effect::DeleteShare { epoch }));
+        effects.extend(gone.map(|(epoch, _)| SealEffect::DeleteShare { epoch }));
         self.secrets.wipe_epochs(is_obsolete);
         self.epochs = Some(epochs);
         effects.extend(self.advance());
@@ -112,8 +111,7 @@ impl NodeSeal {
     /// Deletes the shares of plans that can no longer be committed. A compromised member may have
     /// dealt the plans. The last shares of a node stay on disk, because the files hold the disk
     /// key.
-    //> drop_given_up drop_abandoned_shares
-    pub fn drop_given_up(&mut self, state: &Dealings) -> Vec<Effect> {
+    pub fn drop_abandoned_shares(&mut self, state: &DealingState) -> Vec<SealEffect> {
         let mut abandoned = BTreeSet::new();
         for (&number, stored) in &self.shares {
             if state.is_abandoned(number, stored) {
@@ -125,18 +123,17 @@ impl NodeSeal {
             return Vec::new();
         }
         self.shares.retain(|number, _| !abandoned.contains(number));
-        abandoned.into_iter().map(|epoch| Effect::DeleteShare { epoch }).collect()
+        abandoned.into_iter().map(|epoch| SealEffect::DeleteShare { epoch }).collect()
     }
 
     /// Replaces a stored share with a copy that is wrapped by a different seal. `plan` is newly
     /// signed, because the operator shares may have changed since the old plan.
-    //> rewrapped on_rewrapped
-    pub fn rewrapped(
+    pub fn on_rewrapped(
         &mut self,
         share: WrappedShare,
         plan: Plan,
         entropy: &mut dyn Entropy,
-    ) -> Vec<Effect> {
+    ) -> Vec<SealEffect> {
         let epoch = share.epoch;
         let Secrets { own, disk_secrets, .. } = &self.secrets;
         let (Some(stored), Some(own), Some(secret)) =
@@ -148,13 +145,12 @@ impl NodeSeal {
         (stored.share, stored.plan) = (share, plan);
         stored.bind_plan(own, self.me);
         stored.set_disk_keys(&disk_keys.iter().collect::<Vec<_>>(), secret, self.me, entropy);
-        vec![Effect::PersistShare { epoch, bytes: stored.encode() }]
+        vec![SealEffect::PersistShare { epoch, bytes: stored.encode() }]
     }
 
     /// Rolls back the share of `epoch` after a failed disk write. `before` is the earlier result of
     /// [`NodeSeal::stored_share`].
-    //> not_persisted on_persist_failed
-    pub fn not_persisted(&mut self, epoch: EpochNumber, before: Option<StoredShare>) {
+    pub fn on_persist_failed(&mut self, epoch: EpochNumber, before: Option<StoredShare>) {
         match before {
             Some(share) => drop(self.shares.insert(epoch, share)),
             None => {
@@ -176,18 +172,17 @@ impl NodeSeal {
     }
 
     /// Records that all MACs on the disk now use `key`, the disk key of the share of `epoch`.
-    //> disk_key_changed on_disk_key_changed
-    pub fn disk_key_changed(
+    pub fn on_disk_key_changed(
         &mut self,
         epoch: EpochNumber,
         key: &Key,
         entropy: &mut dyn Entropy,
-    ) -> Vec<Effect> {
+    ) -> Vec<SealEffect> {
         let secret = self.secrets.disk_secrets.get(&epoch);
         let Some((stored, secret)) = self.shares.get_mut(&epoch).zip(secret) else {
             return Vec::new();
         };
         stored.set_disk_keys(&[key], secret, self.me, entropy);
-        vec![Effect::PersistShare { epoch, bytes: stored.encode() }]
+        vec![SealEffect::PersistShare { epoch, bytes: stored.encode() }]
     }
 }

@@ -5,31 +5,36 @@ use std::collections::BTreeMap;
 use conclave_crypto::secret::Key;
 use conclave_crypto::sharing::Share;
 
-use super::{CollectError, Effect, NodeSeal, SealState, Secrets, UnsealError};
+use super::{CollectError, NodeSeal, SealEffect, SealState, Secrets, UnsealError};
 use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
 use crate::labels;
 use crate::operator::OperatorKey;
-use crate::operator::pool::Progress;
+use crate::operator::pool::PoolProgress;
 use crate::shares::stored::StoredShare;
-use crate::shares::wrapped::{UnwrapError, Wrap};
+use crate::shares::wrapped::{UnwrapError, WrappingKey};
 
 impl NodeSeal {
     /// Adds an operator share, and unseals the node at the threshold. Also ends an `operator seal`.
     ///
     /// # Errors
     /// [`UnsealError`]. A refused share does not discard the shares entered before.
-    //> operator_share unseal_with_share
-    pub fn operator_share(&mut self, text: &str, now_ms: u64) -> Result<Vec<Effect>, UnsealError> {
+    pub fn unseal_with_share(
+        &mut self,
+        text: &str,
+        now_ms: u64,
+    ) -> Result<Vec<SealEffect>, UnsealError> {
         // While two dealings are active, peers may need this node's share of either dealing.
         let is_wrapped = |(number, stored): (&EpochNumber, &StoredShare)| {
-            stored.share.wrap != Wrap::Pkcs11 && !self.secrets.own.contains_key(number)
+            stored.share.wrap != WrappingKey::Pkcs11 && !self.secrets.own.contains_key(number)
         };
         if self.state() != SealState::Sealed && !self.shares.iter().any(is_wrapped) {
             return Ok(Vec::new());
         }
-        let Some(operator) = self.collect(text, now_ms)? else { return Ok(Vec::new()) };
+        let Some(operator) = self.collect_operator_share(text, now_ms)? else {
+            return Ok(Vec::new());
+        };
         // The operators have ended the `operator seal`, so the HSM can unwrap the share.
-        if std::mem::take(&mut self.operator_sealed) && self.to_unwrap().is_some() {
+        if std::mem::take(&mut self.operator_sealed) && self.next_share_to_unwrap().is_some() {
             return Ok(Vec::new());
         }
         self.unwrap_own(&operator);
@@ -43,12 +48,15 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`UnsealError`]. A refused share does not discard the shares entered before.
-    //> collect collect_operator_share
-    pub fn collect(&mut self, text: &str, now_ms: u64) -> Result<Option<OperatorKey>, UnsealError> {
+    pub fn collect_operator_share(
+        &mut self,
+        text: &str,
+        now_ms: u64,
+    ) -> Result<Option<OperatorKey>, UnsealError> {
         let record = self.operator_record().ok_or(UnsealError::NotCaughtUp)?.clone();
         match self.pool.add(text, self.domain, &record, now_ms)? {
-            Progress::Held { .. } => Ok(None),
-            Progress::Complete(operator) => Ok(Some(operator)),
+            PoolProgress::Incomplete { .. } => Ok(None),
+            PoolProgress::Complete(operator) => Ok(Some(operator)),
         }
     }
 
@@ -56,12 +64,15 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`UnwrapError`] if `y` is not this node's share.
-    //> unwrapped on_hsm_unwrapped
-    pub fn unwrapped(&mut self, number: EpochNumber, y: &[u8]) -> Result<Vec<Effect>, UnwrapError> {
+    pub fn on_hsm_unwrapped(
+        &mut self,
+        number: EpochNumber,
+        y: &[u8],
+    ) -> Result<Vec<SealEffect>, UnwrapError> {
         let Some(stored) = self.shares.get(&number).filter(|_| !self.operator_sealed) else {
             return Ok(Vec::new());
         };
-        let own = stored.share.unwrapped(y, &stored.plan.dealing, self.me)?;
+        let own = stored.share.verify_unwrapped(y, &stored.plan.dealing, self.me)?;
         // An attacker may have replaced the plan in the file, with the attacker's keys for the
         // peers.
         if !stored.is_bound(&own, self.me) {
@@ -75,15 +86,16 @@ impl NodeSeal {
     ///
     /// # Errors
     /// [`CollectError`] if the share does not belong to `from`, or the reconstruction fails.
-    //> share_received on_share_received
-    pub fn share_received(
+    pub fn on_share_received(
         &mut self,
         from: RaftId,
         number: EpochNumber,
         share: Share,
-    ) -> Result<Vec<Effect>, CollectError> {
+    ) -> Result<Vec<SealEffect>, CollectError> {
         // Ignore a late response: the node has the root key, or the dealing is no longer active.
-        let Some(epoch) = self.wanted().into_iter().find(|epoch| epoch.number == number) else {
+        let Some(epoch) =
+            self.dealings_to_collect().into_iter().find(|epoch| epoch.number == number)
+        else {
             return Ok(Vec::new());
         };
         if from == self.me {
@@ -96,15 +108,14 @@ impl NodeSeal {
 
     /// Accepts a root key from the operators or from the node's own dealing, and derives the node's
     /// share. Returns `false` if `root` is not the root key of `epoch`.
-    //> adopt adopt_root
-    pub fn adopt(&mut self, epoch: EpochNumber, root: &Key) -> bool {
+    pub fn adopt_root(&mut self, epoch: EpochNumber, root: &Key) -> bool {
         let records = self.epochs.as_ref().and_then(|epochs| epochs.get(epoch));
         let dealing = self.dealing(epoch).or(records);
         if !dealing.is_none_or(|dealing| dealing.is_root(self.domain, root)) {
             return false;
         }
         if let Some(stored) = self.shares.get(&epoch)
-            && let Ok(own) = stored.plan.dealing.dealt_to(self.domain, root, self.me)
+            && let Ok(own) = stored.plan.dealing.derive_dealt_share(self.domain, root, self.me)
             && stored.is_bound(&own.share, self.me)
         {
             self.secrets.own.insert(epoch, own.share);
@@ -116,7 +127,7 @@ impl NodeSeal {
     }
 
     /// Tries again to reconstruct a root key from the shares in memory.
-    pub fn reopen(&mut self) -> Vec<Effect> {
+    pub fn reopen(&mut self) -> Vec<SealEffect> {
         self.advance()
     }
 
@@ -138,19 +149,19 @@ impl NodeSeal {
     fn explain_unwrap_failure(&self, generation: OperatorGeneration) -> Result<(), UnsealError> {
         let newest = self.shares.values().next_back().ok_or(UnsealError::NoShare)?;
         match newest.share.wrap {
-            Wrap::Pkcs11 => Err(UnsealError::NeedsHsm),
-            Wrap::Operator(wanted) if wanted != generation => {
+            WrappingKey::Pkcs11 => Err(UnsealError::NeedsHsm),
+            WrappingKey::Operator(wanted) if wanted != generation => {
                 Err(UnsealError::OtherGeneration { given: generation, wanted })
             }
-            Wrap::Operator(_) => Err(UnsealError::Unwrap(UnwrapError::NotAuthentic)),
+            WrappingKey::Operator(_) => Err(UnsealError::Unwrap(UnwrapError::NotAuthentic)),
         }
     }
 
     /// Reconstructs a root key if possible: at threshold 1, or with peer shares that arrived
     /// earlier.
-    pub(super) fn advance(&mut self) -> Vec<Effect> {
+    pub(super) fn advance(&mut self) -> Vec<SealEffect> {
         let wanted: Vec<EpochNumber> =
-            self.wanted().into_iter().map(|epoch| epoch.number).collect();
+            self.dealings_to_collect().into_iter().map(|epoch| epoch.number).collect();
         // If verified shares do not yield the root key, the only remedy is to request shares again.
         for number in wanted {
             if let Ok(effects) = self.try_open(number)
@@ -162,7 +173,7 @@ impl NodeSeal {
         Vec::new()
     }
 
-    fn try_open(&mut self, number: EpochNumber) -> Result<Vec<Effect>, CollectError> {
+    fn try_open(&mut self, number: EpochNumber) -> Result<Vec<SealEffect>, CollectError> {
         let Some(StoredShare { plan, .. }) = self.shares.get(&number) else {
             return Ok(Vec::new());
         };
@@ -184,6 +195,6 @@ impl NodeSeal {
         let root = dealing.combine(self.domain, &shares)?;
         opened.insert(number);
         disk_secrets.insert(number, labels::disk_secret(&root, self.domain, number, self.me));
-        Ok(vec![Effect::Opened { epoch: number, root }])
+        Ok(vec![SealEffect::Opened { epoch: number, root }])
     }
 }

@@ -19,10 +19,9 @@ use crate::operator::split::OPERATOR_SHARES_MAX;
 pub use conclave_proto::seal::approval::Action;
 
 /// The default validity of an approval, in milliseconds.
-//> VALID_MS VALID_MS_DEFAULT
-pub const VALID_MS: u64 = 60 * 60 * 1000;
+pub const VALID_MS_DEFAULT: u64 = 60 * 60 * 1000;
 /// The maximum validity of an approval, in milliseconds.
-pub const VALID_MS_MAX: u64 = 7 * 24 * VALID_MS;
+pub const VALID_MS_MAX: u64 = 7 * 24 * VALID_MS_DEFAULT;
 /// The tolerated lead of an operator's clock over cluster time, in milliseconds.
 const CLOCK_SKEW_MS: u64 = 15 * 60 * 1000;
 
@@ -53,8 +52,7 @@ pub fn from_text(text: &str) -> Option<SignedApproval> {
 }
 
 /// The start code in the first approval that adds the node `name`. Does not verify signatures.
-//> start_code_of find_start_code
-pub fn start_code_of(name: &str, approvals: &[SignedApproval]) -> Option<String> {
+pub fn find_start_code(name: &str, approvals: &[SignedApproval]) -> Option<String> {
     approvals.iter().find_map(|signed| {
         match seal::Approval::decode(&signed.approval[..]).ok()?.action? {
             Action::AddNode(node) if node.name == name => Some(node.start_code),
@@ -121,8 +119,7 @@ fn check_one(
 
 /// The Raft id of the node that k operators allowed to continue alone after a loss of quorum.
 /// Returns 0 if the approvals are missing or invalid. Recovery approvals do not expire.
-//> recovered recovered_raft_id
-pub fn recovered(
+pub fn recovered_raft_id(
     approvals: &[SignedApproval],
     domain: DomainId,
     record: &OperatorKeyRecord,

@@ -70,7 +70,7 @@ impl OperatorKey {
         record: &OperatorKeyRecord,
         epoch: EpochNumber,
     ) -> Result<Key, RecoveryError> {
-        let record = record.each().find(|r| r.is_key(domain, self)).ok_or(RecoveryError)?;
+        let record = record.generations().find(|r| r.is_key(domain, self)).ok_or(RecoveryError)?;
         let wrapped = record.root_wraps.get(&epoch).ok_or(RecoveryError)?;
         let info = labels::root_wrap_info(domain, self.generation, epoch);
         let root = hpke::hpke_open(&self.recovery(domain), &info, &[], wrapped)
@@ -84,7 +84,7 @@ impl OperatorKey {
         domain: DomainId,
         record: &OperatorKeyRecord,
     ) -> Vec<(EpochNumber, Key)> {
-        let epochs = record.each().flat_map(|record| record.root_wraps.keys().copied());
+        let epochs = record.generations().flat_map(|record| record.root_wraps.keys().copied());
         let epochs: BTreeSet<EpochNumber> = epochs.collect();
         let root = |epoch| Some((epoch, self.unwrap_root(domain, record, epoch).ok()?));
         epochs.into_iter().filter_map(root).collect()
@@ -152,8 +152,7 @@ impl OperatorKeyRecord {
     }
 
     /// The current generation, followed by the previous generation if still active.
-    //> each generations
-    pub fn each(&self) -> impl Iterator<Item = &Self> {
+    pub fn generations(&self) -> impl Iterator<Item = &Self> {
         std::iter::once(self).chain(self.previous.as_deref())
     }
 
@@ -184,7 +183,7 @@ impl OperatorKeyRecord {
         entropy: &mut dyn Entropy,
     ) {
         let (key, aad) = (labels::identity_wrap_key(root, domain, epoch), self.generation.bytes());
-        let wrapped = aead::seal(&key, entropy, &aad, identity.seed().expose());
+        let wrapped = aead::encrypt(&key, entropy, &aad, identity.seed().expose());
         self.identity_wraps.insert(epoch, wrapped);
     }
 
@@ -196,10 +195,11 @@ impl OperatorKeyRecord {
         epoch: EpochNumber,
         root: &Key,
     ) -> Option<IdentityKey> {
-        let record = self.each().find(|record| record.identity_wraps.contains_key(&epoch))?;
+        let record =
+            self.generations().find(|record| record.identity_wraps.contains_key(&epoch))?;
         let key = labels::identity_wrap_key(root, domain, epoch);
         let aad = record.generation.bytes();
-        let seed = aead::open(&key, &aad, record.identity_wraps.get(&epoch)?).ok()?;
+        let seed = aead::decrypt(&key, &aad, record.identity_wraps.get(&epoch)?).ok()?;
         IdentityKey::from_seed(Key::from_slice(seed.expose()).ok()?, &record.identity)
     }
 

@@ -23,11 +23,9 @@ pub struct OperatorSharePool {
 
 /// The result of adding a valid share.
 #[derive(Debug)]
-//> Progress PoolProgress
-pub enum Progress {
+pub enum PoolProgress {
     /// More shares are needed.
-    //> Held Incomplete
-    Held {
+    Incomplete {
         /// The number of distinct shares in the pool.
         held: u8,
         /// The total number of shares needed.
@@ -48,9 +46,9 @@ impl OperatorSharePool {
         domain: DomainId,
         record: &OperatorKeyRecord,
         now_ms: u64,
-    ) -> Result<Progress, PoolError> {
+    ) -> Result<PoolProgress, PoolError> {
         self.drop_expired(now_ms);
-        if self.generation.is_some_and(|held| record.each().all(|r| r.generation != held)) {
+        if self.generation.is_some_and(|held| record.generations().all(|r| r.generation != held)) {
             self.clear();
         }
         let given = OperatorShare::from_text(text)?;
@@ -59,8 +57,9 @@ impl OperatorSharePool {
         }
         // While two generations are active, the first share decides the generation.
         let wanted = self.generation.unwrap_or(given.generation);
-        let Some(record) =
-            record.each().find(|r| r.generation == given.generation && wanted == r.generation)
+        let Some(record) = record
+            .generations()
+            .find(|r| r.generation == given.generation && wanted == r.generation)
         else {
             let wanted = self.generation.unwrap_or(record.generation);
             return Err(PoolError::OtherGeneration { given: given.generation, wanted });
@@ -80,7 +79,7 @@ impl OperatorSharePool {
             self.held.push(given.share);
         }
         if self.held.len() < usize::from(threshold) {
-            return Ok(Progress::Held { held: self.len(), threshold });
+            return Ok(PoolProgress::Incomplete { held: self.len(), threshold });
         }
 
         let combined = sharing::combine(&self.held);
@@ -88,7 +87,7 @@ impl OperatorSharePool {
         let key = combined.map_err(|_| PoolError::Record)?;
         let key = OperatorKey { generation: record.generation, key };
         if record.is_key(domain, &key) {
-            Ok(Progress::Complete(key))
+            Ok(PoolProgress::Complete(key))
         } else {
             Err(PoolError::Record)
         }

@@ -61,15 +61,14 @@ impl Delivery {
 ///
 /// # Errors
 /// [`DeliveryError`].
-//> open_request decrypt_store_request
-pub fn open_request(
+pub fn decrypt_store_request(
     request: &peer::StoreShareRequest,
     own_key: &HpkePrivateKey,
     domain: DomainId,
     me: RaftId,
 ) -> Result<(DealtShare, Plan), DeliveryError> {
     let plan = Plan::parse(&request.plan, &request.operator, &request.proof)?;
-    let share = open_delivery(own_key, domain, &plan, me, &request.encrypted)?;
+    let share = decrypt_delivery(own_key, domain, &plan, me, &request.encrypted)?;
     Ok((share, plan))
 }
 
@@ -77,8 +76,7 @@ pub fn open_request(
 ///
 /// # Errors
 /// [`DeliveryError`].
-//> open_delivery decrypt_delivery
-pub fn open_delivery(
+pub fn decrypt_delivery(
     enrolment: &HpkePrivateKey,
     domain: DomainId,
     plan: &Plan,
@@ -90,7 +88,7 @@ pub fn open_delivery(
         .map_err(|_| DeliveryError::WrongRecipient)?;
     match Key::from_slice(opened.expose()) {
         Ok(root) if plan.dealing.is_root(domain, &root) => {
-            Ok(plan.dealing.dealt_to(domain, &root, me)?)
+            Ok(plan.dealing.derive_dealt_share(domain, &root, me)?)
         }
         _ => Err(DeliveryError::Mismatch),
     }

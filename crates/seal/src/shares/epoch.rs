@@ -119,8 +119,7 @@ impl ShareEpoch {
     ///
     /// # Errors
     /// [`ShareError`] if `member` is not a holder, or `root` belongs to a different dealing.
-    //> share_of derive_share
-    pub fn share_of(
+    pub fn derive_share(
         &self,
         domain: DomainId,
         root: &Key,
@@ -138,8 +137,7 @@ impl ShareEpoch {
     ///
     /// # Errors
     /// See [`ShareEpoch::derive_share`].
-    //> dealt_to derive_dealt_share
-    pub fn dealt_to(
+    pub fn derive_dealt_share(
         &self,
         domain: DomainId,
         root: &Key,
@@ -147,7 +145,7 @@ impl ShareEpoch {
     ) -> Result<DealtShare, ShareError> {
         let disk_secret = labels::disk_secret(root, domain, self.number, member);
         Ok(DealtShare {
-            share: self.share_of(domain, root, member)?,
+            share: self.derive_share(domain, root, member)?,
             disk_secret,
             root: root.duplicate(),
         })
@@ -181,8 +179,7 @@ impl ShareEpoch {
     }
 
     /// Whether `signature` is a [`ShareEpoch::sign_stored`] signature of `member`.
-    //> has_stored verify_stored
-    pub fn has_stored(
+    pub fn verify_stored(
         &self,
         domain: DomainId,
         member: RaftId,
@@ -218,14 +215,12 @@ impl ShareEpoch {
     }
 
     /// The number of holders that have acknowledged.
-    //> acknowledged acknowledged_count
-    pub fn acknowledged(&self) -> usize {
+    pub fn acknowledged_count(&self) -> usize {
         self.holders.iter().filter(|holder| holder.acknowledged.is_some()).count()
     }
 
     /// The holders that have not acknowledged.
-    //> missing unacknowledged
-    pub fn missing(&self) -> impl Iterator<Item = RaftId> {
+    pub fn unacknowledged(&self) -> impl Iterator<Item = RaftId> {
         let missing = self.holders.iter().filter(|holder| holder.acknowledged.is_none());
         missing.map(|holder| holder.raft_id)
     }
@@ -256,7 +251,7 @@ impl ShareEpoch {
             holders: holders.collect(),
             root_check: self.root_check.to_vec(),
             pending: None,
-            owes_rotation: false,
+            rotation_due: false,
         }
     }
 
@@ -273,7 +268,7 @@ impl ShareEpoch {
         if record.epoch == 0 {
             return Err(ShareEpochError::NumberZero);
         }
-        if record.pending.is_some() || record.owes_rotation {
+        if record.pending.is_some() || record.rotation_due {
             return Err(ShareEpochError::Pending);
         }
         if record.holders.len() > MEMBERS_MAX {

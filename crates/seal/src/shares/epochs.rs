@@ -29,8 +29,7 @@ pub struct ShareEpochs {
 
 /// The state of all dealings at a log index.
 #[derive(Debug, Clone, PartialEq, Eq)]
-//> Dealings DealingState
-pub struct Dealings {
+pub struct DealingState {
     /// The active dealings.
     pub epochs: ShareEpochs,
     /// The last reserved epoch number. Uncommitted dealings with any other number can never be
@@ -40,7 +39,7 @@ pub struct Dealings {
     pub log_index: u64,
 }
 
-impl Dealings {
+impl DealingState {
     /// Whether the dealing of `stored` can never be committed. The log indexes are compared because
     /// the state of a freshly started node may be older than the share.
     pub(crate) fn is_abandoned(&self, number: EpochNumber, stored: &StoredShare) -> bool {
@@ -56,32 +55,31 @@ impl ShareEpochs {
     }
 
     /// The active dealings, oldest first.
-    //> each active
-    pub fn each(&self) -> impl Iterator<Item = &ShareEpoch> {
+    pub fn active(&self) -> impl Iterator<Item = &ShareEpoch> {
         std::iter::once(&self.complete).chain(&self.pending)
     }
 
     /// The active dealing with `number`, if any.
     pub fn get(&self, number: EpochNumber) -> Option<&ShareEpoch> {
-        self.each().find(|epoch| epoch.number == number)
+        self.active().find(|epoch| epoch.number == number)
     }
 
     /// Whether `member` holds a share of an active dealing.
     pub fn is_holder(&self, member: RaftId) -> bool {
-        self.each().any(|epoch| epoch.holder(member).is_some())
+        self.active().any(|epoch| epoch.holder(member).is_some())
     }
 
     /// The active dealing with the root key `root`, if any.
-    //> of_root find_by_root
-    pub fn of_root(&self, domain: DomainId, root: &Key) -> Option<&ShareEpoch> {
-        self.each().find(|epoch| epoch.is_root(domain, root))
+    pub fn find_by_root(&self, domain: DomainId, root: &Key) -> Option<&ShareEpoch> {
+        self.active().find(|epoch| epoch.is_root(domain, root))
     }
 
     /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         let pending = self.pending.as_ref().map(|epoch| Box::new(epoch.to_proto()));
         let owes_rotation = self.owes_rotation;
-        record::ShareEpoch { pending, owes_rotation, ..self.complete.to_proto() }.encode_to_vec()
+        record::ShareEpoch { pending, rotation_due: owes_rotation, ..self.complete.to_proto() }
+            .encode_to_vec()
     }
 
     /// Decodes and validates the record.
@@ -91,10 +89,10 @@ impl ShareEpochs {
     pub fn parse(blob: &[u8]) -> Result<Self, ShareEpochError> {
         let mut record = record::ShareEpoch::decode(blob).map_err(|_| ShareEpochError::Encoding)?;
         let pending = record.pending.take().map(|pending| ShareEpoch::from_proto(*pending));
-        let owes_rotation = std::mem::take(&mut record.owes_rotation);
+        let owes_rotation = std::mem::take(&mut record.rotation_due);
         let complete = ShareEpoch::from_proto(record)?;
         let epochs = Self { complete, pending: pending.transpose()?, owes_rotation };
-        let is_complete = epochs.complete.missing().next().is_none();
+        let is_complete = epochs.complete.unacknowledged().next().is_none();
         let in_order =
             epochs.pending.as_ref().is_none_or(|later| later.number > epochs.complete.number);
         if is_complete && in_order { Ok(epochs) } else { Err(ShareEpochError::Pending) }

@@ -7,7 +7,7 @@
 use conclave_crypto::hmac::hmac_sha256_verify;
 use conclave_crypto::secret::KEY_LEN;
 use conclave_crypto::{Entropy, Key, Share, aead, hmac_sha256, sha256};
-use conclave_pki::domain::NotProven;
+use conclave_pki::domain::ProofError;
 use conclave_proto::seal;
 use prost::Message;
 use zeroize::Zeroizing;
@@ -61,17 +61,17 @@ impl Plan {
     ///
     /// # Errors
     /// [`NotProven`].
-    pub fn check(&self, domain: DomainId, known: DomainId) -> Result<(), NotProven> {
+    pub fn check(&self, domain: DomainId, known: DomainId) -> Result<(), ProofError> {
         let message = labels::plan_message(domain, &self.dealing.encode(), &self.operator.encode());
-        known.check(&self.proof, &message)
+        known.verify_proof(&self.proof, &message)
     }
 
     /// Whether both plans have an operator generation in common, and agree on the key of every
     /// common generation.
     pub(crate) fn has_operators_of(&self, other: &Self) -> bool {
         let mut has_common = false;
-        for own in self.operator.each() {
-            for theirs in other.operator.each() {
+        for own in self.operator.generations() {
+            for theirs in other.operator.generations() {
                 if own.generation != theirs.generation {
                     continue;
                 }
@@ -104,7 +104,7 @@ pub fn encrypt_disk_keys(
 ) -> Vec<u8> {
     let key = labels::disk_wrap_key(secret, domain, epoch);
     let disk_keys: Vec<&[u8]> = disk_keys.iter().map(|key| &key.expose()[..]).collect();
-    aead::seal(&key, entropy, context, &Zeroizing::new(disk_keys.concat()))
+    aead::encrypt(&key, entropy, context, &Zeroizing::new(disk_keys.concat()))
 }
 
 /// Decrypts the output of [`encrypt_disk_keys`]. Returns `None` if authentication fails.
@@ -114,7 +114,7 @@ pub fn decrypt_disk_keys(
     context: &[u8],
 ) -> Option<Vec<Key>> {
     let key = labels::disk_wrap_key(secret, domain, epoch);
-    let disk_keys = aead::open(&key, context, encrypted).ok()?;
+    let disk_keys = aead::decrypt(&key, context, encrypted).ok()?;
     disk_keys.expose().chunks(KEY_LEN).map(|key| Key::from_slice(key).ok()).collect()
 }
 
@@ -218,7 +218,7 @@ impl StoredShare {
             operator,
             proof,
             disk_keys,
-            plan_code,
+            plan_mac: plan_code,
             log_index,
             after_theft,
         }
@@ -239,7 +239,7 @@ impl StoredShare {
         if plan.dealing.number != share.epoch {
             return Err(WrappedShareError::Encoding.into());
         }
-        let seal::StoredShare { log_index, after_theft, disk_keys, plan_code, .. } = file;
+        let seal::StoredShare { log_index, after_theft, disk_keys, plan_mac: plan_code, .. } = file;
         Ok(Self { share, plan, log_index, after_theft, disk_keys, plan_code })
     }
 }
@@ -278,14 +278,14 @@ mod tests {
         let (domain, epoch, me) = (DomainId([7; 16]), EpochNumber(3), RaftId(2));
         let (root, current_key) = (Key::generate(entropy), Key::generate(entropy));
         let dealing = ShareEpoch::deal(domain, epoch, &root, &[RaftId(1), me]).unwrap();
-        let own = dealing.dealt_to(domain, &root, me).unwrap();
+        let own = dealing.derive_dealt_share(domain, &root, me).unwrap();
         let operator =
             OperatorKey { generation: OperatorGeneration(1), key: Key::generate(entropy) };
         let identity = IdentityKey::first(operator.identity_seed());
         let split = OperatorSplit::new(1, 1).unwrap();
         let record = operator.record(domain, split, Vec::new(), identity.keys().clone());
         let plan = Plan::new(dealing, record, domain, &identity);
-        let wrapped = WrappedShare::by_token(domain, epoch, own.share.x, vec![1; 64]);
+        let wrapped = WrappedShare::from_hsm(domain, epoch, own.share.x, vec![1; 64]);
         let stored = StoredShare::new((wrapped, &own), plan, me, &current_key, entropy);
 
         let keys = stored.disk_keys_by_root(&root, me).unwrap();

@@ -34,21 +34,20 @@ pub struct WrappedShare {
     /// The x coordinate of the share, 1 to 255.
     pub x: u8,
     /// The key that wraps the share.
-    pub wrap: Wrap,
+    pub wrap: WrappingKey,
     wrapped: Vec<u8>,
 }
 
 /// Identifies the key that wraps a share.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-//> Wrap WrappingKey
-pub enum Wrap {
+pub enum WrappingKey {
     /// The recovery key of an operator generation.
     Operator(OperatorGeneration),
     /// The HSM key for the share's epoch.
     Pkcs11,
 }
 
-impl Wrap {
+impl WrappingKey {
     /// The seal that the key belongs to.
     pub fn kind(self) -> SealKind {
         match self {
@@ -70,30 +69,27 @@ impl WrappedShare {
     ///
     /// # Errors
     /// [`HpkeError`] never occurs for a record from an honest node.
-    //> by_operators wrap_for_operators
-    pub fn by_operators(
+    pub fn wrap_for_operators(
         operators: &OperatorKeyRecord,
         domain: DomainId,
         epoch: EpochNumber,
         (name, share): (&str, &Share),
         entropy: &mut dyn Entropy,
     ) -> Result<Self, HpkeError> {
-        let wrap = Wrap::Operator(operators.generation);
+        let wrap = WrappingKey::Operator(operators.generation);
         let info = aad(domain, epoch, share.x, wrap, name);
         let wrapped = hpke::hpke_seal(&operators.recovery, &info, &[], share.y.expose(), entropy)?;
         Ok(Self { domain, epoch, x: share.x, wrap, wrapped })
     }
 
     /// Takes the HSM's ciphertext of the share at `x`, created with [`WrappedShare::hsm_aad`].
-    //> by_token from_hsm
-    pub fn by_token(domain: DomainId, epoch: EpochNumber, x: u8, wrapped: Vec<u8>) -> Self {
-        Self { domain, epoch, x, wrap: Wrap::Pkcs11, wrapped }
+    pub fn from_hsm(domain: DomainId, epoch: EpochNumber, x: u8, wrapped: Vec<u8>) -> Self {
+        Self { domain, epoch, x, wrap: WrappingKey::Pkcs11, wrapped }
     }
 
     /// The associated data for wrapping and unwrapping in the HSM of the node `name`.
-    //> token_aad hsm_aad
-    pub fn token_aad(domain: DomainId, epoch: EpochNumber, x: u8, name: &str) -> Vec<u8> {
-        aad(domain, epoch, x, Wrap::Pkcs11, name)
+    pub fn hsm_aad(domain: DomainId, epoch: EpochNumber, x: u8, name: &str) -> Vec<u8> {
+        aad(domain, epoch, x, WrappingKey::Pkcs11, name)
     }
 
     /// The ciphertext to pass to the HSM.
@@ -112,21 +108,20 @@ impl WrappedShare {
         epoch: &ShareEpoch,
         (member, name): (RaftId, &str),
     ) -> Result<Share, UnwrapError> {
-        if self.wrap != Wrap::Operator(operator.generation) {
+        if self.wrap != WrappingKey::Operator(operator.generation) {
             return Err(UnwrapError::OtherSeal);
         }
         let info = aad(self.domain, self.epoch, self.x, self.wrap, name);
         let y = hpke::hpke_open(&operator.recovery(self.domain), &info, &[], &self.wrapped)
             .map_err(|_| UnwrapError::NotAuthentic)?;
-        self.unwrapped(y.expose(), epoch, member)
+        self.verify_unwrapped(y.expose(), epoch, member)
     }
 
     /// Verifies the unwrapped value `y` against `epoch`, and returns the share of `member`.
     ///
     /// # Errors
     /// [`UnwrapError`].
-    //> unwrapped verify_unwrapped
-    pub fn unwrapped(
+    pub fn verify_unwrapped(
         &self,
         y: &[u8],
         epoch: &ShareEpoch,
@@ -175,11 +170,11 @@ impl WrappedShare {
             return Err(WrappedShareError::Format { found: message.format });
         }
         let wrap = match SealKind::parse(&message.seal).ok_or(WrappedShareError::Seal)? {
-            SealKind::Operator => Wrap::Operator(OperatorGeneration(message.generation)),
-            SealKind::Pkcs11 => Wrap::Pkcs11,
+            SealKind::Operator => WrappingKey::Operator(OperatorGeneration(message.generation)),
+            SealKind::Pkcs11 => WrappingKey::Pkcs11,
         };
         let x = u8::try_from(message.x).ok().filter(|&x| x > 0);
-        let is_numbered = (message.generation == 0) == (wrap == Wrap::Pkcs11);
+        let is_numbered = (message.generation == 0) == (wrap == WrappingKey::Pkcs11);
         if message.epoch == 0 || !is_numbered {
             return Err(WrappedShareError::Encoding);
         }
@@ -195,7 +190,7 @@ impl WrappedShare {
     }
 }
 
-fn aad(domain: DomainId, epoch: EpochNumber, x: u8, wrap: Wrap, name: &str) -> Vec<u8> {
+fn aad(domain: DomainId, epoch: EpochNumber, x: u8, wrap: WrappingKey, name: &str) -> Vec<u8> {
     let seal = wrap.kind().as_str();
     labels::wrapped_share_aad(domain, epoch, x, wrap.generation(), seal, name)
 }

@@ -9,8 +9,8 @@ use conclave_seal::members::MembersError;
 use conclave_seal::node::{StoreShareError, UnsealError};
 use conclave_seal::shares::wrapped::UnwrapError;
 use conclave_seal::{
-    Dealing, DealtShare, Effect, EpochNumber, FoundingInput, Keyring, NodeSeal, Plan, RaftId,
-    SealKind, SealState, ShareEpochs, StoredShare, dealing, delivery, found,
+    Dealing, DealtShare, DomainInitInput, EpochNumber, Keyring, NodeSeal, Plan, RaftId, SealEffect,
+    SealKind, SealState, ShareEpochs, StoredShare, dealing, delivery, init_domain,
 };
 use conclave_store::{Kind, RecordId};
 use prost::Message;
@@ -20,9 +20,11 @@ use crate::fixture::{
     store,
 };
 
-fn unseal(fixture: &TestDomain, node: &mut NodeSeal) -> Vec<Effect> {
+fn unseal(fixture: &TestDomain, node: &mut NodeSeal) -> Vec<SealEffect> {
     let threshold = usize::from(fixture.operator_record().split.threshold());
-    (0..threshold).flat_map(|at| node.operator_share(fixture.share_text(at), 0).unwrap()).collect()
+    (0..threshold)
+        .flat_map(|at| node.unseal_with_share(fixture.share_text(at), 0).unwrap())
+        .collect()
 }
 
 /// Operators unseal three nodes. A node opens with two shares, and not with fewer.
@@ -32,23 +34,23 @@ fn a_new_domain_opens_at_its_threshold_and_not_below() {
     let mut nodes: Vec<NodeSeal> = (1..=3).map(|id| fixture.node(id)).collect();
     for (at, node) in nodes.iter_mut().enumerate() {
         assert_eq!(node.state(), SealState::Sealed);
-        assert_eq!(node.waits_for(), "waiting for operator shares");
+        assert_eq!(node.wait_reason(), "waiting for operator shares");
         assert!(unseal(&fixture, node).is_empty());
         assert_eq!(node.state(), SealState::ShareReady);
-        assert_eq!(node.waits_for(), "has 1 of 2 shares of epoch 1");
-        assert_eq!(node.wanted().len(), 1);
-        assert_eq!(node.wanted()[0].holders[at].raft_id, RaftId(at as u64 + 1));
+        assert_eq!(node.wait_reason(), "has 1 of 2 shares of epoch 1");
+        assert_eq!(node.dealings_to_collect().len(), 1);
+        assert_eq!(node.dealings_to_collect()[0].holders[at].raft_id, RaftId(at as u64 + 1));
     }
     let number = fixture.init.epoch.number;
     let share = nodes[1].own_share(number).unwrap();
     let copy = conclave_crypto::Share { x: share.x, y: share.y.duplicate() };
-    let effects = nodes[0].share_received(RaftId(2), number, copy).unwrap();
-    let [Effect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
+    let effects = nodes[0].on_share_received(RaftId(2), number, copy).unwrap();
+    let [SealEffect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
     assert_eq!(nodes[0].state(), SealState::Open);
     let keyring = Keyring::open(root, &fixture.store).unwrap();
     assert_eq!(keyring.domain(), DOMAIN);
 
-    nodes[0].seal_now();
+    nodes[0].wipe();
     assert_eq!(nodes[0].state(), SealState::Sealed);
     unseal(&fixture, &mut nodes[0]);
     assert_eq!(nodes[0].state(), SealState::ShareReady);
@@ -59,7 +61,7 @@ fn a_single_node_opens_with_its_operators_alone() {
     let fixture = TestDomain::new(1, 1, 1);
     let mut node = fixture.node(1);
     let effects = unseal(&fixture, &mut node);
-    let [Effect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
+    let [SealEffect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
     assert!(root.ct_eq(fixture.init.keyring.root()));
 }
 
@@ -71,32 +73,36 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     let mut node = fixture.node(1);
     unseal(&fixture, &mut node);
     assert_eq!(node.state(), SealState::Open);
-    assert!(node.wanted().is_empty());
+    assert!(node.dealings_to_collect().is_empty());
 
     let three = deal(&fixture, 2, 1..=3);
     let (own, plan) = open(&three, 1, 1).unwrap();
     // Only the holder can sign the acknowledgement.
     let signed = plan.dealing.sign_stored(DOMAIN, &own.share, SealKind::Operator).unwrap();
-    let has_stored = |id| three.epoch.has_stored(DOMAIN, RaftId(id), SealKind::Operator, &signed);
+    let has_stored =
+        |id| three.epoch.verify_stored(DOMAIN, RaftId(id), SealKind::Operator, &signed);
     assert!(has_stored(1) && !has_stored(2));
     let effects = store(&mut node, (&name(1), own), plan).unwrap();
-    assert!(matches!(effects.as_slice(), [Effect::PersistShare { epoch, .. }] if epoch.0 == 2));
+    assert!(matches!(effects.as_slice(), [SealEffect::PersistShare { epoch, .. }] if epoch.0 == 2));
     commit(&mut fixture, &three, 1..=3);
-    let effects = node.epochs_changed(fixture.epochs());
-    assert!(matches!(effects.as_slice(), [Effect::DeleteShare { epoch, .. }] if epoch.0 == 1));
+    let effects = node.on_epochs_changed(fixture.epochs());
+    assert!(matches!(effects.as_slice(), [SealEffect::DeleteShare { epoch, .. }] if epoch.0 == 1));
     assert_eq!(node.state(), SealState::Open);
     assert_eq!(node.own_share(EpochNumber(2)).unwrap().x, 1);
-    assert_eq!(node.wanted()[0].threshold, 2);
-    let share = three.epoch.share_of(DOMAIN, &three.root, RaftId(3)).unwrap();
-    let effects = node.share_received(RaftId(3), EpochNumber(2), share).unwrap();
-    let [Effect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
+    assert_eq!(node.dealings_to_collect()[0].threshold, 2);
+    let share = three.epoch.derive_share(DOMAIN, &three.root, RaftId(3)).unwrap();
+    let effects = node.on_share_received(RaftId(3), EpochNumber(2), share).unwrap();
+    let [SealEffect::Opened { root, .. }] = effects.as_slice() else { panic!("{effects:?}") };
     assert!(root.ct_eq(&three.root));
-    assert!(node.wanted().is_empty());
+    assert!(node.dealings_to_collect().is_empty());
 
     let two = deal(&fixture, 3, 2..=3);
     commit(&mut fixture, &two, 2..=3);
-    let effects = node.epochs_changed(fixture.epochs());
-    assert!(matches!(effects.as_slice(), [Effect::DropKeyring, Effect::DeleteShare { .. }]));
+    let effects = node.on_epochs_changed(fixture.epochs());
+    assert!(matches!(
+        effects.as_slice(),
+        [SealEffect::DropKeyring, SealEffect::DeleteShare { .. }]
+    ));
     assert_eq!(node.state(), SealState::Sealed);
     assert!(node.own_share(EpochNumber(3)).is_none());
 }
@@ -109,17 +115,17 @@ fn after_a_theft_older_root_keys_do_not_count_once_the_new_one_came() {
     let dealing = deal(&fixture, 2, 1..=3);
     let (own, plan) = open(&dealing, 1, 1).unwrap();
     store(&mut node, (&name(1), own), plan).unwrap();
-    let mut stored = node.kept_share(EpochNumber(2)).unwrap().clone();
+    let mut stored = node.stored_share(EpochNumber(2)).unwrap().clone();
     stored.after_theft = true;
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [stored]);
-    node.epochs_changed(fixture.epochs());
-    assert!(node.adopt(EpochNumber(2), &dealing.root));
-    assert_eq!(node.since_theft(), EpochNumber(0), "the removal may still fail");
+    node.on_epochs_changed(fixture.epochs());
+    assert!(node.adopt_root(EpochNumber(2), &dealing.root));
+    assert_eq!(node.trusted_epoch_min(), EpochNumber(0), "the removal may still fail");
     // The old root key stays active. No honest node writes this state after a theft.
     commit(&mut fixture, &dealing, 1..=2);
-    node.epochs_changed(fixture.epochs());
+    node.on_epochs_changed(fixture.epochs());
     assert!(fixture.epochs().pending.is_some());
-    assert_eq!(node.since_theft(), EpochNumber(2));
+    assert_eq!(node.trusted_epoch_min(), EpochNumber(2));
 }
 
 /// Plans a dealing with the initial keyring. The domain keys never change in these tests.
@@ -133,7 +139,7 @@ fn deal(fixture: &TestDomain, number: u64, members: impl IntoIterator<Item = u64
 fn open(dealing: &Dealing, to: u64, opener: u64) -> Result<(DealtShare, Plan), DeliveryError> {
     let delivery = dealing.deliveries.iter().find(|delivery| delivery.to == RaftId(to)).unwrap();
     let request = delivery.to_request(&dealing.plan());
-    delivery::open_request(&request, &enrolment(opener), DOMAIN, RaftId(opener))
+    delivery::decrypt_store_request(&request, &enrolment(opener), DOMAIN, RaftId(opener))
 }
 
 fn commit(
@@ -150,7 +156,7 @@ fn commit(
 fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_new_one() {
     let mut fixture = TestDomain::new(3, 1, 1);
     let id = RecordId::new(Kind::Key, [4; 16]);
-    let blob = fixture.init.keyring.seal_record(&id, b"content", &mut entropy());
+    let blob = fixture.init.keyring.encrypt_record(&id, b"content", &mut entropy());
     let old = fixture.init.keyring.root().duplicate();
     let dealing = deal(&fixture, 2, 1..=3);
     let too_few = [(RaftId(1), SealKind::Operator)].into();
@@ -159,11 +165,11 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
     assert!(fixture.epochs().pending.is_some());
     for root in [&old, &dealing.root] {
         let keyring = Keyring::open(root, &fixture.store).unwrap();
-        assert!(keyring.open_record(&id, &blob).unwrap().ct_eq(b"content"));
+        assert!(keyring.decrypt_record(&id, &blob).unwrap().ct_eq(b"content"));
     }
     let mut operators = conclave_seal::pool::OperatorSharePool::default();
     let record = fixture.operator_record();
-    let conclave_seal::pool::Progress::Complete(operator) =
+    let conclave_seal::pool::PoolProgress::Complete(operator) =
         operators.add(fixture.share_text(0), DOMAIN, &record, 0).unwrap()
     else {
         panic!("one of one")
@@ -176,19 +182,23 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
     let keyring = Keyring::open(&dealing.root, &fixture.store).unwrap();
     let third = recipients([3]).remove(0);
     let pending = fixture.epochs().pending.unwrap();
-    let plan = keyring.plan(pending.clone(), record).unwrap();
+    let plan = keyring.sign_plan(pending.clone(), record).unwrap();
     let again = keyring.deliver(&plan, &third, &mut entropy()).unwrap();
     let mut node = fixture.node(3);
-    node.epochs_changed(fixture.epochs());
+    node.on_epochs_changed(fixture.epochs());
     let request = again.to_request(&plan);
-    let (share, plan) = delivery::open_request(&request, &enrolment(3), DOMAIN, RaftId(3)).unwrap();
+    let (share, plan) =
+        delivery::decrypt_store_request(&request, &enrolment(3), DOMAIN, RaftId(3)).unwrap();
     store(&mut node, (&name(3), share), plan).unwrap();
-    assert!(dealing::completed(dealing_inputs(&fixture.store)).is_none());
-    let seal = node.sealed_with(pending.number).unwrap();
-    let write = dealing::acknowledged(&fixture.epochs(), pending.number, RaftId(3), seal).unwrap();
+    assert!(dealing::complete_pending(dealing_inputs(&fixture.store)).is_none());
+    let seal = node.seal_kind(pending.number).unwrap();
+    let write =
+        dealing::acknowledge_share(&fixture.epochs(), pending.number, RaftId(3), seal).unwrap();
     fixture.store.write(vec![write]);
-    assert!(dealing::acknowledged(&fixture.epochs(), pending.number, RaftId(3), seal).is_none());
-    fixture.store.write(dealing::completed(dealing_inputs(&fixture.store)).unwrap());
+    assert!(
+        dealing::acknowledge_share(&fixture.epochs(), pending.number, RaftId(3), seal).is_none()
+    );
+    fixture.store.write(dealing::complete_pending(dealing_inputs(&fixture.store)).unwrap());
 
     assert!(matches!(Keyring::open(&old, &fixture.store), Err(KeyringError::OtherRoot)));
     assert!(Keyring::open(&dealing.root, &fixture.store).is_ok());
@@ -196,8 +206,8 @@ fn both_root_keys_open_the_domain_while_a_dealing_is_pending_and_then_only_the_n
     assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(1)).is_err());
     assert!(operator.unwrap_root(DOMAIN, &record, EpochNumber(2)).is_ok());
     // An older keyring continues with the domain keys in memory.
-    let older = fixture.init.keyring.refreshed(&fixture.store).unwrap().unwrap();
-    assert!(older.open_record(&id, &blob).is_ok());
+    let older = fixture.init.keyring.reload_if_changed(&fixture.store).unwrap().unwrap();
+    assert!(older.decrypt_record(&id, &blob).is_ok());
     assert_eq!(older.root_epoch(), EpochNumber(1));
 }
 
@@ -215,9 +225,9 @@ fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
     assert!(Keyring::open(&second.root, &fixture.store).is_err());
     assert!(Keyring::open(fixture.init.keyring.root(), &fixture.store).is_ok());
 
-    assert!(dealing::excluded(&epochs, RaftId(2)).is_err());
-    fixture.store.write(vec![dealing::excluded(&epochs, RaftId(1)).unwrap()]);
-    fixture.store.write(dealing::completed(dealing_inputs(&fixture.store)).unwrap());
+    assert!(dealing::exclude_member(&epochs, RaftId(2)).is_err());
+    fixture.store.write(vec![dealing::exclude_member(&epochs, RaftId(1)).unwrap()]);
+    fixture.store.write(dealing::complete_pending(dealing_inputs(&fixture.store)).unwrap());
     let holders: Vec<u64> = fixture.epochs().complete.holders.iter().map(|h| h.raft_id.0).collect();
     assert_eq!(holders, [2, 3]);
 
@@ -238,13 +248,13 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
     assert_eq!(open(&second, 4, 3).unwrap_err(), DeliveryError::WrongRecipient);
 
     let mut joiner = NodeSeal::new(DOMAIN, RaftId(4), name(4), []);
-    joiner.operator_key_changed(fixture.operator_record());
-    joiner.epochs_changed(fixture.epochs());
+    joiner.on_operator_key_changed(fixture.operator_record());
+    joiner.on_epochs_changed(fixture.epochs());
     let share = || ("node-4", open(&second, 4, 4).unwrap().0);
     // The encrypted share names its dealing.
     let (of_second, of_third) = (second.plan(), third.plan());
     let entropy = &mut entropy();
-    let wrapped = conclave_seal::WrappedShare::by_operators(
+    let wrapped = conclave_seal::WrappedShare::wrap_for_operators(
         &of_second.operator,
         DOMAIN,
         EpochNumber(2),
@@ -260,17 +270,19 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
     assert_eq!(refused, StoreShareError::WrongCoordinate { me: RaftId(4) });
 
     let effects = store(&mut joiner, share(), second.plan()).unwrap();
-    let [Effect::PersistShare { bytes: first, .. }] = effects.as_slice() else {
+    let [SealEffect::PersistShare { bytes: first, .. }] = effects.as_slice() else {
         panic!("{effects:?}")
     };
     // A repeated delivery after a lost acknowledgement persists the original bytes.
     let effects = store(&mut joiner, share(), second.plan()).unwrap();
-    let [Effect::PersistShare { bytes, .. }] = effects.as_slice() else { panic!("{effects:?}") };
+    let [SealEffect::PersistShare { bytes, .. }] = effects.as_slice() else {
+        panic!("{effects:?}")
+    };
     assert_eq!(bytes, first);
 
     let mut late = NodeSeal::new(DOMAIN, RaftId(4), name(4), []);
     commit(&mut fixture, &third, 1..=4);
-    late.epochs_changed(fixture.epochs());
+    late.on_epochs_changed(fixture.epochs());
     let refused = store(&mut late, share(), second.plan()).unwrap_err();
     let (plan, newest) = (EpochNumber(2), EpochNumber(3));
     assert_eq!(refused, StoreShareError::Superseded { plan, newest });
@@ -280,15 +292,16 @@ fn a_share_that_is_not_this_nodes_is_not_stored() {
 #[test]
 fn a_node_with_an_hsm_opens_by_itself_unless_an_operator_sealed_it() {
     let initial_members = vec![(member(1), SealKind::Pkcs11)];
-    let input = FoundingInput { members: initial_members, ..input(1, 1, 1) };
-    let init = found(&input, &mut SeededEntropy::from_number(SEED)).unwrap();
+    let input = DomainInitInput { members: initial_members, ..input(1, 1, 1) };
+    let init = init_domain(&input, &mut SeededEntropy::from_number(SEED)).unwrap();
     let mut store = conclave_store::MemoryStore::new(DOMAIN.0);
     store.write(init.writes.clone());
     let request = init.deliveries[0].to_request(&init.plan());
-    let (share, plan) = delivery::open_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
+    let (share, plan) =
+        delivery::decrypt_store_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
     // The simulated HSM inverts every byte.
     let inverted: Vec<u8> = share.share.y.expose().iter().map(|byte| !byte).collect();
-    let by_token = conclave_seal::WrappedShare::by_token(
+    let by_token = conclave_seal::WrappedShare::from_hsm(
         DOMAIN,
         plan.dealing.number,
         share.share.x,
@@ -302,42 +315,42 @@ fn a_node_with_an_hsm_opens_by_itself_unless_an_operator_sealed_it() {
 
     // An attacker replaces the operators in the stored plan.
     let mut changed = seal::StoredShare::decode(&stored.encode()[..]).unwrap();
-    changed.operator = found(&input, entropy).unwrap().operator.encode();
+    changed.operator = init_domain(&input, entropy).unwrap().operator.encode();
     let changed = StoredShare::parse(&changed.encode_to_vec()).unwrap();
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [changed]);
-    let refused = node.unwrapped(plan.dealing.number, share.share.y.expose()).unwrap_err();
+    let refused = node.on_hsm_unwrapped(plan.dealing.number, share.share.y.expose()).unwrap_err();
     assert_eq!(refused, UnwrapError::NotAuthentic);
 
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), [read]);
-    assert_eq!(node.to_unwrap(), Some(&stored.share));
-    node.operator_key_changed(dealing_inputs(&store).operator);
-    node.epochs_changed(dealing_inputs(&store).epochs);
-    assert_eq!(node.waits_for(), "waiting for its HSM");
-    let refused = node.operator_share(init.operator_shares[0].expose(), 0).unwrap_err();
+    assert_eq!(node.next_share_to_unwrap(), Some(&stored.share));
+    node.on_operator_key_changed(dealing_inputs(&store).operator);
+    node.on_epochs_changed(dealing_inputs(&store).epochs);
+    assert_eq!(node.wait_reason(), "waiting for its HSM");
+    let refused = node.unseal_with_share(init.operator_shares[0].expose(), 0).unwrap_err();
     assert_eq!(refused, UnsealError::NeedsHsm);
     for round in 0..2 {
-        let wrapped = node.to_unwrap().unwrap().wrapped().to_vec();
-        assert!(node.unwrapped(plan.dealing.number, &[7; 32]).is_err());
+        let wrapped = node.next_share_to_unwrap().unwrap().wrapped().to_vec();
+        assert!(node.on_hsm_unwrapped(plan.dealing.number, &[7; 32]).is_err());
         let y: Vec<u8> = wrapped.iter().map(|byte| !byte).collect();
-        let effects = node.unwrapped(plan.dealing.number, &y).unwrap();
+        let effects = node.on_hsm_unwrapped(plan.dealing.number, &y).unwrap();
         assert!(
-            matches!(effects.as_slice(), [Effect::Opened { .. }]),
+            matches!(effects.as_slice(), [SealEffect::Opened { .. }]),
             "round {round}: {effects:?}"
         );
         // The disk gets the key that came with the share, once.
         let next = node.next_disk_key();
         assert_eq!(next.is_some(), round == 0);
         if let Some((epoch, key)) = next {
-            let effects = node.disk_key_changed(epoch, &key, entropy);
-            assert!(matches!(effects.as_slice(), [Effect::PersistShare { .. }]));
+            let effects = node.on_disk_key_changed(epoch, &key, entropy);
+            assert!(matches!(effects.as_slice(), [SealEffect::PersistShare { .. }]));
         }
-        node.seal_by_order();
-        assert!(node.to_unwrap().is_none());
-        assert!(node.unwrapped(plan.dealing.number, &y).unwrap().is_empty());
-        assert!(node.waits_for().contains("sealed by an operator"));
-        assert!(!node.is_token_key_gone(plan.dealing.number));
-        assert!(node.is_token_key_gone(EpochNumber(0)));
-        let by_operators = node.operator_share(init.operator_shares[0].expose(), 0).unwrap();
+        node.seal_by_operator();
+        assert!(node.next_share_to_unwrap().is_none());
+        assert!(node.on_hsm_unwrapped(plan.dealing.number, &y).unwrap().is_empty());
+        assert!(node.wait_reason().contains("sealed by an operator"));
+        assert!(!node.is_hsm_key_unused(plan.dealing.number));
+        assert!(node.is_hsm_key_unused(EpochNumber(0)));
+        let by_operators = node.unseal_with_share(init.operator_shares[0].expose(), 0).unwrap();
         assert!(by_operators.is_empty());
     }
 }
@@ -350,9 +363,9 @@ fn a_node_takes_only_the_senders_own_share() {
     unseal(&fixture, &mut node);
     let root = fixture.init.keyring.root();
     let epoch = &fixture.init.epoch;
-    let third = || epoch.share_of(DOMAIN, root, RaftId(3)).unwrap();
-    assert!(node.share_received(RaftId(2), epoch.number, third()).is_err());
-    let stranger = node.share_received(RaftId(9), epoch.number, third());
+    let third = || epoch.derive_share(DOMAIN, root, RaftId(3)).unwrap();
+    assert!(node.on_share_received(RaftId(2), epoch.number, third()).is_err());
+    let stranger = node.on_share_received(RaftId(9), epoch.number, third());
     assert!(stranger.is_err());
     assert_eq!(node.state(), SealState::ShareReady);
 }
@@ -363,14 +376,14 @@ fn a_node_unsealed_too_early_says_what_it_waits_for() {
     let fixture = TestDomain::new(1, 1, 1);
     let mut node = NodeSeal::new(DOMAIN, RaftId(1), name(1), []);
     assert_eq!(
-        node.operator_share(fixture.share_text(0), 0).unwrap_err(),
+        node.unseal_with_share(fixture.share_text(0), 0).unwrap_err(),
         UnsealError::NotCaughtUp
     );
-    node.operator_key_changed(fixture.operator_record());
-    node.epochs_changed(fixture.epochs());
-    let refused = node.operator_share(fixture.share_text(0), 0).unwrap_err();
+    node.on_operator_key_changed(fixture.operator_record());
+    node.on_epochs_changed(fixture.epochs());
+    let refused = node.unseal_with_share(fixture.share_text(0), 0).unwrap_err();
     assert_eq!(refused, UnsealError::NoShare);
-    assert!(node.waits_for().contains("replace the node"));
+    assert!(node.wait_reason().contains("replace the node"));
 }
 
 /// Every record of the init txn is public, or is encrypted for the right record id.
@@ -385,16 +398,16 @@ fn the_init_txn_writes_each_record_once_and_nothing_secret_in_clear() {
     assert!(contains(b"node-2") && !contains(b"alice"));
     assert!(!contains(fixture.init.keyring.root().expose()));
     for write in writes.iter().filter(|write| !write.record.kind().is_public()) {
-        fixture.init.keyring.open_record(&write.record, write.blob().unwrap()).unwrap();
+        fixture.init.keyring.decrypt_record(&write.record, write.blob().unwrap()).unwrap();
     }
 }
 
 #[test]
 fn an_init_with_invalid_input_is_refused() {
-    let refused = |change: fn(&mut FoundingInput)| {
+    let refused = |change: fn(&mut DomainInitInput)| {
         let mut input = input(3, 2, 3);
         change(&mut input);
-        found(&input, &mut entropy()).unwrap_err()
+        init_domain(&input, &mut entropy()).unwrap_err()
     };
     refused(|input| input.domain_name = "EU".to_owned());
     refused(|input| input.account = "12".to_owned());

@@ -15,30 +15,31 @@ use crate::fixture::{DOMAIN, TestDomain, dealing_inputs, enrolment, name, recipi
 fn a_share_that_the_disk_refused_is_not_kept() {
     let fixture = TestDomain::new(1, 1, 1);
     let (mut node, first, second) = (fixture.node(1), EpochNumber(1), EpochNumber(2));
-    let before = node.kept_share(first).cloned();
-    let in_token = WrappedShare::by_token(DOMAIN, first, 1, vec![1; 64]);
+    let before = node.stored_share(first).cloned();
+    let in_token = WrappedShare::from_hsm(DOMAIN, first, 1, vec![1; 64]);
     let plan = before.as_ref().unwrap().plan.clone();
-    node.operator_share(fixture.share_text(0), 0).unwrap();
-    node.rewrapped(in_token, plan, &mut SeededEntropy::from_number(1));
-    assert_eq!(node.sealed_with(first), Some(SealKind::Pkcs11));
-    node.not_persisted(first, before.clone());
-    assert_eq!(node.sealed_with(first), Some(SealKind::Operator));
-    assert_eq!(node.kept_share(first), before.as_ref());
-    assert!(node.is_token_key_gone(first));
+    node.unseal_with_share(fixture.share_text(0), 0).unwrap();
+    node.on_rewrapped(in_token, plan, &mut SeededEntropy::from_number(1));
+    assert_eq!(node.seal_kind(first), Some(SealKind::Pkcs11));
+    node.on_persist_failed(first, before.clone());
+    assert_eq!(node.seal_kind(first), Some(SealKind::Operator));
+    assert_eq!(node.stored_share(first), before.as_ref());
+    assert!(node.is_hsm_key_unused(first));
 
     let entropy = &mut SeededEntropy::from_number(1);
     let (keyring, inputs) = (&fixture.init.keyring, dealing_inputs(&fixture.store));
     let dealt = dealing::plan(keyring, &inputs, second, &recipients([1]), None, entropy).unwrap();
     let request = dealt.deliveries[0].to_request(&dealt.plan());
-    let open = || delivery::open_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
+    let open =
+        || delivery::decrypt_store_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
     let (share, plan) = open();
     store(&mut node, (&name(1), share), plan.clone()).unwrap();
-    assert_eq!(node.sealed_with(second), Some(SealKind::Operator));
-    node.not_persisted(second, None);
-    assert_eq!(node.sealed_with(second), None);
+    assert_eq!(node.seal_kind(second), Some(SealKind::Operator));
+    node.on_persist_failed(second, None);
+    assert_eq!(node.seal_kind(second), None);
     // The delivery is repeated, and the write succeeds.
     store(&mut node, (&name(1), open().0), plan).unwrap();
-    assert_eq!(node.sealed_with(second), Some(SealKind::Operator));
+    assert_eq!(node.seal_kind(second), Some(SealKind::Operator));
 }
 
 /// A generation must never have two sets of operator shares. The holders of the first set could not
@@ -49,7 +50,7 @@ fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
     let entropy = &mut SeededEntropy::from_number(2);
     let split = OperatorSplit::new(1, 1).unwrap();
     let record = fixture.operator_record();
-    let mut made = || NewOperators::after(&record, DOMAIN, split, entropy).unwrap().0;
+    let mut made = || NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
     let (first, second) = (made(), made());
     let plan = |fixture: &TestDomain, keyring: &Keyring, number: u64, operators: &NewOperators| {
         let entropy = &mut SeededEntropy::from_number(number);

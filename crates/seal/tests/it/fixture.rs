@@ -7,8 +7,9 @@ use conclave_proto::record;
 use conclave_seal::members::Recipient;
 use conclave_seal::node::StoreShareError;
 use conclave_seal::{
-    DealtShare, DomainId, Effect, Founding, FoundingInput, Ground, NodeSeal, OperatorKeyRecord,
-    OperatorSplit, Plan, RaftId, SealKind, ShareEpochs, StoredShare, WrappedShare, delivery, found,
+    DealingInputs, DealtShare, DomainId, DomainInit, DomainInitInput, NodeSeal, OperatorKeyRecord,
+    OperatorSplit, Plan, RaftId, SealEffect, SealKind, ShareEpochs, StoredShare, WrappedShare,
+    delivery, init_domain,
 };
 use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
@@ -54,7 +55,7 @@ pub(crate) fn store(
     node: &mut NodeSeal,
     share: (&str, DealtShare),
     plan: Plan,
-) -> Result<Vec<Effect>, StoreShareError> {
+) -> Result<Vec<SealEffect>, StoreShareError> {
     store_at(node, share, plan, 0)
 }
 
@@ -64,11 +65,16 @@ pub(crate) fn store_at(
     (name, own): (&str, DealtShare),
     plan: Plan,
     log_index: u64,
-) -> Result<Vec<Effect>, StoreShareError> {
+) -> Result<Vec<SealEffect>, StoreShareError> {
     let (number, entropy) = (plan.dealing.number, &mut SeededEntropy::from_number(6));
-    let wrapped =
-        WrappedShare::by_operators(&plan.operator, DOMAIN, number, (name, &own.share), entropy)
-            .unwrap();
+    let wrapped = WrappedShare::wrap_for_operators(
+        &plan.operator,
+        DOMAIN,
+        number,
+        (name, &own.share),
+        entropy,
+    )
+    .unwrap();
     let me = plan.dealing.holders.iter().find(|holder| holder.x == own.share.x).unwrap().raft_id;
     let disk_key = Key::generate(entropy);
     let mut stored = StoredShare::new((wrapped, &own), plan, me, &disk_key, entropy);
@@ -81,16 +87,16 @@ pub(crate) fn public<T>(store: &MemoryStore, kind: Kind, parse: impl Fn(&[u8]) -
 }
 
 /// Reads the input records of a dealing.
-pub(crate) fn dealing_inputs(store: &MemoryStore) -> Ground {
-    Ground {
+pub(crate) fn dealing_inputs(store: &MemoryStore) -> DealingInputs {
+    DealingInputs {
         epochs: public(store, Kind::ShareEpoch, |blob| ShareEpochs::parse(blob).unwrap()),
         domain_keys: public(store, Kind::DomainKeys, |blob| Message::decode(blob).unwrap()),
         operator: public(store, Kind::OperatorKey, |blob| OperatorKeyRecord::parse(blob).unwrap()),
     }
 }
 
-pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> FoundingInput {
-    FoundingInput {
+pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> DomainInitInput {
+    DomainInitInput {
         domain_name: "eu-1".to_owned(),
         account: ACCOUNT.to_owned(),
         cluster: "example.org".to_owned(),
@@ -103,14 +109,15 @@ pub(crate) fn input(initial_members: u64, k: u32, m: u32) -> FoundingInput {
 
 /// A domain with the init txn applied.
 pub(crate) struct TestDomain {
-    pub(crate) init: Founding,
+    pub(crate) init: DomainInit,
     pub(crate) store: MemoryStore,
 }
 
 impl TestDomain {
     pub(crate) fn new(initial_members: u64, k: u32, m: u32) -> Self {
         let init =
-            found(&input(initial_members, k, m), &mut SeededEntropy::from_number(SEED)).unwrap();
+            init_domain(&input(initial_members, k, m), &mut SeededEntropy::from_number(SEED))
+                .unwrap();
         assert_eq!(init.keyring.domain(), DOMAIN);
         let mut store = MemoryStore::new(DOMAIN.0);
         store.write(init.writes.clone());
@@ -130,16 +137,17 @@ impl TestDomain {
         let delivery = self.init.deliveries.iter().find(|d| d.to == RaftId(raft_id)).unwrap();
         let request = delivery.to_request(&self.init.plan());
         let (share, plan) =
-            delivery::open_request(&request, &enrolment(raft_id), DOMAIN, RaftId(raft_id)).unwrap();
+            delivery::decrypt_store_request(&request, &enrolment(raft_id), DOMAIN, RaftId(raft_id))
+                .unwrap();
         let mut node = NodeSeal::new(DOMAIN, RaftId(raft_id), name(raft_id), []);
         let effects = store(&mut node, (&name(raft_id), share), plan).unwrap();
-        let [Effect::PersistShare { bytes, .. }, ..] = effects.as_slice() else {
+        let [SealEffect::PersistShare { bytes, .. }, ..] = effects.as_slice() else {
             panic!("{effects:?}")
         };
         let stored = StoredShare::parse(bytes).unwrap();
         let mut node = NodeSeal::new(DOMAIN, RaftId(raft_id), name(raft_id), [stored]);
-        node.operator_key_changed(self.operator_record());
-        node.epochs_changed(self.epochs());
+        node.on_operator_key_changed(self.operator_record());
+        node.on_epochs_changed(self.epochs());
         node
     }
 

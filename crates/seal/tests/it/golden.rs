@@ -24,7 +24,7 @@ fn key(byte: u8) -> Key {
 fn dealing(members: u64) -> (ShareEpoch, Vec<(RaftId, Share)>) {
     let members: Vec<RaftId> = (1..=members).map(|id| RaftId(10 * id)).collect();
     let epoch = ShareEpoch::deal(DOMAIN, EpochNumber(7), &key(0x42), &members).unwrap();
-    let share = |&to: &RaftId| (to, epoch.share_of(DOMAIN, &key(0x42), to).unwrap());
+    let share = |&to: &RaftId| (to, epoch.derive_share(DOMAIN, &key(0x42), to).unwrap());
     let shares = members.iter().map(share).collect();
     (epoch, shares)
 }
@@ -90,7 +90,7 @@ fn a_dealing_of_three_of_five() {
         THREE_OF_FIVE
     );
     for (raft_id, share) in &shares {
-        let again = epoch.share_of(DOMAIN, &key(0x42), *raft_id).unwrap();
+        let again = epoch.derive_share(DOMAIN, &key(0x42), *raft_id).unwrap();
         assert!(again.x == share.x && again.y.ct_eq(&share.y));
     }
 }
@@ -116,7 +116,8 @@ fn a_wrapped_share() {
     let identity = IdentityKey::first(operator.identity_seed()).keys().clone();
     let record = operator.record(DOMAIN, split, Vec::new(), identity);
     let (entropy, own) = (&mut SeededEntropy::from_number(1), ("node-a", &shares[1].1));
-    let wrapped = WrappedShare::by_operators(&record, DOMAIN, epoch.number, own, entropy).unwrap();
+    let wrapped =
+        WrappedShare::wrap_for_operators(&record, DOMAIN, epoch.number, own, entropy).unwrap();
     assert_eq!(hex::encode(wrapped.encode()), WRAPPED_SHARE);
     let read = WrappedShare::parse(&hex::decode(WRAPPED_SHARE).unwrap()).unwrap();
     let opened = read.unwrap(&operator, &epoch, (RaftId(20), "node-a")).unwrap();
@@ -133,18 +134,19 @@ fn a_wrapped_share() {
 fn an_encrypted_record_and_the_derived_ids() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = RecordId::new(Kind::Key, [9; 16]);
-    let blob = keyring.seal_record(&id, b"content", &mut SeededEntropy::from_number(2));
+    let blob = keyring.encrypt_record(&id, b"content", &mut SeededEntropy::from_number(2));
     assert_eq!(hex::encode(&blob), ENCRYPTED_RECORD);
-    let opened = keyring.open_record(&id, &hex::decode(ENCRYPTED_RECORD).unwrap()).unwrap();
+    let opened = keyring.decrypt_record(&id, &hex::decode(ENCRYPTED_RECORD).unwrap()).unwrap();
     assert!(opened.ct_eq(b"content"));
 
     let content = Secret::copy_from(b"content");
-    let token = keyring.seal_import_token(&[9; 16], &content, &mut SeededEntropy::from_number(4));
+    let token =
+        keyring.encrypt_import_token(&[9; 16], &content, &mut SeededEntropy::from_number(4));
     assert_eq!(hex::encode(&token), IMPORT_TOKEN);
-    assert!(keyring.open_import_token(&[9; 16], &token).unwrap().ct_eq(b"content"));
+    assert!(keyring.decrypt_import_token(&[9; 16], &token).unwrap().ct_eq(b"content"));
     let refused = |key_id: &[u8; 16], token: &[u8]| {
         assert_eq!(
-            keyring.open_import_token(key_id, token).unwrap_err(),
+            keyring.decrypt_import_token(key_id, token).unwrap_err(),
             ImportTokenError::NotAuthentic
         );
     };
@@ -157,7 +159,7 @@ fn an_encrypted_record_and_the_derived_ids() {
     }
 
     let name = keyring.name_id(Kind::Alias, "000000000042", "alias/a");
-    let token = keyring.token("alice", "request-1");
+    let token = keyring.idempotency_key("alice", "request-1");
     assert_eq!(hex::encode(name.to_bytes()), NAME_ID);
     assert_eq!(hex::encode(token), IDEMPOTENCY_KEY);
     assert_eq!(hex::encode(keyring.derived_key_id(&token)), KEY_ID);

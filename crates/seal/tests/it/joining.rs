@@ -10,9 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::{Key, Share};
 use conclave_proto::{peer, record};
-use conclave_seal::exchange::{Giver, Parties, ask};
+use conclave_seal::exchange::{Participants, ShareReleaser, request_share};
 use conclave_seal::{
-    Dealing, Dealings, Effect, EpochNumber, Keyring, NodeSeal, RaftId, SealKind, SealState,
+    Dealing, DealingState, EpochNumber, Keyring, NodeSeal, RaftId, SealEffect, SealKind, SealState,
     ShareEpoch, ShareEpochs, StoredShare, dealing, delivery,
 };
 use proptest::prelude::*;
@@ -104,7 +104,7 @@ struct PlannedDealing {
 struct World {
     fixture: TestDomain,
     nodes: BTreeMap<u64, Node>,
-    log: Vec<Dealings>,
+    log: Vec<DealingState>,
     roots: BTreeMap<EpochNumber, Key>,
     counter: Vec<u8>,
     plan: Option<PlannedDealing>,
@@ -118,7 +118,7 @@ impl World {
         let fixture = TestDomain::new(3, 1, 1);
         let root = fixture.init.keyring.root().duplicate();
         let mut world = Self {
-            log: vec![Dealings {
+            log: vec![DealingState {
                 epochs: fixture.epochs(),
                 last_dealt: EpochNumber(1),
                 log_index: 1,
@@ -153,7 +153,7 @@ impl World {
         let counter = record::ShareCounter::decode(&self.counter[..]).unwrap();
         let (epochs, log_index) = (self.fixture.epochs(), self.log.len() as u64 + 1);
         let last_dealt = EpochNumber(counter.last_dealt);
-        self.log.push(Dealings { epochs, last_dealt, log_index });
+        self.log.push(DealingState { epochs, last_dealt, log_index });
     }
 
     fn run(&mut self, step: &Step) {
@@ -189,12 +189,13 @@ impl World {
             Step::DeliverPending { node } => self.deliver_pending(node),
             Step::Acknowledge { node } => self.acknowledge(node),
             Step::Exclude { node } => {
-                if let Ok(write) = dealing::excluded(self.epochs(), RaftId(node)) {
+                if let Ok(write) = dealing::exclude_member(self.epochs(), RaftId(node)) {
                     self.write(vec![write]);
                 }
             }
             Step::Complete => {
-                if let Some(writes) = dealing::completed(dealing_inputs(&self.fixture.store)) {
+                if let Some(writes) = dealing::complete_pending(dealing_inputs(&self.fixture.store))
+                {
                     self.write(writes);
                 }
             }
@@ -210,7 +211,7 @@ impl World {
     }
 
     fn plan(&mut self, bits: u8) {
-        let (number, write) = dealing::reserve(&self.counter, self.epochs()).unwrap();
+        let (number, write) = dealing::reserve_epoch(&self.counter, self.epochs()).unwrap();
         self.counter = write.blob().unwrap().to_vec();
         self.write(Vec::new());
         let members = recipients((1..=NODES).filter(|id| bits >> (id - 1) & 1 == 1));
@@ -226,11 +227,11 @@ impl World {
     /// Returns whether the node stored the share, and so would acknowledge.
     fn deliver(&mut self, to: u64, request: &peer::StoreShareRequest) -> bool {
         let (share, plan) =
-            delivery::open_request(request, &enrolment(to), DOMAIN, RaftId(to)).unwrap();
+            delivery::decrypt_store_request(request, &enrolment(to), DOMAIN, RaftId(to)).unwrap();
         let number = plan.dealing.number;
         // A node stores a share only after applying the epoch's reservation, and before a later
         // reservation.
-        let counts = |it: &Dealings| it.last_dealt == number || it.epochs.get(number).is_some();
+        let counts = |it: &DealingState| it.last_dealt == number || it.epochs.get(number).is_some();
         while !self.nodes[&to].applied.checked_sub(1).is_some_and(|last| counts(&self.log[last])) {
             if self.nodes[&to].applied == self.log.len() {
                 return false;
@@ -242,20 +243,20 @@ impl World {
         let stored = store_at(&mut node.seal, (&name(to), share), plan, dealings.log_index);
         let Ok(effects) = stored else { return false };
         node.execute(effects);
-        let effects = node.seal.drop_given_up(dealings);
+        let effects = node.seal.drop_abandoned_shares(dealings);
         node.execute(effects);
         true
     }
 
     fn deliver_pending(&mut self, to: u64) {
         let Some(pending) = self.epochs().pending.clone() else { return };
-        if pending.missing().all(|missing| missing != RaftId(to)) {
+        if pending.unacknowledged().all(|missing| missing != RaftId(to)) {
             return;
         }
         let operator = self.fixture.operator_record();
         let keyring = Keyring::open(&self.roots[&pending.number], &self.fixture.store).unwrap();
         let member = recipients([to]).remove(0);
-        let plan = keyring.plan(pending, operator).unwrap();
+        let plan = keyring.sign_plan(pending, operator).unwrap();
         let delivery = keyring.deliver(&plan, &member, &mut self.entropy).unwrap();
         self.deliver(to, &delivery.to_request(&plan));
     }
@@ -264,8 +265,8 @@ impl World {
         let node = &self.nodes[&id];
         let newest = self.epochs().newest().number;
         if node.applied == self.log.len()
-            && let Some(seal) = node.seal.sealed_with(newest)
-            && let Some(write) = dealing::acknowledged(self.epochs(), newest, RaftId(id), seal)
+            && let Some(seal) = node.seal.seal_kind(newest)
+            && let Some(write) = dealing::acknowledge_share(self.epochs(), newest, RaftId(id), seal)
         {
             self.write(vec![write]);
         }
@@ -292,10 +293,10 @@ impl World {
         let node = self.nodes.get_mut(&id).unwrap();
         if let Some(dealings) = self.log.get(node.applied) {
             node.applied += 1;
-            node.seal.operator_key_changed(operator);
-            let effects = node.seal.epochs_changed(dealings.epochs.clone());
+            node.seal.on_operator_key_changed(operator);
+            let effects = node.seal.on_epochs_changed(dealings.epochs.clone());
             node.execute(effects);
-            let effects = node.seal.drop_given_up(dealings);
+            let effects = node.seal.drop_abandoned_shares(dealings);
             node.execute(effects);
             node.unsealed &= node.seal.state() != SealState::Sealed;
         }
@@ -311,7 +312,7 @@ impl World {
 
     fn unseal(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
-        if let Ok(effects) = node.seal.operator_share(self.fixture.share_text(0), 0) {
+        if let Ok(effects) = node.seal.unseal_with_share(self.fixture.share_text(0), 0) {
             node.unsealed = node.seal.state() != SealState::Sealed;
             node.execute(effects);
         }
@@ -319,7 +320,7 @@ impl World {
 
     fn check(&self) {
         let committed = self.epochs();
-        for epoch in committed.each() {
+        for epoch in committed.active() {
             for holder in epoch.holders.iter().filter(|holder| holder.acknowledged.is_some()) {
                 let disk = &self.nodes[&holder.raft_id.0].disk;
                 assert!(disk.contains_key(&epoch.number), "a holder lost its share: {holder:?}");
@@ -332,7 +333,7 @@ impl World {
         }
         for (id, node) in &self.nodes {
             // An excluded node may not have applied the exclusion yet.
-            for epoch in committed.each().filter(|epoch| epoch.holder(RaftId(*id)).is_some()) {
+            for epoch in committed.active().filter(|epoch| epoch.holder(RaftId(*id)).is_some()) {
                 if let Some(own) = node.seal.own_share(epoch.number) {
                     epoch.check_share(DOMAIN, RaftId(*id), own).unwrap();
                 }
@@ -358,17 +359,22 @@ impl World {
         for requester in (1..=NODES).map(RaftId) {
             // A node with the root key of an abandoned plan continues to request shares.
             for _ in 0..2 {
-                let wanted: Vec<ShareEpoch> =
-                    self.nodes[&requester.0].seal.wanted().into_iter().cloned().collect();
+                let wanted: Vec<ShareEpoch> = self.nodes[&requester.0]
+                    .seal
+                    .dealings_to_collect()
+                    .into_iter()
+                    .cloned()
+                    .collect();
                 for dealing in wanted {
                     for releaser in dealing.holders.iter().map(|holder| holder.raft_id) {
                         let Some(share) = self.request(requester, releaser, &dealing) else {
                             continue;
                         };
                         let seal = &mut self.nodes.get_mut(&requester.0).unwrap().seal;
-                        for effect in seal.share_received(releaser, dealing.number, share).unwrap()
+                        for effect in
+                            seal.on_share_received(releaser, dealing.number, share).unwrap()
                         {
-                            let Effect::Opened { root, epoch } = effect else {
+                            let SealEffect::Opened { root, epoch } = effect else {
                                 panic!("{effect:?}")
                             };
                             if self.log.last().unwrap().epochs.get(epoch).is_some() {
@@ -387,7 +393,7 @@ impl World {
 
     /// The nodes that open without peers, because an active dealing has threshold 1.
     fn opened_alone(&self) -> impl Iterator<Item = u64> {
-        let alone = self.epochs().each().filter(|epoch| epoch.threshold == 1);
+        let alone = self.epochs().active().filter(|epoch| epoch.threshold == 1);
         let holders =
             alone.flat_map(|epoch| epoch.holders.iter().map(move |it| (epoch.number, it)));
         holders
@@ -407,13 +413,13 @@ impl World {
         let own = self.nodes[&requester.0].seal.own_share(dealing.number)?;
         let releaser_seal = &self.nodes[&releaser.0].seal;
         let given = releaser_seal.own_share(dealing.number)?;
-        let side = Giver::new(DOMAIN, releaser, Key::generate(&mut self.entropy));
+        let side = ShareReleaser::new(DOMAIN, releaser, Key::generate(&mut self.entropy));
         let nonce = side.challenge(requester, releaser_seal, 0).ok()?;
-        let participants = Parties { asker: requester, giver: releaser };
+        let participants = Participants { requester, releaser };
         let (pending, request) =
-            ask(own, DOMAIN, dealing.number, participants, &nonce, &mut self.entropy);
+            request_share(own, DOMAIN, dealing.number, participants, &nonce, &mut self.entropy);
         let release = side.check(&request, releaser_seal, 0).ok()?;
-        let response = release.answer(given, &mut self.entropy).unwrap();
+        let response = release.respond(given, &mut self.entropy).unwrap();
         Some(pending.receive(&response, dealing).unwrap())
     }
 
@@ -421,7 +427,7 @@ impl World {
     /// that reaches the threshold. A node outside the newest dealing gets no peer shares.
     fn expected_open(&self, bits: u8) -> BTreeSet<u64> {
         let mut expected_open = BTreeSet::new();
-        for epoch in self.epochs().each() {
+        for epoch in self.epochs().active() {
             let holders = epoch.holders.iter().map(|holder| holder.raft_id.0);
             let unsealed = holders.filter(|id| {
                 bits >> (id - 1) & 1 == 1 && self.nodes[id].disk.contains_key(&epoch.number)
@@ -439,12 +445,12 @@ impl World {
 }
 
 impl Node {
-    fn execute(&mut self, effects: Vec<Effect>) {
+    fn execute(&mut self, effects: Vec<SealEffect>) {
         for effect in effects {
             match effect {
-                Effect::PersistShare { epoch, bytes } => drop(self.disk.insert(epoch, bytes)),
-                Effect::DeleteShare { epoch, .. } => drop(self.disk.remove(&epoch)),
-                Effect::Opened { .. } | Effect::DropKeyring => {}
+                SealEffect::PersistShare { epoch, bytes } => drop(self.disk.insert(epoch, bytes)),
+                SealEffect::DeleteShare { epoch, .. } => drop(self.disk.remove(&epoch)),
+                SealEffect::Opened { .. } | SealEffect::DropKeyring => {}
             }
         }
     }

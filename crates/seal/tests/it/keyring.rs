@@ -5,8 +5,10 @@ use conclave_crypto::entropy::SeededEntropy;
 use conclave_crypto::secret::Key;
 use conclave_proto::audit::{Entry, Outcome};
 use conclave_proto::record;
-use conclave_seal::keyring::{ANSWER_LEN_MAX, AnswerError, EntryError, KeyringError, RecordError};
-use conclave_seal::{Keyring, found};
+use conclave_seal::keyring::{
+    EntryError, IDEMPOTENCY_RECORD_LEN_MAX, IdempotencyRecordError, KeyringError, RecordError,
+};
+use conclave_seal::{Keyring, init_domain};
 use conclave_store::{Kind, RecordId, View};
 use prost::Message;
 
@@ -26,18 +28,18 @@ fn the_keyring_read_from_the_records_is_the_initial_keyring() {
     let fixture = TestDomain::new(3, 2, 3);
     let initial = &fixture.init.keyring;
     let opened = Keyring::open(initial.root(), &fixture.store).unwrap();
-    assert!(opened.refreshed(&fixture.store).unwrap().is_none());
-    assert!(initial.refreshed(&fixture.store).unwrap().is_some());
+    assert!(opened.reload_if_changed(&fixture.store).unwrap().is_none());
+    assert!(initial.reload_if_changed(&fixture.store).unwrap().is_some());
 
     let alice = opened.name_id(Kind::Principal, ACCOUNT, "alice");
     assert_eq!(alice, initial.name_id(Kind::Principal, ACCOUNT, "alice"));
     let blob = fixture.store.blob(&alice).unwrap().expect("the first operator is a principal");
     let principal =
-        record::Principal::decode(opened.open_record(&alice, &blob).unwrap().expose()).unwrap();
+        record::Principal::decode(opened.decrypt_record(&alice, &blob).unwrap().expose()).unwrap();
     assert_eq!(principal.roles, [i32::from(record::Role::Operator)]);
 
-    let sealed = initial.seal_entry(&entry(), &mut entropy());
-    assert_eq!(opened.open_entry(&sealed).unwrap().entry, entry());
+    let sealed = initial.encrypt_entry(&entry(), &mut entropy());
+    assert_eq!(opened.decrypt_entry(&sealed).unwrap().entry, entry());
     let key: VerifierKey = fixture.init.verifier_key.parse().unwrap();
     assert_eq!(*key.key(), opened.audit_signing_key().verifying_key());
     assert_eq!(key.name(), "conclave/example.org/eu-1");
@@ -50,15 +52,16 @@ fn the_keyring_read_from_the_records_is_the_initial_keyring() {
 fn a_record_opens_under_its_own_id_and_in_its_own_domain_only() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
     let id = RecordId::new(Kind::Key, [4; 16]);
-    let blob = keyring.seal_record(&id, b"content", &mut entropy());
-    assert!(keyring.open_record(&id, &blob).unwrap().ct_eq(b"content"));
+    let blob = keyring.encrypt_record(&id, b"content", &mut entropy());
+    assert!(keyring.decrypt_record(&id, &blob).unwrap().ct_eq(b"content"));
 
     for other in [RecordId::new(Kind::Alias, [4; 16]), RecordId::new(Kind::Key, [5; 16])] {
-        let refused = keyring.open_record(&other, &blob).unwrap_err();
+        let refused = keyring.decrypt_record(&other, &blob).unwrap_err();
         assert_eq!(refused, RecordError::NotAuthentic { record: other });
     }
-    let elsewhere = found(&input(1, 1, 1), &mut SeededEntropy::from_number(9)).unwrap().keyring;
-    assert!(elsewhere.open_record(&id, &blob).is_err());
+    let elsewhere =
+        init_domain(&input(1, 1, 1), &mut SeededEntropy::from_number(9)).unwrap().keyring;
+    assert!(elsewhere.decrypt_record(&id, &blob).is_err());
 }
 
 #[test]
@@ -68,32 +71,43 @@ fn name_ids_and_idempotency_keys_are_unambiguous() {
     assert_ne!(id(Kind::Alias, "1", "2x"), id(Kind::Alias, "12", "x"));
     assert_ne!(id(Kind::Alias, "1", "x").id(), id(Kind::Principal, "1", "x").id());
 
-    let token = keyring.token("alice", "r1");
-    assert_ne!(token, keyring.token("alicer", "1"));
+    let token = keyring.idempotency_key("alice", "r1");
+    assert_ne!(token, keyring.idempotency_key("alicer", "1"));
     let key_id = keyring.derived_key_id(&token);
     assert_eq!((key_id[6] >> 4, key_id[8] >> 6), (4, 2));
     assert_eq!(key_id, keyring.derived_key_id(&token));
 
-    let answer = [7; ANSWER_LEN_MAX];
-    let sealed = keyring.seal_answer(&token, &answer, &mut entropy()).unwrap();
+    let answer = [7; IDEMPOTENCY_RECORD_LEN_MAX];
+    let sealed = keyring.encrypt_idempotency_record(&token, &answer, &mut entropy()).unwrap();
     assert_eq!(sealed.len(), 256);
-    assert!(keyring.open_answer(&token, &sealed).unwrap().ct_eq(&answer));
-    let other = keyring.token("alice", "r2");
-    assert_eq!(keyring.open_answer(&other, &sealed).unwrap_err(), AnswerError::NotAuthentic);
-    assert!(keyring.seal_answer(&token, &[0; ANSWER_LEN_MAX + 1], &mut entropy()).is_err());
+    assert!(keyring.decrypt_idempotency_record(&token, &sealed).unwrap().ct_eq(&answer));
+    let other = keyring.idempotency_key("alice", "r2");
+    assert_eq!(
+        keyring.decrypt_idempotency_record(&other, &sealed).unwrap_err(),
+        IdempotencyRecordError::NotAuthentic
+    );
+    assert!(
+        keyring
+            .encrypt_idempotency_record(
+                &token,
+                &[0; IDEMPOTENCY_RECORD_LEN_MAX + 1],
+                &mut entropy()
+            )
+            .is_err()
+    );
 }
 
 #[test]
 fn an_audit_entry_opens_under_its_own_key_and_fits_its_commitment() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
-    let mut sealed = keyring.seal_entry(&entry(), &mut entropy());
-    assert_eq!(keyring.open_entry(&sealed).unwrap().entry, entry());
+    let mut sealed = keyring.encrypt_entry(&entry(), &mut entropy());
+    assert_eq!(keyring.decrypt_entry(&sealed).unwrap().entry, entry());
 
     sealed.commitment[0] ^= 1;
-    assert_eq!(keyring.open_entry(&sealed).unwrap_err(), EntryError::Commitment);
+    assert_eq!(keyring.decrypt_entry(&sealed).unwrap_err(), EntryError::Commitment);
     sealed.key = 2;
-    assert_eq!(keyring.open_entry(&sealed).unwrap_err(), EntryError::UnknownKey { key: 2 });
+    assert_eq!(keyring.decrypt_entry(&sealed).unwrap_err(), EntryError::UnknownKey { key: 2 });
     sealed.key = 1;
-    sealed.sealed[30] ^= 1;
-    assert_eq!(keyring.open_entry(&sealed).unwrap_err(), EntryError::NotAuthentic { key: 1 });
+    sealed.ciphertext[30] ^= 1;
+    assert_eq!(keyring.decrypt_entry(&sealed).unwrap_err(), EntryError::NotAuthentic { key: 1 });
 }

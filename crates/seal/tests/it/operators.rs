@@ -3,15 +3,15 @@
 use conclave_crypto::HpkePrivateKey;
 use conclave_crypto::entropy::SeededEntropy;
 use conclave_seal::operator_share::{OperatorShare, ShareTextError, all_signing_keys};
-use conclave_seal::pool::{OperatorSharePool, POOL_LIFETIME_MS, PoolError, Progress};
-use conclave_seal::{DomainId, EpochNumber, OperatorGeneration, OperatorSplit, found};
+use conclave_seal::pool::{OperatorSharePool, POOL_LIFETIME_MS, PoolError, PoolProgress};
+use conclave_seal::{DomainId, EpochNumber, OperatorGeneration, OperatorSplit, init_domain};
 
 use crate::fixture::{DOMAIN, TestDomain, input};
 
-fn held(progress: &Progress) -> Option<(u8, u8)> {
+fn held(progress: &PoolProgress) -> Option<(u8, u8)> {
     match progress {
-        Progress::Held { held, threshold } => Some((*held, *threshold)),
-        Progress::Complete(_) => None,
+        PoolProgress::Incomplete { held, threshold } => Some((*held, *threshold)),
+        PoolProgress::Complete(_) => None,
     }
 }
 
@@ -54,7 +54,7 @@ fn every_subset_of_three_of_five_makes_the_operator_key_and_no_two_do() {
                     // A duplicate counts once.
                     assert_eq!(held(&pool.add(text, DOMAIN, &record, 0).unwrap()), expected);
                 }
-                let Progress::Complete(key) =
+                let PoolProgress::Complete(key) =
                     pool.add(fixture.share_text(c), DOMAIN, &record, 0).unwrap()
                 else {
                     panic!("three shares are enough");
@@ -118,7 +118,7 @@ fn shares_of_another_domain_generation_or_split_are_refused_and_the_pool_keeps_w
 #[test]
 fn one_wrong_share_is_refused_alone() {
     let fixture = TestDomain::new(3, 2, 3);
-    let older = found(&input(3, 2, 3), &mut SeededEntropy::from_number(99)).unwrap();
+    let older = init_domain(&input(3, 2, 3), &mut SeededEntropy::from_number(99)).unwrap();
     let record = fixture.operator_record();
     let mut pool = OperatorSharePool::default();
     pool.add(fixture.share_text(0), DOMAIN, &record, 0).unwrap();

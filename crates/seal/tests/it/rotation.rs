@@ -5,13 +5,15 @@ use std::collections::BTreeMap;
 
 use conclave_crypto::Key;
 use conclave_crypto::entropy::{Entropy, SeededEntropy};
-use conclave_proto::audit::SealedEntry;
+use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::record;
-use conclave_seal::keyring::reencryption::{NothingOlder, PAGE_RECORDS_MAX, Walk, sealed_epoch};
+use conclave_seal::keyring::reencryption::{
+    NoStaleRecords, PAGE_RECORDS_MAX, RecordScan, record_epoch,
+};
 use conclave_seal::keyring::rotation::{
     DOMAIN_KEYS_MAX, DomainKeyChange, DomainKeyEpochs, DomainKeyError, RETIRE_AFTER_MS,
 };
-use conclave_seal::keyring::{AnswerError, RecordError};
+use conclave_seal::keyring::{IdempotencyRecordError, RecordError};
 use conclave_seal::{EpochNumber, Keyring, RaftId, SealKind, dealing};
 use conclave_store::{GuardDigest, Kind, MemoryStore, Outcome, RecordId, TxnBody, View, Write};
 use prost::Message;
@@ -26,7 +28,7 @@ const STEPS: u64 = 600;
 type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
 
 fn txn(guards: Guards, writes: Vec<Write>, now_ms: u64) -> TxnBody {
-    let audit = SealedEntry { key: 1, commitment: vec![0; 32], sealed: vec![0] };
+    let audit = EncryptedEntry { key: 1, commitment: vec![0; 32], ciphertext: vec![0] };
     TxnBody { guards, writes, ..TxnBody::new(now_ms, audit) }
 }
 
@@ -41,7 +43,7 @@ fn encrypted_records(store: &MemoryStore) -> Vec<RecordId> {
 }
 
 fn epoch_of(store: &MemoryStore, id: &RecordId) -> u32 {
-    sealed_epoch(&store.blob(id).unwrap().unwrap()).unwrap()
+    record_epoch(&store.blob(id).unwrap().unwrap()).unwrap()
 }
 
 /// A new domain with `count` key records, and the keyring.
@@ -51,7 +53,7 @@ fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
     let mut entropy = SeededEntropy::from_number(7);
     for number in 0..count {
         let id = RecordId::numbered(Kind::Key, number);
-        let blob = keyring.seal_record(&id, &number.to_be_bytes(), &mut entropy);
+        let blob = keyring.encrypt_record(&id, &number.to_be_bytes(), &mut entropy);
         store.write(vec![Write::put(id, blob)]);
     }
     (store, keyring, entropy)
@@ -59,28 +61,28 @@ fn domain(count: u64) -> (MemoryStore, Keyring, SeededEntropy) {
 
 /// Runs a full scan, and returns the number of re-encrypted records.
 fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring, entropy: &mut SeededEntropy) -> u64 {
-    let mut scan = Walk::new(store).unwrap().unwrap();
-    while !scan.is_over() {
-        let page = scan.look(store).unwrap();
-        let mut guards: Guards = page.older.iter().map(|it| (it.id, it.guard)).collect();
+    let mut scan = RecordScan::new(store).unwrap().unwrap();
+    while !scan.is_finished() {
+        let page = scan.read_page(store).unwrap();
+        let mut guards: Guards = page.stale.iter().map(|it| (it.id, it.guard)).collect();
         guards.extend([keyring.domain_keys_guard()]);
-        let writes = keyring.seal_again(&page.older, entropy).unwrap();
+        let writes = keyring.reencrypt_records(&page.stale, entropy).unwrap();
         if !writes.is_empty() {
             let body = txn(guards, writes, NOW_MS);
             body.validate().unwrap();
             assert!(matches!(store.commit(body, NOW_MS), Outcome::Committed(_)));
         }
-        scan.pass(&page);
+        scan.advance(&page);
     }
-    scan.older()
+    scan.stale()
 }
 
-fn proof(store: &MemoryStore) -> Option<NothingOlder> {
-    let mut scan = Walk::new(store).unwrap().unwrap();
-    while !scan.is_over() {
-        scan.pass(&scan.look(store).unwrap());
+fn proof(store: &MemoryStore) -> Option<NoStaleRecords> {
+    let mut scan = RecordScan::new(store).unwrap().unwrap();
+    while !scan.is_finished() {
+        scan.advance(&scan.read_page(store).unwrap());
     }
-    scan.nothing_older()
+    scan.no_stale_records()
 }
 
 #[test]
@@ -88,8 +90,8 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let count = 3 * PAGE_RECORDS_MAX as u64 + 1;
     let (mut store, keyring, mut entropy) = domain(count);
     let image = store.clone();
-    let token = keyring.token("alice", "r1");
-    let answer = keyring.seal_answer(&token, b"done", &mut entropy).unwrap();
+    let token = keyring.idempotency_key("alice", "r1");
+    let answer = keyring.encrypt_idempotency_record(&token, b"done", &mut entropy).unwrap();
     assert_eq!(
         DomainKeyEpochs::read(&store).unwrap().unwrap(),
         DomainKeyEpochs { current: 1, older: vec![], since_ms: 0 }
@@ -99,7 +101,7 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     assert!(!keyring.knows_domain_keys_of(&store));
-    let rotated = keyring.refreshed(&store).unwrap().unwrap();
+    let rotated = keyring.reload_if_changed(&store).unwrap().unwrap();
     assert!(rotated.knows_domain_keys_of(&store));
     assert_eq!(
         DomainKeyEpochs::read(&store).unwrap().unwrap(),
@@ -108,9 +110,9 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     // Both domain keys decrypt, and the newest key encrypts.
     let id = RecordId::numbered(Kind::Key, 0);
     let blob = store.blob(&id).unwrap().unwrap();
-    assert!(rotated.open_record(&id, &blob).unwrap().ct_eq(&0_u64.to_be_bytes()));
-    assert_eq!(sealed_epoch(&rotated.seal_record(&id, b"", &mut entropy)), Some(2));
-    assert!(rotated.open_answer(&token, &answer).unwrap().ct_eq(b"done"));
+    assert!(rotated.decrypt_record(&id, &blob).unwrap().ct_eq(&0_u64.to_be_bytes()));
+    assert_eq!(record_epoch(&rotated.encrypt_record(&id, b"", &mut entropy)), Some(2));
+    assert!(rotated.decrypt_idempotency_record(&token, &answer).unwrap().ct_eq(b"done"));
 
     assert_eq!(proof(&store), None, "all is still under the first");
     assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), sealed.len() as u64);
@@ -118,7 +120,7 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
     let nothing_older = proof(&store).unwrap();
     // The keyring's own records were re-encrypted too.
-    let rotated = rotated.refreshed(&store).unwrap().unwrap();
+    let rotated = rotated.reload_if_changed(&store).unwrap().unwrap();
 
     let early = NOW_MS + RETIRE_AFTER_MS - 1;
     let refused = rotated.retire_domain_keys(&store, early, nothing_older).unwrap_err();
@@ -126,16 +128,16 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let late = early + 1;
     let change = rotated.retire_domain_keys(&store, late, nothing_older).unwrap();
     assert!(commit(&mut store, change, late));
-    let after = rotated.refreshed(&store).unwrap().unwrap();
+    let after = rotated.reload_if_changed(&store).unwrap().unwrap();
     assert!(DomainKeyEpochs::read(&store).unwrap().unwrap().older.is_empty());
     for number in 0..count {
         let id = RecordId::numbered(Kind::Key, number);
-        let opened = after.open_record(&id, &store.blob(&id).unwrap().unwrap()).unwrap();
+        let opened = after.decrypt_record(&id, &store.blob(&id).unwrap().unwrap()).unwrap();
         assert!(opened.ct_eq(&number.to_be_bytes()));
     }
     // A late retry gets an error, never a wrong result.
-    let unknown = after.open_answer(&token, &answer).unwrap_err();
-    assert_eq!(unknown, AnswerError::UnknownEpoch { epoch: 1 });
+    let unknown = after.decrypt_idempotency_record(&token, &answer).unwrap_err();
+    assert_eq!(unknown, IdempotencyRecordError::UnknownEpoch { epoch: 1 });
 
     // The old disk image and the root key decrypt no current record. The current keys decrypt no
     // record of the image.
@@ -143,10 +145,10 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     for record in &encrypted_records(&image) {
         let now = store.blob(record).unwrap().unwrap();
         let then = image.blob(record).unwrap().unwrap();
-        assert!(stolen.open_record(record, &then).is_ok());
+        assert!(stolen.decrypt_record(record, &then).is_ok());
         let unknown = |epoch| RecordError::UnknownEpoch { record: *record, epoch };
-        assert_eq!(stolen.open_record(record, &now).unwrap_err(), unknown(2));
-        assert_eq!(after.open_record(record, &then).unwrap_err(), unknown(1));
+        assert_eq!(stolen.decrypt_record(record, &now).unwrap_err(), unknown(2));
+        assert_eq!(after.decrypt_record(record, &then).unwrap_err(), unknown(1));
     }
 }
 
@@ -174,23 +176,23 @@ fn rotations_may_outpace_reencryption_up_to_a_limit() {
     for _ in 1..DOMAIN_KEYS_MAX {
         let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
         assert!(commit(&mut store, change, NOW_MS));
-        keyring = keyring.refreshed(&store).unwrap().unwrap();
+        keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
         let number = u64::from(keyring.domain_key_epoch());
         let id = RecordId::numbered(Kind::Key, number);
-        let blob = keyring.seal_record(&id, b"of its time", &mut entropy);
+        let blob = keyring.encrypt_record(&id, b"of its time", &mut entropy);
         store.write(vec![Write::put(id, blob)]);
     }
     let refused = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap_err();
     assert!(matches!(refused, DomainKeyError::TooMany { older } if older == DOMAIN_KEYS_MAX - 1));
 
     reencrypt_all(&mut store, &keyring, &mut entropy);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let late = NOW_MS + RETIRE_AFTER_MS;
     let change = keyring.retire_domain_keys(&store, late, proof(&store).unwrap()).unwrap();
     assert_eq!((change.epochs.current as usize, change.epochs.older.len()), (DOMAIN_KEYS_MAX, 0));
     assert!(commit(&mut store, change, late));
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    let opens = |id| keyring.open_record(id, &store.blob(id).unwrap().unwrap()).is_ok();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
+    let opens = |id| keyring.decrypt_record(id, &store.blob(id).unwrap().unwrap()).is_ok();
     assert!(encrypted_records(&store).iter().all(opens));
 }
 
@@ -201,13 +203,13 @@ fn pages_fit_into_txns_and_miss_nothing() {
     let large = vec![1; (64 << 10) - 100];
     for number in 0..2 * PAGE_RECORDS_MAX as u64 {
         let id = RecordId::numbered(Kind::Alias, number);
-        let blob = keyring.seal_record(&id, &large, &mut entropy);
+        let blob = keyring.encrypt_record(&id, &large, &mut entropy);
         store.write(vec![Write::put(id, blob)]);
     }
     let sealed = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     assert_eq!(reencrypt_all(&mut store, &keyring, &mut entropy), sealed.len() as u64);
     assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
 }
@@ -229,8 +231,8 @@ fn however_stale_the_nodes_are_nothing_comes_back_under_a_retired_key() {
 
 struct Node {
     keyring: Keyring,
-    scan: Option<Walk>,
-    proof: Option<NothingOlder>,
+    scan: Option<RecordScan>,
+    proof: Option<NoStaleRecords>,
     /// Txns that are decided but not yet proposed.
     decided: Vec<PendingTxn>,
 }
@@ -272,7 +274,7 @@ fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Resu
                 let id = RecordId::numbered(Kind::Key, which);
                 guards.insert(id, store.guard(&id));
                 let plaintext = content.to_be_bytes();
-                let blob = node.keyring.seal_record(&id, &plaintext, &mut entropy);
+                let blob = node.keyring.encrypt_record(&id, &plaintext, &mut entropy);
                 let body = txn(guards, vec![Write::put(id, blob)], now_ms);
                 node.decided.push(PendingTxn {
                     body,
@@ -281,7 +283,7 @@ fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Resu
                 });
             }
             3 => {
-                if let Some(next) = node.keyring.refreshed(&store).unwrap() {
+                if let Some(next) = node.keyring.reload_if_changed(&store).unwrap() {
                     node.keyring = next;
                 }
             }
@@ -297,15 +299,15 @@ fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Resu
             4..=8 => {
                 // Re-encryption commits immediately, while client txns may be delayed.
                 let scan = match &mut node.scan {
-                    Some(scan) if !scan.is_over() => scan,
-                    scan => scan.insert(Walk::new(&store).unwrap().unwrap()),
+                    Some(scan) if !scan.is_finished() => scan,
+                    scan => scan.insert(RecordScan::new(&store).unwrap().unwrap()),
                 };
-                let page = scan.look(&store).unwrap();
-                scan.pass(&page);
-                node.proof = scan.nothing_older().or(node.proof);
-                guards.extend(page.older.iter().map(|it| (it.id, it.guard)));
+                let page = scan.read_page(&store).unwrap();
+                scan.advance(&page);
+                node.proof = scan.no_stale_records().or(node.proof);
+                guards.extend(page.stale.iter().map(|it| (it.id, it.guard)));
                 // A stale keyring may fail to decrypt newer records, and then proposes no txn.
-                if let Ok(writes) = node.keyring.seal_again(&page.older, &mut entropy) {
+                if let Ok(writes) = node.keyring.reencrypt_records(&page.stale, &mut entropy) {
                     let outcome = store.commit(txn(guards, writes, now_ms), now_ms);
                     committed = matches!(outcome, Outcome::Committed(_));
                 }
@@ -336,7 +338,7 @@ fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Resu
         floor = nodes
             .iter()
             .filter_map(|node| node.proof)
-            .map(NothingOlder::than)
+            .map(NoStaleRecords::epoch_min)
             .fold(floor, u32::max);
         if !committed || floor == 0 {
             continue;
@@ -349,7 +351,7 @@ fn simulate(initial: &MemoryStore, root: &Key, seed: u64, guarded: bool) -> Resu
     let keyring = Keyring::open(root, &store).map_err(|error| error.to_string())?;
     for (id, content) in contents {
         let blob = store.blob(&id).unwrap().unwrap();
-        let opened = keyring.open_record(&id, &blob).map_err(|error| error.to_string())?;
+        let opened = keyring.decrypt_record(&id, &blob).map_err(|error| error.to_string())?;
         if !opened.ct_eq(&content.to_be_bytes()) {
             return Err(format!("seed {seed}: {id} holds something else"));
         }
@@ -379,7 +381,7 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
 
     store.write(dealing.writes(&both.into(), false).unwrap());
     // The old keyring still has all domain keys, but a rotation needs the new root key.
-    let old = old.refreshed(&store).unwrap().unwrap();
+    let old = old.reload_if_changed(&store).unwrap().unwrap();
     assert!(old.knows_domain_keys_of(&store));
     let refused = old.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap_err();
     assert!(matches!(refused, DomainKeyError::Stale));
@@ -388,7 +390,7 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     assert!(commit(&mut store, change, NOW_MS));
 
     // The old keyring keeps the outdated guard, so its ciphertexts cannot commit.
-    assert!(old.refreshed(&store).unwrap().is_none());
+    assert!(old.reload_if_changed(&store).unwrap().is_none());
     assert!(!old.knows_domain_keys_of(&store));
     assert_ne!(old.domain_keys_guard().1, store.guard(&RecordId::singleton(Kind::DomainKeys)));
     // The old keyring must not deal, because the dealing would omit the new domain key.
@@ -396,5 +398,5 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     assert!(
         dealing::plan(&old, &dealing_inputs(&store), third, &members, None, &mut entropy).is_err()
     );
-    assert_eq!(new.refreshed(&store).unwrap().unwrap().domain_key_epoch(), 2);
+    assert_eq!(new.reload_if_changed(&store).unwrap().unwrap().domain_key_epoch(), 2);
 }

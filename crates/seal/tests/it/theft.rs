@@ -49,13 +49,13 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     let mut fixture = TestDomain::new(5, 1, 1);
     let removed = RaftId(5);
     let old_root = fixture.init.keyring.root().duplicate();
-    let old = fixture.init.epoch.share_of(DOMAIN, &old_root, removed).unwrap();
+    let old = fixture.init.epoch.derive_share(DOMAIN, &old_root, removed).unwrap();
     let image = fixture.store.clone();
 
     let without = deal(&fixture.store, &fixture.init.keyring, 2, &[1, 2, 3, 4]);
     commit(&mut fixture.store, &without);
     let mut shares: Vec<Share> = (1..=4)
-        .map(|id| without.epoch.share_of(DOMAIN, &without.root, RaftId(id)).unwrap())
+        .map(|id| without.epoch.derive_share(DOMAIN, &without.root, RaftId(id)).unwrap())
         .collect();
     shares.push(old);
 
@@ -64,7 +64,7 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     for set in subsets(&shares) {
         // Two shares with the same x coordinate cannot be combined.
         let Ok(made) = combine(&set) else { continue };
-        assert!(image_epochs.of_root(DOMAIN, &made).is_none(), "the old root key came out");
+        assert!(image_epochs.find_by_root(DOMAIN, &made).is_none(), "the old root key came out");
         assert!(matches!(Keyring::open(&made, &image), Err(KeyringError::OtherRoot)));
         right += usize::from(made.ct_eq(&without.root));
     }
@@ -85,21 +85,22 @@ fn the_memory_of_a_removed_node_opens_nothing_of_later_disks() {
     store.write(two.writes(&stored, true).unwrap());
     let keyring = Keyring::open(&two.root, &store).unwrap();
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let encrypted = reencrypt_all(&mut store, &keyring);
 
     assert!(matches!(Keyring::open(known.root(), &store), Err(KeyringError::OtherRoot)));
     for record in &encrypted {
-        assert!(known.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
+        assert!(known.decrypt_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
     let record = dealing_inputs(&store).operator;
     for (what, key) in known.every_key() {
         let operator = OperatorKey { generation: record.generation, key };
         assert!(operator.unwrap_roots(DOMAIN, &record).is_empty(), "{what}");
         for id in [1, 2] {
-            let share = two.epoch.share_of(DOMAIN, &two.root, RaftId(id)).unwrap();
+            let share = two.epoch.derive_share(DOMAIN, &two.root, RaftId(id)).unwrap();
             let (number, own) = (two.epoch.number, (&*name(id), &share));
-            let file = WrappedShare::by_operators(&record, DOMAIN, number, own, entropy).unwrap();
+            let file =
+                WrappedShare::wrap_for_operators(&record, DOMAIN, number, own, entropy).unwrap();
             assert!(file.unwrap(&operator, &two.epoch, (RaftId(id), &name(id))).is_err(), "{what}");
         }
     }
@@ -119,7 +120,7 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let entropy = &mut SeededEntropy::from_number(12);
     let split = OperatorSplit::new(1, 1).unwrap();
     let record = dealing_inputs(&store).operator;
-    let operators = NewOperators::after(&record, DOMAIN, split, entropy).unwrap().0;
+    let operators = NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
     let (members, inputs) = (recipients([1, 2, 3]), dealing_inputs(&store));
     let number = EpochNumber(2);
     let two = dealing::plan(&known, &inputs, number, &members, Some(&operators), entropy);
@@ -130,19 +131,22 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     // The plan beside each share keeps the record from before the end of the dealing.
     let opened = old.unwrap_roots(DOMAIN, &two.plan().operator);
     assert!(opened.iter().all(|(epoch, _)| *epoch < number), "it opens the new root key");
-    let known = known.refreshed(&store).unwrap().unwrap();
-    assert!(known.plan(two.epoch.clone(), record.clone()).is_none(), "it signs for the operators");
+    let known = known.reload_if_changed(&store).unwrap().unwrap();
+    assert!(
+        known.sign_plan(two.epoch.clone(), record.clone()).is_none(),
+        "it signs for the operators"
+    );
     let keyring = Keyring::open(&two.root, &store).unwrap();
-    let plan = keyring.plan(two.epoch.clone(), record).unwrap();
+    let plan = keyring.sign_plan(two.epoch.clone(), record).unwrap();
     assert_eq!(plan.check(DOMAIN, operators.key.domain()), Ok(()));
 
     assert!(dealing_inputs(&store).epochs.owes_rotation);
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let id = RecordId::new(Kind::Key, [4; 16]);
-    let later = keyring.seal_record(&id, b"later", entropy);
-    assert!(known.open_record(&id, &later).is_err());
-    assert!(known.refreshed(&store).unwrap().is_none());
+    let later = keyring.encrypt_record(&id, b"later", entropy);
+    assert!(known.decrypt_record(&id, &later).is_err());
+    assert!(known.reload_if_changed(&store).unwrap().is_none());
 }
 
 /// The thief runs a member until it is removed. Then honest members deal a new root key and a new domain key.
@@ -156,16 +160,16 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
     changed.operator.recovery = HpkePrivateKey::generate(entropy).public();
     let dealt = dealing::plan(&keyring, &changed, EpochNumber(2), &members, None, entropy).unwrap();
-    let share = dealt.epoch.dealt_to(DOMAIN, &dealt.root, RaftId(1)).unwrap();
+    let share = dealt.epoch.derive_dealt_share(DOMAIN, &dealt.root, RaftId(1)).unwrap();
     let refused = fixture::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
     assert_eq!(refused, StoreShareError::OtherOperators);
 
     // A planted audit key with the highest possible number.
     let planted = RecordId::numbered(Kind::AuditKey, u32::MAX.into());
     let message = record::SecretKey { key: vec![7; 32], number: u32::MAX.into() };
-    let blob = keyring.seal_record(&planted, &message.encode_to_vec(), entropy);
+    let blob = keyring.encrypt_record(&planted, &message.encode_to_vec(), entropy);
     store.write(vec![Write::put(planted, blob)]);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let writes = keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes;
     let next = RecordId::numbered(Kind::AuditKey, 2);
     assert!(writes.iter().any(|write| write.record == next));
@@ -173,12 +177,12 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     // A planted audit key that would follow the next key.
     let planted = RecordId::numbered(Kind::AuditKey, 3);
     let message = record::SecretKey { key: vec![7; 32], number: 3 };
-    let blob = keyring.seal_record(&planted, &message.encode_to_vec(), entropy);
+    let blob = keyring.encrypt_record(&planted, &message.encode_to_vec(), entropy);
     store.write(vec![Write::put(planted, blob)]);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
-    assert_eq!(keyring.seal_entry(&Entry::default(), entropy).key, 2);
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
+    assert_eq!(keyring.encrypt_entry(&Entry::default(), entropy).key, 2);
 }
 
 /// Re-encrypts all records under the newest domain key.
@@ -188,9 +192,9 @@ fn reencrypt_all(store: &mut MemoryStore, keyring: &Keyring) -> Vec<RecordId> {
         kinds.flat_map(|kind| store.list(kind, None, usize::MAX)).collect();
     for record in &encrypted {
         let blob = store.blob(record).unwrap().unwrap();
-        let content = keyring.open_record(record, &blob).unwrap();
+        let content = keyring.decrypt_record(record, &blob).unwrap();
         let again =
-            keyring.seal_record(record, content.expose(), &mut SeededEntropy::from_number(11));
+            keyring.encrypt_record(record, content.expose(), &mut SeededEntropy::from_number(11));
         store.write(vec![Write::put(*record, again)]);
     }
     encrypted
@@ -204,7 +208,7 @@ fn a_domain_without_one_of_its_nodes_owes_a_new_domain_key() {
     let same = deal(&store, &keyring, 2, &[1, 2, 3]);
     commit(&mut store, &same);
     assert!(!dealing_inputs(&store).epochs.owes_rotation);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let smaller = deal(&store, &keyring, 3, &[1, 2]);
     commit(&mut store, &smaller);
     assert!(dealing_inputs(&store).epochs.owes_rotation);
@@ -218,7 +222,7 @@ fn an_image_of_a_lone_node_decrypts_nothing_after_growth_and_rotation() {
     let (mut store, lone) = (fixture.store, fixture.init.keyring);
     let id = RecordId::new(Kind::Key, [4; 16]);
     let entropy = &mut SeededEntropy::from_number(9);
-    store.write(vec![Write::put(id, lone.seal_record(&id, b"kept", entropy))]);
+    store.write(vec![Write::put(id, lone.encrypt_record(&id, b"kept", entropy))]);
     let image = store.clone();
 
     let three = deal(&store, &lone, 2, &[1, 2, 3]);
@@ -228,15 +232,15 @@ fn an_image_of_a_lone_node_decrypts_nothing_after_growth_and_rotation() {
     let change = keyring.rotate_domain_key(&store, 1_000, entropy).unwrap();
     store.write(change.writes);
     assert!(!dealing_inputs(&store).epochs.owes_rotation);
-    let keyring = keyring.refreshed(&store).unwrap().unwrap();
+    let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let encrypted = reencrypt_all(&mut store, &keyring);
 
     // The image reveals the old root key, and so all keys of the time.
     let stolen = Keyring::open(lone.root(), &image).unwrap();
-    assert!(stolen.open_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
+    assert!(stolen.decrypt_record(&id, &image.blob(&id).unwrap().unwrap()).is_ok());
     assert!(matches!(Keyring::open(lone.root(), &store), Err(KeyringError::OtherRoot)));
     for record in &encrypted {
-        assert!(stolen.open_record(record, &store.blob(record).unwrap().unwrap()).is_err());
+        assert!(stolen.decrypt_record(record, &store.blob(record).unwrap().unwrap()).is_err());
     }
     // The root keys are generated independently.
     assert!(!Key::ct_eq(lone.root(), &three.root));

@@ -14,11 +14,11 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::{Admissions, Members, ShareCounter};
-use conclave_replica::MembersError;
+use conclave_replica::MembershipError;
 use conclave_seal::dealing::{self, NewOperators, PlanError};
 use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
-use conclave_seal::{Dealing, EpochNumber, Ground, Plan, RaftId, SealKind};
+use conclave_seal::{Dealing, DealingInputs, EpochNumber, Plan, RaftId, SealKind};
 use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
 use conclave_transport::call;
 use futures::future::join_all;
@@ -138,7 +138,7 @@ impl AdminProcedure<'_> {
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);
         // The root key of an abandoned dealing must not prove that a recipient is open.
         if let Some(dealings) = hosted.dealings() {
-            let effects = hosted.seal().drop_given_up(&dealings);
+            let effects = hosted.seal().drop_abandoned_shares(&dealings);
             apply_effects_for_request(hosted, effects)?;
         }
 
@@ -196,13 +196,13 @@ impl AdminProcedure<'_> {
 
     async fn reserve_epoch(
         &self,
-        inputs: &Ground,
+        inputs: &DealingInputs,
         guards: &Guards,
         names: &[&str],
     ) -> Result<(EpochNumber, Option<GuardDigest>), StepError> {
         let (counter, counter_guard) =
             read_with_guard(&self.hosted.replica.view(), Kind::ShareCounter)?;
-        let (number, reserve) = dealing::reserve(&counter, &inputs.epochs)
+        let (number, reserve) = dealing::reserve_epoch(&counter, &inputs.epochs)
             .map_err(|error| unavailable(error.to_string()))?;
         let mut guards = guards.clone();
         guards.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
@@ -267,7 +267,7 @@ impl AdminProcedure<'_> {
         })?;
         let (domain, dealing) = (self.hosted.domain_id(), &plan.dealing);
         let has_stored =
-            |seal: &SealKind| dealing.has_stored(domain, delivery.to, *seal, &stored.signature);
+            |seal: &SealKind| dealing.verify_stored(domain, delivery.to, *seal, &stored.signature);
         SealKind::parse(&stored.seal).filter(has_stored).ok_or_else(|| {
             unavailable(format!("{} does not show that it stored its share", member.name))
         })
@@ -311,7 +311,7 @@ impl AdminProcedure<'_> {
         let deadline = Instant::now() + STEP_TIMEOUT;
         let changed = hosted.replica.change_members(&voters, record, &guards, deadline).await;
         changed.map_err(|error| match error {
-            MembersError::Overtaken => StepError::Conflict,
+            MembershipError::Conflict => StepError::Conflict,
             error => unavailable(format!("the members did not change: {error}")).into(),
         })
     }
@@ -332,7 +332,7 @@ impl AdminProcedure<'_> {
         }
         // After a power loss, sealed nodes see only the records marked as committed on their own
         // disks.
-        if hosted.replica.settle(deadline).await.is_err() {
+        if hosted.replica.persist_commit_index(deadline).await.is_err() {
             warn!(
                 "the new root key is committed, but a majority may not know this after a loss of power"
             );

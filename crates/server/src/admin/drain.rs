@@ -36,7 +36,7 @@ pub(crate) async fn drain_this_node(
     hosted: &Arc<HostedDomain>,
 ) -> Result<(), RequestError> {
     node.gate.close(DRAINED);
-    hosted.replica.set_reluctant(true);
+    hosted.replica.set_yield_leadership(true);
     transfer_leadership(node, hosted).await.map_err(unavailable)?;
     if !node.gate.wait_until_idle(FINISH_TIMEOUT).await {
         return Err(unavailable(
@@ -51,7 +51,7 @@ pub(crate) async fn drain_this_node(
 pub(crate) async fn drain_for_shutdown(node: &Arc<Node>) {
     node.gate.close(STOPPING);
     let Some(hosted) = node.hosted() else { return };
-    hosted.replica.set_reluctant(true);
+    hosted.replica.set_yield_leadership(true);
     if let Err(reason) = transfer_leadership(node, &hosted).await {
         warn!(
             reason,
@@ -112,7 +112,7 @@ pub(crate) async fn find_transfer_targets(
             let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
             let mut client =
                 node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open).ok()?;
-            let response = client.node_status(NodeStatusRequest { asker: own });
+            let response = client.node_status(NodeStatusRequest { requester: own });
             let response = call(STATUS_TIMEOUT, response).await.ok()?;
             let is_suitable =
                 lag <= TARGET_LAG_MAX && !response.drained && response.state == "open";

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_kms::{Admin, AdminAction, Caller, Refusal, Request};
+use conclave_kms::{AdminAction, AdminStep, Caller, Refusal, Request};
 use conclave_proto::record::{Member, Members};
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::RaftId;
@@ -66,9 +66,9 @@ impl<'a> AdminProcedure<'a> {
         writes: Vec<Write>,
         parameters: &[(&'static str, String)],
         resources: &[&str],
-    ) -> Admin {
+    ) -> AdminStep {
         let parameters = parameters.iter();
-        Admin {
+        AdminStep {
             action: self.action,
             resources: resources.iter().map(|&name| name.to_owned()).collect(),
             parameters: parameters
@@ -79,7 +79,7 @@ impl<'a> AdminProcedure<'a> {
         }
     }
 
-    fn request(&self, step: Admin) -> Request {
+    fn request(&self, step: AdminStep) -> Request {
         match self.is_approved {
             true => Request::approved(step),
             false => Request::from(step),
@@ -90,7 +90,7 @@ impl<'a> AdminProcedure<'a> {
         let counters = &self.node.request_counters;
         let outcome =
             commit_request(self.hosted, counters, self.caller, Duration::ZERO, request).await?;
-        if matches!(outcome.reply, Err(Refusal::Overtaken)) {
+        if matches!(outcome.reply, Err(Refusal::Conflict)) {
             return Err(StepError::Conflict);
         }
         let (_, revision) = outcome.into_response(&self.hosted.domain_name())?;
@@ -101,7 +101,8 @@ impl<'a> AdminProcedure<'a> {
     /// index of the first attempt, so a late retry can leave newer changes alone.
     pub(crate) async fn begin(&self, resources: &[&str]) -> Result<u64, RequestError> {
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
-        let request = if self.is_approved { Request::approved(step) } else { Request::once(step) };
+        let request =
+            if self.is_approved { Request::approved(step) } else { Request::idempotent(step) };
         Ok(self.commit(&request).await?.log_index.0)
     }
 

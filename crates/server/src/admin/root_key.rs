@@ -32,7 +32,7 @@ pub(crate) async fn rotate_root(
 pub(crate) fn members_without_share(hosted: &HostedDomain) -> Vec<String> {
     let members = hosted.members().unwrap_or_default().members;
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
-    pending.map(|pending| member_names(&members, pending.missing())).unwrap_or_default()
+    pending.map(|pending| member_names(&members, pending.unacknowledged())).unwrap_or_default()
 }
 
 /// Excludes a member from the pending dealing. The node remains a voting member, without a share.
@@ -49,7 +49,7 @@ pub(crate) async fn exclude_node(
     let member = member
         .ok_or_else(|| precondition(format!("{name} is not a member; see `conclave node list`")))?;
     let (inputs, guards) = dealing_inputs(hosted)?;
-    let write = dealing::excluded(&inputs.epochs, RaftId(member.raft_id))
+    let write = dealing::exclude_member(&inputs.epochs, RaftId(member.raft_id))
         .map_err(|error| precondition(error.to_string()))?;
     let epoch = [("epoch", inputs.epochs.newest().number.to_string())];
     procedure.commit_step(guards, vec![write], &epoch, &[name]).await?;

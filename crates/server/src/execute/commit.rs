@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use conclave_kms::Computation;
 use conclave_planted_bugs::Bug;
-use conclave_replica::{Decided as Proposed, ProposeError};
+use conclave_replica::{ProposeError, TxnOutcome as Proposed};
 use conclave_store::{Revision, TxnBody};
 
 use crate::error::{RequestError, outcome_unknown, unavailable};
@@ -64,7 +64,7 @@ pub(crate) async fn commit_decision<T>(
             Ok(Proposed::Committed(revision)) => {
                 return Ok(Committed { revision, value, first_response: None });
             }
-            Ok(Proposed::Known { revision, answer }) => {
+            Ok(Proposed::AlreadyApplied { revision, response: answer }) => {
                 // The response is encrypted under a domain key, and this node may not have applied
                 // the key yet.
                 wait_applied(hosted, revision.log_index.0, deadline).await?;

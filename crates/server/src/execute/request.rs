@@ -5,13 +5,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
-use conclave_kms::fields::RequestId;
+use conclave_kms::params::RequestId;
 use conclave_kms::{
-    Caller, Ctx, DecideError, Decision, Plan, Refusal, Request, Response, decide, may_ask, replay,
+    Caller, DecideError, Decision, Plan, Refusal, Request, RequestContext, Response, decide, replay,
 };
-use conclave_replica::{AppliedView, Standing};
+use conclave_replica::{AppliedView, Readiness};
 use conclave_seal::Keyring;
-use conclave_seal::keyring::AnswerError;
+use conclave_seal::keyring::IdempotencyRecordError;
 use conclave_store::{RecordId, Revision};
 use conclave_transport::Connection;
 use tracing::error;
@@ -157,9 +157,9 @@ async fn decide_and_commit(
     request: &Request,
 ) -> Result<CommittedRequest, RequestError> {
     let deadline = Instant::now() + COMMIT_TIMEOUT;
-    let standing = hosted.replica.standing();
+    let standing = hosted.replica.readiness();
     // A sealed node is silent, and gives a more helpful error below.
-    if !matches!(standing, Standing::Proven | Standing::Silent) {
+    if !matches!(standing, Readiness::Ready | Readiness::Sealed) {
         return Err(unavailable(format!("this node is {standing}; retry on another node")));
     }
     if request.needs_read_index() {
@@ -204,7 +204,8 @@ pub(crate) fn would_succeed(
 /// Whether the locally applied records authorize the caller for this request.
 pub(crate) fn is_authorized(hosted: &HostedDomain, caller: &Caller, request: &Request) -> bool {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let authorized = with_context(hosted, caller, now_ms, |_, ctx| may_ask(ctx, request));
+    let authorized =
+        with_context(hosted, caller, now_ms, |_, ctx| conclave_kms::is_authorized(ctx, request));
     matches!(authorized, Some(Ok(true)))
 }
 
@@ -216,7 +217,8 @@ pub(crate) fn scheduled_request(
     passed_ms: u64,
 ) -> Result<Option<Request>, RequestError> {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let found = with_context(hosted, caller, now_ms, |_, ctx| Request::due(ctx, due, passed_ms));
+    let found =
+        with_context(hosted, caller, now_ms, |_, ctx| Request::scheduled(ctx, due, passed_ms));
     found.transpose().map(Option::flatten).map_err(decision_failed)
 }
 
@@ -252,7 +254,7 @@ fn with_context<T>(
     hosted: &HostedDomain,
     caller: &Caller,
     now_ms: u64,
-    mut work: impl FnMut(&AppliedView<'_>, &mut Ctx<'_>) -> T,
+    mut work: impl FnMut(&AppliedView<'_>, &mut RequestContext<'_>) -> T,
 ) -> Option<T> {
     let info = hosted.info()?;
     let mut run = |keyring: Option<&Keyring>, must_be_fresh: bool| {
@@ -261,7 +263,7 @@ fn with_context<T>(
         if must_be_fresh && !keyring.knows_domain_keys_of(&view) {
             return KeyringAccess::Stale;
         }
-        let mut ctx = Ctx {
+        let mut ctx = RequestContext {
             view: &view,
             keyring,
             cache: &hosted.cache,
@@ -298,7 +300,7 @@ enum KeyringAccess<T> {
 /// Whether the idempotency key of the first attempt may have expired.
 fn may_have_forgotten(view: &AppliedView<'_>, now_ms: u64, age: Duration) -> bool {
     let began = now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
-    view.state().token_horizon_ms().is_some_and(|horizon| horizon >= began)
+    view.state().idempotency_horizon_ms().is_some_and(|horizon| horizon >= began)
 }
 
 fn replay_first_response(
@@ -308,10 +310,14 @@ fn replay_first_response(
     encrypted: &[u8],
 ) -> Result<Result<Response, Refusal>, RequestError> {
     let now_ms = hosted.replica.now_ms().unwrap_or_default();
-    let replayed = |_: &AppliedView<'_>, ctx: &mut Ctx<'_>| match replay(ctx, request, encrypted) {
-        Err(DecideError::Answer(AnswerError::UnknownEpoch { .. })) => Err(outcome_unknown(
-            "an earlier attempt took effect, but the domain key of its stored response is retired",
-        )),
+    let replayed = |_: &AppliedView<'_>, ctx: &mut RequestContext<'_>| match replay(
+        ctx, request, encrypted,
+    ) {
+        Err(DecideError::IdempotencyRecord(IdempotencyRecordError::UnknownEpoch { .. })) => {
+            Err(outcome_unknown(
+                "an earlier attempt took effect, but the domain key of its stored response is retired",
+            ))
+        }
         replayed => replayed.map_err(decision_failed),
     };
     with_context(hosted, caller, now_ms, replayed).unwrap_or_else(|| {

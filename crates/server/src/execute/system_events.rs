@@ -7,10 +7,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_audit::entry::shorten_texts;
+use conclave_audit::entry::truncate_strings;
 use conclave_crypto::SystemEntropy;
 use conclave_kms::Caller;
-use conclave_proto::audit::{Entry, Outcome, Pair, SealedEntry};
+use conclave_proto::audit::{EncryptedEntry, Entry, Outcome, Pair};
 use conclave_seal::Keyring;
 use conclave_store::{Kind, RecordId, Revision, TxnBody, Write};
 use tracing::warn;
@@ -52,16 +52,21 @@ impl SystemEvent {
         &self,
         hosted: &HostedDomain,
         now_ms: u64,
-    ) -> Result<SealedEntry, RequestError> {
+    ) -> Result<EncryptedEntry, RequestError> {
         hosted.with_keyring(|keyring| match keyring {
             Some(keyring) => Ok(self.encrypt_with(keyring, hosted, now_ms)),
             None => Err(unavailable("this node is sealed")),
         })
     }
 
-    fn encrypt_with(&self, keyring: &Keyring, hosted: &HostedDomain, now_ms: u64) -> SealedEntry {
+    fn encrypt_with(
+        &self,
+        keyring: &Keyring,
+        hosted: &HostedDomain,
+        now_ms: u64,
+    ) -> EncryptedEntry {
         let entry = self.entry(&hosted.name, &hosted.region, now_ms);
-        keyring.seal_entry(&entry, &mut SystemEntropy)
+        keyring.encrypt_entry(&entry, &mut SystemEntropy)
     }
 
     /// The plaintext audit entry.
@@ -79,9 +84,9 @@ impl SystemEvent {
             parameters,
             outcome: outcome.into(),
             reason: self.refused.clone(),
-            ..caller.entry(self.action, (node, region), now_ms)
+            ..caller.new_audit_entry(self.action, (node, region), now_ms)
         };
-        shorten_texts(&mut entry);
+        truncate_strings(&mut entry);
         entry
     }
 }
@@ -101,7 +106,7 @@ pub(crate) async fn commit_event(
 
 async fn commit_entry(
     hosted: &HostedDomain,
-    encrypt: impl Fn(u64) -> Result<SealedEntry, RequestError>,
+    encrypt: impl Fn(u64) -> Result<EncryptedEntry, RequestError>,
     writes: &[Write],
     mut guards: impl FnMut() -> Result<Guards, RequestError>,
 ) -> Result<Revision, RequestError> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_audit::Head;
-use conclave_proto::audit::Step;
+use conclave_proto::audit::ChainEntry;
 use tokio::sync::Semaphore;
 
 use crate::error::{RequestError, unavailable};
@@ -34,19 +34,19 @@ pub(crate) async fn read_chain_entries(
     hosted: &Arc<HostedDomain>,
     first: u64,
     end: u64,
-) -> Result<Vec<Step>, RequestError> {
+) -> Result<Vec<ChainEntry>, RequestError> {
     let hosted = Arc::clone(hosted);
     let permit = READ_PERMITS.acquire().await;
     let entries = move || {
         // Hold the permit until the read ends, even if the caller has given up.
         let _held = permit;
-        hosted.replica.steps(first, end)
+        hosted.replica.chain_entries(first, end)
     };
     tokio::task::spawn_blocking(entries)
         .await
         .map_err(|_| unavailable("reading the audit log ended unexpectedly"))?
         .map_err(|error| {
-            if matches!(error, conclave_replica::SegmentsError::Unchecked) {
+            if matches!(error, conclave_replica::AuditLogError::Unchecked) {
                 return unavailable(error.to_string());
             }
             tracing::error!(%error, "the audit log cannot be read");

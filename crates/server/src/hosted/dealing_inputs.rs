@@ -2,7 +2,7 @@
 
 use conclave_proto::record::DomainKeys;
 use conclave_seal::operator::OperatorKeyRecordError;
-use conclave_seal::{Ground, OperatorKeyRecord, ShareEpochs};
+use conclave_seal::{DealingInputs, OperatorKeyRecord, ShareEpochs};
 use conclave_store::{Kind, RecordId};
 use prost::Message;
 use tracing::warn;
@@ -16,7 +16,9 @@ use crate::hosted::records::{Guards, read_with_guard};
 /// New root keys are encrypted to the operator key, so this node's share must confirm the operator
 /// key record. A mismatch means tampering by a stolen member, and the next dealing restores the
 /// genuine record.
-pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), RequestError> {
+pub(crate) fn dealing_inputs(
+    hosted: &HostedDomain,
+) -> Result<(DealingInputs, Guards), RequestError> {
     read_inputs(hosted, |epochs, record| {
         let (seal, newest) = (hosted.seal(), epochs.newest().number);
         let signed = seal.signed_operator(newest).ok_or_else(|| {
@@ -25,7 +27,7 @@ pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), 
             )
         })?;
         if let Ok(record) = record
-            && seal.confirms(newest, &record) == Some(true)
+            && seal.matches_signed_operator(newest, &record) == Some(true)
         {
             return Ok(record);
         }
@@ -40,7 +42,7 @@ pub(crate) fn dealing_inputs(hosted: &HostedDomain) -> Result<(Ground, Guards), 
 /// Like [`dealing_inputs`], for a node without a share. Trusts the operator key record.
 pub(crate) fn unconfirmed_dealing_inputs(
     hosted: &HostedDomain,
-) -> Result<(Ground, Guards), RequestError> {
+) -> Result<(DealingInputs, Guards), RequestError> {
     read_inputs(hosted, |_, record| record.map_err(|error| unavailable(error.to_string())))
 }
 
@@ -51,7 +53,7 @@ fn read_inputs(
         &ShareEpochs,
         Result<OperatorKeyRecord, OperatorKeyRecordError>,
     ) -> Result<OperatorKeyRecord, RequestError>,
-) -> Result<(Ground, Guards), RequestError> {
+) -> Result<(DealingInputs, Guards), RequestError> {
     let view = hosted.replica.view();
     let (epochs, epochs_guard) = read_with_guard(&view, Kind::ShareEpoch)?;
     let (keys, keys_guard) = read_with_guard(&view, Kind::DomainKeys)?;
@@ -63,7 +65,7 @@ fn read_inputs(
     let domain_keys = DomainKeys::decode(keys.as_ref())
         .map_err(|_| unavailable("the domain keys cannot be read here"))?;
     let operator = confirm(&epochs, OperatorKeyRecord::parse(&operator))?;
-    let inputs = Ground { epochs, domain_keys, operator };
-    let guards = Ground::RECORDS.into_iter().map(RecordId::singleton);
+    let inputs = DealingInputs { epochs, domain_keys, operator };
+    let guards = DealingInputs::RECORDS.into_iter().map(RecordId::singleton);
     Ok((inputs, guards.zip([epochs_guard, keys_guard, operator_guard]).collect()))
 }

@@ -34,15 +34,15 @@ impl HsmToken {
         epoch: EpochNumber,
         share: &Share,
     ) -> Result<WrappedShare, HsmError> {
-        let aad = WrappedShare::token_aad(self.domain, epoch, share.x, &self.name);
+        let aad = WrappedShare::hsm_aad(self.domain, epoch, share.x, &self.name);
         let plaintext = Secret::copy_from(share.y.expose());
         let wrapped = self.hsm.wrap(self.label(epoch), aad, plaintext).await?;
-        Ok(WrappedShare::by_token(self.domain, epoch, share.x, wrapped))
+        Ok(WrappedShare::from_hsm(self.domain, epoch, share.x, wrapped))
     }
 
     /// Decrypts a wrapped share of this node.
     pub(crate) async fn unwrap(&self, share: &WrappedShare) -> Result<Secret, HsmError> {
-        let aad = WrappedShare::token_aad(self.domain, share.epoch, share.x, &self.name);
+        let aad = WrappedShare::hsm_aad(self.domain, share.epoch, share.x, &self.name);
         self.hsm.unwrap(self.label(share.epoch), aad, share.wrapped().to_vec()).await
     }
 

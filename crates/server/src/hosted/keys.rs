@@ -22,7 +22,7 @@ impl HostedDomain {
     /// If this node's root key does not decrypt the records.
     pub(crate) fn refresh_keyring(&self) -> Result<bool, KeyringError> {
         let next = self.with_keyring(|keyring| match keyring {
-            Some(keyring) => keyring.refreshed(&self.replica.view()),
+            Some(keyring) => keyring.reload_if_changed(&self.replica.view()),
             None => Ok(None),
         })?;
         let Some(next) = next else { return Ok(false) };
@@ -40,7 +40,7 @@ impl HostedDomain {
     /// Whether the disk has unverifiable contents, because the node has no share of `epoch`.
     pub(crate) fn has_foreign_disk(&self, epoch: EpochNumber) -> bool {
         self.replica.disk_key().is_none()
-            && self.seal().kept_share(epoch).is_none()
+            && self.seal().stored_share(epoch).is_none()
             && !self.replica.was_blank()
     }
 
@@ -51,7 +51,7 @@ impl HostedDomain {
     fn check_disk(&self, seal: &NodeSeal, epoch: EpochNumber, root: &Key) -> Result<(), String> {
         const CHANGED: &str = "the Raft log or the snapshot was changed while this node was stopped; \
                                find out by whom, and replace the node";
-        let kept = match seal.kept_share(epoch) {
+        let kept = match seal.stored_share(epoch) {
             Some(stored) => {
                 Some(stored.disk_keys_by_root(root, self.raft_id()).unwrap_or_default())
             }
@@ -65,9 +65,9 @@ impl HostedDomain {
             // may stem from an attacker's root key.
             (Some(_), None) if !self.is_open() => None,
             (Some(_), _) => return Ok(()),
-            (None, Some(keys)) => self.replica.wrote_disk(keys),
+            (None, Some(keys)) => self.replica.authenticate_disk(keys),
             (None, None) => {
-                let is_new = self.replica.was_blank() && seal.kept().is_empty();
+                let is_new = self.replica.was_blank() && seal.stored_epochs().is_empty();
                 is_new.then(|| Key::generate(&mut SystemEntropy))
             }
         };
@@ -78,7 +78,7 @@ impl HostedDomain {
     /// Installs the root key of a new dealing, unless this node was sealed meanwhile.
     pub(crate) fn adopt_root(&self, epoch: EpochNumber, root: Key) {
         let mut seal = self.seal();
-        if seal.state() == SealState::Open && seal.adopt(epoch, &root) {
+        if seal.state() == SealState::Open && seal.adopt_root(epoch, &root) {
             drop(seal);
             self.install_root(epoch, root);
         }
@@ -90,14 +90,14 @@ impl HostedDomain {
         let seal = self.seal();
         if seal.state() != SealState::Open
             || self.unseal_disabled.is_some()
-            || epoch < seal.since_theft()
+            || epoch < seal.trusted_epoch_min()
         {
             return;
         }
         if let Err(reason) = self.check_disk(&seal, epoch, &root) {
             // Without a share of this epoch, only another root key can authenticate the disk.
-            match seal.kept_share(epoch) {
-                Some(_) => self.replica.give_up(reason),
+            match seal.stored_share(epoch) {
+                Some(_) => self.replica.stop_with_reason(reason),
                 None => self.set_detail(
                     "cannot authenticate the disk of this node; replace the node, or begin its recovery again",
                 ),
@@ -119,7 +119,7 @@ impl HostedDomain {
             // Existing connections lack the proof for the new key.
             self.replica.reconnect();
         }
-        self.replica.take_part(true);
+        self.replica.set_participating(true);
         drop(seal);
         self.root_received.notify_one();
     }
@@ -133,7 +133,7 @@ impl HostedDomain {
         let keyring = Keyring::open(root, &self.replica.view())?;
         let proof = keyring.identity_key().sign(&[]);
         let is_of_domain =
-            [self.domain_id(), self.known_id].map(|id| id.check(&proof, &[]).is_ok());
+            [self.domain_id(), self.known_id].map(|id| id.verify_proof(&proof, &[]).is_ok());
         match is_of_domain {
             [true, true] => Ok(keyring),
             _ => Err(KeyringError::OtherRoot),
@@ -199,15 +199,16 @@ impl HostedDomain {
     /// stolen member, so such a key stays only with its share. A new node has no share yet, and is
     /// exempt.
     pub(crate) fn drop_old_roots(&self, epochs: &ShareEpochs, seal: &NodeSeal) {
-        let (newest, since_theft) = (epochs.newest().number, seal.since_theft());
-        let has_share = |epoch| seal.kept_share(epoch).is_some() || seal.kept().is_empty();
+        let (newest, since_theft) = (epochs.newest().number, seal.trusted_epoch_min());
+        let has_share =
+            |epoch| seal.stored_share(epoch).is_some() || seal.stored_epochs().is_empty();
         let is_valid = |epoch| epoch > newest && has_share(epoch) || epochs.get(epoch).is_some();
         self.credentials.retain(|epoch| epoch >= since_theft && is_valid(epoch));
     }
 
     /// Wipes the keyring and all decrypted records, and stops taking part in Raft.
     pub(crate) fn drop_keyring(&self) {
-        self.replica.take_part(false);
+        self.replica.set_participating(false);
         *self.keyring.write().unwrap_or_else(PoisonError::into_inner) = None;
         self.opened.send_replace(false);
         self.cache.clear();
@@ -216,13 +217,13 @@ impl HostedDomain {
 
     /// Seals the node: wipes every key and the node's share from memory.
     pub(crate) fn wipe(&self) {
-        self.seal().seal_now();
+        self.seal().wipe();
         self.drop_keyring();
     }
 
     /// Like [`Self::wipe`], and the node stays sealed until an operator acts.
     pub(crate) fn wipe_by_operator(&self) {
-        self.seal().seal_by_order();
+        self.seal().seal_by_operator();
         self.drop_keyring();
     }
 }

@@ -16,7 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_kms::{Cache, DomainInfo};
 use conclave_replica::Replica;
-use conclave_seal::exchange::Giver;
+use conclave_seal::exchange::ShareReleaser;
 use conclave_seal::{DomainId, Keyring, NodeSeal, RaftId, SealState};
 use tokio::sync::{Notify, Semaphore, watch};
 
@@ -45,7 +45,7 @@ pub(crate) struct HostedDomain {
     pub(crate) shares_changed: Arc<Notify>,
     /// Counted only on the leader.
     pub(crate) reencryption: ReencryptionProgress,
-    pub(crate) releaser: Giver,
+    pub(crate) releaser: ShareReleaser,
     seal: Mutex<NodeSeal>,
     keyring: RwLock<Option<Keyring>>,
     info: RwLock<Option<Arc<DomainInfo>>>,
@@ -75,7 +75,7 @@ impl HostedDomain {
         unseal_disabled: Option<String>,
     ) -> Self {
         let (domain, me) = (DomainId(dir.domain_id), RaftId(dir.raft_id));
-        let releaser = Giver::new(domain, me, Key::generate(&mut SystemEntropy));
+        let releaser = ShareReleaser::new(domain, me, Key::generate(&mut SystemEntropy));
         Self {
             dir,
             name: credentials.name().to_owned(),

@@ -5,7 +5,7 @@ use std::sync::{Arc, PoisonError};
 
 use conclave_kms::DomainInfo;
 use conclave_proto::record::{Admissions, Domain, Members, ShareCounter};
-use conclave_seal::{Dealings, EpochNumber, OperatorKeyRecord, ShareEpochs};
+use conclave_seal::{DealingState, EpochNumber, OperatorKeyRecord, ShareEpochs};
 use conclave_store::{GuardDigest, Kind, RecordId, View};
 use prost::Message;
 
@@ -40,13 +40,13 @@ impl HostedDomain {
     }
 
     /// The share epochs together with the share counter. `None` before init.
-    pub(crate) fn dealings(&self) -> Option<Dealings> {
+    pub(crate) fn dealings(&self) -> Option<DealingState> {
         let view = self.replica.view();
         let blob = |kind| view.blob(&RecordId::singleton(kind)).ok()?;
         let epochs = ShareEpochs::parse(&blob(Kind::ShareEpoch)?).ok()?;
         let counter = ShareCounter::decode(&blob(Kind::ShareCounter)?[..]).ok()?;
         let log_index = view.state().applied().0;
-        Some(Dealings { epochs, last_dealt: EpochNumber(counter.last_dealt), log_index })
+        Some(DealingState { epochs, last_dealt: EpochNumber(counter.last_dealt), log_index })
     }
 
     /// The operator key's public record as applied here.

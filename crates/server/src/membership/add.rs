@@ -15,8 +15,8 @@ use conclave_proto::record::Member;
 use conclave_proto::v1::{AddNodesRequest, InitMember};
 use conclave_replica::PeerNode;
 use conclave_seal::RaftId;
-use conclave_seal::approval::start_code_of;
-use conclave_seal::start_code::{Way, encrypt_root_key};
+use conclave_seal::approval::find_start_code;
+use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_transport::call;
 use futures::future::try_join_all;
 use tracing::info;
@@ -141,7 +141,7 @@ pub(crate) async fn add_nodes(
                 ));
             }
             let root = (keyring.root_epoch(), keyring.root());
-            let to = (hosted.domain_id(), RaftId(raft_id), Way::Admission);
+            let to = (hosted.domain_id(), RaftId(raft_id), JoinKind::Admission);
             let (identity, process) =
                 (keyring.identity_key(), (&admission_key, &new.start_code[..]));
             encrypt_root_key(root, to, process, identity, &mut SystemEntropy)
@@ -203,11 +203,11 @@ pub(crate) async fn add_node_with_token(
     name: &str,
     request: JoinRequest,
 ) -> Result<(), RequestError> {
-    let JoinRequest { peer, approvals, again } = request;
+    let JoinRequest { peer, approvals, retry: again } = request;
     let mut caller = Caller::node(name);
     caller.retry_of = again.then(|| caller.request_id.clone());
     let procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
-    let start_code = start_code_of(name, &approvals).unwrap_or_default();
+    let start_code = find_start_code(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };
     if let Err(error) = procedure.check_approvals(&add_node_action(&new), &approvals, 0) {
         // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the

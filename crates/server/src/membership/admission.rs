@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use conclave_crypto::{Entropy, SystemEntropy};
-use conclave_proto::peer::{HelloRequest, NodeDescription};
+use conclave_proto::peer::{GetNodeInfoRequest, NodeDescription};
 use conclave_proto::record::{Admission, Admissions, FormerMember, Member, Members};
 use conclave_proto::seal::{AddNode, SignedApproval};
 use conclave_proto::v1::InitMember;
@@ -28,7 +28,7 @@ impl AdminProcedure<'_> {
     /// Whether `member` answers and proves to be open.
     pub(super) async fn is_open(&self, member: &Member) -> bool {
         let Ok(mut client) = self.client(member, RequiredProof::Open) else { return false };
-        call(STATUS_TIMEOUT, client.hello(HelloRequest {})).await.is_ok()
+        call(STATUS_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await.is_ok()
     }
 
     /// Checks that no other process got the root key with these approvals, or with newer approvals
@@ -92,7 +92,7 @@ impl AdminProcedure<'_> {
         admissions.admissions.push(Admission {
             member: Some(member),
             nonce,
-            held_raft_id,
+            previous_raft_id: held_raft_id,
             start_key: start_key.as_bytes().to_vec(),
             admission_key,
         });
@@ -119,7 +119,7 @@ impl AdminProcedure<'_> {
         let admissions = self.hosted.admissions().admissions;
         let applied = self.hosted.replica.view().applied().0;
         let is_this = |admission: &Admission| {
-            let held = admission.held_raft_id;
+            let held = admission.previous_raft_id;
             admission.member.as_ref().is_some_and(|member| {
                 member.name == new.name
                     && member.peer == new.peer

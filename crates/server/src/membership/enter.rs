@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use conclave_crypto::Key;
-use conclave_pki::domain::NotProven;
-use conclave_proto::peer::{AdmitRequest, FoundRequest};
-use conclave_seal::start_code::{RootKeyError, Way, decrypt_root_key};
+use conclave_pki::domain::ProofError;
+use conclave_proto::peer::{AdmitRequest, InitializeRequest};
+use conclave_seal::start_code::{JoinKind, RootKeyError, decrypt_root_key};
 use conclave_seal::{DomainId, EpochNumber, RaftId};
 
 use crate::error::{RequestError, invalid, permission_denied, precondition, unavailable};
@@ -17,12 +17,12 @@ use crate::node::start_error::StartError;
 /// Enters a new domain during init. The node is open from the start.
 pub(crate) async fn enter_as_initial_member(
     node: &Arc<Node>,
-    request: &FoundRequest,
+    request: &InitializeRequest,
 ) -> Result<(), RequestError> {
     let _domain_lock = node.domain_lock.lock().await;
     let domain_id = parse_domain_id(&request.domain_id)?;
     let root =
-        receive_root_key(node, &request.root_key, domain_id, request.raft_id, Way::Founding)?;
+        receive_root_key(node, &request.root_key, domain_id, request.raft_id, JoinKind::Init)?;
     if let Some(hosted) = node.hosted() {
         let same = hosted.domain_id().0 == domain_id && hosted.raft_id().0 == request.raft_id;
         if same && !hosted.is_initialized() && open_with(&hosted, &root) {
@@ -44,7 +44,7 @@ fn receive_root_key(
     signed: &[u8],
     domain_id: [u8; 16],
     raft_id: u64,
-    way: Way,
+    way: JoinKind,
 ) -> Result<(EpochNumber, Key), RequestError> {
     if let Some(reason) = &node.unseal_disabled {
         return Err(precondition(reason.as_str()));
@@ -52,13 +52,13 @@ fn receive_root_key(
     let place = (DomainId(domain_id), RaftId(raft_id), way);
     let start_keys = node.start_keys();
     let own_key = match way {
-        Way::Founding => &start_keys.key,
-        Way::Admission => &node.admission_key,
+        JoinKind::Init => &start_keys.key,
+        JoinKind::Admission => &node.admission_key,
     };
     let known = node.config.domain.unwrap_or(DomainId(domain_id));
     let root = decrypt_root_key(signed, place, (own_key, &start_keys.code), known);
     root.map_err(|error| match error {
-        RootKeyError::Domain(NotProven::OtherDomain { found, expected })
+        RootKeyError::Domain(ProofError::OtherDomain { found, expected })
             if node.config.domain.is_some() =>
         {
             precondition(StartError::OtherDomain { found, expected }.to_string())
@@ -72,7 +72,7 @@ fn receive_root_key(
 /// Opens this node. Returns false if the disk has contents and the node has no share to verify the
 /// contents.
 fn open_with(hosted: &HostedDomain, (epoch, root): &(EpochNumber, Key)) -> bool {
-    if !hosted.seal().adopt(*epoch, root) {
+    if !hosted.seal().adopt_root(*epoch, root) {
         return true;
     }
     let is_checked = !hosted.has_foreign_disk(*epoch);
@@ -91,7 +91,7 @@ pub(crate) async fn enter_as_learner(
     let _domain_lock = node.domain_lock.lock().await;
     let domain_id = parse_domain_id(&request.domain_id)?;
     let root =
-        receive_root_key(node, &request.root_key, domain_id, request.raft_id, Way::Admission)?;
+        receive_root_key(node, &request.root_key, domain_id, request.raft_id, JoinKind::Admission)?;
     node.bind_to(domain_id).map_err(|error| precondition(error.to_string()))?;
     let is_resumed = node.hosted().is_some_and(|hosted| hosted.raft_id().0 == request.raft_id);
     let has_old_id = !is_resumed && request.raft_id <= node.last_raft_id.load(Ordering::Relaxed);
@@ -123,7 +123,7 @@ pub(crate) async fn enter_as_learner(
             }
         }
         // A node with a share may be a voter already, and not have applied the change yet.
-        let may_vote = !is_resumed && !hosted.seal().kept().is_empty();
+        let may_vote = !is_resumed && !hosted.seal().stored_epochs().is_empty();
         if is_member || may_vote {
             return Err(precondition(
                 "this node still holds a membership; stop it, empty its data directory, and add it again",

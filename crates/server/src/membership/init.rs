@@ -11,12 +11,12 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::{Entropy, SystemEntropy};
 use conclave_kms::Caller;
-use conclave_proto::peer::{FoundRequest, StoreShareRequest};
+use conclave_proto::peer::{InitializeRequest, StoreShareRequest};
 use conclave_proto::v1::{InitMember, InitPlan, InitShares};
 use conclave_replica::PeerNode;
 use conclave_seal::operator_share::OperatorSplit;
-use conclave_seal::start_code::{Way, encrypt_root_key};
-use conclave_seal::{FoundingInput, RaftId, SealKind, found};
+use conclave_seal::start_code::{JoinKind, encrypt_root_key};
+use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
 use conclave_store::{Revision, TxnBody};
 use conclave_transport::{CallError, call};
 use tracing::{info, warn};
@@ -56,7 +56,7 @@ pub(crate) async fn prepare_init(
     let mut unfinished = Vec::new();
     for (raft_id, member) in (1..).zip(named) {
         let verified = verify_node(node, member).await?;
-        if verified.description.founded {
+        if verified.description.initialized {
             return Err(precondition(format!(
                 "{} belongs to a domain already; init works once, on empty nodes",
                 member.name
@@ -86,7 +86,7 @@ pub(crate) async fn prepare_init(
     let mut entropy = SystemEntropy;
     let mut init_id = [0; 16];
     entropy.fill(&mut init_id);
-    let input = FoundingInput {
+    let input = DomainInitInput {
         domain_name: request.domain.clone(),
         account: request.account.clone(),
         cluster: node.cluster.to_string(),
@@ -95,7 +95,7 @@ pub(crate) async fn prepare_init(
         now_ms: wall_clock_ms(),
         creator: caller.principal.clone(),
     };
-    let founding = found(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
+    let founding = init_domain(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
     let response = InitShares {
         init_id: init_id.to_vec(),
         operator_shares: founding.operator_shares.iter().map(|s| s.expose().to_owned()).collect(),
@@ -149,17 +149,17 @@ pub(crate) async fn commit_init(
         let process = (&member.start_key, &member.start_code[..]);
         let root_key = encrypt_root_key(
             root,
-            (domain_id, to, Way::Founding),
+            (domain_id, to, JoinKind::Init),
             process,
             keyring.identity_key(),
             &mut SystemEntropy,
         );
-        let request = FoundRequest {
+        let request = InitializeRequest {
             root_key: root_key.map_err(|error| unavailable(error.to_string()))?,
             domain_id: domain_id.0.to_vec(),
             raft_id: member.raft_id,
         };
-        call(INIT_TIMEOUT, client.found(request))
+        call(INIT_TIMEOUT, client.initialize(request))
             .await
             .map_err(|error| member_failed(member, &error))?;
     }
@@ -203,7 +203,7 @@ pub(crate) async fn commit_init(
         let first = || precondition("another init came first");
         let (guards, writes) = records.take().ok_or_else(first)?;
         let entry = event.entry(&node.name, &node.config.region, now_ms);
-        let body = TxnBody::new(now_ms, keyring.seal_entry(&entry, &mut SystemEntropy));
+        let body = TxnBody::new(now_ms, keyring.encrypt_entry(&entry, &mut SystemEntropy));
         Ok(NextStep::Commit(TxnBody { guards, writes, ..body }, ()))
     };
     match commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {

@@ -79,7 +79,7 @@ impl JoinTokenFile {
         let request = JoinRequest {
             peer: node.config.peer.advertise.clone(),
             approvals: self.approvals.clone(),
-            again,
+            retry: again,
         };
         call(JOIN_TIMEOUT, client.join(request)).await?;
         Ok(())

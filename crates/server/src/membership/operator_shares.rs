@@ -60,7 +60,7 @@ pub(crate) async fn prepare_operator_shares(
     };
     let present = dealing_inputs(hosted)?.0.operator;
     let (operators, texts) =
-        NewOperators::after(&present, hosted.domain_id(), split, &mut SystemEntropy)
+        NewOperators::generate_next(&present, hosted.domain_id(), split, &mut SystemEntropy)
             .map_err(|error| unavailable(error.to_string()))?;
     let mut id = [0; 16];
     SystemEntropy.fill(&mut id);

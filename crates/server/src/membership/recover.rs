@@ -14,10 +14,10 @@ use conclave_kms::{AdminAction, Caller};
 use conclave_proto::record::{Admissions, Member, Members};
 use conclave_proto::seal::{RecoverDomain, SignedApproval};
 use conclave_proto::v1::RecoveredNode;
-use conclave_seal::approval::{self, Action, VALID_MS};
+use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::members::recipients;
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
-use conclave_seal::pool::{OperatorSharePool, PoolError, Progress};
+use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
 use conclave_seal::start_code::{Method, ReplyKey};
 use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
 use conclave_store::{Kind, RecordId, Write};
@@ -68,7 +68,7 @@ pub(crate) async fn recover_with_shares(
         // Any attacker can encrypt a root key to the operators and plant the key on a stopped
         // node's disk.
         let (domain, known) = (hosted.domain_id(), operator.domain());
-        let plan = hosted.seal().kept_share(epoch).map(|stored| stored.plan.clone());
+        let plan = hosted.seal().stored_share(epoch).map(|stored| stored.plan.clone());
         let is_genuine = plan.is_some_and(|plan| plan.check(domain, known).is_ok())
             || hosted
                 .decrypt_keyring(&root)
@@ -77,7 +77,7 @@ pub(crate) async fn recover_with_shares(
         if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
             return Err(precondition("an operator has sealed this node meanwhile"));
         }
-        if is_genuine && seal.adopt(epoch, &root) {
+        if is_genuine && seal.adopt_root(epoch, &root) {
             drop(seal);
             hosted.install_root(epoch, root);
         }
@@ -127,7 +127,7 @@ fn combine_operator_shares(
         if taken.iter().all(|other| other.share.x != share.share.x) {
             taken.push(share);
         }
-        if let Progress::Complete(key) = progress {
+        if let PoolProgress::Complete(key) = progress {
             return Ok((key, taken, reply_key));
         }
     }
@@ -153,7 +153,7 @@ pub(crate) async fn become_sole_member(
     // The records may come from a tampered copy. Only the operators with the submitted shares get
     // the new root key.
     let is_theirs = |record: &&OperatorKeyRecord| record.is_key(hosted.domain_id(), operator);
-    let theirs = inputs.operator.each().find(is_theirs).cloned();
+    let theirs = inputs.operator.generations().find(is_theirs).cloned();
     let theirs = theirs.ok_or_else(|| precondition("these records are of other operators"))?;
     // A stolen member may have added signing keys of its own, to approve new nodes later.
     let signing_keys = all_signing_keys(shares, theirs.split);
@@ -162,7 +162,7 @@ pub(crate) async fn become_sole_member(
     guards.insert(RecordId::singleton(Kind::Members), members_guard);
 
     let (counter, counter_guard) = read_with_guard(&hosted.replica.view(), Kind::ShareCounter)?;
-    let (number, reserve) = dealing::reserve(&counter, &inputs.epochs)
+    let (number, reserve) = dealing::reserve_epoch(&counter, &inputs.epochs)
         .map_err(|error| unavailable(error.to_string()))?;
     let mut reserving = guards.clone();
     reserving.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
@@ -179,7 +179,7 @@ pub(crate) async fn become_sole_member(
             .map_err(|error| precondition(error.to_string()))
     })?;
     let me = hosted.raft_id();
-    let share = dealt.epoch.dealt_to(hosted.domain_id(), &dealt.root, me);
+    let share = dealt.epoch.derive_dealt_share(hosted.domain_id(), &dealt.root, me);
     let share = share.map_err(|error| unavailable(error.to_string()))?;
     let seal = store_own_share(node, hosted, share, dealt.plan(), false, &|| Ok(())).await?;
     let acknowledged = BTreeMap::from([(me, seal)]);
@@ -206,7 +206,7 @@ pub(crate) async fn become_sole_member(
 fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedApproval> {
     let action = Action::RecoverDomain(RecoverDomain { raft_id: hosted.raft_id().0 });
     let now_ms = hosted.replica.own_clock_ms();
-    shares.iter().map(|share| approval::sign(&action, share, now_ms, VALID_MS)).collect()
+    shares.iter().map(|share| approval::sign(&action, share, now_ms, VALID_MS_DEFAULT)).collect()
 }
 
 /// The members after the recovery: this node alone. All others become former members.
@@ -229,7 +229,7 @@ fn source_parameters(hosted: &HostedDomain, number: EpochNumber) -> Vec<(&'stati
             ("sourceTimeMs", from.time_ms.to_string()),
             ("sourceAuditSize", from.audit_size.to_string()),
             ("sourceAuditHead", hex::encode(&from.audit_head)),
-            ("madeMs", from.made_ms.to_string()),
+            ("madeMs", from.created_ms.to_string()),
         ]);
     }
     parameters

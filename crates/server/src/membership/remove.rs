@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use conclave_kms::{AdminAction, Caller};
-use conclave_proto::peer::HandOverRequest;
+use conclave_proto::peer::TransferLeadershipRequest;
 use conclave_proto::record::{Admission, Member};
 use conclave_seal::{EpochNumber, RaftId, ShareEpochs};
 use conclave_store::{Kind, RecordId, View, Write};
@@ -155,8 +155,8 @@ impl AdminProcedure<'_> {
             let to = Some((self.hosted.domain_id(), RaftId(leaving.raft_id)));
             let mut client =
                 self.node.dialer.client(&leaving.name, &leaving.peer, to, RequiredProof::None)?;
-            let request = HandOverRequest { to: target.raft_id };
-            let _ = call(STEP_TIMEOUT, client.hand_over(request)).await;
+            let request = TransferLeadershipRequest { to: target.raft_id };
+            let _ = call(STEP_TIMEOUT, client.transfer_leadership(request)).await;
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         Err(unavailable("the leadership transfer away from the leaving node timed out; retry"))

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use conclave_proto::record::Member;
 use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, InitMember};
 use conclave_seal::dealing::NewOperators;
-use conclave_seal::{Dealings, EpochNumber, RaftId};
+use conclave_seal::{DealingState, EpochNumber, RaftId};
 use conclave_store::{Kind, RecordId, View, Write};
 use futures::future::join_all;
 use prost::Message;
@@ -134,14 +134,17 @@ impl AdminProcedure<'_> {
         let (Some(dealings), Some(operators)) = (hosted.dealings(), hosted.operator_key()) else {
             return false;
         };
-        let Dealings { epochs, last_dealt, .. } = dealings;
+        let DealingState { epochs, last_dealt, .. } = dealings;
         let is_alone = epochs.pending.is_none() && last_dealt == epoch;
         let holds_root = hosted.credentials.roots().contains(epoch);
         let seal = hosted.seal();
         let is_dealt = seal.dealing(epoch).is_some_and(|dealing| {
             (epochs.complete.number, epochs.complete.root_check) == (epoch, dealing.root_check)
         });
-        is_alone && holds_root && is_dealt && seal.confirms(epoch, &operators) == Some(true)
+        is_alone
+            && holds_root
+            && is_dealt
+            && seal.matches_signed_operator(epoch, &operators) == Some(true)
     }
 
     /// Waits until a majority has proved to hold the new root key, and all members that answer have

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_pki::NodeName;
-use conclave_proto::peer::{DescribeRequest, HelloRequest, NodeDescription};
+use conclave_proto::peer::{DescribeRequest, GetNodeInfoRequest, NodeDescription};
 use conclave_proto::record::Member;
 use conclave_proto::v1::InitMember;
 use conclave_seal::StartCode;
@@ -39,13 +39,13 @@ pub(crate) async fn verify_node(
         invalid(format!("{name}: {error}"))
     })?;
     let mut client = node.dialer.client(name, addr, None, RequiredProof::None)?;
-    let info = call(CALL_TIMEOUT, client.hello(HelloRequest {})).await;
+    let info = call(CALL_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await;
     let info = info.map_err(|error| unverified_call_failed(new, error))?;
     let keys = [&info.start_key, &info.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
     let [Ok(start_key), Ok(enrolment_key)] = keys else {
         return Err(precondition(format!("{name} at {addr} answers without proper keys")));
     };
-    if !expected.is_of((&start_key, &enrolment_key), &info.encrypted_salt) {
+    if !expected.matches_keys((&start_key, &enrolment_key), &info.encrypted_salt) {
         return Err(precondition(format!(
             "this is not the start code of {name} at {addr}. The code changes at each start: read it again on that machine, in /run/conclave/start-code or the configured start_code_file. If it is the same, another machine answers in place of {name}"
         )));

@@ -115,11 +115,7 @@ fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
     let material = &active.material;
     for (name, help, value) in [
         ("certificate_expiry", "When this node's certificate expires", material.not_after()),
-        (
-            "ca_expiry",
-            "When the CA of this node's certificate expires",
-            material.authority_not_after(),
-        ),
+        ("ca_expiry", "When the CA of this node's certificate expires", material.ca_not_after()),
     ] {
         gauge(registry, name, help, value, Unit::Seconds);
     }
@@ -127,7 +123,7 @@ fn register_certificates(registry: &mut Registry, certificates: &Certificates) {
         registry,
         "trusted_ca",
         "Trusted CA certificates",
-        i64::try_from(material.authorities()).unwrap_or(i64::MAX),
+        i64::try_from(material.ca_count()).unwrap_or(i64::MAX),
         Unit::Other("certificates".to_owned()),
     );
     let (replaced, refused) = (certificates.replaced(), certificates.refused());

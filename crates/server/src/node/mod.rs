@@ -18,8 +18,8 @@ use conclave_crypto::{HpkePrivateKey, SystemEntropy};
 use conclave_pki::ClusterName;
 use conclave_proto::record::Member;
 use conclave_proto::v1::StatusResponse;
-use conclave_replica::log::Room;
-use conclave_replica::{Replica, ReplicaConfig, Standing};
+use conclave_replica::log::DiskSpace;
+use conclave_replica::{Readiness, Replica, ReplicaConfig};
 use conclave_seal::{DomainId, NodeSeal, RaftId, SealKind, StartKeys, StoredShare};
 use conclave_transport::{Certificates, ListenerCounters};
 use tokio::sync::{mpsc, watch};
@@ -253,7 +253,7 @@ impl Node {
             warn!(domain = %hex::encode(hosted.dir.domain_id), "giving up an unfinished admission");
             // Wipe the seal first, so a late share cannot restore the root key. Keep the
             // connections, because the current call still needs its connection.
-            hosted.seal().seal_by_order();
+            hosted.seal().seal_by_operator();
             self.credentials.wipe_keys();
             hosted.replica.shutdown().await;
             if let Some(token) = &hosted.token {
@@ -283,7 +283,7 @@ impl Node {
         config.heartbeat_ms = raft.heartbeat_ms;
         config.election_min_ms = raft.election_ms_min;
         config.election_max_ms = raft.election_ms_max;
-        config.starts_silent = true;
+        config.starts_sealed = true;
         let replica = Replica::start(config, Arc::new(self.dialer.clone())).await?;
         let (domain, mut shares) = (DomainId(dir.domain_id), Vec::new());
         for (epoch, bytes) in dir.shares()? {
@@ -355,11 +355,11 @@ impl Node {
         if !hosted.is_open() {
             return Some(format!("{}: {}", hosted.state().as_str(), hosted.detail()));
         }
-        let standing = hosted.replica.standing();
-        if standing != Standing::Proven {
+        let standing = hosted.replica.readiness();
+        if standing != Readiness::Ready {
             return Some(standing.to_string());
         }
-        if hosted.replica.status().log_room == Room::Exhausted {
+        if hosted.replica.status().disk_space == DiskSpace::Exhausted {
             return Some("the disk is full".to_owned());
         }
         (!hosted.replica.has_quorum()).then(|| NO_QUORUM.to_owned())
@@ -373,7 +373,7 @@ impl Node {
     fn write_start_code(&self) -> Result<(), DataDirError> {
         let file = &self.config.start_code_file;
         let start_keys = self.start_keys();
-        if start_keys.is_of_token {
+        if start_keys.is_from_join_token {
             return put_start_code(file, &self.name, None);
         }
         // The log must not be a source of start codes, because the log also quotes other machines.

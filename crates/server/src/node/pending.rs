@@ -5,14 +5,14 @@ use std::time::Instant;
 
 use conclave_crypto::HpkePublicKey;
 use conclave_seal::dealing::NewOperators;
-use conclave_seal::{Founding, RaftId};
+use conclave_seal::{DomainInit, RaftId};
 
 /// A fully dealt, uncommitted domain.
 pub(crate) struct PendingInit {
     pub(crate) init_id: [u8; 16],
     pub(crate) prepared: Instant,
     pub(crate) initial_members: Vec<InitialMember>,
-    pub(crate) founding: Founding,
+    pub(crate) founding: DomainInit,
     pub(crate) creator: String,
 }
 

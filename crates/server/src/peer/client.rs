@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use conclave_proto::peer::members_client::MembersClient;
-use conclave_replica::{Addressed, Identity};
+use conclave_replica::{DomainIdentity, TargetInterceptor};
 use conclave_seal::{DomainId, RaftId};
 use conclave_transport::{CallError, OptionalInterceptor};
 use tonic::Code;
@@ -18,7 +18,7 @@ use crate::peer::dialer::{Dialer, RequiredProof};
 pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) type PeerClient =
-    MembersClient<InterceptedService<Channel, OptionalInterceptor<Addressed>>>;
+    MembersClient<InterceptedService<Channel, OptionalInterceptor<TargetInterceptor>>>;
 
 impl Dialer {
     /// A client for the node `name`. `target` is the expected domain and Raft id, or `None` for a
@@ -36,7 +36,7 @@ impl Dialer {
         let addressed = match target {
             Some((domain, raft_id)) => {
                 let addressed =
-                    Identity::new(self.cluster.as_ref(), domain.0).addressed_to(raft_id.0);
+                    DomainIdentity::new(self.cluster.as_ref(), domain.0).addressed_to(raft_id.0);
                 Some(addressed.map_err(|failed| internal(failed.message()))?)
             }
             None => None,

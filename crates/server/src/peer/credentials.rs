@@ -163,7 +163,7 @@ impl Credentials {
         let proofs = {
             let identity = self.identity.read().unwrap_or_else(PoisonError::into_inner);
             let domain_proof = identity.as_ref().map(|identity| identity.sign(&member_proof(&own)));
-            let domain_proof = domain::on_connection(&domain_proof.unwrap_or_default());
+            let domain_proof = domain::encode_proof(&domain_proof.unwrap_or_default());
             [&self.roots().frame(&own)[..], &domain_proof].concat()
         };
         stream.write_all(&proofs).await?;
@@ -215,7 +215,7 @@ impl PeerProof {
     pub(crate) fn proves_domain(&self, domain: DomainId) -> bool {
         let Self { domain_proof, exporter, from_client, name, .. } = self;
         let binding = Binding { exporter, from_client: *from_client, name };
-        domain.check(domain_proof, &member_proof(&binding)).is_ok()
+        domain.verify_proof(domain_proof, &member_proof(&binding)).is_ok()
     }
 
     /// Whether the sender sent the empty proof of a sealed node.

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::{Key, SystemEntropy};
 use conclave_proto::record::SecretKey;
-use conclave_seal::{Effect, SealState};
+use conclave_seal::{SealEffect, SealState};
 use conclave_store::{BlobDigest, Kind, RecordId, View, Write};
 use conclave_transport::shutdown_requested;
 use prost::Message;
@@ -104,7 +104,7 @@ fn follow_records(
     if operator != observed.operator
         && let Some(record) = hosted.operator_key()
     {
-        hosted.seal().operator_key_changed(record);
+        hosted.seal().on_operator_key_changed(record);
         observed.operator = operator;
     }
     if (epoch, members) != (observed.epoch, observed.members)
@@ -116,14 +116,14 @@ fn follow_records(
     if epoch != observed.epoch
         && let Some(record) = hosted.share_epochs()
     {
-        let effects = hosted.seal().epochs_changed(record.clone());
+        let effects = hosted.seal().on_epochs_changed(record.clone());
         hosted.drop_old_roots(&record, &hosted.seal());
         let theft_ms = hosted.members().map(|members| members.theft_ms);
         if observed.theft_ms.is_some_and(|known| Some(known) != theft_ms) {
-            hosted.replica.forget_disks();
+            hosted.replica.forget_peer_positions();
         }
         observed.theft_ms = theft_ms;
-        let lost_its_share = effects.iter().any(|effect| matches!(effect, Effect::DropKeyring));
+        let lost_its_share = effects.iter().any(|effect| matches!(effect, SealEffect::DropKeyring));
         apply_effects(hosted, effects)?;
         observed.epoch = epoch;
         hosted.shares_changed.notify_one();
@@ -134,7 +134,7 @@ fn follow_records(
         }
     }
     if is_other_dealing && let Some(dealings) = hosted.dealings() {
-        let effects = hosted.seal().drop_given_up(&dealings);
+        let effects = hosted.seal().drop_abandoned_shares(&dealings);
         apply_effects(hosted, effects)?;
         observed.counter = counter;
     }
@@ -172,7 +172,7 @@ async fn add_audit_key(hosted: &HostedDomain) {
             let mut message = SecretKey { key: key.expose().to_vec(), number };
             let plaintext = Zeroizing::new(message.encode_to_vec());
             message.key.zeroize();
-            (keyring.seal_record(&id, &plaintext, &mut SystemEntropy), keys_guard)
+            (keyring.encrypt_record(&id, &plaintext, &mut SystemEntropy), keys_guard)
         })
     });
     let Some((encrypted, keys_guard)) = encrypted else { return };

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_replica::log::Room;
+use conclave_replica::log::DiskSpace;
 
 use crate::admin::drain::{is_leader, transfer_leadership};
 use crate::hosted::HostedDomain;
@@ -26,8 +26,8 @@ impl LeaderHealth {
     pub(crate) fn check(&mut self, node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
         let is_unhealthy = !hosted.is_open()
             || node.gate.closed_reason().is_some()
-            || hosted.replica.status().log_room != Room::Enough;
-        hosted.replica.set_reluctant(is_unhealthy);
+            || hosted.replica.status().disk_space != DiskSpace::Enough;
+        hosted.replica.set_yield_leadership(is_unhealthy);
 
         if !is_unhealthy || !is_leader(hosted) {
             self.unhealthy_since = None;

@@ -20,7 +20,7 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
-use conclave_seal::keyring::resealing::{NothingOlder, Older, Page, Walk};
+use conclave_seal::keyring::reencryption::{NoStaleRecords, RecordScan, ScanPage, StaleRecord};
 use conclave_seal::keyring::rotation::{DomainKeyEpochs, DomainKeyError};
 use conclave_store::View;
 use conclave_transport::shutdown_requested;
@@ -74,10 +74,10 @@ async fn run(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
 
 enum ReencryptionPhase {
     Idle,
-    Counting(Walk),
-    Reencrypting(Walk),
+    Counting(RecordScan),
+    Reencrypting(RecordScan),
     /// No stale record is left. The older keys are retired after their waiting period.
-    Retiring(NothingOlder),
+    Retiring(NoStaleRecords),
 }
 
 enum Pause {
@@ -120,15 +120,15 @@ async fn step(
         }
         ReencryptionPhase::Counting(scan) => {
             let page = read_page(hosted, scan)?;
-            scan.pass(&page);
-            if scan.is_over() {
-                hosted.reencryption.set(scan.newest(), scan.older());
+            scan.advance(&page);
+            if scan.is_finished() {
+                hosted.reencryption.set(scan.newest(), scan.stale());
                 info!(
-                    left = scan.older(),
-                    of = scan.seen(),
+                    left = scan.stale(),
+                    of = scan.scanned(),
                     "counted records under older domain keys"
                 );
-                *phase = match scan.nothing_older() {
+                *phase = match scan.no_stale_records() {
                     Some(proof) => ReencryptionPhase::Retiring(proof),
                     None => ReencryptionPhase::Reencrypting(start_scan(hosted)?),
                 };
@@ -137,12 +137,12 @@ async fn step(
         }
         ReencryptionPhase::Reencrypting(scan) => {
             let page = read_page(hosted, scan)?;
-            if !page.older.is_empty() {
-                reencrypt_records(hosted, &page.older).await?;
-                hosted.reencryption.subtract(page.older.len());
+            if !page.stale.is_empty() {
+                reencrypt_records(hosted, &page.stale).await?;
+                hosted.reencryption.subtract(page.stale.len());
             }
-            scan.pass(&page);
-            if scan.is_over() {
+            scan.advance(&page);
+            if scan.is_finished() {
                 *phase = ReencryptionPhase::counting(hosted)?;
             }
             Ok(Pause::Proportional)
@@ -160,29 +160,30 @@ impl ReencryptionPhase {
         match self {
             Self::Idle => None,
             Self::Counting(scan) | Self::Reencrypting(scan) => Some(scan.newest()),
-            Self::Retiring(proof) => Some(proof.than()),
+            Self::Retiring(proof) => Some(proof.epoch_min()),
         }
     }
 }
 
-fn start_scan(hosted: &HostedDomain) -> Result<Walk, RequestError> {
-    let scan = Walk::new(&hosted.replica.view()).map_err(reencryption_failed)?;
+fn start_scan(hosted: &HostedDomain) -> Result<RecordScan, RequestError> {
+    let scan = RecordScan::new(&hosted.replica.view()).map_err(reencryption_failed)?;
     scan.ok_or_else(|| unavailable("no domain keys here"))
 }
 
 /// Reads the next page, and releases the view before any cryptography.
-fn read_page(hosted: &HostedDomain, scan: &Walk) -> Result<Page, RequestError> {
-    scan.look(&hosted.replica.view()).map_err(reencryption_failed)
+fn read_page(hosted: &HostedDomain, scan: &RecordScan) -> Result<ScanPage, RequestError> {
+    scan.read_page(&hosted.replica.view()).map_err(reencryption_failed)
 }
 
 /// Re-encrypts records in a single txn. A concurrent change of any record aborts the whole txn.
 async fn reencrypt_records(
     hosted: &Arc<HostedDomain>,
-    older: &[Older],
+    older: &[StaleRecord],
 ) -> Result<(), RequestError> {
     let encrypted = hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed"))?;
-        let writes = keyring.seal_again(older, &mut SystemEntropy).map_err(reencryption_failed)?;
+        let writes =
+            keyring.reencrypt_records(older, &mut SystemEntropy).map_err(reencryption_failed)?;
         Ok::<_, RequestError>((writes, keyring.domain_keys_guard(), keyring.domain_key_epoch()))
     })?;
     let (writes, keys_guard, epoch) = encrypted;
@@ -198,7 +199,7 @@ async fn reencrypt_records(
 
 async fn retire_older_keys(
     hosted: &Arc<HostedDomain>,
-    proof: NothingOlder,
+    proof: NoStaleRecords,
     epochs: &DomainKeyEpochs,
 ) -> Result<Pause, RequestError> {
     let Some(now_ms) = hosted.replica.now_ms() else { return Ok(Pause::Idle) };

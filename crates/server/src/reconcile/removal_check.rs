@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use conclave_proto::peer::{HelloRequest, NodeStatusRequest};
+use conclave_proto::peer::{GetNodeInfoRequest, NodeStatusRequest};
 use conclave_seal::{RaftId, SealState, approval};
 use conclave_transport::call;
 use tracing::warn;
@@ -51,13 +51,13 @@ async fn find_removal_reason(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Op
         };
         let response = call(
             STATUS_TIMEOUT,
-            client.node_status(NodeStatusRequest { asker: hosted.raft_id().0 }),
+            client.node_status(NodeStatusRequest { requester: hosted.raft_id().0 }),
         )
         .await;
         let Err(error) = response else { continue };
         refusing += usize::from(RequestError::from(error).kind == ErrorKind::PermissionDenied);
-        if let Ok(info) = call(STATUS_TIMEOUT, client.hello(HelloRequest {})).await
-            && approval::recovered(&info.recovery, hosted.domain_id(), &operators)
+        if let Ok(info) = call(STATUS_TIMEOUT, client.get_node_info(GetNodeInfoRequest {})).await
+            && approval::recovered_raft_id(&info.recovery, hosted.domain_id(), &operators)
                 > hosted.raft_id()
         {
             return Some(LEFT_BEHIND);

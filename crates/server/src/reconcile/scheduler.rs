@@ -48,7 +48,7 @@ async fn run(node: Weak<Node>, hosted: Weak<HostedDomain>, mut stop: watch::Rece
 async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
     let mut after = None;
     while hosted.is_open()
-        && let Some(passed_ms) = hosted.replica.passed_ms()
+        && let Some(passed_ms) = hosted.replica.majority_time_ms()
         && let Some(due) = first_due(hosted, after, passed_ms)
     {
         // A failed action waits for the next poll, and does not block later actions.
@@ -64,7 +64,8 @@ async fn run_due_actions(node: &Node, hosted: &HostedDomain) {
 }
 
 fn first_due(hosted: &HostedDomain, after: Option<RecordId>, passed_ms: u64) -> Option<RecordId> {
-    let first = hosted.replica.view().list(Kind::Due, after.as_ref(), 1).into_iter().next()?;
+    let first =
+        hosted.replica.view().list(Kind::ScheduledAction, after.as_ref(), 1).into_iter().next()?;
     first.due_at().filter(|at| at.0 <= passed_ms).map(|_| first)
 }
 

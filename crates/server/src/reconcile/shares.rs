@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
 use conclave_seal::members::recipients;
-use conclave_seal::{Ground, RaftId, ShareEpoch, dealing};
+use conclave_seal::{DealingInputs, RaftId, ShareEpoch, dealing};
 use conclave_transport::{call, shutdown_requested};
 use futures::future::join_all;
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ async fn reconcile_shares(
             () = shutdown_requested(&mut stop) => return,
         }
         let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
-        if !hosted.seal().wanted().is_empty() {
+        if !hosted.seal().dealings_to_collect().is_empty() {
             request_shares(&node, &hosted).await;
         }
         if !hosted.is_open() {
@@ -104,7 +104,7 @@ async fn reconcile_hsm(
         let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
         unwrap_own_share(&hosted).await;
         rewrap_own_share(&node, &hosted).await;
-        let kept = hosted.seal().kept();
+        let kept = hosted.seal().stored_epochs();
         let kept = (kept, hosted.seal().newest_epoch());
         if cleaned_up.as_ref() != Some(&kept) && destroy_unused_hsm_keys(&hosted).await {
             cleaned_up = Some(kept);
@@ -116,10 +116,12 @@ async fn reconcile_hsm(
 /// records.
 async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let (inputs, guards) = dealing_inputs(hosted)?;
-    for number in inputs.epochs.each().map(|epoch| epoch.number) {
-        let Some(kind) = hosted.seal().sealed_with(number) else { continue };
+    for number in inputs.epochs.active().map(|epoch| epoch.number) {
+        let Some(kind) = hosted.seal().seal_kind(number) else { continue };
         let me = hosted.raft_id();
-        let Some(write) = dealing::acknowledged(&inputs.epochs, number, me, kind) else { continue };
+        let Some(write) = dealing::acknowledge_share(&inputs.epochs, number, me, kind) else {
+            continue;
+        };
         let event = SystemEvent {
             action: "AcknowledgeShare",
             resources: vec![hosted.name.clone()],
@@ -136,14 +138,14 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
         return Ok(());
     };
-    if hosted.seal().kept_share(pending.number).is_some_and(|stored| stored.after_theft) {
+    if hosted.seal().stored_share(pending.number).is_some_and(|stored| stored.after_theft) {
         return Ok(());
     }
-    let (Ground { operator, .. }, _) = dealing_inputs(hosted)?;
-    let plan = hosted.with_keyring(|keyring| keyring?.plan(pending, operator));
+    let (DealingInputs { operator, .. }, _) = dealing_inputs(hosted)?;
+    let plan = hosted.with_keyring(|keyring| keyring?.sign_plan(pending, operator));
     let Some(plan) = plan else { return Ok(()) };
     let pending = &plan.dealing;
-    let missing: Vec<RaftId> = pending.missing().collect();
+    let missing: Vec<RaftId> = pending.unacknowledged().collect();
     let members = hosted.members().unwrap_or_default().members;
     let waiting = members.iter().filter(|member| missing.contains(&RaftId(member.raft_id)));
     let sent = waiting.map(async |member| {
@@ -168,14 +170,14 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
 
 /// Completes the pending dealing after the last acknowledgement.
 async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
-    let is_due = |epoch: &ShareEpoch| epoch.missing().next().is_none();
+    let is_due = |epoch: &ShareEpoch| epoch.unacknowledged().next().is_none();
     let pending = hosted.share_epochs().and_then(|epochs| epochs.pending);
     if !pending.as_ref().is_some_and(is_due) {
         return Ok(());
     }
     let (inputs, guards) = dealing_inputs(hosted)?;
     let number = inputs.epochs.newest().number;
-    let Some(writes) = dealing::completed(inputs) else { return Ok(()) };
+    let Some(writes) = dealing::complete_pending(inputs) else { return Ok(()) };
     let event = SystemEvent {
         action: "CompleteShareEpoch",
         resources: vec![hosted.name.clone()],

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use conclave_crypto::{Key, SystemEntropy};
-use conclave_pki::{Kind, TlsMaterial};
+use conclave_pki::{IdentityKind, TlsMaterial};
 use conclave_proto::seal::{Recovered, RecoveredDiskKey};
 use conclave_replica::PeerNode;
-use conclave_replica::recovery::{self, Holding};
-use conclave_seal::pool::{OperatorSharePool, Progress};
+use conclave_replica::recovery::{self, SourceContents};
+use conclave_seal::pool::{OperatorSharePool, PoolProgress};
 use conclave_seal::stored::encrypt_disk_keys;
 use conclave_seal::{DomainId, EpochNumber, OperatorKey};
 use zeroize::Zeroizing;
@@ -18,7 +18,7 @@ use crate::data_dir::DataDir;
 use crate::data_dir::domain::recovery_context;
 use crate::data_dir::files::FORMAT;
 use crate::recovery::error::RecoverError;
-use crate::recovery::source::{From, LockedSource, Statement, operator_record};
+use crate::recovery::source::{LockedSource, RecoveryInput, SourceSummary, operator_record};
 
 /// The result of [`begin`].
 #[derive(Clone, Debug)]
@@ -38,14 +38,14 @@ pub struct RecoveredDataDir {
 /// # Errors
 /// After an error, no data directory was created, and the recovery can be repeated.
 pub async fn begin(
-    from: &From,
-    summary: &Statement,
+    from: &RecoveryInput,
+    summary: &SourceSummary,
     config: &Path,
     operator_shares: &[Zeroizing<String>],
 ) -> Result<RecoveredDataDir, RecoverError> {
     let config = Config::load(config)?;
     let now = SystemTime::now();
-    let material = TlsMaterial::load(&config.tls, &[Kind::Node], now)?;
+    let material = TlsMaterial::load(&config.tls, &[IdentityKind::Node], now)?;
     let name = material.identity().name().to_owned();
     let cluster = material.identity().cluster().to_string();
     if !conclave_audit::Origin::new(&cluster, &summary.domain)
@@ -71,7 +71,7 @@ pub async fn begin(
         let (mut genuine, mut is_authentic) = (Vec::new(), false);
         for (epoch, root) in roots {
             if let Some(disk_keys) = source.disk_keys(&operator, (epoch, &root))? {
-                is_authentic = is_authentic || contents.is_under(&disk_keys);
+                is_authentic = is_authentic || contents.is_authentic(&disk_keys);
                 genuine.push((epoch, root));
             }
         }
@@ -90,7 +90,7 @@ pub async fn begin(
     let mut recovered = Recovered {
         format: FORMAT,
         node: name.clone(),
-        made_ms: u64::try_from(made_ms).unwrap_or(u64::MAX),
+        created_ms: u64::try_from(made_ms).unwrap_or(u64::MAX),
         source_raft_id: summary.raft_id,
         last_index: summary.last_index,
         last_term: summary.last_term,
@@ -112,13 +112,13 @@ pub async fn begin(
 
 /// Combines the operator shares, and decrypts the root keys with the operator key.
 fn decrypt_roots(
-    contents: &Holding,
+    contents: &SourceContents,
     shares: &[Zeroizing<String>],
 ) -> Result<(OperatorKey, Vec<(EpochNumber, Key)>), RecoverError> {
     let (domain, record) = (DomainId(contents.domain_id), operator_record(contents)?);
     let mut pool = OperatorSharePool::default();
     for share in shares {
-        if let Progress::Complete(operator) = pool.add(share, domain, &record, 0)? {
+        if let PoolProgress::Complete(operator) = pool.add(share, domain, &record, 0)? {
             let roots = operator.unwrap_roots(domain, &record);
             return if roots.is_empty() {
                 Err(RecoverError::NoRoot)

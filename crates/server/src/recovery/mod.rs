@@ -12,4 +12,4 @@ mod source;
 pub use begin::{RecoveredDataDir, begin};
 pub use conclave_replica::recovery::RecoveryError;
 pub use error::RecoverError;
-pub use source::{From, Statement, audit_beside, inspect};
+pub use source::{RecoveryInput, SourceSummary, default_audit_dir, inspect};

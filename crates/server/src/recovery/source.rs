@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use conclave_audit::VerifierKey;
 use conclave_proto::record::{Domain, Members, PublicKeys};
-use conclave_replica::recovery::{self, Holding, Source};
+use conclave_replica::recovery::{self, Source, SourceContents};
 use conclave_seal::{OperatorKeyRecord, ShareEpochs};
 use conclave_store::{Kind, RecordId};
 use prost::Message;
@@ -16,8 +16,7 @@ use crate::recovery::error::RecoverError;
 
 /// The source of a recovery.
 #[derive(Clone, Debug)]
-//> From RecoveryInput
-pub enum From {
+pub enum RecoveryInput {
     /// The data directory of a stopped node.
     DataDir(PathBuf),
     /// A snapshot with its audit history.
@@ -31,8 +30,7 @@ pub enum From {
 
 /// The contents of a source, shown to operators before a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-//> Statement SourceSummary
-pub struct Statement {
+pub struct SourceSummary {
     /// The domain's id.
     pub domain_id: [u8; 16],
     /// The name of the domain. Empty before init.
@@ -69,10 +67,9 @@ pub struct Statement {
     pub operator_shares: u8,
 }
 
-impl Statement {
+impl SourceSummary {
     /// The number of recovered log entries beyond the stored commit index.
-    //> uncertain uncertain_entries
-    pub fn uncertain(&self) -> u64 {
+    pub fn uncertain_entries(&self) -> u64 {
         self.last_index.saturating_sub(self.committed_index)
     }
 }
@@ -81,7 +78,7 @@ impl Statement {
 ///
 /// # Errors
 /// If the source is in use, unreadable or incomplete.
-pub async fn inspect(from: &From) -> Result<Statement, RecoverError> {
+pub async fn inspect(from: &RecoveryInput) -> Result<SourceSummary, RecoverError> {
     let locked = LockedSource::open(from)?;
     let contents = recovery::read(&locked.source).await?;
     locked.summarize(&contents)
@@ -97,23 +94,26 @@ pub(super) struct LockedSource {
 }
 
 impl LockedSource {
-    pub(super) fn open(from: &From) -> Result<Self, RecoverError> {
+    pub(super) fn open(from: &RecoveryInput) -> Result<Self, RecoverError> {
         match from {
-            From::DataDir(path) => {
+            RecoveryInput::DataDir(path) => {
                 let (lock, domain) = open_read_only(path)?;
                 let domain = domain.ok_or_else(|| RecoverError::NoDomain(path.clone()))?;
                 let (domain_id, raft_id) = (domain.domain_id, domain.raft_id);
                 let source = Source::Disk { dir: domain.path.clone(), domain_id, raft_id };
                 Ok(Self { source, raft_id, dir: Some(domain), _lock: lock })
             }
-            From::Snapshot { file, audit } => {
+            RecoveryInput::Snapshot { file, audit } => {
                 let source = Source::Snapshot { file: file.clone(), audit: audit.clone() };
                 Ok(Self { source, raft_id: 0, dir: None, _lock: None })
             }
         }
     }
 
-    pub(super) fn summarize(&self, contents: &Holding) -> Result<Statement, RecoverError> {
+    pub(super) fn summarize(
+        &self,
+        contents: &SourceContents,
+    ) -> Result<SourceSummary, RecoverError> {
         let record = |kind, label| public_record(contents, kind, label);
         let unreadable = RecoverError::NotInitialized;
         let domain = Domain::decode(record(Kind::Domain, "the domain record")?)
@@ -127,7 +127,7 @@ impl LockedSource {
             .map_err(|_| unreadable("a readable audit key"))?;
         let key: VerifierKey =
             keys.audit_verifier.parse().map_err(|_| unreadable("a readable audit key"))?;
-        Ok(Statement {
+        Ok(SourceSummary {
             origin: key.name().to_owned(),
             domain_id: contents.domain_id,
             domain: domain.name,
@@ -150,7 +150,7 @@ impl LockedSource {
 }
 
 fn public_record<'a>(
-    contents: &'a Holding,
+    contents: &'a SourceContents,
     kind: Kind,
     label: &'static str,
 ) -> Result<&'a [u8], RecoverError> {
@@ -158,15 +158,16 @@ fn public_record<'a>(
     blob.map(AsRef::as_ref).ok_or(RecoverError::NotInitialized(label))
 }
 
-pub(super) fn operator_record(contents: &Holding) -> Result<OperatorKeyRecord, RecoverError> {
+pub(super) fn operator_record(
+    contents: &SourceContents,
+) -> Result<OperatorKeyRecord, RecoverError> {
     let record = public_record(contents, Kind::OperatorKey, "the operator key")?;
     OperatorKeyRecord::parse(record)
         .map_err(|_| RecoverError::NotInitialized("a readable operator key"))
 }
 
 /// The default directory of the audit segments for a snapshot inside a data directory.
-//> audit_beside default_audit_dir
-pub fn audit_beside(snapshot: &Path) -> PathBuf {
+pub fn default_audit_dir(snapshot: &Path) -> PathBuf {
     let domain = snapshot.parent().and_then(Path::parent).unwrap_or(Path::new("."));
     domain.join("audit")
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::Router;
-use conclave_pki::{Kind, domain};
+use conclave_pki::{IdentityKind, domain};
 use conclave_proto::v1::audit_server::AuditServer;
 use conclave_proto::v1::cluster_server::ClusterServer;
 use conclave_transport::App;
@@ -80,7 +80,7 @@ fn client_interceptor(
         let Some(node) = node.upgrade() else { return Ok(request) };
         let connection = connection_of(&request)?;
         // Nodes are not principals, and may only read the status here.
-        if connection.identity.kind() == Kind::Client {
+        if connection.identity.kind() == IdentityKind::Client {
             if connection.close_if_delayed(request.metadata()) {
                 let message = "this request was under way for too long; nothing was done, retry";
                 return Err(unavailable(message).into());

@@ -8,13 +8,13 @@ use std::sync::Arc;
 
 use conclave_audit::{Checkpoint, Head, Origin};
 use conclave_kms::{ReadAudit, Request as KmsRequest};
-use conclave_proto::audit::{Entry, Outcome, Step};
+use conclave_proto::audit::{ChainEntry, Entry, Outcome};
 use conclave_proto::record::PublicKeys;
 use conclave_proto::v1::audit_server::Audit;
 use conclave_proto::v1::export_audit_response::Item;
 use conclave_proto::v1::{
     AuditHeadRequest, AuditHeadResponse, ExportAuditRequest, ExportAuditResponse, ExportHeader,
-    ExportedStep, ListAuditRequest, ListAuditResponse,
+    ExportedEntry, ListAuditRequest, ListAuditResponse,
 };
 use conclave_store::Kind;
 use tokio::sync::mpsc;
@@ -171,7 +171,7 @@ async fn stream_export(
     while next < head.size {
         let end = head.size.min(next + PAGE_ENTRIES);
         for chain_entry in read_chain_entries(hosted, next, end).await? {
-            if !send_item(send, Item::Step(export_entry(hosted, &chain_entry)?)).await {
+            if !send_item(send, Item::Entry(export_entry(hosted, &chain_entry)?)).await {
                 return Ok(());
             }
         }
@@ -190,34 +190,34 @@ async fn send_item(send: &mpsc::Sender<Result<ExportAuditResponse, Status>>, ite
     send.send(Ok(ExportAuditResponse { item: Some(item) })).await.is_ok()
 }
 
-fn export_entry(hosted: &HostedDomain, chain_entry: &Step) -> Result<ExportedStep, Status> {
+fn export_entry(hosted: &HostedDomain, chain_entry: &ChainEntry) -> Result<ExportedEntry, Status> {
     let encrypted = chain_entry
         .entry
         .as_ref()
         .ok_or_else(|| audit_read_failed("a chain entry has no audit entry"))?;
     let decrypted = decrypt_entry(hosted, encrypted)?;
-    Ok(ExportedStep {
+    Ok(ExportedEntry {
         index: chain_entry.index,
         time_ms: chain_entry.time_ms,
-        writer: chain_entry.writer,
+        session: chain_entry.session,
         sequence: chain_entry.sequence,
         log_index: chain_entry.log_index,
         position: chain_entry.position,
         key: encrypted.key,
         salt: decrypted.salt.to_vec(),
         entry: conclave_audit::encode_entry(&decrypted.entry),
-        sealed_sha256: conclave_crypto::sha256(&[&encrypted.sealed]).to_vec(),
+        ciphertext_sha256: conclave_crypto::sha256(&[&encrypted.ciphertext]).to_vec(),
         hash: chain_entry.hash.clone(),
     })
 }
 
 fn decrypt_entry(
     hosted: &HostedDomain,
-    encrypted: &conclave_proto::audit::SealedEntry,
-) -> Result<conclave_seal::keyring::OpenedEntry, RequestError> {
+    encrypted: &conclave_proto::audit::EncryptedEntry,
+) -> Result<conclave_seal::keyring::DecryptedEntry, RequestError> {
     hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        keyring.open_entry(encrypted).map_err(audit_read_failed)
+        keyring.decrypt_entry(encrypted).map_err(audit_read_failed)
     })
 }
 

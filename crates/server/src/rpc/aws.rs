@@ -13,7 +13,7 @@ use axum::extract::{Request as HttpRequest, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response as HttpResponse};
 use axum::routing::post;
-use conclave_kms::fields::RequestId;
+use conclave_kms::params::RequestId;
 use conclave_transport::Connection;
 use http_body_util::BodyExt;
 use serde::Serialize;

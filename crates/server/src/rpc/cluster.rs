@@ -102,7 +102,7 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<GetStartKeysResponse>, Status> {
         client_caller(&request)?;
         let start_keys = self.0.start_keys();
-        if start_keys.is_of_token {
+        if start_keys.is_from_join_token {
             return Err(precondition(
                 "this node is waiting to join with a join token; to use a start code instead, take `join_token` out of its configuration and start it again",
             ).into());

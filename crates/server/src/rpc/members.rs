@@ -10,13 +10,13 @@ use conclave_crypto::SystemEntropy;
 use conclave_proto::peer::members_server::Members;
 use conclave_proto::peer::{
     AdmitRequest, AdmitResponse, DescribeRequest, DescribeResponse, DrainRequest, DrainResponse,
-    FoundRequest, FoundResponse, HandOverRequest, HandOverResponse, HelloRequest, HelloResponse,
-    JoinRequest, JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse,
-    ReleaseShareRequest, ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse,
-    StoreShareRequest, StoreShareResponse,
+    GetNodeInfoRequest, GetNodeInfoResponse, InitializeRequest, InitializeResponse, JoinRequest,
+    JoinResponse, NodeDescription, NodeStatusRequest, NodeStatusResponse, ReleaseShareRequest,
+    ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse, StoreShareRequest,
+    StoreShareResponse, TransferLeadershipRequest, TransferLeadershipResponse,
 };
-use conclave_replica::{Identity, PeerCaller};
-use conclave_seal::delivery::open_request;
+use conclave_replica::{DomainIdentity, PeerCaller};
+use conclave_seal::delivery::decrypt_store_request;
 use conclave_seal::start_code::{Method, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
@@ -53,7 +53,7 @@ impl MembersApi {
     ) -> Result<(Arc<Node>, Arc<HostedDomain>, String), Status> {
         let node = self.node()?;
         let hosted = node.require_hosted()?;
-        Identity::new(node.cluster.as_ref(), hosted.domain_id().0)
+        DomainIdentity::new(node.cluster.as_ref(), hosted.domain_id().0)
             .check(hosted.raft_id().0, request.metadata())?;
         // Check the proof again, because the message may arrive long after the headers.
         request.extensions().get::<PeerCaller>().map_or(Ok(()), PeerCaller::check)?;
@@ -68,11 +68,14 @@ impl MembersApi {
 
 #[tonic::async_trait]
 impl Members for MembersApi {
-    async fn hello(&self, _: Request<HelloRequest>) -> Result<Response<HelloResponse>, Status> {
+    async fn get_node_info(
+        &self,
+        _: Request<GetNodeInfoRequest>,
+    ) -> Result<Response<GetNodeInfoResponse>, Status> {
         let node = self.node()?;
         let members = node.hosted().and_then(|hosted| hosted.members());
         let start_keys = node.start_keys();
-        Ok(Response::new(HelloResponse {
+        Ok(Response::new(GetNodeInfoResponse {
             start_key: start_keys.key.public().as_bytes().to_vec(),
             enrolment_key: node.enrolment.public().as_bytes().to_vec(),
             encrypted_salt: start_keys.encrypted_salt.clone(),
@@ -104,7 +107,7 @@ impl Members for MembersApi {
             enrolment_key: node.enrolment.public().as_bytes().to_vec(),
             domain_id: hosted.as_ref().map(|h| h.domain_id().0.to_vec()).unwrap_or_default(),
             raft_id: hosted.as_ref().map(|h| h.raft_id().0).unwrap_or_default(),
-            founded: hosted.is_some_and(|h| h.is_initialized()),
+            initialized: hosted.is_some_and(|h| h.is_initialized()),
             feature_level: conclave_store::FEATURE_LEVEL,
             seal: node.seal_kind().as_str().to_owned(),
             admission_key: node.admission_key.public().as_bytes().to_vec(),
@@ -113,17 +116,17 @@ impl Members for MembersApi {
         Ok(Response::new(DescribeResponse { encrypted }))
     }
 
-    async fn found(
+    async fn initialize(
         &self,
-        request: Request<FoundRequest>,
-    ) -> Result<Response<FoundResponse>, Status> {
+        request: Request<InitializeRequest>,
+    ) -> Result<Response<InitializeResponse>, Status> {
         let node = self.node()?;
         let request = request.into_inner();
         // Use a task, so a disconnect of the caller leaves no half-created directory.
         task_result(
             tokio::spawn(async move { enter_as_initial_member(&node, &request).await }).await,
         )?;
-        Ok(Response::new(FoundResponse {}))
+        Ok(Response::new(InitializeResponse {}))
     }
 
     async fn admit(
@@ -155,7 +158,7 @@ impl Members for MembersApi {
         let (node, hosted, _) = self.check_target_and_caller(&request)?;
         let start_keys = node.start_keys();
         let open = |own_key| {
-            open_request(request.get_ref(), own_key, hosted.domain_id(), hosted.raft_id())
+            decrypt_store_request(request.get_ref(), own_key, hosted.domain_id(), hosted.raft_id())
         };
         // After a theft, shares are encrypted to the start keys of known processes.
         let (after_theft, opened) = match open(&node.enrolment) {
@@ -208,7 +211,7 @@ impl Members for MembersApi {
         request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
         let (node, hosted, caller) = self.check_target_and_caller(&request)?;
-        let asker = request.get_ref().asker;
+        let asker = request.get_ref().requester;
         let mut members = hosted.members().unwrap_or_default().members.into_iter();
         if members.any(|member| member.name == caller && member.raft_id > asker) {
             return Err(Status::permission_denied(format!(
@@ -218,17 +221,17 @@ impl Members for MembersApi {
         Ok(Response::new(local_status(&node, &hosted)))
     }
 
-    async fn hand_over(
+    async fn transfer_leadership(
         &self,
-        request: Request<HandOverRequest>,
-    ) -> Result<Response<HandOverResponse>, Status> {
+        request: Request<TransferLeadershipRequest>,
+    ) -> Result<Response<TransferLeadershipResponse>, Status> {
         let (_, hosted, _) = self.check_target_and_caller(&request)?;
         hosted
             .replica
             .transfer_leader(request.get_ref().to)
             .await
             .map_err(|error| unavailable(error.to_string()))?;
-        Ok(Response::new(HandOverResponse {}))
+        Ok(Response::new(TransferLeadershipResponse {}))
     }
 
     async fn drain(

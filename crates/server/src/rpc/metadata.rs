@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use conclave_kms::fields::RequestId;
-use conclave_pki::Kind;
+use conclave_kms::params::RequestId;
+use conclave_pki::IdentityKind;
 use conclave_store::Revision;
 use conclave_transport::Connection;
 use tonic::Request;
@@ -64,8 +64,8 @@ pub(crate) fn connection_of<T>(request: &Request<T>) -> Result<Connection, Reque
 /// must not act as a principal of the same name.
 pub(crate) fn require_client(connection: Connection) -> Result<Connection, RequestError> {
     match connection.identity.kind() {
-        Kind::Client => Ok(connection),
-        Kind::Node => Err(permission_denied("a node's certificate is not a client's")),
+        IdentityKind::Client => Ok(connection),
+        IdentityKind::Node => Err(permission_denied("a node's certificate is not a client's")),
     }
 }
 

@@ -28,9 +28,9 @@ use crate::rpc::members::MembersApi;
 /// requires the approvals of k operators, and `ReleaseShare` requires a signature by the caller's
 /// share. The other methods return public facts.
 const WITHOUT_PROOF: [&str; 8] = [
-    "/conclave.peer.v1.Members/Hello",
+    "/conclave.peer.v1.Members/GetNodeInfo",
     "/conclave.peer.v1.Members/Describe",
-    "/conclave.peer.v1.Members/Found",
+    "/conclave.peer.v1.Members/Initialize",
     "/conclave.peer.v1.Members/Admit",
     "/conclave.peer.v1.Members/Join",
     "/conclave.peer.v1.Members/ShareChallenge",

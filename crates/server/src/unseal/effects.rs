@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use conclave_seal::Effect;
+use conclave_seal::SealEffect;
 use tracing::error;
 
 use crate::data_dir::error::DataDirError;
@@ -15,20 +15,20 @@ use crate::hosted::HostedDomain;
 /// If a disk write fails. The caller must then not acknowledge the share.
 pub(crate) fn apply_effects(
     hosted: &Arc<HostedDomain>,
-    effects: Vec<Effect>,
+    effects: Vec<SealEffect>,
 ) -> Result<(), DataDirError> {
     for effect in effects {
         match effect {
-            Effect::PersistShare { epoch, bytes } => hosted.dir.put_share(epoch.0, &bytes)?,
-            Effect::DeleteShare { epoch } => {
+            SealEffect::PersistShare { epoch, bytes } => hosted.dir.put_share(epoch.0, &bytes)?,
+            SealEffect::DeleteShare { epoch } => {
                 // The root key of an older dealing stays until this node has the next root key.
                 if hosted.share_epochs().is_some_and(|epochs| epoch > epochs.newest().number) {
                     hosted.credentials.remove(epoch);
                 }
                 hosted.dir.delete_share(epoch.0)?;
             }
-            Effect::DropKeyring => hosted.drop_keyring(),
-            Effect::Opened { epoch, root } => {
+            SealEffect::DropKeyring => hosted.drop_keyring(),
+            SealEffect::Opened { epoch, root } => {
                 // Use a task, because the caller may hold the lock on the seal.
                 let hosted = Arc::clone(hosted);
                 tokio::spawn(async move { hosted.install_root(epoch, root) });
@@ -41,7 +41,7 @@ pub(crate) fn apply_effects(
 /// Like [`apply_effects`], but logs a disk error and returns a generic error for the caller.
 pub(crate) fn apply_effects_for_request(
     hosted: &Arc<HostedDomain>,
-    effects: Vec<Effect>,
+    effects: Vec<SealEffect>,
 ) -> Result<(), RequestError> {
     apply_effects(hosted, effects).map_err(|error| {
         error!(%error, "cannot save this node's key share: check the disk");

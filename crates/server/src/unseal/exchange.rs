@@ -12,7 +12,7 @@ use conclave_proto::peer::{
     ReleaseShareRequest, ReleaseShareResponse, ShareChallengeRequest, ShareChallengeResponse,
 };
 use conclave_replica::PeerNode;
-use conclave_seal::exchange::{Parties, Refusal, ask};
+use conclave_seal::exchange::{Participants, ReleaseError, request_share};
 use conclave_seal::{RaftId, SealState, ShareEpoch};
 use conclave_transport::call;
 use futures::stream::{FuturesUnordered, StreamExt};
@@ -43,22 +43,24 @@ pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>)
     if let Err(error) = apply_effects(hosted, effects) {
         tracing::error!(%error, "cannot save this node's key share: check the disk");
     }
-    let wanted: Vec<ShareEpoch> = hosted.seal().wanted().into_iter().cloned().collect();
+    let wanted: Vec<ShareEpoch> =
+        hosted.seal().dealings_to_collect().into_iter().cloned().collect();
     let mut missing = Vec::new();
     for epoch in wanted {
         let others = epoch.holders.iter().filter(|holder| holder.raft_id != hosted.raft_id());
         let mut others = others.filter_map(|it| Some((it.raft_id, nodes.get(&it.raft_id.0)?)));
         let (epoch, mut pending) = (&epoch, FuturesUnordered::new());
-        while hosted.seal().wanted().iter().any(|wanted| wanted.number == epoch.number) {
+        while hosted.seal().dealings_to_collect().iter().any(|wanted| wanted.number == epoch.number)
+        {
             if let Some((releaser, PeerNode { name, peer })) = others.next() {
                 pending.push(async move {
-                    (releaser, name, request_share(node, hosted, epoch, releaser, name, peer).await)
+                    (releaser, name, fetch_share(node, hosted, epoch, releaser, name, peer).await)
                 });
             }
             let Ok(response) = timeout(NEXT_HOLDER_AFTER, pending.next()).await else { continue };
             let Some((releaser, name, share)) = response else { break };
             let effects =
-                share.map(|share| hosted.seal().share_received(releaser, epoch.number, share));
+                share.map(|share| hosted.seal().on_share_received(releaser, epoch.number, share));
             match effects {
                 Ok(Ok(effects)) => {
                     if let Err(error) = apply_effects(hosted, effects) {
@@ -70,7 +72,7 @@ pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>)
             }
         }
     }
-    let waits = hosted.seal().waits_for();
+    let waits = hosted.seal().wait_reason();
     // If the node was sealed meanwhile, keep the reason for the sealing in the status.
     let is_opening = hosted.seal().state() == SealState::ShareReady;
     if is_opening && !waits.is_empty() {
@@ -83,7 +85,7 @@ pub(crate) async fn request_shares(node: &Arc<Node>, hosted: &Arc<HostedDomain>)
     }
 }
 
-async fn request_share(
+async fn fetch_share(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
     epoch: &ShareEpoch,
@@ -98,21 +100,23 @@ async fn request_share(
         RequiredProof::None,
     )?;
     let requester = hosted.raft_id();
-    let challenge =
-        call(RELEASE_TIMEOUT, client.share_challenge(ShareChallengeRequest { asker: requester.0 }))
-            .await?;
+    let challenge = call(
+        RELEASE_TIMEOUT,
+        client.share_challenge(ShareChallengeRequest { requester: requester.0 }),
+    )
+    .await?;
     let nonce = challenge
         .nonce
         .as_slice()
         .try_into()
         .map_err(|_| unavailable("the challenge is malformed"))?;
-    let parties = Parties { asker: requester, giver: releaser };
+    let parties = Participants { requester, releaser };
     let (pending, request) = {
         let seal = hosted.seal();
         let own = seal
             .own_share(epoch.number)
             .ok_or_else(|| unavailable("this node is sealed again, or the share epoch changed"))?;
-        ask(own, hosted.domain_id(), epoch.number, parties, nonce, &mut SystemEntropy)
+        request_share(own, hosted.domain_id(), epoch.number, parties, nonce, &mut SystemEntropy)
     };
     let response = call(RELEASE_TIMEOUT, client.release_share(request)).await?;
     pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
@@ -124,7 +128,7 @@ pub(crate) fn issue_challenge(
     caller: &str,
     request: &ShareChallengeRequest,
 ) -> Result<ShareChallengeResponse, RequestError> {
-    let requester = RaftId(request.asker);
+    let requester = RaftId(request.requester);
     check_name(hosted, caller, requester)?;
     let seal = hosted.seal();
     if seal.state() == SealState::Sealed {
@@ -145,14 +149,14 @@ pub(crate) async fn release_own_share(
     caller: &str,
     request: &ReleaseShareRequest,
 ) -> Result<ReleaseShareResponse, RequestError> {
-    let requester = RaftId(request.asker);
+    let requester = RaftId(request.requester);
     check_name(hosted, caller, requester)?;
     let released = {
         let seal = hosted.seal();
         let release = hosted.releaser.check(request, &seal, hosted.replica.own_clock_ms());
         release.and_then(|release| {
-            let own = seal.own_share(release.epoch()).ok_or(Refusal::OwnShare)?;
-            release.answer(own, &mut SystemEntropy)
+            let own = seal.own_share(release.epoch()).ok_or(ReleaseError::OwnShare)?;
+            release.respond(own, &mut SystemEntropy)
         })
     };
     if released.is_err() {

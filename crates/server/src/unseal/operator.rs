@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_crypto::{Secret, SystemEntropy};
-use conclave_kms::{Admin, AdminAction, Caller, Request};
+use conclave_kms::{AdminAction, AdminStep, Caller, Request};
 use conclave_proto::v1::UnsealProgress;
 use conclave_seal::SealState;
 use conclave_seal::node::UnsealError;
@@ -111,7 +111,7 @@ fn enter_shares(
         if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
             return Err(precondition("an operator has sealed this node meanwhile"));
         }
-        let effects = seal.operator_share(share, now_ms).map_err(share_refused)?;
+        let effects = seal.unseal_with_share(share, now_ms).map_err(share_refused)?;
         drop(seal);
         apply_effects_for_request(hosted, effects)?;
     }
@@ -127,7 +127,7 @@ pub(crate) async fn seal_node(
     caller: &Caller,
 ) -> Result<(), RequestError> {
     match hosted.state() {
-        SealState::Sealed if hosted.seal().to_unwrap().is_some() => {
+        SealState::Sealed if hosted.seal().next_share_to_unwrap().is_some() => {
             return Err(precondition(
                 "this node opens when its HSM answers, and cannot tell who is an operator; stop its process to keep it sealed",
             ));
@@ -142,7 +142,7 @@ pub(crate) async fn seal_node(
         }
         SealState::Open => {}
     }
-    let request = Request::from(Admin {
+    let request = Request::from(AdminStep {
         action: AdminAction::SealNode,
         resources: vec![hosted.name.clone()],
         parameters: Vec::new(),

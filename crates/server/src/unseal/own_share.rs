@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
 use conclave_seal::{
-    Dealings, DealtShare, Effect, EpochNumber, Keyring, NodeSeal, OperatorKeyRecord, Plan,
+    DealingState, DealtShare, EpochNumber, Keyring, NodeSeal, OperatorKeyRecord, Plan, SealEffect,
     SealKind, SealState, StoredShare, WrappedShare,
 };
 use tracing::{debug, error, info, warn};
@@ -52,7 +52,7 @@ pub(crate) async fn store_own_share(
     let wrapped = wrap_share(hosted, node.seal_kind(), number, &own.share, &plan.operator).await?;
     let _lock = hosted.changing_disk_key.lock().await;
     let disk_key = hosted.replica.disk_key().ok_or_else(|| precondition("this node is sealed"))?;
-    hosted.replica.write_code().await.map_err(|error| unavailable(error.to_string()))?;
+    hosted.replica.write_mac().await.map_err(|error| unavailable(error.to_string()))?;
     let (me, entropy) = (hosted.raft_id(), &mut SystemEntropy);
     let mut stored = StoredShare::new((wrapped, &own), plan, me, &disk_key, entropy);
     // The dealer may have been removed while the HSM encrypted the share.
@@ -66,14 +66,14 @@ pub(crate) async fn store_own_share(
         }
         let effects = seal.store_share(stored, own);
         let mut effects = effects.map_err(|error| precondition(error.to_string()))?;
-        effects.extend(dealings.iter().flat_map(|dealings| seal.drop_given_up(dealings)));
+        effects.extend(dealings.iter().flat_map(|dealings| seal.drop_abandoned_shares(dealings)));
         Ok(effects)
     })?;
     // Before the acknowledgement: after the commit, only the new root key proves that this node is
     // open.
     hosted.adopt_root(number, root);
     hosted.shares_changed.notify_one();
-    let kept = hosted.seal().sealed_with(number);
+    let kept = hosted.seal().seal_kind(number);
     kept.ok_or_else(|| unavailable("the share epoch has just changed"))
 }
 
@@ -84,7 +84,7 @@ fn check_dealer(
     hosted: &HostedDomain,
     number: EpochNumber,
     dealer: DealerCheck<'_>,
-) -> Result<Option<Dealings>, RequestError> {
+) -> Result<Option<DealingState>, RequestError> {
     let dealings = hosted.dealings();
     let is_possible = match &dealings {
         Some(it) => number == it.last_dealt || it.epochs.get(number).is_some(),
@@ -108,8 +108,10 @@ pub(crate) async fn change_disk_key(hosted: &Arc<HostedDomain>) -> Result<(), Re
     let refused = |error: &dyn std::fmt::Display| unavailable(error.to_string());
     // The share file keeps both keys until the whole disk is under the new key.
     hosted.replica.set_disk_key(key.duplicate()).map_err(|error| refused(&error))?;
-    hosted.replica.write_code().await.map_err(|error| refused(&error))?;
-    update_share(hosted, epoch, |seal| Ok(seal.disk_key_changed(epoch, &key, &mut SystemEntropy)))?;
+    hosted.replica.write_mac().await.map_err(|error| refused(&error))?;
+    update_share(hosted, epoch, |seal| {
+        Ok(seal.on_disk_key_changed(epoch, &key, &mut SystemEntropy))
+    })?;
     info!(%epoch, "the disk has a new key");
     Ok(())
 }
@@ -120,8 +122,8 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
     if hosted.unseal_disabled().is_some() {
         return;
     }
-    let Some(share) = hosted.seal().to_unwrap().cloned() else { return };
-    let is_wanted = || hosted.seal().to_unwrap().is_some();
+    let Some(share) = hosted.seal().next_share_to_unwrap().cloned() else { return };
+    let is_wanted = || hosted.seal().next_share_to_unwrap().is_some();
     let Some(token) = &hosted.token else {
         hosted.set_detail(
             "its share is under an HSM, and its configuration has no [seal.pkcs11] section",
@@ -140,7 +142,7 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
     if !is_wanted() {
         return; // An operator sealed the node meanwhile.
     }
-    let effects = hosted.seal().unwrapped(share.epoch, unwrapped.expose());
+    let effects = hosted.seal().on_hsm_unwrapped(share.epoch, unwrapped.expose());
     match effects {
         Ok(effects) => {
             info!(epoch = %share.epoch, "the HSM has unwrapped this node's share");
@@ -161,13 +163,13 @@ pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain
     let copy = |(epoch, share): (EpochNumber, &Share)| {
         (epoch, Share { x: share.x, y: share.y.duplicate() })
     };
-    let Some((epoch, share)) = hosted.seal().to_rewrap(kind).map(copy) else { return };
+    let Some((epoch, share)) = hosted.seal().next_share_to_rewrap(kind).map(copy) else { return };
     let operators = match dealing_inputs(hosted) {
         Ok((inputs, _)) => inputs.operator,
         Err(error) => return debug!(reason = error.message, "the share keeps its seal for now"),
     };
     let Some(dealing) = hosted.seal().dealing(epoch).cloned() else { return };
-    let plan = |keyring: Option<&Keyring>| keyring?.plan(dealing, operators.clone());
+    let plan = |keyring: Option<&Keyring>| keyring?.sign_plan(dealing, operators.clone());
     let Some(plan) = hosted.with_keyring(plan) else { return };
     let wrapped = match wrap_share(hosted, kind, epoch, &share, &operators).await {
         Ok(wrapped) => wrapped,
@@ -182,7 +184,7 @@ pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain
         parameters: vec![("epoch", epoch.to_string()), ("seal", kind.as_str().to_owned())],
         ..SystemEvent::default()
     };
-    if update_share(hosted, epoch, |seal| Ok(seal.rewrapped(wrapped, plan, &mut SystemEntropy)))
+    if update_share(hosted, epoch, |seal| Ok(seal.on_rewrapped(wrapped, plan, &mut SystemEntropy)))
         .is_ok()
     {
         info!(%epoch, seal = kind.as_str(), "the share is under another seal now");
@@ -196,12 +198,13 @@ pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain
 fn update_share(
     hosted: &Arc<HostedDomain>,
     epoch: EpochNumber,
-    update: impl FnOnce(&mut NodeSeal) -> Result<Vec<Effect>, RequestError>,
+    update: impl FnOnce(&mut NodeSeal) -> Result<Vec<SealEffect>, RequestError>,
 ) -> Result<(), RequestError> {
     let mut seal = hosted.seal();
-    let before = seal.kept_share(epoch).cloned();
+    let before = seal.stored_share(epoch).cloned();
     let effects = update(&mut seal)?;
-    apply_effects_for_request(hosted, effects).inspect_err(|_| seal.not_persisted(epoch, before))
+    apply_effects_for_request(hosted, effects)
+        .inspect_err(|_| seal.on_persist_failed(epoch, before))
 }
 
 /// Destroys the keys in the HSM that encrypt no share any more. Returns false if the HSM refuses.
@@ -211,7 +214,7 @@ pub(crate) async fn destroy_unused_hsm_keys(hosted: &Arc<HostedDomain>) -> bool 
     if !hosted.is_open() {
         return false;
     }
-    match token.destroy_keys(|epoch| hosted.seal().is_token_key_gone(epoch)).await {
+    match token.destroy_keys(|epoch| hosted.seal().is_hsm_key_unused(epoch)).await {
         Ok(0) => true,
         Ok(destroyed) => {
             info!(destroyed, "keys of older share epochs were destroyed in the token");
@@ -236,7 +239,7 @@ async fn wrap_share(
         (SealKind::Pkcs11, None) => Err(precondition("this node has no HSM configured")),
         (SealKind::Operator, _) => {
             let (domain, own) = (hosted.domain_id(), (hosted.name.as_str(), share));
-            WrappedShare::by_operators(operators, domain, epoch, own, &mut SystemEntropy)
+            WrappedShare::wrap_for_operators(operators, domain, epoch, own, &mut SystemEntropy)
                 .map_err(|error| unavailable(error.to_string()))
         }
     }

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use conclave_crypto::sha256;
 
 use crate::tables::merkle::{IdRange, MerkleTree};
-use crate::{Family, GuardDigest, Kind, RecordId};
+use crate::{ChildSet, GuardDigest, Kind, RecordId};
 
 const LINK_TAG: &[u8] = b"conclave/store/chain/v1";
 /// The set digest before the first child is added.
@@ -25,7 +25,7 @@ pub(crate) struct ChildSets {
     parents: BTreeMap<RecordId, RecordId>,
     /// Pairs of parent and child.
     children: BTreeSet<(RecordId, RecordId)>,
-    summaries: BTreeMap<Family, SetSummary>,
+    summaries: BTreeMap<ChildSet, SetSummary>,
     parents_tree: MerkleTree,
     summaries_tree: MerkleTree,
 }
@@ -60,12 +60,12 @@ impl ChildSets {
         self.parents.get(child).copied()
     }
 
-    pub(crate) fn summary(&self, set: &Family) -> Option<SetSummary> {
+    pub(crate) fn summary(&self, set: &ChildSet) -> Option<SetSummary> {
         self.summaries.get(set).copied()
     }
 
     /// All non-empty sets, ordered by parent and kind.
-    pub(crate) fn summaries(&self) -> impl Iterator<Item = (&Family, &SetSummary)> {
+    pub(crate) fn summaries(&self) -> impl Iterator<Item = (&ChildSet, &SetSummary)> {
         self.summaries.iter()
     }
 
@@ -76,7 +76,7 @@ impl ChildSets {
     /// Lists up to `limit` children with ids greater than `after`, in id order.
     pub(crate) fn list(
         &self,
-        set: &Family,
+        set: &ChildSet,
         after: Option<&RecordId>,
         limit: usize,
     ) -> Vec<RecordId> {
@@ -95,7 +95,7 @@ impl ChildSets {
         self.parents.insert(child, parent);
         self.children.insert((parent, child));
         self.parents_tree.mark_dirty(&child);
-        let set = Family::new(parent, child.kind());
+        let set = ChildSet::new(parent, child.kind());
         let summary =
             self.summaries.entry(set).or_insert(SetSummary { count: 0, digest: INITIAL_DIGEST });
         summary.count += 1;
@@ -108,7 +108,7 @@ impl ChildSets {
         let Some(parent) = self.parents.remove(child) else { return };
         self.children.remove(&(parent, *child));
         self.parents_tree.mark_dirty(child);
-        let set = Family::new(parent, child.kind());
+        let set = ChildSet::new(parent, child.kind());
         if let Some(summary) = self.summaries.get_mut(&set) {
             summary.count -= 1;
             summary.digest = extend_digest(summary.digest, SetChange::Removed, child);
@@ -120,7 +120,7 @@ impl ChildSets {
     }
 
     /// Sets the digest of a set from a snapshot. Returns false if the set is empty.
-    pub(crate) fn restore_digest(&mut self, set: &Family, digest: GuardDigest) -> bool {
+    pub(crate) fn restore_digest(&mut self, set: &ChildSet, digest: GuardDigest) -> bool {
         let Some(summary) = self.summaries.get_mut(set) else { return false };
         summary.digest = digest;
         self.summaries_tree.mark_dirty(&set.parent);
@@ -155,7 +155,7 @@ impl ChildSets {
         assert_eq!(children, self.children);
         let mut counts = BTreeMap::new();
         for (child, parent) in &self.parents {
-            *counts.entry(Family::new(*parent, child.kind())).or_insert(0) += 1;
+            *counts.entry(ChildSet::new(*parent, child.kind())).or_insert(0) += 1;
         }
         let counted = self.summaries.iter().map(|(set, summary)| (*set, summary.count));
         assert_eq!(counts, counted.collect());
@@ -184,10 +184,10 @@ fn parent_leaves(parents: &BTreeMap<RecordId, RecordId>, ids: IdRange) -> Vec<u8
     bytes
 }
 
-fn summary_leaves(summaries: &BTreeMap<Family, SetSummary>, parents: IdRange) -> Vec<u8> {
+fn summary_leaves(summaries: &BTreeMap<ChildSet, SetSummary>, parents: IdRange) -> Vec<u8> {
     let mut bytes = Vec::new();
-    let first = Family::new(*parents.start(), Kind::ALL[0]);
-    let in_bucket = |set: &Family| set.parent <= *parents.end();
+    let first = ChildSet::new(*parents.start(), Kind::ALL[0]);
+    let in_bucket = |set: &ChildSet| set.parent <= *parents.end();
     for (set, summary) in summaries.range(first..).take_while(|(set, _)| in_bucket(set)) {
         bytes.extend_from_slice(&set.parent.to_bytes());
         bytes.push(set.kind.byte());
@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     const PARENT: RecordId = RecordId::new(Kind::Key, [7; 16]);
-    const GRANTS: Family = Family::new(PARENT, Kind::Grant);
+    const GRANTS: ChildSet = ChildSet::new(PARENT, Kind::Grant);
 
     fn grant(number: u64) -> RecordId {
         RecordId::numbered(Kind::Grant, number)
@@ -246,13 +246,13 @@ mod tests {
         (1..=3).for_each(|n| sets.put(grant(n), PARENT));
         sets.put(grant(4), other);
         sets.put(RecordId::new(Kind::KeyPolicy, [0xff; 16]), PARENT);
-        sets.put(RecordId::singleton(Kind::Due), PARENT);
+        sets.put(RecordId::singleton(Kind::ScheduledAction), PARENT);
         let list = |after: Option<RecordId>, limit| sets.list(&GRANTS, after.as_ref(), limit);
         assert_eq!(list(None, 9), [1, 2, 3].map(grant));
         assert_eq!(list(Some(grant(1)), 1), [grant(2)]);
         assert_eq!(list(Some(RecordId::singleton(Kind::Alias)), 1), [grant(1)]);
-        assert_eq!(list(Some(RecordId::singleton(Kind::Due)), 1), []);
-        assert_eq!(sets.list(&Family::new(other, Kind::Due), None, 9), []);
+        assert_eq!(list(Some(RecordId::singleton(Kind::ScheduledAction)), 1), []);
+        assert_eq!(sets.list(&ChildSet::new(other, Kind::ScheduledAction), None, 9), []);
         assert_eq!(sets.summary(&GRANTS).map(|summary| summary.count), Some(3));
     }
 }

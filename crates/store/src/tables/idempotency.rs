@@ -100,10 +100,10 @@ impl IdempotencyTable {
 
 #[cfg(test)]
 mod tests {
-    use conclave_proto::audit::SealedEntry;
+    use conclave_proto::audit::EncryptedEntry;
     use conclave_proto::store::command::Op;
     use conclave_proto::store::snapshot_item::Item;
-    use conclave_proto::store::{Batch, Command, RegisterWriter, SnapshotItem};
+    use conclave_proto::store::{Batch, Command, RegisterSession, SnapshotItem};
     use proptest::collection::vec;
     use proptest::prelude::*;
 
@@ -140,8 +140,8 @@ mod tests {
             idempotency_keys: IdempotencyTable::with_capacity(CAPACITY),
             ..State::new(DOMAIN)
         };
-        let register = RegisterWriter { raft_id: 1, nonce: vec![0; 16] };
-        state.apply(1, &command(0, Op::RegisterWriter(register))).unwrap();
+        let register = RegisterSession { raft_id: 1, nonce: vec![0; 16] };
+        state.apply(1, &command(0, Op::RegisterSession(register))).unwrap();
         state
     }
 
@@ -153,15 +153,15 @@ mod tests {
     fn batch(state: &State, time_ms: u64, keys: &[u8]) -> Batch {
         let mut batch = BatchBuilder::new();
         for (position, key) in (0..).zip(keys) {
-            let audit = SealedEntry { key: 1, commitment: vec![1; 32], sealed: vec![1] };
+            let audit = EncryptedEntry { key: 1, commitment: vec![1; 32], ciphertext: vec![1] };
             let now_ms = state.time().0.max(time_ms);
             let body = TxnBody {
-                token: Some([*key; 32]),
-                answer: vec![*key],
+                idempotency_key: Some([*key; 32]),
+                response: vec![*key],
                 ..TxnBody::new(now_ms, audit)
             };
             let sequence = state.applied().0 * 100 + position;
-            batch.push(TxnId { writer: 1, sequence }, &body).unwrap();
+            batch.push(TxnId { session: 1, sequence }, &body).unwrap();
         }
         batch.finish(0, [0; 32])
     }
@@ -189,11 +189,11 @@ mod tests {
         apply(&mut state, 10, &[1]);
         apply(&mut state, 20, &[2, 3]);
         apply(&mut state, 30, &[4]);
-        assert_eq!(state.token_horizon_ms(), Some(10));
+        assert_eq!(state.idempotency_horizon_ms(), Some(10));
         let whole = items(&state);
         let restored = restore(whole.clone()).unwrap();
         restored.validate();
-        assert_eq!(restored.token_horizon_ms(), Some(10));
+        assert_eq!(restored.idempotency_horizon_ms(), Some(10));
         assert_eq!(restored.idempotency_keys, state.idempotency_keys);
 
         let with = |horizon: Option<u64>, times: [u64; CAPACITY]| {
@@ -201,8 +201,8 @@ mod tests {
             let mut times = times.into_iter();
             for item in &mut items {
                 match item.item.as_mut().unwrap() {
-                    Item::Header(header) => header.token_horizon_ms = horizon,
-                    Item::Token(key) => key.time_ms = times.next().unwrap(),
+                    Item::Header(header) => header.idempotency_horizon_ms = horizon,
+                    Item::IdempotencyKey(key) => key.time_ms = times.next().unwrap(),
                     _ => {}
                 }
             }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::limits::{MAX_SESSIONS, WRITER_WINDOW};
+use crate::limits::{MAX_OUTCOMES_PER_SESSION, MAX_SESSIONS};
 use crate::txn::body::Fingerprint;
 use crate::{Outcome, TxnId};
 
@@ -44,7 +44,7 @@ impl SessionTable {
     }
 
     pub(crate) fn lookup(&self, txn: TxnId, fingerprint: &Fingerprint) -> TxnLookup<'_> {
-        match self.by_id.get(&txn.writer) {
+        match self.by_id.get(&txn.session) {
             None => TxnLookup::UnknownSession,
             Some(session) => session.recent.lookup(txn.sequence, fingerprint),
         }
@@ -56,7 +56,7 @@ impl SessionTable {
         fingerprint: Fingerprint,
         outcome: Outcome,
     ) {
-        if let Some(session) = self.by_id.get_mut(&txn.writer) {
+        if let Some(session) = self.by_id.get_mut(&txn.session) {
             session.recent.record_outcome(txn.sequence, fingerprint, outcome);
         }
     }
@@ -103,7 +103,7 @@ pub(crate) struct RecentOutcomes {
 
 impl Default for RecentOutcomes {
     fn default() -> Self {
-        RecentOutcomes { outcomes: BTreeMap::new(), floor: 0, capacity: WRITER_WINDOW }
+        RecentOutcomes { outcomes: BTreeMap::new(), floor: 0, capacity: MAX_OUTCOMES_PER_SESSION }
     }
 }
 

@@ -8,7 +8,7 @@ use conclave_proto::store as proto;
 use crate::limits::{MAX_BATCH_BYTES, MAX_TXNS_PER_BATCH};
 use crate::txn::body::{BATCH_BYTES, GUARD_BYTES};
 use crate::txn::guard::Guard;
-use crate::{BodyError, Touch, TxnBody, TxnId, Write};
+use crate::{BodyError, RecordUse, TxnBody, TxnId, Write};
 
 /// A batch under construction.
 #[derive(Debug, Default)]
@@ -35,15 +35,18 @@ impl BatchBuilder {
         }
         let guards = body.all_guards().map(|guard| self.intern_guard(guard)).collect();
         self.txns.push(proto::Txn {
-            writer: id.writer,
+            session: id.session,
             sequence: id.sequence,
             now_ms: body.now_ms,
             guards,
             writes: body.writes.iter().map(Write::to_proto).collect(),
             audit: Some(body.audit.clone()),
-            token: body.token.map(|idempotency_key| idempotency_key.to_vec()).unwrap_or_default(),
-            answer: body.answer.clone(),
-            touches: body.touches.iter().copied().map(Touch::to_proto).collect(),
+            idempotency_key: body
+                .idempotency_key
+                .map(|idempotency_key| idempotency_key.to_vec())
+                .unwrap_or_default(),
+            response: body.response.clone(),
+            uses: body.uses.iter().copied().map(RecordUse::to_proto).collect(),
         });
         self.bytes_max = bytes_max;
         Ok(())

@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use conclave_audit::{StepError, check_sealed};
-use conclave_proto::audit::SealedEntry;
+use conclave_audit::{ChainError, check_encrypted};
+use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store as proto;
 use prost::Message;
 
@@ -15,8 +15,8 @@ use crate::limits::{
     MAX_WRITES_PER_TXN,
 };
 use crate::txn::guard::Guard;
-use crate::txn::write::{Touch, Write, WriteOpRef, WriteRef};
-use crate::{Family, GuardDigest, RecordId};
+use crate::txn::write::{RecordUse, Write, WriteOpRef, WriteRef};
+use crate::{ChildSet, GuardDigest, RecordId};
 
 /// A txn that has no id yet.
 #[derive(Clone, Debug, PartialEq)]
@@ -26,43 +26,38 @@ pub struct TxnBody {
     /// The version of every record that the decision read. `None`: the record was absent.
     pub guards: BTreeMap<RecordId, Option<GuardDigest>>,
     /// The digest of every child set that the decision listed. `None`: the set was empty.
-    //> scans unchanged_sets
-    pub scans: BTreeMap<Family, Option<GuardDigest>>,
+    pub unchanged_sets: BTreeMap<ChildSet, Option<GuardDigest>>,
     /// Quotas, at least 1: the txn conflicts unless the set has fewer children than the quota. The
     /// writes of earlier txns count, also within a batch, but the txn's own writes do not. To add
     /// `n` children to a set of at most `max`, use the quota `max - n + 1`.
-    //> fewer quotas
-    pub fewer: BTreeMap<Family, u32>,
+    pub quotas: BTreeMap<ChildSet, u32>,
     /// At most one write per record.
     pub writes: Vec<Write>,
     /// Record uses, applied after the writes, so a txn can use a record that it creates. If a
     /// record appears twice, the later use wins.
-    //> touches uses
-    pub touches: Vec<Touch>,
+    pub uses: Vec<RecordUse>,
     /// The audit entry. Every txn has exactly one.
-    pub audit: SealedEntry,
+    pub audit: EncryptedEntry,
     /// The idempotency key of a mutation.
-    //> token idempotency_key
-    pub token: Option<[u8; 32]>,
+    pub idempotency_key: Option<[u8; 32]>,
     /// The encrypted response for retries. Requires an idempotency key. If the response is empty,
     /// the key is looked up but not stored.
-    //> answer response
-    pub answer: Vec<u8>,
+    pub response: Vec<u8>,
 }
 
 impl TxnBody {
     /// Creates a txn that only appends an audit entry.
-    pub const fn new(now_ms: u64, audit: SealedEntry) -> TxnBody {
+    pub const fn new(now_ms: u64, audit: EncryptedEntry) -> TxnBody {
         TxnBody {
             now_ms,
             guards: BTreeMap::new(),
-            scans: BTreeMap::new(),
-            fewer: BTreeMap::new(),
+            unchanged_sets: BTreeMap::new(),
+            quotas: BTreeMap::new(),
             writes: Vec::new(),
-            touches: Vec::new(),
+            uses: Vec::new(),
             audit,
-            token: None,
-            answer: Vec::new(),
+            idempotency_key: None,
+            response: Vec::new(),
         }
     }
 
@@ -71,13 +66,15 @@ impl TxnBody {
         check_sizes(&TxnSizes {
             guards: self.guard_count(),
             writes: self.writes.len(),
-            uses: self.touches.len(),
+            uses: self.uses.len(),
             audit: Some(&self.audit),
-            idempotency_key_bytes: self.token.map_or(0, |idempotency_key| idempotency_key.len()),
-            response_bytes: self.answer.len(),
+            idempotency_key_bytes: self
+                .idempotency_key
+                .map_or(0, |idempotency_key| idempotency_key.len()),
+            response_bytes: self.response.len(),
         })?;
         check_writes(self.writes.iter().map(Write::borrowed))?;
-        if let Some((&set, _)) = self.fewer.iter().find(|(_, quota)| **quota == 0) {
+        if let Some((&set, _)) = self.quotas.iter().find(|(_, quota)| **quota == 0) {
             return Err(BodyError::ZeroQuota { set });
         }
         let bytes = BATCH_BYTES + self.bytes_max() + self.guard_count() * GUARD_BYTES;
@@ -88,13 +85,13 @@ impl TxnBody {
     pub(crate) fn all_guards(&self) -> impl Iterator<Item = Guard> + '_ {
         let records = self.guards.iter().map(|(id, digest)| Guard::Record(*id, *digest));
         let unchanged_sets =
-            self.scans.iter().map(|(set, digest)| Guard::SetUnchanged(*set, *digest));
-        let count_below = self.fewer.iter().map(|(set, quota)| Guard::CountBelow(*set, *quota));
+            self.unchanged_sets.iter().map(|(set, digest)| Guard::SetUnchanged(*set, *digest));
+        let count_below = self.quotas.iter().map(|(set, quota)| Guard::CountBelow(*set, *quota));
         records.chain(unchanged_sets).chain(count_below)
     }
 
     fn guard_count(&self) -> usize {
-        self.guards.len() + self.scans.len() + self.fewer.len()
+        self.guards.len() + self.unchanged_sets.len() + self.quotas.len()
     }
 
     /// An upper bound of the txn's encoded size in a batch, without the shared guards.
@@ -104,11 +101,11 @@ impl TxnBody {
         TXN_BYTES
             + self.guard_count() * GUARD_NUMBER_BYTES
             + self.writes.len() * WRITE_BYTES
-            + self.touches.len() * USE_BYTES
+            + self.uses.len() * USE_BYTES
             + blobs
             + self.audit.commitment.len()
-            + self.audit.sealed.len()
-            + self.answer.len()
+            + self.audit.ciphertext.len()
+            + self.response.len()
     }
 }
 
@@ -126,7 +123,7 @@ const TXN_BYTES: usize = 128;
 /// Validates and encodes the writes and the audit entry that accompany a Raft membership change.
 pub fn member_change(
     writes: &[Write],
-    audit: SealedEntry,
+    audit: EncryptedEntry,
 ) -> Result<proto::MemberChange, BodyError> {
     let sizes = TxnSizes {
         guards: 0,
@@ -149,7 +146,7 @@ pub(crate) struct TxnSizes<'a> {
     pub(crate) guards: usize,
     pub(crate) writes: usize,
     pub(crate) uses: usize,
-    pub(crate) audit: Option<&'a SealedEntry>,
+    pub(crate) audit: Option<&'a EncryptedEntry>,
     pub(crate) idempotency_key_bytes: usize,
     pub(crate) response_bytes: usize,
 }
@@ -174,13 +171,13 @@ pub(crate) fn check_sizes<'a>(sizes: &TxnSizes<'a>) -> Result<CheckedEntry<'a>, 
         return Err(BodyError::ResponseWithoutKey);
     }
     let entry = sizes.audit.ok_or(BodyError::NoAudit)?;
-    Ok(CheckedEntry { entry, commitment: check_sealed(entry)? })
+    Ok(CheckedEntry { entry, commitment: check_encrypted(entry)? })
 }
 
 /// An encrypted audit entry with valid lengths, ready to be appended to the chain.
 #[derive(Clone, Copy)]
 pub(crate) struct CheckedEntry<'a> {
-    pub(crate) entry: &'a SealedEntry,
+    pub(crate) entry: &'a EncryptedEntry,
     pub(crate) commitment: [u8; 32],
 }
 
@@ -226,7 +223,7 @@ pub enum BodyError {
     #[error("the txn has {count} record uses; the limit is {MAX_USES_PER_TXN}")]
     TooManyUses { count: usize },
     #[error("the quota for {set} is 0 and can never be met")]
-    ZeroQuota { set: Family },
+    ZeroQuota { set: ChildSet },
     #[error("the blob of {record} has {bytes} bytes, more than {MAX_BLOB_BYTES}")]
     BlobTooLarge { record: RecordId, bytes: usize },
     #[error("the txn writes {record} twice")]
@@ -242,7 +239,7 @@ pub enum BodyError {
     #[error("the txn has no audit entry")]
     NoAudit,
     #[error(transparent)]
-    Audit(#[from] StepError),
+    Audit(#[from] ChainError),
     #[error("the txn may encode to {bytes} bytes, more than the {MAX_BATCH_BYTES} of a batch")]
     TooLarge { bytes: usize },
     #[error("guard {number} of the batch is missing or malformed")]

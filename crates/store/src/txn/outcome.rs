@@ -6,7 +6,7 @@ use conclave_proto::store as proto;
 pub use conclave_proto::store::Rejection;
 
 use crate::limits::MAX_RESPONSE_BYTES;
-use crate::{Family, Guarded, LogIndex, RecordId, Revision, TxnId};
+use crate::{ChildSet, FailedGuard, LogIndex, RecordId, Revision, TxnId};
 
 /// The result of applying a txn. A resent txn gets the original outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,15 +19,14 @@ pub enum Outcome {
         log_index: LogIndex,
         /// The first failed guard. `None`: the decision time was too far from the batch's
         /// timestamp.
-        on: Option<Guarded>,
+        on: Option<FailedGuard>,
     },
     /// The txn had no effect, because an earlier txn committed with the same idempotency key.
-    //> Known AlreadyApplied
-    Known {
+    AlreadyApplied {
         /// The revision of the earlier txn.
         revision: Revision,
         /// The encrypted response of the earlier txn.
-        answer: Arc<[u8]>,
+        response: Arc<[u8]>,
     },
     /// The txn had no effect, and resending will not help.
     Rejected(Rejection),
@@ -42,13 +41,15 @@ impl Outcome {
             Outcome::Conflict { log_index, on } => {
                 Result::Conflict(conflict_to_proto(*log_index, *on))
             }
-            Outcome::Known { revision, answer: response } => Result::Known(proto::Known {
-                revision: Some((*revision).into()),
-                answer: response.to_vec(),
-            }),
+            Outcome::AlreadyApplied { revision, response } => {
+                Result::AlreadyApplied(proto::AlreadyApplied {
+                    revision: Some((*revision).into()),
+                    response: response.to_vec(),
+                })
+            }
             Outcome::Rejected(rejection) => Result::Rejected(*rejection as u32),
         };
-        proto::Outcome { writer: txn.writer, sequence: txn.sequence, result: Some(result) }
+        proto::Outcome { session: txn.session, sequence: txn.sequence, result: Some(result) }
     }
 
     /// The inverse of [`Outcome::to_proto`].
@@ -60,13 +61,13 @@ impl Outcome {
                 log_index: LogIndex(conflict.log_index),
                 on: parse_failed_guard(conflict)?,
             },
-            Result::Known(known) => {
-                if known.answer.len() > MAX_RESPONSE_BYTES {
-                    return Err(OutcomeError::ResponseTooLong { bytes: known.answer.len() });
+            Result::AlreadyApplied(known) => {
+                if known.response.len() > MAX_RESPONSE_BYTES {
+                    return Err(OutcomeError::ResponseTooLong { bytes: known.response.len() });
                 }
-                Outcome::Known {
+                Outcome::AlreadyApplied {
                     revision: known.revision.ok_or(OutcomeError::Empty)?.into(),
-                    answer: known.answer.as_slice().into(),
+                    response: known.response.as_slice().into(),
                 }
             }
             Result::Rejected(code) => match i32::try_from(*code).map(Rejection::try_from) {
@@ -76,31 +77,31 @@ impl Outcome {
                 _ => return Err(OutcomeError::UnknownRejection { code: *code }),
             },
         };
-        Ok((TxnId { writer: message.writer, sequence: message.sequence }, outcome))
+        Ok((TxnId { session: message.session, sequence: message.sequence }, outcome))
     }
 }
 
-fn conflict_to_proto(log_index: LogIndex, on: Option<Guarded>) -> proto::Conflict {
+fn conflict_to_proto(log_index: LogIndex, on: Option<FailedGuard>) -> proto::Conflict {
     let mut conflict = proto::Conflict { log_index: log_index.0, ..Default::default() };
     match on {
         None => {}
-        Some(Guarded::Record(record)) => conflict.record = record.to_bytes().to_vec(),
-        Some(Guarded::Scan(set)) => conflict.scan = Some(set.to_proto()),
-        Some(Guarded::Fewer(set)) => conflict.fewer = Some(set.to_proto()),
+        Some(FailedGuard::Record(record)) => conflict.record = record.to_bytes().to_vec(),
+        Some(FailedGuard::SetUnchanged(set)) => conflict.set_unchanged = Some(set.to_proto()),
+        Some(FailedGuard::CountBelow(set)) => conflict.count_below = Some(set.to_proto()),
     }
     conflict
 }
 
-fn parse_failed_guard(conflict: &proto::Conflict) -> Result<Option<Guarded>, OutcomeError> {
-    let parse_set = |set| Family::parse(set).map_err(|_| OutcomeError::Conflict);
-    Ok(match (conflict.record.as_slice(), &conflict.scan, &conflict.fewer) {
+fn parse_failed_guard(conflict: &proto::Conflict) -> Result<Option<FailedGuard>, OutcomeError> {
+    let parse_set = |set| ChildSet::parse(set).map_err(|_| OutcomeError::Conflict);
+    Ok(match (conflict.record.as_slice(), &conflict.set_unchanged, &conflict.count_below) {
         ([], None, None) => None,
         (bytes, None, None) => {
             let record = RecordId::parse(bytes).map_err(|_| OutcomeError::Conflict)?;
-            Some(Guarded::Record(record))
+            Some(FailedGuard::Record(record))
         }
-        ([], Some(unchanged), None) => Some(Guarded::Scan(parse_set(unchanged)?)),
-        ([], None, Some(count_below)) => Some(Guarded::Fewer(parse_set(count_below)?)),
+        ([], Some(unchanged), None) => Some(FailedGuard::SetUnchanged(parse_set(unchanged)?)),
+        ([], None, Some(count_below)) => Some(FailedGuard::CountBelow(parse_set(count_below)?)),
         _ => return Err(OutcomeError::Conflict),
     })
 }

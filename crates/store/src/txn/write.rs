@@ -93,16 +93,15 @@ pub(crate) enum WriteOpRef<'a> {
 /// Sets the last use of a record, if the record exists when the txn commits. No guard covers the
 /// last use, so a use never causes a conflict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-//> Touch RecordUse
-pub struct Touch {
+pub struct RecordUse {
     /// The used record.
     pub record: RecordId,
     /// The operation, as numbered by the KMS layer.
     pub operation: u32,
 }
 
-impl Touch {
-    pub(crate) fn to_proto(self) -> proto::Touch {
-        proto::Touch { record: self.record.to_bytes().to_vec(), operation: self.operation }
+impl RecordUse {
+    pub(crate) fn to_proto(self) -> proto::RecordUse {
+        proto::RecordUse { record: self.record.to_bytes().to_vec(), operation: self.operation }
     }
 }

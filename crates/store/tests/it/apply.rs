@@ -6,7 +6,7 @@ use crate::common;
 use crate::common::*;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
-use conclave_store::limits::{MAX_TXNS_PER_BATCH, WRITER_WINDOW};
+use conclave_store::limits::{MAX_OUTCOMES_PER_SESSION, MAX_TXNS_PER_BATCH};
 use conclave_store::{
     Fatal, Kind, MemoryStore, Outcome, RecordId, Rejection, State, View, Write, check_command,
     member_change,
@@ -156,7 +156,7 @@ fn cluster_time_never_decreases() {
         &batch(&[txn(2), txn(3).at(NOW + 9_001)]),
         &["txn 1/2 conflict 4 time", "txn 1/3 committed 4.1", "entry 2 of 1/3 at 4.1 in segment 1"],
     );
-    assert_eq!(store.steps().last().unwrap().time_ms, NOW + 9_000);
+    assert_eq!(store.chain_entries().last().unwrap().time_ms, NOW + 9_000);
     assert_eq!(store.state().time().0, NOW + 9_000);
 }
 
@@ -170,10 +170,10 @@ fn registering_drops_the_older_session_of_the_same_raft_id() {
         &mut store,
         &batch(&[txn(100), txn(1).in_session(3), txn(1).in_session(4), txn(1).in_session(99)]),
         &[
-            "txn 1/100 rejected UnknownWriter",
+            "txn 1/100 rejected UnknownSession",
             "txn 3/1 committed 5.1",
             "txn 4/1 committed 5.2",
-            "txn 99/1 rejected UnknownWriter",
+            "txn 99/1 rejected UnknownSession",
             "entry 1 of 3/1 at 5.1 in segment 1",
             "entry 2 of 4/1 at 5.2 in segment 1",
         ],
@@ -187,10 +187,10 @@ fn a_malformed_registration_has_no_effect() {
     let mut store = store();
     let nonce = vec![0; 16];
     for register in [
-        proto::RegisterWriter { raft_id: 5, nonce: vec![0; 15] },
-        proto::RegisterWriter { raft_id: 0, nonce },
+        proto::RegisterSession { raft_id: 5, nonce: vec![0; 15] },
+        proto::RegisterSession { raft_id: 0, nonce },
     ] {
-        check(&mut store, &command(NOW, Op::RegisterWriter(register)), &[]);
+        check(&mut store, &command(NOW, Op::RegisterSession(register)), &[]);
     }
     assert!(store.state().has_session(1));
 }
@@ -239,7 +239,7 @@ fn a_txn_does_not_get_the_outcome_of_another_with_its_number() {
         &batch(&[planted.clone()]),
         &["txn 1/1 committed 3.0", "entry 1 of 1/1 at 3.0 in segment 1"],
     );
-    check(&mut store, &batch(&[txn(1).puts(key(2), "two")]), &["txn 1/1 rejected UnknownWriter"]);
+    check(&mut store, &batch(&[txn(1).puts(key(2), "two")]), &["txn 1/1 rejected UnknownSession"]);
     check(&mut store, &batch(&[planted]), &["txn 1/1 committed 3.0"]);
 }
 
@@ -251,15 +251,15 @@ fn only_the_malformed_txn_is_rejected() {
         |t| t.guards[0] = 7,
         |t| t.audit = None,
         |t| t.audit.as_mut().unwrap().commitment.truncate(31),
-        |t| t.audit.as_mut().unwrap().sealed.clear(),
-        |t| t.audit.as_mut().unwrap().sealed = vec![0; (64 << 10) + 1],
+        |t| t.audit.as_mut().unwrap().ciphertext.clear(),
+        |t| t.audit.as_mut().unwrap().ciphertext = vec![0; (64 << 10) + 1],
         |t| t.writes[0].record.truncate(16),
         |t| t.writes[0].op = Some(proto::write::Op::Put(vec![0; (64 << 10) + 1])),
         |t| t.writes[0].op = Some(proto::write::Op::Delete(false)),
         |t| t.writes.push(t.writes[0].clone()),
-        |t| t.token = vec![0; 31],
-        |t| t.answer = vec![0; 257],
-        |t| t.token.clear(),
+        |t| t.idempotency_key = vec![0; 31],
+        |t| t.response = vec![0; 257],
+        |t| t.idempotency_key.clear(),
         |t| t.guards = vec![0; 65],
     ];
     for (number, corrupt) in corruptions.into_iter().enumerate() {
@@ -278,7 +278,7 @@ fn only_the_malformed_txn_is_rejected() {
         );
         check(&mut store, &batch, &outcomes);
         // Not even a corrected txn can reuse the sequence number.
-        check(&mut store, &common::batch(&[good]), &["txn 1/1 rejected UnknownWriter"]);
+        check(&mut store, &common::batch(&[good]), &["txn 1/1 rejected UnknownSession"]);
     }
 }
 
@@ -290,7 +290,7 @@ fn a_malformed_guard_rejects_the_txns_that_refer_to_it() {
     {
         let mut store = store();
         let mut batch = batch_of(&[txn(1).reads(key(1), "one"), txn(2)]);
-        batch.guards[0] = proto::Guard { record, digest, family: None };
+        batch.guards[0] = proto::Guard { record, digest, child_set: None };
         check(
             &mut store,
             &command(NOW, Op::Batch(batch)),
@@ -317,7 +317,7 @@ fn an_oversized_batch_is_rejected_whole() {
         shown.starts_with("txn 1/101 rejected Malformed\ntxn 1/1 rejected Malformed"),
         "{shown}"
     );
-    assert!(applied.steps.is_empty());
+    assert!(applied.chain_entries.is_empty());
 }
 
 /// A command from a newer version must not be skipped or partly applied.
@@ -369,16 +369,17 @@ fn segments_roll_before_the_entry_that_would_not_fit() {
     let mut state = State::with_segment_bytes(DOMAIN, 300);
     state.apply(1, &register(1)).unwrap();
     let mut large = txn(4);
-    large.body.audit.sealed = vec![0; 1000];
+    large.body.audit.ciphertext = vec![0; 1000];
     let applied = state.apply(2, &batch(&[txn(1), txn(2), txn(3), large, txn(5)]));
     let shown = show(&applied);
-    let segments: Vec<_> = applied.unwrap().steps.iter().map(|(segment, _)| *segment).collect();
+    let segments: Vec<_> =
+        applied.unwrap().chain_entries.iter().map(|(segment, _)| *segment).collect();
     assert_eq!(segments, [1, 1, 2, 3, 4], "{shown}");
     assert!(shown.ends_with("rolled"));
     let position = state.segment();
     assert_eq!((position.number, position.first), (4, 4));
     let applied = state.apply(3, &batch(&[txn(6)])).unwrap();
-    assert!(!applied.rolled && applied.steps[0].0 == 4);
+    assert!(!applied.rolled && applied.chain_entries[0].0 == 4);
 }
 
 /// A session retains a limited number of outcomes. An evicted txn is rejected instead of applied
@@ -387,20 +388,20 @@ fn segments_roll_before_the_entry_that_would_not_fit() {
 fn evicted_sequence_numbers_are_refused() {
     let mut store = MemoryStore::new(DOMAIN);
     let mut next = 1;
-    while next <= WRITER_WINDOW as u64 + 10 {
+    while next <= MAX_OUTCOMES_PER_SESSION as u64 + 10 {
         let txns: Vec<_> = (next..).take(512).map(|n| txn(n).misses(key(1)).at(0)).collect();
         store.apply(&batch(&txns)).unwrap();
         next += 512;
     }
-    let floor = next - 1 - WRITER_WINDOW as u64;
+    let floor = next - 1 - MAX_OUTCOMES_PER_SESSION as u64;
     let at = store.applied().0 + 1;
     let first_kept = (floor / 512) + 2;
     check(
         &mut store,
         &batch(&[txn(0), txn(floor), txn(floor + 1), txn(next)]),
         &[
-            "txn 1/0 rejected BelowWindow",
-            &format!("txn 1/{floor} rejected BelowWindow"),
+            "txn 1/0 rejected SequenceTooOld",
+            &format!("txn 1/{floor} rejected SequenceTooOld"),
             &format!("txn 1/{} conflict {first_kept} time", floor + 1),
             &format!("txn 1/{next} committed {at}.3"),
             &format!("entry 0 of 1/{next} at {at}.3 in segment 1"),
@@ -421,7 +422,7 @@ fn the_memory_store_reads_what_was_committed() {
     assert_eq!(store.guard(&key(1)), Some(guard_of("uno")));
     assert_eq!((store.list(Kind::Key, None, 9), store.applied().0), (vec![key(1)], 4));
     let mut oversized = txn(2);
-    oversized.body.answer = vec![0; 300];
+    oversized.body.response = vec![0; 300];
     assert_eq!(store.commit(oversized.body, NOW), Outcome::Rejected(Rejection::Malformed));
-    assert_eq!(store.steps().len(), 2);
+    assert_eq!(store.chain_entries().len(), 2);
 }

@@ -4,11 +4,11 @@
 use crate::common::*;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
-use conclave_proto::store::guard::Family as Wire;
+use conclave_proto::store::guard::ChildSet as Wire;
 use conclave_store::limits::MAX_USES_PER_TXN;
 use conclave_store::{
-    BatchBuilder, BodyError, Family, Fatal, Kind, LastUse, MemoryStore, Outcome, RecordId,
-    Rejection, TimeMs, Touch, TxnBody, View, Write, check_command, member_change,
+    BatchBuilder, BodyError, ChildSet, Fatal, Kind, LastUse, MemoryStore, Outcome, RecordId,
+    RecordUse, Rejection, TimeMs, TxnBody, View, Write, check_command, member_change,
 };
 
 /// A store whose key 1 has the grants 1 and 2, at log index 3.
@@ -56,7 +56,7 @@ fn a_set_guard_fails_when_the_children_changed() {
 fn an_empty_set_can_be_guarded() {
     let mut store = store();
     let none = txn(1).lists(&store, grants_of(key(1)));
-    assert_eq!(none.body.scans[&grants_of(key(1))], None);
+    assert_eq!(none.body.unchanged_sets[&grants_of(key(1))], None);
     let begun = txn(2).puts_under(key(1), grant(1), "g1");
     check(
         &mut store,
@@ -70,7 +70,7 @@ fn an_empty_set_can_be_guarded() {
     );
     let again = txn(4).deletes(grant(1));
     let mut none = txn(3);
-    none.body.scans.insert(grants_of(key(1)), None);
+    none.body.unchanged_sets.insert(grants_of(key(1)), None);
     let shown = show(&store.apply(&batch(&[again, none])));
     assert!(shown.starts_with("txn 1/4 committed 4.0\ntxn 1/3 committed 4.1"), "{shown}");
 }
@@ -129,9 +129,9 @@ fn a_record_stays_where_it_is_until_it_is_moved_or_deleted() {
     let (mut store, of_one, of_two) = (granted(), grants_of(key(1)), grants_of(key(2)));
     let listed = |store: &MemoryStore| {
         [of_one, of_two].map(|set| {
-            assert_eq!(store.count(&set) as usize, store.family(&set, None, 9).len());
-            assert_eq!(store.scan_guard(&set).is_none(), store.count(&set) == 0);
-            store.family(&set, None, 9)
+            assert_eq!(store.count(&set) as usize, store.children(&set, None, 9).len());
+            assert_eq!(store.set_digest(&set).is_none(), store.count(&set) == 0);
+            store.children(&set, None, 9)
         })
     };
     assert_eq!(listed(&store), [vec![grant(1), grant(2)], vec![]]);
@@ -150,7 +150,7 @@ fn a_record_stays_where_it_is_until_it_is_moved_or_deleted() {
 #[test]
 fn a_record_use_changes_only_the_last_use() {
     let mut store = granted();
-    let before = store.scan_guard(&grants_of(key(1)));
+    let before = store.set_digest(&grants_of(key(1)));
     let uses = [
         txn(1).reads(key(1), "one").uses(key(1), 7).uses(key(9), 7),
         txn(2).misses(key(9)).reads(key(1), "one").uses(key(1), 8).uses(key(1), 9),
@@ -169,7 +169,7 @@ fn a_record_use_changes_only_the_last_use() {
     );
     let last = LastUse { time: TimeMs(NOW), operation: 9, audit_index: 3 };
     assert_eq!((store.last_use(&key(1)), store.last_use(&key(9))), (Some(last), None));
-    assert_eq!(store.scan_guard(&grants_of(key(1))), before);
+    assert_eq!(store.set_digest(&grants_of(key(1))), before);
 }
 
 /// A record recreated under an old id starts without a last use.
@@ -221,33 +221,36 @@ fn the_state_digest_covers_child_sets_and_uses() {
 /// A malformed guard, parent or use rejects only its own txn.
 #[test]
 fn only_the_malformed_txn_is_rejected() {
-    fn take_unchanged(batch: &mut proto::Batch) -> (&mut proto::Guard, proto::Scan) {
+    fn take_unchanged(batch: &mut proto::Batch) -> (&mut proto::Guard, proto::SetUnchanged) {
         let guard = &mut batch.guards[0];
-        let Some(Wire::Scan(unchanged)) = guard.family.take() else { panic!() };
+        let Some(Wire::SetUnchanged(unchanged)) = guard.child_set.take() else { panic!() };
         (guard, unchanged)
     }
-    fn edit_unchanged(batch: &mut proto::Batch, change: fn(&mut proto::Scan)) {
+    fn edit_unchanged(batch: &mut proto::Batch, change: fn(&mut proto::SetUnchanged)) {
         let (guard, mut on) = take_unchanged(batch);
         change(&mut on);
-        guard.family = Some(Wire::Scan(on));
+        guard.child_set = Some(Wire::SetUnchanged(on));
     }
     fn quota_guard(batch: &mut proto::Batch) {
         let (guard, on) = take_unchanged(batch);
-        guard.family = Some(Wire::Fewer(proto::Fewer { family: on.family, than: 0 }));
+        guard.child_set =
+            Some(Wire::CountBelow(proto::CountBelow { child_set: on.child_set, limit: 0 }));
     }
     type Corrupt = fn(&mut proto::Batch);
     let corruptions: [Corrupt; 12] = [
-        |b| edit_unchanged(b, |unchanged| unchanged.family = None),
+        |b| edit_unchanged(b, |unchanged| unchanged.child_set = None),
         |b| edit_unchanged(b, |unchanged| unchanged.digest = vec![0; 15]),
-        |b| edit_unchanged(b, |unchanged| unchanged.family.as_mut().unwrap().parent.truncate(16)),
+        |b| {
+            edit_unchanged(b, |unchanged| unchanged.child_set.as_mut().unwrap().parent.truncate(16))
+        },
         quota_guard,
         |b| b.guards[0].record = key(1).to_bytes().to_vec(),
         |b| b.guards[0].digest = vec![0; 16],
         |b| b.txns[0].writes[0].parent = vec![64; 16],
         |b| b.txns[0].writes[0].parent = b.txns[0].writes[0].record.clone(),
         |b| b.txns[0].writes[0].op = Some(proto::write::Op::Delete(true)),
-        |b| b.txns[0].touches[0].record.truncate(16),
-        |b| b.txns[0].touches = vec![b.txns[0].touches[0].clone(); MAX_USES_PER_TXN + 1],
+        |b| b.txns[0].uses[0].record.truncate(16),
+        |b| b.txns[0].uses = vec![b.txns[0].uses[0].clone(); MAX_USES_PER_TXN + 1],
         |b| b.txns[0].guards = vec![0; 65],
     ];
     for (number, corrupt) in corruptions.into_iter().enumerate() {
@@ -277,19 +280,19 @@ fn unknown_kinds_in_sets_parents_and_uses_are_fatal() {
     type Corrupt = fn(&mut proto::Batch);
     let corruptions: [Corrupt; 5] = [
         |b| {
-            let Some(Wire::Fewer(quota_guard)) = &mut b.guards[0].family else { panic!() };
-            quota_guard.family.as_mut().unwrap().kind = 77;
+            let Some(Wire::CountBelow(quota_guard)) = &mut b.guards[0].child_set else { panic!() };
+            quota_guard.child_set.as_mut().unwrap().kind = 77;
         },
         |b| {
-            let Some(Wire::Fewer(quota_guard)) = &mut b.guards[0].family else { panic!() };
-            quota_guard.family.as_mut().unwrap().parent[0] = 77;
+            let Some(Wire::CountBelow(quota_guard)) = &mut b.guards[0].child_set else { panic!() };
+            quota_guard.child_set.as_mut().unwrap().parent[0] = 77;
         },
         |b| b.txns[0].writes[0].parent[0] = 77,
-        |b| b.txns[0].touches[0].record[0] = 77,
+        |b| b.txns[0].uses[0].record[0] = 77,
         // Fatal even after a malformed write.
         |b| {
             b.txns[0].writes[0].record.truncate(3);
-            b.txns[0].touches[0].record[0] = 77;
+            b.txns[0].uses[0].record[0] = 77;
         },
     ];
     let good =
@@ -312,11 +315,11 @@ fn a_body_is_checked_before_it_is_sent() {
     assert_eq!(itself.validate(), Err(BodyError::OwnParent { record: key(1) }));
     let writes = [Write::put(key(1), vec![]).under(key(1))];
     assert!(member_change(&writes, encrypted_entry(1)).is_err());
-    let uses = vec![Touch { record: key(1), operation: 1 }; MAX_USES_PER_TXN + 1];
-    let often = TxnBody { touches: uses, ..txn(1).body };
+    let uses = vec![RecordUse { record: key(1), operation: 1 }; MAX_USES_PER_TXN + 1];
+    let often = TxnBody { uses, ..txn(1).body };
     assert_eq!(often.validate(), Err(BodyError::TooManyUses { count: 9 }));
-    let sets = (0..65).map(|n| (Family::new(key(n), Kind::Grant), 1));
-    let wide = TxnBody { fewer: sets.collect(), ..txn(1).body };
+    let sets = (0..65).map(|n| (ChildSet::new(key(n), Kind::Grant), 1));
+    let wide = TxnBody { quotas: sets.collect(), ..txn(1).body };
     assert_eq!(wide.validate(), Err(BodyError::TooManyGuards { count: 65 }));
     let mut store = store();
     assert_eq!(store.commit(wide, NOW), Outcome::Rejected(Rejection::Malformed));

@@ -37,7 +37,7 @@ fn commands() -> Vec<proto::Command> {
 fn child_set_commands() -> Vec<proto::Command> {
     let grants = grants_of(key(2));
     let mut listed = txn(3).quota(grants, 1).uses(key(2), 3);
-    listed.body.scans.insert(grants, Some(guard_of("chain")));
+    listed.body.unchanged_sets.insert(grants, Some(guard_of("chain")));
     let change =
         member_change(&[Write::put(key(4), b"four".to_vec()).under(key(2))], encrypted_entry(7));
     vec![

@@ -10,7 +10,7 @@ use conclave_proto::store::command::Op;
 use conclave_proto::store::snapshot_item::Item;
 use conclave_store::limits::MAX_BATCH_BYTES;
 use conclave_store::{
-    BatchBuilder, Family, GuardDigest, Kind, MemoryStore, Outcome, RecordId, Rejection, Restorer,
+    BatchBuilder, ChildSet, GuardDigest, Kind, MemoryStore, Outcome, RecordId, Rejection, Restorer,
     State, TxnId, View, Write, member_change,
 };
 use proptest::collection::vec;
@@ -37,8 +37,8 @@ fn parent(n: u8) -> RecordId {
     [key(1), RecordId::singleton(Kind::Domain)][usize::from(n % 2)]
 }
 
-fn child_set(n: u8) -> Family {
-    Family::new(parent(n), [Kind::Alias, Kind::Key][usize::from(n / 2 % 2)])
+fn child_set(n: u8) -> ChildSet {
+    ChildSet::new(parent(n), [Kind::Alias, Kind::Key][usize::from(n / 2 % 2)])
 }
 
 /// The digest of a short history, which is likely to match a real set.
@@ -78,8 +78,10 @@ fn arb_txn() -> impl Strategy<Value = TestTxn> {
             for (id, blob) in guards {
                 t.body.guards.insert(record(id), blob.map(|blob| guard_of(BLOBS[blob])));
             }
-            t.body.scans.extend(unchanged_sets.into_iter().map(|(n, chain)| (child_set(n), chain)));
-            t.body.fewer.extend(count_below.into_iter().map(|(n, quota)| (child_set(n), quota)));
+            t.body
+                .unchanged_sets
+                .extend(unchanged_sets.into_iter().map(|(n, chain)| (child_set(n), chain)));
+            t.body.quotas.extend(count_below.into_iter().map(|(n, quota)| (child_set(n), quota)));
             let writes: BTreeMap<_, _> = writes.into_iter().collect();
             for (id, write) in writes {
                 let id = record(id);
@@ -147,7 +149,7 @@ proptest! {
         let mut replay = State::new(DOMAIN);
         replay.apply(1, &proto::Command {
             time_ms: 0,
-            op: Some(Op::RegisterWriter(proto::RegisterWriter { raft_id: 1, nonce: vec![0; 16] })),
+            op: Some(Op::RegisterSession(proto::RegisterSession { raft_id: 1, nonce: vec![0; 16] })),
             ..register(1)
         }).unwrap();
         for (position, event) in events.iter().enumerate() {
@@ -162,15 +164,15 @@ proptest! {
             }
         }
         prop_assert_eq!(store.state_mut().state_digest(), model.digest());
-        let audited = store.steps().iter().map(|chain_entry| (chain_entry.writer, chain_entry.sequence));
+        let audited = store.chain_entries().iter().map(|chain_entry| (chain_entry.session, chain_entry.sequence));
         prop_assert_eq!(&audited.collect::<Vec<_>>(), &model.audited);
         let times: BTreeMap<_, _> = items(&store).into_iter().filter_map(|item| match item.item {
-            Some(Item::Token(idempotency_key)) => Some((idempotency_key.token, idempotency_key.time_ms)),
+            Some(Item::IdempotencyKey(idempotency_key)) => Some((idempotency_key.idempotency_key, idempotency_key.time_ms)),
             _ => None,
         }).collect();
         let expected = model.idempotency_keys.iter().map(|(idempotency_key, stored)| (idempotency_key.to_vec(), stored.time));
         prop_assert_eq!(times, expected.collect());
-        prop_assert_eq!(store.state().token_horizon_ms(), None);
+        prop_assert_eq!(store.state().idempotency_horizon_ms(), None);
         for n in 0..RECORDS {
             let blob = store.blob(&record(n)).unwrap();
             prop_assert_eq!(blob.as_deref(), model.records.get(&record(n)).map(Vec::as_slice));
@@ -183,11 +185,11 @@ proptest! {
             prop_assert_eq!(store.count(&set) as usize, children.len());
             let after = children.first().and_then(|first| children.get(1..).map(|rest| (first, rest)));
             if let Some((first, rest)) = after {
-                prop_assert_eq!(store.family(&set, Some(first), 9), rest);
+                prop_assert_eq!(store.children(&set, Some(first), 9), rest);
             }
-            prop_assert_eq!(store.family(&set, None, 9), children);
+            prop_assert_eq!(store.children(&set, None, 9), children);
             let changes = model.changes.get(&set);
-            prop_assert_eq!(store.scan_guard(&set), changes.and_then(|it| set_digest(it)));
+            prop_assert_eq!(store.set_digest(&set), changes.and_then(|it| set_digest(it)));
         }
         // A snapshot holds all of the state, so equal items are equal states.
         prop_assert_eq!(items_of(&replay, &store), items(&store));
@@ -204,7 +206,7 @@ proptest! {
         for (first, again) in first.outcomes.iter().zip(&again.outcomes) {
             prop_assert_eq!(first, again);
         }
-        prop_assert!(again.steps.is_empty() && again.writes.is_empty());
+        prop_assert!(again.chain_entries.is_empty() && again.writes.is_empty());
         prop_assert_eq!(store.state().head(), &head);
         prop_assert_eq!(store.state_mut().state_digest(), digest);
     }
@@ -216,17 +218,17 @@ proptest! {
         store.apply(&register(2)).unwrap();
         let mut committed = BTreeMap::new();
         for (sequence, mut t) in (1..).zip(txns) {
-            t.id = TxnId { writer: 1 + sequence % 2, sequence };
-            let idempotency_key = t.body.token;
+            t.id = TxnId { session: 1 + sequence % 2, sequence };
+            let idempotency_key = t.body.idempotency_key;
             let applied = store.apply(&batch(&[t])).unwrap();
             let outcome = Outcome::from_proto(&applied.outcomes[0]).unwrap().1;
             match (idempotency_key, outcome) {
                 (Some(idempotency_key), Outcome::Committed(at)) => {
                     prop_assert_eq!(committed.insert(idempotency_key, at), None);
                 }
-                (Some(idempotency_key), Outcome::Known { revision, .. }) => {
+                (Some(idempotency_key), Outcome::AlreadyApplied { revision, .. }) => {
                     prop_assert_eq!(committed.get(&idempotency_key), Some(&revision));
-                    prop_assert!(applied.steps.is_empty() && applied.writes.is_empty());
+                    prop_assert!(applied.chain_entries.is_empty() && applied.writes.is_empty());
                 }
                 _ => {}
             }
@@ -276,12 +278,12 @@ proptest! {
                 let more = (0u8..60).map(|n| Write::put(grant(n), vec![]).under(key(n)));
                 t.body.writes.extend(more);
                 t = (0..8).fold(t, |t, n| t.uses(grant(n), u32::MAX));
-                let sets = (0..20).map(|n| Family::new(key(n), Kind::Principal));
-                t.body.fewer.extend(sets.clone().map(|it| (it, u32::MAX - u32::from(id))));
-                t.body.scans.extend(sets.map(|it| (it, Some(guard_of("")))));
+                let sets = (0..20).map(|n| ChildSet::new(key(n), Kind::Principal));
+                t.body.quotas.extend(sets.clone().map(|it| (it, u32::MAX - u32::from(id))));
+                t.body.unchanged_sets.extend(sets.map(|it| (it, Some(guard_of("")))));
             }
-            t.body.audit.sealed = vec![7; sealed.max(1)];
-            t.body.answer = vec![7; blob % 257];
+            t.body.audit.ciphertext = vec![7; sealed.max(1)];
+            t.body.response = vec![7; blob % 257];
             let numbers = (0..guards as u64).map(|n| n * u64::from(id));
             t.body.guards = numbers
                 .map(|n| (RecordId::numbered(Kind::Key, n), Some(guard_of(&n.to_string()))))

@@ -6,8 +6,8 @@ use crate::common::{NOW, TestTxn};
 use conclave_crypto::sha256;
 use conclave_store::limits::MAX_DECISION_SKEW_MS;
 use conclave_store::{
-    BlobDigest, Family, GuardDigest, Guarded, LastUse, LogIndex, Outcome, RecordId, Rejection,
-    Revision, TimeMs, Touch, TxnId, Write, WriteOp,
+    BlobDigest, ChildSet, FailedGuard, GuardDigest, LastUse, LogIndex, Outcome, RecordId,
+    RecordUse, Rejection, Revision, TimeMs, TxnId, Write, WriteOp,
 };
 
 /// A log entry. The value ranges are small, so txns collide often.
@@ -43,7 +43,7 @@ pub struct Model {
     pub records: BTreeMap<RecordId, Vec<u8>>,
     pub parents: BTreeMap<RecordId, RecordId>,
     /// The additions and removals of every set since the set was last empty.
-    pub changes: BTreeMap<Family, Vec<(u8, RecordId)>>,
+    pub changes: BTreeMap<ChildSet, Vec<(u8, RecordId)>>,
     pub uses: BTreeMap<RecordId, LastUse>,
     pub sessions: BTreeMap<u64, u64>,
     pub outcomes: BTreeMap<TxnId, Outcome>,
@@ -78,36 +78,42 @@ impl Model {
     }
 
     fn txn(&mut self, position: u32, t: &TestTxn) -> Outcome {
-        if !self.sessions.contains_key(&t.id.writer) {
-            return Outcome::Rejected(Rejection::UnknownWriter);
+        if !self.sessions.contains_key(&t.id.session) {
+            return Outcome::Rejected(Rejection::UnknownSession);
         }
         if let Some(outcome) = self.outcomes.get(&t.id) {
             return outcome.clone();
         }
         let log_index = LogIndex(self.index);
         let now = |id: &RecordId| self.records.get(id).map(|blob| BlobDigest::of(blob).guard());
-        let current_digest = |set: &Family| self.changes.get(set).and_then(|it| set_digest(it));
+        let current_digest = |set: &ChildSet| self.changes.get(set).and_then(|it| set_digest(it));
         let record = t.body.guards.iter().find(|(id, digest)| now(id) != **digest);
-        let unchanged = t.body.scans.iter().find(|(set, chain)| current_digest(set) != **chain);
-        let full = |(set, quota): &(&Family, &u32)| self.children(set).len() >= **quota as usize;
+        let unchanged =
+            t.body.unchanged_sets.iter().find(|(set, chain)| current_digest(set) != **chain);
+        let full = |(set, quota): &(&ChildSet, &u32)| self.children(set).len() >= **quota as usize;
         let failed = record
-            .map(|(id, _)| Guarded::Record(*id))
-            .or(unchanged.map(|(set, _)| Guarded::Scan(*set)))
-            .or(t.body.fewer.iter().find(full).map(|(set, _)| Guarded::Fewer(*set)));
-        let known =
-            t.body.token.and_then(|idempotency_key| self.idempotency_keys.get(&idempotency_key));
+            .map(|(id, _)| FailedGuard::Record(*id))
+            .or(unchanged.map(|(set, _)| FailedGuard::SetUnchanged(*set)))
+            .or(t.body.quotas.iter().find(full).map(|(set, _)| FailedGuard::CountBelow(*set)));
+        let known = t
+            .body
+            .idempotency_key
+            .and_then(|idempotency_key| self.idempotency_keys.get(&idempotency_key));
         let outcome = if let Some(stored) = known {
-            Outcome::Known { revision: stored.revision, answer: stored.response.as_slice().into() }
+            Outcome::AlreadyApplied {
+                revision: stored.revision,
+                response: stored.response.as_slice().into(),
+            }
         } else if self.time.abs_diff(t.body.now_ms) > MAX_DECISION_SKEW_MS {
             Outcome::Conflict { log_index, on: None }
         } else if failed.is_some() {
             Outcome::Conflict { log_index, on: failed }
         } else {
             let at = Revision { log_index, position };
-            self.write(&t.body.writes, &t.body.touches);
-            self.audited.push((t.id.writer, t.id.sequence));
-            if let Some(idempotency_key) = t.body.token {
-                let response = t.body.answer.clone();
+            self.write(&t.body.writes, &t.body.uses);
+            self.audited.push((t.id.session, t.id.sequence));
+            if let Some(idempotency_key) = t.body.idempotency_key {
+                let response = t.body.response.clone();
                 self.idempotency_keys.insert(
                     idempotency_key,
                     StoredResponse { revision: at, time: self.time, response },
@@ -119,12 +125,12 @@ impl Model {
         outcome
     }
 
-    pub fn children(&self, set: &Family) -> Vec<RecordId> {
-        let of = |id: &RecordId, under: &RecordId| Family::new(*under, id.kind()) == *set;
+    pub fn children(&self, set: &ChildSet) -> Vec<RecordId> {
+        let of = |id: &RecordId, under: &RecordId| ChildSet::new(*under, id.kind()) == *set;
         self.parents.iter().filter(|(id, under)| of(id, under)).map(|(id, _)| *id).collect()
     }
 
-    fn write(&mut self, writes: &[Write], uses: &[Touch]) {
+    fn write(&mut self, writes: &[Write], uses: &[RecordUse]) {
         for Write { record: id, op } in writes {
             let before = self.parents.get(id).copied();
             let after = match op {
@@ -143,7 +149,7 @@ impl Model {
                 self.parents.extend(after.map(|after| (*id, after)));
                 for (change, parent) in [(2, before), (1, after)] {
                     let Some(parent) = parent else { continue };
-                    let set = Family::new(parent, id.kind());
+                    let set = ChildSet::new(parent, id.kind());
                     self.changes.entry(set).or_default().push((change, *id));
                     if self.children(&set).is_empty() {
                         self.changes.remove(&set);
@@ -151,7 +157,7 @@ impl Model {
                 }
             }
         }
-        for Touch { record, operation } in uses {
+        for RecordUse { record, operation } in uses {
             if self.records.contains_key(record) {
                 let (time, operation) = (TimeMs(self.time), *operation);
                 let audit_index = self.audited.len() as u64;

@@ -21,7 +21,7 @@ fn varied() -> MemoryStore {
         txn(1).in_session(3).reads(key(1), "one"),
     ];
     let mut batch = batch_of(&txns);
-    batch.txns.push(proto::Txn { writer: 3, sequence: 2, ..Default::default() });
+    batch.txns.push(proto::Txn { session: 3, sequence: 2, ..Default::default() });
     store.apply(&command(NOW, proto::command::Op::Batch(batch))).unwrap();
     store
 }
@@ -57,7 +57,7 @@ fn a_large_session_spans_items() {
     }
     let items = items(&store);
     let outcomes = items.iter().filter_map(|item| match &item.item {
-        Some(Item::Writer(session)) => Some(session.outcomes.len()),
+        Some(Item::Session(session)) => Some(session.outcomes.len()),
         _ => None,
     });
     let expected = [OUTCOMES_PER_ITEM, OUTCOMES_PER_ITEM, 1];
@@ -88,12 +88,12 @@ fn altered_items_are_refused() {
         let Item::Record(record) = item else { panic!("no record") };
         record
     }
-    fn session(item: &mut Item) -> &mut proto::SnapshotWriter {
-        let Item::Writer(session) = item else { panic!("not a session") };
+    fn session(item: &mut Item) -> &mut proto::SnapshotSession {
+        let Item::Session(session) = item else { panic!("not a session") };
         session
     }
-    fn idempotency_key(item: &mut Item) -> &mut proto::SnapshotToken {
-        let Item::Token(idempotency_key) = item else { panic!("not an idempotency key") };
+    fn idempotency_key(item: &mut Item) -> &mut proto::SnapshotIdempotencyKey {
+        let Item::IdempotencyKey(idempotency_key) = item else { panic!("not an idempotency key") };
         idempotency_key
     }
     type Alter = fn(&mut Item);
@@ -106,16 +106,16 @@ fn altered_items_are_refused() {
         (0, |i| header(i).state_digest[0] ^= 1, "StateDigest"),
         (0, |i| header(i).state_digest.truncate(31), "Header"),
         (0, |i| header(i).records += 1, "Count"),
-        (0, |i| header(i).writers -= 1, "Count"),
-        (0, |i| header(i).tokens = 0, "Count"),
-        (0, |i| header(i).tokens = u64::MAX, "Header"),
+        (0, |i| header(i).sessions -= 1, "Count"),
+        (0, |i| header(i).idempotency_keys = 0, "Count"),
+        (0, |i| header(i).idempotency_keys = u64::MAX, "Header"),
         (0, |i| header(i).audit_size += 1, "Head"),
         (0, |i| header(i).audit_hash.truncate(31), "Head"),
         (0, |i| header(i).segment = 0, "Header"),
         (0, |i| header(i).segment_first = 99, "Header"),
         (0, |i| header(i).segment_bytes = 0, "Header"),
         (0, |i| header(i).segment_bytes = u64::MAX, "Header"),
-        (0, |i| header(i).token_horizon_ms = Some(0), "Header"),
+        (0, |i| header(i).idempotency_horizon_ms = Some(0), "Header"),
         (0, |i| header(i).raft = vec![0; (64 << 10) + 1], "Header"),
         (0, |i| header(i).applied_index = 3, "Session"),
         (1, |i| record(i).id[0] = 99, "Record"),
@@ -128,9 +128,9 @@ fn altered_items_are_refused() {
         (3, |i| session(i).outcomes.swap(0, 1), "Session"),
         (3, |i| session(i).outcomes[0].result = None, "Session"),
         (4, |i| session(i).raft_id = 1, "Session"),
-        (4, |i| session(i).writer = 99, "Session"),
-        (5, |i| idempotency_key(i).token.truncate(31), "IdempotencyKey"),
-        (5, |i| idempotency_key(i).answer = vec![0; 257], "IdempotencyKey"),
+        (4, |i| session(i).session = 99, "Session"),
+        (5, |i| idempotency_key(i).idempotency_key.truncate(31), "IdempotencyKey"),
+        (5, |i| idempotency_key(i).response = vec![0; 257], "IdempotencyKey"),
         (5, |i| idempotency_key(i).revision = None, "IdempotencyKey"),
         (5, |i| idempotency_key(i).time_ms += 1, "IdempotencyKey"),
     ];
@@ -164,8 +164,8 @@ fn child_sets_and_uses_are_restored() {
     let mut state = restore(items(&store)).unwrap();
     state.validate();
     assert_eq!(items_of(&state, &store), items(&store));
-    assert_eq!(state.scan_guard(&grants_of(key(1))), store.scan_guard(&grants_of(key(1))));
-    assert_eq!(state.family(&grants_of(key(1)), None, 9), [grant(3)]);
+    assert_eq!(state.set_digest(&grants_of(key(1))), store.set_digest(&grants_of(key(1))));
+    assert_eq!(state.children(&grants_of(key(1)), None, 9), [grant(3)]);
     assert!(state.last_use(&key(1)).is_some());
     assert_eq!(state.state_digest(), store.clone().state_mut().state_digest());
 }
@@ -177,8 +177,8 @@ fn altered_child_sets_are_refused() {
         let Item::Record(record) = item else { panic!("no record") };
         record
     }
-    fn child_set(item: &mut Item) -> &mut proto::SnapshotFamily {
-        let Item::Family(set) = item else { panic!("not a child set") };
+    fn child_set(item: &mut Item) -> &mut proto::SnapshotChildSet {
+        let Item::ChildSet(set) = item else { panic!("not a child set") };
         set
     }
     fn last_use(item: &mut Item) -> &mut proto::LastUse {
@@ -191,7 +191,7 @@ fn altered_child_sets_are_refused() {
             0,
             |i| {
                 if let Item::Header(h) = i {
-                    h.families = 1
+                    h.child_sets = 1
                 }
             },
             "Count",
@@ -206,11 +206,15 @@ fn altered_child_sets_are_refused() {
         (2, |i| record(i).parent[0] = 99, "Record"),
         (2, |i| record(i).parent = record(i).id.clone(), "OwnParent"),
         (2, |i| record(i).parent = key(1).to_bytes().to_vec(), "ChildSet"),
-        (4, |i| child_set(i).family = None, "ChildSet"),
-        (4, |i| child_set(i).family.as_mut().unwrap().kind = 65, "ChildSet"),
+        (4, |i| child_set(i).child_set = None, "ChildSet"),
+        (4, |i| child_set(i).child_set.as_mut().unwrap().kind = 65, "ChildSet"),
         (4, |i| child_set(i).chain.truncate(15), "ChildSet"),
         (4, |i| child_set(i).chain[0] ^= 1, "StateDigest"),
-        (5, |i| child_set(i).family.as_mut().unwrap().parent = key(1).to_bytes().to_vec(), "Order"),
+        (
+            5,
+            |i| child_set(i).child_set.as_mut().unwrap().parent = key(1).to_bytes().to_vec(),
+            "Order",
+        ),
     ];
     let whole = items(&with_child_sets());
     assert_eq!(whole.len(), 8);

@@ -1,12 +1,13 @@
 //! A small test log and its signing key. The four entries together use every field.
 
-use conclave_audit::export::{Header, Line, Step as LineEntry};
+use conclave_audit::export::{DecryptedEntry as LineEntry, Header, Line};
 use conclave_audit::{
-    Checkpoint, DomainId, Head, Origin, StepData, VerifierKey, commitment, encode_entry, new_entry,
+    ChainFields, Checkpoint, DomainId, Head, Origin, VerifierKey, commitment, encode_entry,
+    new_entry,
 };
 use conclave_crypto::{Key, SigningKey, sha256};
-use conclave_proto::audit::{Entry, Outcome, Pair, SealedEntry, Step};
-use conclave_proto::v1::ExportedStep;
+use conclave_proto::audit::{ChainEntry, EncryptedEntry, Entry, Outcome, Pair};
+use conclave_proto::v1::ExportedEntry;
 
 pub(crate) const DOMAIN: DomainId = *b"sixteen byte id!";
 pub(crate) const TIME: u64 = 1_767_225_600_000;
@@ -69,21 +70,21 @@ pub(crate) fn entry(index: u64) -> Entry {
 }
 
 /// The chain entries, as replicas store them.
-pub(crate) fn chain_entries(count: u64) -> Vec<Step> {
+pub(crate) fn chain_entries(count: u64) -> Vec<ChainEntry> {
     let mut head = Head::genesis(&DOMAIN);
     (0..count).map(|index| append_entry(&mut head, index)).collect()
 }
 
-pub(crate) fn append_entry(head: &mut Head, index: u64) -> Step {
-    let entry = SealedEntry {
+pub(crate) fn append_entry(head: &mut Head, index: u64) -> ChainEntry {
+    let entry = EncryptedEntry {
         key: u32::from(!index.is_multiple_of(4)),
         commitment: commitment(&salt(index), &encode_entry(&entry(index))).to_vec(),
-        sealed: ciphertext(index),
+        ciphertext: ciphertext(index),
     };
-    let mut chain_entry = Step {
+    let mut chain_entry = ChainEntry {
         index,
         time_ms: TIME + index / 2 * 1000,
-        writer: 5,
+        session: 5,
         sequence: index + 9,
         log_index: 100 + index / 2,
         position: (index % 2) as u32,
@@ -91,7 +92,7 @@ pub(crate) fn append_entry(head: &mut Head, index: u64) -> Step {
         hash: Vec::new(),
     };
     chain_entry.hash =
-        head.append(&StepData::from_proto(&chain_entry).expect("a valid entry")).to_vec();
+        head.append(&ChainFields::from_proto(&chain_entry).expect("a valid entry")).to_vec();
     chain_entry
 }
 
@@ -104,18 +105,18 @@ pub(crate) fn ciphertext(index: u64) -> Vec<u8> {
 }
 
 /// The chain entries, as a node exports them.
-pub(crate) fn exported(count: u64) -> Vec<ExportedStep> {
-    let export = |chain_entry: Step| ExportedStep {
+pub(crate) fn exported(count: u64) -> Vec<ExportedEntry> {
+    let export = |chain_entry: ChainEntry| ExportedEntry {
         index: chain_entry.index,
         time_ms: chain_entry.time_ms,
-        writer: chain_entry.writer,
+        session: chain_entry.session,
         sequence: chain_entry.sequence,
         log_index: chain_entry.log_index,
         position: chain_entry.position,
         key: chain_entry.entry.as_ref().expect("an entry").key,
         salt: salt(chain_entry.index).to_vec(),
         entry: encode_entry(&entry(chain_entry.index)),
-        sealed_sha256: sha256(&[&ciphertext(chain_entry.index)]).to_vec(),
+        ciphertext_sha256: sha256(&[&ciphertext(chain_entry.index)]).to_vec(),
         hash: chain_entry.hash,
     };
     chain_entries(count).into_iter().map(export).collect()
@@ -124,7 +125,7 @@ pub(crate) fn exported(count: u64) -> Vec<ExportedStep> {
 pub(crate) fn head(count: u64) -> Head {
     let mut head = Head::genesis(&DOMAIN);
     for chain_entry in chain_entries(count) {
-        head.follow(&chain_entry).expect("the test chain is valid");
+        head.verify_and_append(&chain_entry).expect("the test chain is valid");
     }
     head
 }
@@ -133,8 +134,8 @@ pub(crate) fn note(count: u64) -> String {
     Checkpoint::of(origin(), &head(count), TIME + 60_000).sign(&signing_key())
 }
 
-pub(crate) fn entry_line(chain_entry: &ExportedStep) -> Vec<u8> {
-    Line::Step(Box::new(LineEntry::try_from(chain_entry).expect("a valid entry"))).encode()
+pub(crate) fn entry_line(chain_entry: &ExportedEntry) -> Vec<u8> {
+    Line::Entry(Box::new(LineEntry::try_from(chain_entry).expect("a valid entry"))).encode()
 }
 
 /// The lines of an export: header, entries and checkpoint.

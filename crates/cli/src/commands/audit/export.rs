@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::Args;
 use conclave_audit::{
     checkpoint::Checkpoint,
-    export::{Line, Step},
+    export::{DecryptedEntry, Line},
 };
 use conclave_proto::v1::export_audit_response::Item;
 use serde_json::json;
@@ -35,11 +35,11 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     let mut size = 0;
     let note = loop {
         match export.next().await? {
-            Some(Item::Step(step)) => {
-                let step = Step::try_from(&step);
+            Some(Item::Entry(step)) => {
+                let step = DecryptedEntry::try_from(&step);
                 let step = step
                     .map_err(|_| CliError::Protocol("a chain entry of the export is malformed"))?;
-                file.write(&Line::Step(Box::new(step)).encode())?;
+                file.write(&Line::Entry(Box::new(step)).encode())?;
                 size += 1;
                 progress.set_message(format!("exporting: {size} entries"));
             }

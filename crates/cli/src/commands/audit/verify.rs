@@ -99,8 +99,8 @@ async fn verify_export(
     while let Some(item) = export.next().await? {
         match item {
             Item::Header(_) => return Err(CliError::Protocol("a second header")),
-            Item::Step(step) => {
-                verifier.push_step(&step)?;
+            Item::Entry(step) => {
+                verifier.push_entry(&step)?;
                 // The verifier has just checked the hash of this entry.
                 let size = step.index + 1;
                 if sizes.contains(&size)

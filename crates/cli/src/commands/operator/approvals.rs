@@ -8,7 +8,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use clap::Args;
 use conclave_proto::seal::{AddNode, DealOperatorShares, SignedApproval};
 use conclave_seal::StartCode;
-use conclave_seal::approval::{self, Action, VALID_MS, VALID_MS_MAX};
+use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
 use conclave_seal::operator_share::OperatorShare;
 use serde_json::json;
 
@@ -57,7 +57,7 @@ const HOUR_MS: u64 = 60 * 60 * 1000;
 pub(crate) struct Hours(u64);
 
 impl Hours {
-    const DEFAULT: Self = Self(VALID_MS / HOUR_MS);
+    const DEFAULT: Self = Self(VALID_MS_DEFAULT / HOUR_MS);
 }
 
 impl FromStr for Hours {

@@ -9,9 +9,9 @@ use conclave_crypto::{HpkePublicKey, Key, SystemEntropy};
 use conclave_proto::audit::Entry;
 use conclave_proto::peer::members_client::MembersClient;
 use conclave_proto::peer::replication_client::ReplicationClient;
-use conclave_proto::peer::{HelloRequest, ProposeRequest, propose_request, propose_response};
-use conclave_proto::store::{self, RegisterWriter, outcome};
-use conclave_replica::{Identity, Replica, ReplicaConfig};
+use conclave_proto::peer::{GetNodeInfoRequest, ProposeRequest, propose_request, propose_response};
+use conclave_proto::store::{self, RegisterSession, outcome};
+use conclave_replica::{DomainIdentity, Replica, ReplicaConfig};
 use conclave_seal::members::Recipient;
 use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::proof::HeldRoots;
@@ -96,9 +96,9 @@ pub async fn deal_to_n1(
     number: u64,
 ) -> Result<Key, Status> {
     let domain = memory.domain();
-    let addressed = Identity::new("dev", domain.0).addressed_to(1).unwrap();
+    let addressed = DomainIdentity::new("dev", domain.0).addressed_to(1).unwrap();
     let mut members = MembersClient::with_interceptor(channel, addressed);
-    let hello = members.hello(HelloRequest {}).await?.into_inner();
+    let hello = members.get_node_info(GetNodeInfoRequest {}).await?.into_inner();
     let to = Recipient {
         raft_id: RaftId(1),
         name: "n1".to_owned(),
@@ -107,7 +107,7 @@ pub async fn deal_to_n1(
     let (number, entropy) = (EpochNumber(number), &mut SystemEntropy);
     let root = Key::generate(entropy);
     let dealing = ShareEpoch::deal(domain, number, &root, &[to.raft_id]).unwrap();
-    let plan = memory.plan(dealing, operators).unwrap();
+    let plan = memory.sign_plan(dealing, operators).unwrap();
     let delivery = Delivery::new(&to, domain, &plan, &root, entropy).unwrap();
     members.store_share(delivery.to_request(&plan)).await.map(|_| root)
 }
@@ -139,7 +139,8 @@ pub fn propose(
     let head = hex::decode(status["audit_head"].as_str().unwrap()).unwrap().try_into().unwrap();
     Runtime::new().unwrap().block_on(async {
         let channel = thief(cluster, name, memory, &address);
-        let to_leader = Identity::new("dev", memory.domain().0).addressed_to(number("raft_id"));
+        let to_leader =
+            DomainIdentity::new("dev", memory.domain().0).addressed_to(number("raft_id"));
         let mut raft = ReplicationClient::with_interceptor(channel, to_leader.unwrap());
         let mut propose = async |op| {
             let op = Some(op);
@@ -149,14 +150,14 @@ pub fn propose(
                 refused => panic!("{refused:?}"),
             }
         };
-        let register = RegisterWriter { raft_id: 999, nonce: vec![7; 16] };
-        let registered = propose(propose_request::Op::RegisterWriter(register)).await?;
+        let register = RegisterSession { raft_id: 999, nonce: vec![7; 16] };
+        let registered = propose(propose_request::Op::RegisterSession(register)).await?;
         let writer = writer.unwrap_or(registered.log_index);
         let mut batch = BatchBuilder::new();
         for (sequence, writes) in (1..).zip(txns) {
-            let audit = memory.seal_entry(&Entry::default(), &mut SystemEntropy);
+            let audit = memory.encrypt_entry(&Entry::default(), &mut SystemEntropy);
             let body = TxnBody { writes, ..TxnBody::new(registered.time_ms, audit) };
-            batch.push(TxnId { writer, sequence }, &body).unwrap();
+            batch.push(TxnId { session: writer, sequence }, &body).unwrap();
         }
         let batch = batch.finish(number("applied_index"), head);
         Ok(propose(propose_request::Op::Batch(batch)).await?.outcomes)

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conclave_crypto::{Key, SystemEntropy};
-use conclave_proto::peer::NotedRequest;
+use conclave_proto::peer::GetCheckpointRequest;
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::record::ShareCounter;
 use conclave_proto::store::{self, outcome};
-use conclave_replica::log::{LogStore, Owner};
-use conclave_replica::{Identity, Replica, ReplicaConfig};
+use conclave_replica::log::{LogOwner, LogStore};
+use conclave_replica::{DomainIdentity, Replica, ReplicaConfig};
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::proof::HeldRoots;
 use conclave_seal::{
@@ -51,7 +51,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
         let dir = tempfile::tempdir().unwrap();
         let copy = copy_disk(cluster, "n1", dir.path());
         let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
-        let owner = Owner { domain: cluster.domain_id("n1").0, raft_id };
+        let owner = LogOwner { domain: cluster.domain_id("n1").0, raft_id };
         let mut log = LogStore::open(&copy.join("raft"), owner).unwrap();
         let runtime = Runtime::new().unwrap();
         let entries = runtime.block_on(log.try_get_log_entries(at_return + 1..)).unwrap();
@@ -63,7 +63,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
             let Some(store::command::Op::Batch(batch)) = command.op else { continue };
             for txn in batch.txns {
                 assert!(
-                    memory.open_entry(&txn.audit.unwrap()).is_err(),
+                    memory.decrypt_entry(&txn.audit.unwrap()).is_err(),
                     "an audit entry is readable"
                 );
                 for write in txn.writes {
@@ -71,7 +71,7 @@ fn the_memory_of_a_removed_node_opens_nothing_that_is_written_later() {
                     if let (false, Some(store::write::Op::Put(blob))) =
                         (id.kind().is_public(), write.op)
                     {
-                        assert!(memory.open_record(&id, &blob).is_err(), "{id} is readable");
+                        assert!(memory.decrypt_record(&id, &blob).is_err(), "{id} is readable");
                         created += usize::from(id.kind() == Kind::Key);
                     }
                 }
@@ -177,8 +177,10 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     let own = Certificate::load(&cluster.dir.path().join("n4"), "node");
     let answer = runtime.block_on(async {
         let channel = proving_channel(&address, &own, &Ca::of(&cluster.pki()), ("n4", roots));
-        let to_n1 = Identity::new("dev", domain.0).addressed_to(1).unwrap();
-        ReplicationClient::with_interceptor(channel, to_n1).noted(NotedRequest::default()).await
+        let to_n1 = DomainIdentity::new("dev", domain.0).addressed_to(1).unwrap();
+        ReplicationClient::with_interceptor(channel, to_n1)
+            .get_checkpoint(GetCheckpointRequest::default())
+            .await
     });
     assert!(answer.unwrap_err().message().contains("proved to be open"));
 }
@@ -188,13 +190,13 @@ fn sessions(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
     let dir = tempfile::tempdir().unwrap();
     let copy = copy_disk(cluster, id, dir.path());
     let raft_id = cluster.own_status(id).unwrap()["raft_id"].as_u64().unwrap();
-    let owner = Owner { domain: cluster.domain_id(id).0, raft_id };
+    let owner = LogOwner { domain: cluster.domain_id(id).0, raft_id };
     let mut log = LogStore::open(&copy.join("raft"), owner).unwrap();
     let entries = Runtime::new().unwrap().block_on(log.try_get_log_entries(1..)).unwrap();
     let writer = |entry: conclave_replica::types::Entry| {
         let command = store::Command::decode(entry.payload.command?.bytes().clone()).unwrap();
         match command.op? {
-            store::command::Op::RegisterWriter(it) => Some((it.raft_id, entry.log_id.index)),
+            store::command::Op::RegisterSession(it) => Some((it.raft_id, entry.log_id.index)),
             _ => None,
         }
     };
@@ -296,9 +298,10 @@ fn forge_share_for(
     let shares = cluster.domain_dir(id).join("shares");
     let (root, disk_key) = (Key::generate(entropy), Key::generate(entropy));
     let dealing = ShareEpoch::deal(domain, number, &root, &[RaftId(raft_id)]).unwrap();
-    let own = dealing.dealt_to(domain, &root, RaftId(raft_id)).unwrap();
+    let own = dealing.derive_dealt_share(domain, &root, RaftId(raft_id)).unwrap();
     let share = (id, &own.share);
-    let share = WrappedShare::by_operators(&operator, domain, number, share, entropy).unwrap();
+    let share =
+        WrappedShare::wrap_for_operators(&operator, domain, number, share, entropy).unwrap();
     let plan = Plan::new(dealing, operator, domain, identity);
     let mut forged = StoredShare::new((share, &own), plan, RaftId(raft_id), &disk_key, entropy);
     // Pretend that the share's dealing can still be committed.
@@ -331,11 +334,11 @@ fn forge_log(cluster: &Cluster, id: &str, raft_id: u64, disk_key: Key) {
     cluster.plant_vote(id, raft_id);
     let (folder, domain) = (cluster.domain_dir(id), cluster.domain_id(id));
     let mut config = ReplicaConfig::new(&folder, "dev", domain.0, raft_id, id);
-    config.starts_silent = true;
+    config.starts_sealed = true;
     Runtime::new().unwrap().block_on(async {
         let replica = Replica::start(config, Arc::new(NullDialer)).await.unwrap();
         replica.set_disk_key(disk_key).unwrap();
-        replica.write_code().await.unwrap();
+        replica.write_mac().await.unwrap();
         replica.shutdown().await;
     });
 }
@@ -348,7 +351,8 @@ fn false_operators(
 ) -> (OperatorKeyRecord, IdentityKey, OperatorShareText) {
     let (real, domain) = (operators_of(cluster, id), memory.domain());
     let split = OperatorSplit::new(1, 1).unwrap();
-    let (own, mut texts) = NewOperators::after(&real, domain, split, &mut SystemEntropy).unwrap();
+    let (own, mut texts) =
+        NewOperators::generate_next(&real, domain, split, &mut SystemEntropy).unwrap();
     let identity = memory.identity_key().next(own.key.identity_seed()).unwrap();
     let mut operator = own.key.record(domain, split, own.signing_keys, identity.keys().clone());
     operator.previous = Some(Box::new(OperatorKeyRecord { previous: None, ..real }));

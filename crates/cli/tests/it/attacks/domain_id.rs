@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use conclave_pki::domain::on_connection;
+use conclave_pki::domain::encode_proof;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
@@ -31,7 +31,7 @@ fn a_client_that_knows_the_domain_sends_a_false_node_nothing() {
         while let Ok((stream, _)) = listener.accept().await {
             let Ok(mut stream) = acceptor.accept(stream).await else { continue };
             // Arbitrary bytes stand in for a replayed or forged proof.
-            let _ = stream.write_all(&on_connection(&[7; 96])).await;
+            let _ = stream.write_all(&encode_proof(&[7; 96])).await;
             let bytes = stream.read(&mut [0; 4096]).await.unwrap_or_default();
             counted.fetch_add(bytes, Ordering::SeqCst);
         }

@@ -6,10 +6,11 @@ use conclave_proto::peer::AddLearnerRequest;
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{
-    AppendEntriesRequest, Entry, Held, LogId, Node, SnapshotChunk, SnapshotStart, Vote, VoteRequest,
+    AppendEntriesRequest, DiskPosition, Entry, LogId, Node, SnapshotChunk, SnapshotStart, Vote,
+    VoteRequest,
 };
 use conclave_proto::store::Command;
-use conclave_replica::{Addressed, Identity};
+use conclave_replica::{DomainIdentity, TargetInterceptor};
 use conclave_seal::Keyring;
 use prost::Message;
 use tokio::runtime::Runtime;
@@ -22,12 +23,12 @@ use tonic::{Code, Status};
 use super::attacker::{memory_of, remove, thief};
 use crate::harness::{Cluster, run};
 
-type Raft = ReplicationClient<InterceptedService<Channel, Addressed>>;
+type Raft = ReplicationClient<InterceptedService<Channel, TargetInterceptor>>;
 
 /// Connects the thief of n4 to the Raft service of n1. Needs a Tokio runtime.
 fn raft_of_n1(cluster: &Cluster, memory: &Keyring) -> Raft {
     let channel = thief(cluster, "n4", memory, &cluster.node("n1").peer);
-    let to_n1 = Identity::new("dev", memory.domain().0).addressed_to(1).unwrap();
+    let to_n1 = DomainIdentity::new("dev", memory.domain().0).addressed_to(1).unwrap();
     ReplicationClient::with_interceptor(channel, to_n1)
 }
 
@@ -36,10 +37,10 @@ fn request_vote(cluster: &Cluster, memory: &Keyring, vote: Vote) -> Result<bool,
     Runtime::new().unwrap().block_on(async {
         let mut raft = raft_of_n1(cluster, memory);
         // If n1 believed this disk position, the rollback detector would later stop an honest node.
-        let held = Held { term: 1 << 40, leader: vote.leader, ..Held::default() };
+        let held = DiskPosition { term: 1 << 40, leader: vote.leader, ..DiskPosition::default() };
         let request = VoteRequest {
             vote: Some(vote),
-            held: Some(held),
+            position: Some(held),
             pre_vote: true,
             ..Default::default()
         };
@@ -94,7 +95,8 @@ fn learners_of_a_stolen_member_do_not_stop_the_domain() {
     let leader = cluster.leader();
     let (address, to) = (cluster.node(&leader).peer.clone(), cluster.own_status(&leader).unwrap());
     let runtime = Runtime::new().unwrap();
-    let to = Identity::new("dev", memory.domain().0).addressed_to(to["raft_id"].as_u64().unwrap());
+    let to =
+        DomainIdentity::new("dev", memory.domain().0).addressed_to(to["raft_id"].as_u64().unwrap());
     let raft = runtime.block_on(async {
         let channel = thief(&cluster, "n4", &memory, &address);
         ReplicationClient::with_interceptor(channel, to.unwrap())

@@ -10,10 +10,10 @@ use bytes::Bytes;
 use conclave_crypto::{HpkePublicKey, Key, SystemEntropy};
 use conclave_proto::codec::BytesCodec;
 use conclave_proto::peer::members_client::MembersClient;
-use conclave_proto::store::RegisterWriter;
+use conclave_proto::store::RegisterSession;
 use conclave_proto::{PEER_METHODS, peer, raft};
-use conclave_replica::Identity;
-use conclave_seal::start_code::{Way, encrypt_root_key};
+use conclave_replica::DomainIdentity;
+use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{DomainId, EpochNumber, IdentityKey, RaftId};
 use http::uri::PathAndQuery;
 use prost::Message;
@@ -30,7 +30,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(5);
 
 /// The methods that answer an impostor: public keys, a nonce to sign, and a status without secrets.
 const ANSWERED: [&str; 4] = [
-    "/conclave.peer.v1.Members/Hello",
+    "/conclave.peer.v1.Members/GetNodeInfo",
     "/conclave.peer.v1.Members/Describe",
     "/conclave.peer.v1.Members/ShareChallenge",
     "/conclave.peer.v1.Members/NodeStatus",
@@ -82,7 +82,7 @@ fn a_root_key_from_an_impostor_is_refused() {
     Runtime::new().unwrap().block_on(async {
         let channel = peer_channel(&leader.peer, &impostor.certificate, &impostor.authority);
         let mut members = MembersClient::new(channel);
-        let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
+        let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
         let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
         let entropy = &mut SystemEntropy;
         let false_root = Key::generate(entropy);
@@ -93,13 +93,13 @@ fn a_root_key_from_an_impostor_is_refused() {
             let process = (&start_key, start_code);
             encrypt_root_key(root, to(way), process, &identity, entropy).unwrap()
         };
-        let (admission, founding) = (root_key(Way::Admission), root_key(Way::Founding));
+        let (admission, founding) = (root_key(JoinKind::Admission), root_key(JoinKind::Init));
 
-        let found = peer::FoundRequest { domain_id, raft_id, root_key: founding };
+        let found = peer::InitializeRequest { domain_id, raft_id, root_key: founding };
         let domain_id = found.domain_id.clone();
         let admit = peer::AdmitRequest { domain_id, raft_id, root_key: admission };
         let admitted = members.admit(admit).await.map(drop);
-        let founded = members.found(found).await.map(drop);
+        let founded = members.initialize(found).await.map(drop);
         for refused in [admitted, founded] {
             assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
         }
@@ -155,7 +155,7 @@ impl Impostor {
         let mut grpc = tonic::client::Grpc::new(channel);
         grpc.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
         let message = futures::stream::iter([Bytes::from(self.message(path, target))]);
-        let mut addressed = Identity::new("dev", self.domain_id).addressed_to(target)?;
+        let mut addressed = DomainIdentity::new("dev", self.domain_id).addressed_to(target)?;
         let mut request = Request::new(message);
         let metadata = tonic::service::Interceptor::call(&mut addressed, Request::new(()))?;
         *request.metadata_mut() = metadata.metadata().clone();
@@ -180,24 +180,30 @@ impl Impostor {
                     .encode_to_vec()
             }
             "Propose" => {
-                let register = RegisterWriter { nonce: vec![7; 16], ..Default::default() };
-                let op = Some(peer::propose_request::Op::RegisterWriter(register));
+                let register = RegisterSession { nonce: vec![7; 16], ..Default::default() };
+                let op = Some(peer::propose_request::Op::RegisterSession(register));
                 peer::ProposeRequest { feature_level: 1, op }.encode_to_vec()
             }
-            "Found" => peer::FoundRequest { domain_id, raft_id: target, ..Default::default() }
-                .encode_to_vec(),
+            "Initialize" => {
+                peer::InitializeRequest { domain_id, raft_id: target, ..Default::default() }
+                    .encode_to_vec()
+            }
             "Admit" => peer::AdmitRequest { domain_id, raft_id: target, ..Default::default() }
                 .encode_to_vec(),
-            "ShareChallenge" => peer::ShareChallengeRequest { asker: self.raft_id }.encode_to_vec(),
+            "ShareChallenge" => {
+                peer::ShareChallengeRequest { requester: self.raft_id }.encode_to_vec()
+            }
             "ReleaseShare" => {
                 let asker = self.raft_id;
-                peer::ReleaseShareRequest { asker, epoch: 1, ..Default::default() }.encode_to_vec()
+                peer::ReleaseShareRequest { requester: asker, epoch: 1, ..Default::default() }
+                    .encode_to_vec()
             }
-            "NodeStatus" => peer::NodeStatusRequest { asker: self.raft_id }.encode_to_vec(),
+            "NodeStatus" => peer::NodeStatusRequest { requester: self.raft_id }.encode_to_vec(),
             // The remaining methods accept an empty message.
-            "Hello" | "Describe" | "Join" | "InstallSnapshot" | "Attend" | "ReadIndex"
-            | "AddLearner" | "ChangeMembers" | "FetchSteps" | "Witness" | "Noted"
-            | "StoreShare" | "HandOver" | "Drain" => Vec::new(),
+            "GetNodeInfo" | "Describe" | "Join" | "InstallSnapshot" | "WatchLeader"
+            | "ReadIndex" | "AddLearner" | "ChangeMembers" | "FetchChainEntries"
+            | "GetPeerPosition" | "GetCheckpoint" | "StoreShare" | "TransferLeadership"
+            | "Drain" => Vec::new(),
             new => panic!("say what an impostor sends to the new method {new}"),
         }
     }

@@ -4,10 +4,10 @@ use conclave_crypto::{HpkePublicKey, Key, Share, SystemEntropy};
 use conclave_proto::peer::members_client::MembersClient;
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::{peer, raft, store};
-use conclave_replica::log::{LogStore, Owner};
+use conclave_replica::log::{LogOwner, LogStore};
 use conclave_replica::types::Entry;
-use conclave_replica::{Addressed, Identity};
-use conclave_seal::exchange::{Parties, ask};
+use conclave_replica::{DomainIdentity, TargetInterceptor};
+use conclave_seal::exchange::{Participants, request_share};
 use conclave_seal::members::Recipient;
 use conclave_seal::{Delivery, DomainId, EpochNumber, IdentityKey, Plan, RaftId, ShareEpoch};
 use conclave_store::{FEATURE_LEVEL, Kind, RecordId};
@@ -28,7 +28,7 @@ const FORGED: &[u8] = b"written by the thief";
 const THIEF_RAFT_ID: u64 = 99;
 const HIGH_TERM: u64 = 1_000;
 
-type Connection = InterceptedService<Channel, Addressed>;
+type Connection = InterceptedService<Channel, TargetInterceptor>;
 
 #[test]
 fn a_thief_changes_no_record_and_no_member_and_gets_no_share() {
@@ -102,7 +102,7 @@ fn attack(cluster: &Cluster, targets: &[u64], stolen_log: &[Entry]) {
         for &target in targets {
             let address = &cluster.node(&format!("n{target}")).peer;
             let channel = peer_channel(address, &certificate, &Ca::of(&cluster.pki()));
-            let addressed = Identity::new("dev", domain.0).addressed_to(target).unwrap();
+            let addressed = DomainIdentity::new("dev", domain.0).addressed_to(target).unwrap();
             let connection = Connection::new(channel, addressed);
             write_records(ReplicationClient::new(connection.clone()), stolen_log).await;
             take_over_raft(ReplicationClient::new(connection.clone())).await;
@@ -128,7 +128,7 @@ async fn write_records(mut raft: ReplicationClient<Connection>, stolen_log: &[En
     for (sequence, mut txn) in (1_000..).zip(txns) {
         txn.sequence = sequence;
         txn.now_ms = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis() as u64;
-        (txn.guards, txn.token, txn.answer) = Default::default();
+        (txn.guards, txn.idempotency_key, txn.response) = Default::default();
         let op = peer::propose_request::Op::Batch(store::Batch {
             txns: vec![txn],
             ..Default::default()
@@ -153,7 +153,7 @@ async fn write_records(mut raft: ReplicationClient<Connection>, stolen_log: &[En
 async fn take_over_raft(mut raft: ReplicationClient<Connection>) {
     let node = Some(raft::Node { name: "n3".to_owned(), peer: "127.0.0.1:1".to_owned() });
     denied(raft.add_learner(peer::AddLearnerRequest { raft_id: THIEF_RAFT_ID, node }).await);
-    denied(raft.fetch_steps(peer::FetchStepsRequest { first: 0, end: 1 }).await);
+    denied(raft.fetch_chain_entries(peer::FetchChainEntriesRequest { first: 0, end: 1 }).await);
 
     let vote = Some(raft::Vote { term: HIGH_TERM, leader: 3, committed: true });
     let log_id = Some(raft::LogId { term: HIGH_TERM, leader: 3, index: 0 });
@@ -179,7 +179,7 @@ async fn forge_shares(
     target: RaftId,
 ) {
     let entropy = &mut SystemEntropy;
-    let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
+    let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
     let enrolment_key = HpkePublicKey::from_bytes(&hello.enrolment_key).unwrap();
     let to = Recipient { raft_id: target, name: format!("n{target}"), enrolment_key };
     let (root, identity) = (Key::generate(entropy), IdentityKey::first(Key::generate(entropy)));
@@ -188,12 +188,15 @@ async fn forge_shares(
     let delivery = Delivery::new(&to, domain, &plan, &root, entropy).unwrap();
     denied(members.store_share(delivery.to_request(&plan)).await);
 
-    let challenge = members.share_challenge(peer::ShareChallengeRequest { asker: 3 }).await;
+    let challenge = members.share_challenge(peer::ShareChallengeRequest { requester: 3 }).await;
     let nonce = challenge.unwrap().into_inner().nonce.try_into().unwrap();
-    let (share, parties) = (Share { x: 3, y: root }, Parties { asker: RaftId(3), giver: target });
+    let (share, parties) =
+        (Share { x: 3, y: root }, Participants { requester: RaftId(3), releaser: target });
     denied(
         members
-            .release_share(ask(&share, domain, EpochNumber(1), parties, &nonce, entropy).1)
+            .release_share(
+                request_share(&share, domain, EpochNumber(1), parties, &nonce, entropy).1,
+            )
             .await,
     );
 }
@@ -212,7 +215,7 @@ fn denied<T>(answer: Result<T, Status>) {
 /// The Raft log of an initial member, without the entry that forms the cluster.
 fn log_of(cluster: &Cluster, raft_id: u64) -> Vec<Entry> {
     let (dir, id) = (tempfile::tempdir().unwrap(), format!("n{raft_id}"));
-    let owner = Owner { domain: cluster.domain_id(&id).0, raft_id };
+    let owner = LogOwner { domain: cluster.domain_id(&id).0, raft_id };
     let mut log = LogStore::open(&copy_disk(cluster, &id, dir.path()).join("raft"), owner).unwrap();
     Runtime::new().unwrap().block_on(log.try_get_log_entries(1..)).unwrap()
 }

@@ -44,7 +44,7 @@ fn assert_never_opens(cluster: &Cluster, id: &str, ciphertext: &[u8]) {
 /// nodes first simulates the isolation.
 #[test]
 fn one_stolen_node_of_three_opens_nothing_and_two_do() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let (_, ciphertext) = key_and_ciphertext(&cluster);
     for id in ["n1", "n2", "n3"] {
         cluster.kill(id);
@@ -63,7 +63,7 @@ fn one_stolen_node_of_three_opens_nothing_and_two_do() {
 /// node, because the release cannot be committed.
 #[test]
 fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
-    let mut cluster = Cluster::start_with_tokens(5);
+    let mut cluster = Cluster::start_with_hsms(5);
     let (_, ciphertext) = key_and_ciphertext(&cluster);
     cluster.stop_process("n5");
     cluster.set_endpoints(&["n1", "n2", "n3"]);
@@ -93,7 +93,7 @@ fn a_member_cut_off_before_a_removal_releases_nothing_to_the_removed_node() {
 /// The removed node has its disk and HSM, and contacts every member separately after a restart.
 #[test]
 fn a_removed_node_gets_no_share() {
-    let mut cluster = Cluster::start_with_tokens(5);
+    let mut cluster = Cluster::start_with_hsms(5);
     let (_, ciphertext) = key_and_ciphertext(&cluster);
     let rest = ["n1", "n2", "n3", "n4"];
     cluster.set_endpoints(&rest);
@@ -219,9 +219,10 @@ fn a_node_with_a_forged_share_does_not_start() {
     let entropy = &mut SystemEntropy;
     let (root, identity) = (Key::generate(entropy), Key::generate(entropy));
     let dealing = ShareEpoch::deal(domain, number, &root, &[RaftId(1)]).unwrap();
-    let own = dealing.dealt_to(domain, &root, RaftId(1)).unwrap();
+    let own = dealing.derive_dealt_share(domain, &root, RaftId(1)).unwrap();
     let share = ("n1", &own.share);
-    let share = WrappedShare::by_operators(&operator, domain, number, share, entropy).unwrap();
+    let share =
+        WrappedShare::wrap_for_operators(&operator, domain, number, share, entropy).unwrap();
     let plan = Plan::new(dealing, operator, domain, &IdentityKey::first(identity));
     let parts = (share, &own);
     let forged = StoredShare::new(parts, plan, RaftId(1), &Key::generate(entropy), entropy);
@@ -237,7 +238,7 @@ fn a_node_with_a_forged_share_does_not_start() {
 /// well-formed, because the checksums need no key.
 #[test]
 fn a_node_with_a_planted_log_serves_nothing() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let (_, ciphertext) = key_and_ciphertext(&cluster);
     let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
     cluster.kill("n1");
@@ -291,7 +292,7 @@ fn a_node_with_links_on_its_disk_does_not_start() {
 /// destroy the key in its HSM, because a backup of the disk still needs the key.
 #[test]
 fn a_changed_file_destroys_no_key_in_an_hsm() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     cluster.kill("n1");
     let file = cluster.domain_dir("n1").join("shares/1");
     let real = std::fs::read(&file).unwrap();
@@ -345,7 +346,7 @@ fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
 /// automatically, all records are re-encrypted, and the old key is retired.
 #[test]
 fn growing_from_one_node_replaces_the_domain_key() {
-    let mut cluster = Cluster::start_with_tokens(1);
+    let mut cluster = Cluster::start_with_hsms(1);
     let (key, ciphertext) = key_and_ciphertext(&cluster);
     for id in ["n2", "n3"] {
         cluster.add_spare_node_with_hsm(id);

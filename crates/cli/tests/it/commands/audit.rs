@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use crate::common::{Answer, Call, World};
-use conclave_audit::{Checkpoint, Head, Origin, StepData, VerifierKey, commitment, encode_entry};
+use crate::common::{Call, CliFixture, ScriptedResponse};
+use conclave_audit::{
+    ChainFields, Checkpoint, Head, Origin, VerifierKey, commitment, encode_entry,
+};
 use conclave_crypto::{Key, SigningKey};
 use conclave_proto::{
     audit::{Entry, Outcome},
@@ -36,7 +38,7 @@ impl Log {
         let mut head = Head::genesis(&DOMAIN);
         let mut hashes = vec![head.hash];
         for index in 0..ENTRIES {
-            items.push(Item::Step(step(&mut head, index)));
+            items.push(Item::Entry(step(&mut head, index)));
             hashes.push(head.hash);
         }
         items.push(Item::Checkpoint(Checkpoint::of(origin, &head, 9_000).sign(&signing)));
@@ -50,7 +52,7 @@ impl Log {
     }
 }
 
-fn step(head: &mut Head, index: u64) -> v1::ExportedStep {
+fn step(head: &mut Head, index: u64) -> v1::ExportedEntry {
     let entry = encode_entry(&Entry {
         time_ms: 1_000 + index,
         request_id: format!("request-{index}"),
@@ -60,41 +62,41 @@ fn step(head: &mut Head, index: u64) -> v1::ExportedStep {
         ..Entry::default()
     });
     let salt = [9; 32];
-    let data = StepData {
+    let data = ChainFields {
         time_ms: 1_000 + index,
-        writer: 1,
+        session: 1,
         sequence: index,
         log_index: 10 + index,
         position: 0,
         key: 1,
         commitment: commitment(&salt, &entry),
-        sealed_sha256: [4; 32],
+        ciphertext_sha256: [4; 32],
     };
     let hash = head.append(&data).to_vec();
-    v1::ExportedStep {
+    v1::ExportedEntry {
         index,
         time_ms: data.time_ms,
-        writer: data.writer,
+        session: data.session,
         sequence: data.sequence,
         log_index: data.log_index,
         position: data.position,
         key: data.key,
         salt: salt.to_vec(),
         entry,
-        sealed_sha256: data.sealed_sha256.to_vec(),
+        ciphertext_sha256: data.ciphertext_sha256.to_vec(),
         hash,
     }
 }
 
 /// Scripts a reachable voter and `down` unreachable voters. The reachable voter reports the log
 /// size `size`, with the chain's hash at size `hash_of`.
-fn world(size: u64, hash_of: usize, down: usize) -> (World, Log) {
+fn world(size: u64, hash_of: usize, down: usize) -> (CliFixture, Log) {
     let log = Log::new();
     let (items, hash) = (log.items.clone(), log.hashes[hash_of]);
-    let world = World::with_node_at(|address| {
+    let world = CliFixture::with_node_at(|address| {
         move |call: &Call| match call.path.as_str() {
-            "/conclave.v1.Audit/Export" => Answer::stream(&items),
-            "/conclave.v1.Audit/Head" => Answer::of(&v1::AuditHeadResponse {
+            "/conclave.v1.Audit/Export" => ScriptedResponse::stream(&items),
+            "/conclave.v1.Audit/Head" => ScriptedResponse::of(&v1::AuditHeadResponse {
                 node: "n1".to_owned(),
                 size,
                 hash: hash.to_vec(),
@@ -109,7 +111,7 @@ fn world(size: u64, hash_of: usize, down: usize) -> (World, Log) {
                 };
                 let mut nodes = vec![voter("n1".to_owned(), &address)];
                 nodes.extend((0..down).map(|n| voter(format!("down{n}"), "127.0.0.1:1")));
-                Answer::of(&v1::StatusResponse { nodes, ..v1::StatusResponse::default() })
+                ScriptedResponse::of(&v1::StatusResponse { nodes, ..v1::StatusResponse::default() })
             }
         }
     });

@@ -3,9 +3,9 @@
 
 use std::{fs, io::Write, process::Stdio, time::SystemTime};
 
-use crate::common::{Answer, World, mode};
+use crate::common::{CliFixture, ScriptedResponse, mode};
 use conclave_crypto::{HpkePrivateKey, SystemEntropy};
-use conclave_pki::{Authority, Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{CertificateAuthority, IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{self, export_audit_response::Item};
 use conclave_seal::StartCode;
 use conclave_seal::start_code::{Method, decrypt_request};
@@ -17,10 +17,10 @@ const KEY_ID: &str = "92a95ed3-b7e6-4864-8657-2298c70d414a";
 
 #[test]
 fn pki_writes_a_working_authority_and_overwrites_nothing() {
-    let world = World::alone();
+    let world = CliFixture::without_node();
     let [cert, key] = ["pki/ca.pem", "pki/ca.key"].map(|name| world.path(name));
     let pem = fs::read_to_string(&cert).unwrap();
-    Authority::load(&pem, &fs::read_to_string(&key).unwrap()).unwrap();
+    CertificateAuthority::load(&pem, &fs::read_to_string(&key).unwrap()).unwrap();
     assert_eq!((mode(&key), mode(&world.path("pki/ops.key"))), (0o600, 0o600));
 
     let node = world.json(&["pki", "inspect", "--in", "pki/n1.pem"]);
@@ -37,7 +37,7 @@ fn pki_writes_a_working_authority_and_overwrites_nothing() {
 
 #[test]
 fn each_failure_has_its_exit_code() {
-    let alone = World::alone();
+    let alone = CliFixture::without_node();
     alone.fails(2, &["key", "create", "--tag", "nonsense"]);
     alone.fails(2, &["pki", "inspect", "--in", "nothing.pem"]);
     let error = alone.fails(2, &["audit", "verify", "--in", "x"]);
@@ -47,28 +47,31 @@ fn each_failure_has_its_exit_code() {
     assert_eq!(error["error"]["name"], "Unreachable");
     assert!(error["error"]["request_id"].is_string());
 
-    let refusing =
-        World::with_node(|_| Answer::Error(Code::NotFound, "NotFoundException", "eu:1:0"));
+    let refusing = CliFixture::with_node(|_| {
+        ScriptedResponse::Error(Code::NotFound, "NotFoundException", "eu:1:0")
+    });
     let error = refusing
         .fails(1, &["key", "describe", "alias/a", "--request-id", "mine", "--output", "json"]);
     let error: Value = serde_json::from_str(&error).unwrap();
     assert_eq!(error["error"]["name"], "NotFoundException");
     assert_eq!(error["error"]["request_id"], "mine");
 
-    let silent = World::with_node(|_| Answer::Silence);
+    let silent = CliFixture::with_node(|_| ScriptedResponse::Silence);
     silent.fails(4, &["key", "disable", KEY_ID, "--timeout", "1"]);
-    let sealed = World::with_node(|_| Answer::Error(Code::Unavailable, "KMSInternalException", ""));
+    let sealed = CliFixture::with_node(|_| {
+        ScriptedResponse::Error(Code::Unavailable, "KMSInternalException", "")
+    });
     sealed.fails(3, &["key", "disable", KEY_ID, "--timeout", "5"]);
 }
 
 #[test]
 fn bytes_go_in_and_out_as_they_are() {
-    let world = World::with_node(|call| match call.path.as_str() {
+    let world = CliFixture::with_node(|call| match call.path.as_str() {
         "/conclave.v1.Kms/Encrypt" => {
             let request: v1::EncryptRequest = call.decode();
             assert_eq!(request.encryption_context["app"], "a=b");
             let ciphertext = request.plaintext.iter().rev().copied().collect();
-            Answer::of(&v1::EncryptResponse {
+            ScriptedResponse::of(&v1::EncryptResponse {
                 ciphertext_blob: ciphertext,
                 key_id: request.key_id,
                 ..Default::default()
@@ -77,7 +80,7 @@ fn bytes_go_in_and_out_as_they_are() {
         _ => {
             let request: v1::DecryptRequest = call.decode();
             let plaintext = request.ciphertext_blob.iter().rev().copied().collect();
-            Answer::of(&v1::DecryptResponse {
+            ScriptedResponse::of(&v1::DecryptResponse {
                 plaintext,
                 key_id: "arn".to_owned(),
                 ..Default::default()
@@ -110,7 +113,7 @@ fn bytes_go_in_and_out_as_they_are() {
 
 #[test]
 fn lists_follow_their_pages() {
-    let world = World::with_node(|call| {
+    let world = CliFixture::with_node(|call| {
         let request: v1::ListKeysRequest = call.decode();
         let second = request.marker == "more";
         let keys = if second { vec!["c"] } else { vec!["a", "b"] };
@@ -118,7 +121,7 @@ fn lists_follow_their_pages() {
             .into_iter()
             .take(usize::try_from(request.limit.unwrap()).unwrap())
             .map(str::to_owned);
-        Answer::of(&v1::ListKeysResponse {
+        ScriptedResponse::of(&v1::ListKeysResponse {
             keys: keys.map(|key_id| v1::KeyListEntry { key_arn: key_id.clone(), key_id }).collect(),
             next_marker: (!second).then(|| "more".to_owned()),
             truncated: !second,
@@ -136,12 +139,12 @@ fn lists_follow_their_pages() {
 /// Also checks that aliases are resolved before a change, and listed in alphabetical order.
 #[test]
 fn aliases_tags_and_descriptions_reach_the_named_key() {
-    let world = World::with_node(|call| match call.path.as_str() {
+    let world = CliFixture::with_node(|call| match call.path.as_str() {
         "/conclave.v1.Kms/DescribeKey" => {
             let request: v1::DescribeKeyRequest = call.decode();
             assert_eq!(request.key_id, "alias/old");
             let key = v1::KeyMetadata { arn: "arn".to_owned(), ..Default::default() };
-            Answer::of(&v1::DescribeKeyResponse { key_metadata: Some(key) })
+            ScriptedResponse::of(&v1::DescribeKeyResponse { key_metadata: Some(key) })
         }
         "/conclave.v1.Kms/UpdateAlias" => {
             let request: v1::UpdateAliasRequest = call.decode();
@@ -149,7 +152,7 @@ fn aliases_tags_and_descriptions_reach_the_named_key() {
                 (request.alias_name.as_str(), request.target_key_id.as_str()),
                 ("alias/a", "arn")
             );
-            Answer::of(&v1::UpdateAliasResponse {})
+            ScriptedResponse::of(&v1::UpdateAliasResponse {})
         }
         "/conclave.v1.Kms/ListAliases" => {
             let request: v1::ListAliasesRequest = call.decode();
@@ -162,7 +165,7 @@ fn aliases_tags_and_descriptions_reach_the_named_key() {
                 creation_date_ms: 1,
                 last_updated_date_ms: 2,
             };
-            Answer::of(&v1::ListAliasesResponse {
+            ScriptedResponse::of(&v1::ListAliasesResponse {
                 aliases: names.into_iter().map(entry).collect(),
                 next_marker: (!second).then(|| "more".to_owned()),
                 truncated: !second,
@@ -175,17 +178,17 @@ fn aliases_tags_and_descriptions_reach_the_named_key() {
                 (request.tags[1].tag_key.as_str(), request.tags[1].tag_value.as_str()),
                 ("b", "x=y")
             );
-            Answer::of(&v1::TagResourceResponse {})
+            ScriptedResponse::of(&v1::TagResourceResponse {})
         }
         "/conclave.v1.Kms/UntagResource" => {
             let request: v1::UntagResourceRequest = call.decode();
             assert_eq!(request.tag_keys, ["a", "b"]);
-            Answer::of(&v1::UntagResourceResponse {})
+            ScriptedResponse::of(&v1::UntagResourceResponse {})
         }
         "/conclave.v1.Kms/UpdateKeyDescription" => {
             let request: v1::UpdateKeyDescriptionRequest = call.decode();
             assert_eq!(request.description, "what it is for");
-            Answer::of(&v1::UpdateKeyDescriptionResponse {})
+            ScriptedResponse::of(&v1::UpdateKeyDescriptionResponse {})
         }
         other => panic!("{other}"),
     });
@@ -212,7 +215,7 @@ fn aliases_tags_and_descriptions_reach_the_named_key() {
 
 #[test]
 fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
-    let world = World::alone();
+    let world = CliFixture::without_node();
     fs::write(
         world.path("conclave.toml"),
         "data_dir = \"data\"\ncache_dir = \"cache\"\nstart_code_file = \"start-code\"\n\
@@ -230,7 +233,7 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
 /// The private key never leaves the machine that uses the key.
 #[test]
 fn the_authority_certifies_a_key_that_it_never_sees() {
-    let world = World::alone();
+    let world = CliFixture::without_node();
     fs::create_dir(world.path("n2")).unwrap();
     world.ok(&["pki", "request", "n2", "--dir", "n2"]);
     assert_eq!(mode(&world.path("n2/n2.key")), 0o600);
@@ -242,7 +245,7 @@ fn the_authority_certifies_a_key_that_it_never_sees() {
         cert: world.path("pki/n2.pem"),
         key: world.path("n2/n2.key"),
     };
-    let node = TlsMaterial::load(&files, &[Kind::Node], SystemTime::now()).unwrap();
+    let node = TlsMaterial::load(&files, &[IdentityKind::Node], SystemTime::now()).unwrap();
     assert_eq!(node.identity().to_string(), "spiffe://test/node/n2");
 
     // A modified certificate request is refused.
@@ -267,7 +270,7 @@ fn shares_are_on_disk_before_init_is_committed() {
     let keys = (&start_key.public(), &enrolment_key.public());
     let (start_code, encrypted_salt) = StartCode::generate(keys, &mut SystemEntropy);
     let start_code = format!("n1={start_code}");
-    let world = World::with_node(move |call| match call.path.as_str() {
+    let world = CliFixture::with_node(move |call| match call.path.as_str() {
         "/conclave.v1.Cluster/PrepareInit" => {
             let request: v1::PrepareInitRequest = call.decode();
             let (plan, reply_key) =
@@ -281,22 +284,23 @@ fn shares_are_on_disk_before_init_is_committed() {
                 domain_id: vec![0xd0; 16],
             };
             let encrypted = reply_key.encrypt(&shares.encode_to_vec(), &mut SystemEntropy);
-            Answer::of(&v1::PrepareInitResponse { encrypted })
+            ScriptedResponse::of(&v1::PrepareInitResponse { encrypted })
         }
         "/conclave.v1.Cluster/CommitInit" => {
             let request: v1::CommitInitRequest = call.decode();
             assert_eq!(request.init_id, [1; 16]);
             let third = fs::read_to_string(expected.join("operator-share-3")).unwrap();
             assert_eq!(third, "three\n");
-            Answer::of(&v1::CommitInitResponse {
+            ScriptedResponse::of(&v1::CommitInitResponse {
                 audit_verifier_key: "key".to_owned(),
                 principal: "ops".to_owned(),
             })
         }
-        "/conclave.v1.Cluster/Status" => {
-            Answer::of(&v1::StatusResponse { answered_by: "n1".to_owned(), ..Default::default() })
-        }
-        "/conclave.v1.Cluster/GetStartKeys" => Answer::of(&v1::GetStartKeysResponse {
+        "/conclave.v1.Cluster/Status" => ScriptedResponse::of(&v1::StatusResponse {
+            answered_by: "n1".to_owned(),
+            ..Default::default()
+        }),
+        "/conclave.v1.Cluster/GetStartKeys" => ScriptedResponse::of(&v1::GetStartKeysResponse {
             start_key: start_key.public().as_bytes().to_vec(),
             enrolment_key: enrolment_key.public().as_bytes().to_vec(),
             encrypted_salt: encrypted_salt.clone(),
@@ -308,7 +312,7 @@ fn shares_are_on_disk_before_init_is_committed() {
             assert_eq!(shares.expose(), b"one\0three");
             let answer = v1::UnsealProgress { state: "open".to_owned(), progress: 2, threshold: 2 };
             let encrypted = reply_key.encrypt(&answer.encode_to_vec(), &mut SystemEntropy);
-            Answer::of(&v1::UnsealResponse { encrypted })
+            ScriptedResponse::of(&v1::UnsealResponse { encrypted })
         }
     });
     let root = shares.to_str().unwrap();
@@ -343,19 +347,23 @@ fn an_impostor_cannot_report_success() {
         [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
     let (start_code, encrypted_salt) =
         StartCode::generate((&start_key, &enrolment_key), &mut SystemEntropy);
-    let world = World::with_node(move |call| match call.path.as_str() {
-        "/conclave.v1.Cluster/GetStartKeys" => Answer::of(&v1::GetStartKeysResponse {
+    let world = CliFixture::with_node(move |call| match call.path.as_str() {
+        "/conclave.v1.Cluster/GetStartKeys" => ScriptedResponse::of(&v1::GetStartKeysResponse {
             start_key: start_key.as_bytes().to_vec(),
             enrolment_key: enrolment_key.as_bytes().to_vec(),
             encrypted_salt: encrypted_salt.clone(),
         }),
         "/conclave.v1.Cluster/Status" => {
             let nodes = vec![v1::NodeStatus { has_quorum: true, ..Default::default() }];
-            Answer::of(&v1::StatusResponse { initialized: true, nodes, ..Default::default() })
+            ScriptedResponse::of(&v1::StatusResponse {
+                initialized: true,
+                nodes,
+                ..Default::default()
+            })
         }
         _ => {
             let open = v1::UnsealProgress { state: "open".to_owned(), progress: 1, threshold: 1 };
-            Answer::of(&v1::UnsealResponse { encrypted: open.encode_to_vec() })
+            ScriptedResponse::of(&v1::UnsealResponse { encrypted: open.encode_to_vec() })
         }
     });
     let share = tempfile::NamedTempFile::new().unwrap();
@@ -379,11 +387,12 @@ fn an_impostor_gets_no_operator_share_and_no_init_request() {
     let code_of = |keys| StartCode::generate(keys, &mut SystemEntropy);
     let (code_of_n4, encrypted_salt) = code_of((&start_key, &enrolment_key));
     let (start_code, _) = code_of((&own_start_key, &own_enrolment_key));
-    let world = World::with_node(move |call| match call.path.as_str() {
-        "/conclave.v1.Cluster/Status" => {
-            Answer::of(&v1::StatusResponse { answered_by: "n4".to_owned(), ..Default::default() })
-        }
-        "/conclave.v1.Cluster/GetStartKeys" => Answer::of(&v1::GetStartKeysResponse {
+    let world = CliFixture::with_node(move |call| match call.path.as_str() {
+        "/conclave.v1.Cluster/Status" => ScriptedResponse::of(&v1::StatusResponse {
+            answered_by: "n4".to_owned(),
+            ..Default::default()
+        }),
+        "/conclave.v1.Cluster/GetStartKeys" => ScriptedResponse::of(&v1::GetStartKeysResponse {
             start_key: start_key.as_bytes().to_vec(),
             enrolment_key: enrolment_key.as_bytes().to_vec(),
             encrypted_salt: encrypted_salt.clone(),
@@ -403,7 +412,7 @@ fn an_impostor_gets_no_operator_share_and_no_init_request() {
 
 #[test]
 fn status_without_a_quorum_names_the_missing_voters_and_has_its_own_exit_code() {
-    let world = World::with_node(|_| {
+    let world = CliFixture::with_node(|_| {
         let voter = |(id, state): (&str, &str)| v1::NodeStatus {
             id: id.to_owned(),
             state: state.to_owned(),
@@ -411,7 +420,7 @@ fn status_without_a_quorum_names_the_missing_voters_and_has_its_own_exit_code() 
             ..Default::default()
         };
         let nodes = [("n1", "open"), ("n2", "sealed"), ("n3", "unreachable")].map(voter).into();
-        Answer::of(&v1::StatusResponse { nodes, initialized: true, ..Default::default() })
+        ScriptedResponse::of(&v1::StatusResponse { nodes, initialized: true, ..Default::default() })
     });
     let done = world.run(&["status", "--output", "json"]);
     assert_eq!(done.status.code(), Some(6));
@@ -426,13 +435,13 @@ fn status_without_a_quorum_names_the_missing_voters_and_has_its_own_exit_code() 
 
 #[test]
 fn an_export_without_its_checkpoint_leaves_no_file() {
-    let world = World::with_node(|_| {
+    let world = CliFixture::with_node(|_| {
         let header = v1::ExportHeader {
             origin: "o".to_owned(),
             domain_id: vec![0; 16],
             audit_verifier_key: KEY.to_owned(),
         };
-        Answer::stream(&[v1::ExportAuditResponse { item: Some(Item::Header(header)) }])
+        ScriptedResponse::stream(&[v1::ExportAuditResponse { item: Some(Item::Header(header)) }])
     });
     let error = world.fails(1, &["audit", "export", "--out", "log.jsonl"]);
     assert!(error.contains("without a checkpoint"), "{error}");
@@ -444,7 +453,7 @@ const KEY: &str = "PeterNeumann+c74f20a3+ARpc2QcUPDhMQegwxbzhKqiBfsVkmqq/LDE4izW
 
 #[test]
 fn completions_are_printed() {
-    let world = World::alone();
+    let world = CliFixture::without_node();
     for shell in ["bash", "zsh", "fish"] {
         assert!(world.ok(&["completions", shell]).contains("conclave"), "{shell}");
     }

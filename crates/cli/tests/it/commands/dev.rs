@@ -155,7 +155,7 @@ fn a_killed_node_is_started_again_only_by_hand() {
 
 #[test]
 fn every_node_has_a_token_of_its_own() {
-    let cluster = Cluster::start_with_tokens(2);
+    let cluster = Cluster::start_with_hsms(2);
     let mut serials = Vec::new();
     for node in &cluster.nodes {
         let conf = node.env.get("SOFTHSM2_CONF").unwrap();

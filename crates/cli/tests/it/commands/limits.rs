@@ -9,7 +9,7 @@ use std::time::SystemTime;
 use crate::harness::{Cluster, json, run, run_with_input};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use conclave_pki::{Kind, TlsFiles, TlsMaterial, api_client_config};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_client_config};
 use conclave_proto::v1::EncryptRequest;
 use conclave_proto::v1::kms_client::KmsClient;
 use serde_json::Value;
@@ -326,7 +326,7 @@ fn channel(cluster: &Cluster, principal: &str) -> Channel {
         cert: pki.join(format!("{principal}.pem")),
         key: pki.join(format!("{principal}.key")),
     };
-    let tls = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now()).unwrap();
+    let tls = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now()).unwrap();
     let connector = TlsConnector::from(api_client_config(&tls).unwrap());
     let address = cluster.nodes[0].api.clone();
     Endpoint::from_shared(format!("http://{address}")).unwrap().connect_with_connector_lazy(

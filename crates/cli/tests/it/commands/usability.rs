@@ -9,7 +9,7 @@ use conclave_proto::v1;
 use serde_json::{Value, json};
 use tonic::Code;
 
-use crate::common::{Answer, World};
+use crate::common::{CliFixture, ScriptedResponse};
 use crate::harness::{Cluster, conclave, run};
 
 #[test]
@@ -68,18 +68,18 @@ fn files_are_named_with_options() {
 #[test]
 fn key_list_shows_aliases_state_and_description() {
     let throttle = AtomicBool::new(true);
-    let world = World::with_node(move |call| {
+    let world = CliFixture::with_node(move |call| {
         if call.path.ends_with("/ListKeys") {
             let entry = |id: &str| v1::KeyListEntry { key_id: id.into(), key_arn: id.into() };
             let keys = vec![entry("destroyed"), entry("k1")];
-            return Answer::of(&v1::ListKeysResponse { keys, ..Default::default() });
+            return ScriptedResponse::of(&v1::ListKeysResponse { keys, ..Default::default() });
         }
         let key_id = call.decode::<v1::DescribeKeyRequest>().key_id;
         if key_id == "destroyed" {
-            return Answer::Error(Code::NotFound, "NotFoundException", "");
+            return ScriptedResponse::Error(Code::NotFound, "NotFoundException", "");
         }
         if throttle.swap(false, Ordering::Relaxed) {
-            return Answer::Error(Code::ResourceExhausted, "ThrottlingException", "");
+            return ScriptedResponse::Error(Code::ResourceExhausted, "ThrottlingException", "");
         }
         let key = v1::KeyMetadata {
             key_id,
@@ -88,7 +88,7 @@ fn key_list_shows_aliases_state_and_description() {
             description: "invoices".into(),
             ..Default::default()
         };
-        Answer::of(&v1::DescribeKeyResponse { key_metadata: Some(key) })
+        ScriptedResponse::of(&v1::DescribeKeyResponse { key_metadata: Some(key) })
     });
     let table = world.ok(&["key", "list"]);
     let cells: Vec<_> = table.lines().skip(1).flat_map(str::split_whitespace).collect();
@@ -123,14 +123,15 @@ fn audit_list_takes_every_name_of_a_key_and_says_when_more_entries_match() {
 
 #[test]
 fn audit_list_finds_a_destroyed_key() {
-    let world = World::with_node(|call| match call.path.rsplit('/').next().unwrap() {
-        "DescribeKey" => Answer::Error(Code::NotFound, "NotFoundException", ""),
-        "GetKeyTombstone" => {
-            Answer::of(&v1::GetKeyTombstoneResponse { key_id: "arn".into(), ..Default::default() })
-        }
+    let world = CliFixture::with_node(|call| match call.path.rsplit('/').next().unwrap() {
+        "DescribeKey" => ScriptedResponse::Error(Code::NotFound, "NotFoundException", ""),
+        "GetKeyTombstone" => ScriptedResponse::of(&v1::GetKeyTombstoneResponse {
+            key_id: "arn".into(),
+            ..Default::default()
+        }),
         _ => {
             assert_eq!(call.decode::<v1::ListAuditRequest>().resource, "arn");
-            Answer::of(&v1::ListAuditResponse { index: 7, ..Default::default() })
+            ScriptedResponse::of(&v1::ListAuditResponse { index: 7, ..Default::default() })
         }
     });
     let found = world.json(&["audit", "list", "--key", "92a95ed3-b7e6-4864-8657-2298c70d414a"]);
@@ -139,7 +140,7 @@ fn audit_list_finds_a_destroyed_key() {
 
 #[test]
 fn the_first_failure_appears_while_the_command_still_retries() {
-    let world = World::alone();
+    let world = CliFixture::without_node();
     let mut child = world.command(&["key", "list"]).stderr(Stdio::piped()).spawn().unwrap();
     let mut line = String::new();
     BufReader::new(child.stderr.as_mut().unwrap()).read_line(&mut line).unwrap();

@@ -13,23 +13,21 @@ use std::{
     time::SystemTime,
 };
 
-use conclave_pki::{Kind, TlsFiles, TlsMaterial, api_server_config};
-pub(crate) use scripted::{Answer, Call};
-use scripted::{AnswerFn, serve};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial, api_server_config};
+pub(crate) use scripted::{Call, ScriptedResponse};
+use scripted::{ResponseFn, serve};
 use serde_json::Value;
 use tokio::{net::TcpListener, runtime::Runtime};
 
 /// A temporary directory with certificates from `conclave pki`, and optionally a scripted node.
-//> World CliFixture
-pub(crate) struct World {
+pub(crate) struct CliFixture {
     folder: tempfile::TempDir,
     pub(crate) endpoint: String,
     _runtime: Option<Runtime>,
 }
 
-impl World {
-    //> alone without_node
-    pub(crate) fn alone() -> Self {
+impl CliFixture {
+    pub(crate) fn without_node() -> Self {
         let folder = tempfile::tempdir().unwrap();
         let world = Self { folder, endpoint: "https://127.0.0.1:1".to_owned(), _runtime: None };
         let dir = world.path("pki");
@@ -40,28 +38,30 @@ impl World {
         world
     }
 
-    pub(crate) fn with_node(answer: impl Fn(&Call) -> Answer + Send + Sync + 'static) -> Self {
+    pub(crate) fn with_node(
+        answer: impl Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
+    ) -> Self {
         Self::with_node_at(|_| answer)
     }
 
     /// Like [`Self::with_node`], for responses that contain the node's `host:port`.
     pub(crate) fn with_node_at<A>(answer: impl FnOnce(String) -> A) -> Self
     where
-        A: Fn(&Call) -> Answer + Send + Sync + 'static,
+        A: Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
     {
-        let mut world = Self::alone();
+        let mut world = Self::without_node();
         let files = TlsFiles {
             ca: world.path("pki/ca.pem"),
             cert: world.path("pki/n1.pem"),
             key: world.path("pki/n1.key"),
         };
-        let material = TlsMaterial::load(&files, &[Kind::Node], SystemTime::now()).unwrap();
+        let material = TlsMaterial::load(&files, &[IdentityKind::Node], SystemTime::now()).unwrap();
         let tls = api_server_config(&material, &"test".parse().unwrap()).unwrap();
         let runtime = Runtime::new().unwrap();
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         world.endpoint = format!("https://{address}");
-        let answer: AnswerFn = Arc::new(answer(address));
+        let answer: ResponseFn = Arc::new(answer(address));
         runtime.spawn(serve(listener, tls, answer));
         world._runtime = Some(runtime);
         world

@@ -31,7 +31,7 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
     if !ready() {
         return;
     }
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap().to_owned();
     let mut encrypt = cluster.cli();

@@ -366,7 +366,7 @@ fn a_domain_is_recovered_from_the_disk_of_a_follower() {
 /// would write a second history.
 #[test]
 fn the_old_group_stops_after_a_recovery() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let written = write_one(cluster.env(), cluster.dir.path(), 0).unwrap();
     for id in ALL {
         cluster.kill(id);
@@ -411,7 +411,7 @@ fn a_changed_disk_is_not_recovered_from() {
 /// All HSMs and two disks are lost. Operator shares are enough to open the last disk.
 #[test]
 fn a_domain_is_recovered_when_all_tokens_are_lost() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let workload = Workload::start(&cluster);
     std::thread::sleep(Duration::from_secs(3));
     let survivor = cluster.follower();

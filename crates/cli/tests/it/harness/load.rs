@@ -9,7 +9,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use conclave_audit::export::Line;
 use conclave_client::{Client, ClientConfig, ClientError, Endpoint, Reply, RequestId};
-use conclave_pki::{Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::audit::{Entry, Outcome as AuditOutcome};
 use conclave_proto::v1;
 
@@ -27,7 +27,7 @@ pub fn client(cluster: &Cluster, first: usize, timeout: Duration) -> Client {
         cert: env["CONCLAVE_CLIENT_CERT"].clone().into(),
         key: env["CONCLAVE_CLIENT_KEY"].clone().into(),
     };
-    let tls = TlsMaterial::load(&files, &[Kind::Client], SystemTime::now()).unwrap();
+    let tls = TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now()).unwrap();
     let mut endpoints: Vec<Endpoint> =
         cluster.nodes.iter().map(|node| node.api.parse().unwrap()).collect();
     let count = endpoints.len();
@@ -209,7 +209,7 @@ impl AuditLog {
         let (mut entries, mut stamps_ms, mut commitments) =
             (Vec::new(), HashMap::new(), Vec::new());
         for line in text.split_inclusive(|byte| *byte == b'\n') {
-            if let Line::Step(step) = Line::parse(line).unwrap() {
+            if let Line::Entry(step) = Line::parse(line).unwrap() {
                 let revision = (step.data.log_index, step.data.position);
                 stamps_ms.insert(revision, step.data.time_ms);
                 commitments.push((step.data.log_index, step.data.commitment));

@@ -112,11 +112,11 @@ async fn read(config: ReplicaConfig, epochs: &Epochs, texts: &[String]) -> Vec<M
     let keyring = Keyring::open(&root, &view).unwrap();
     found.extend(keyring.every_key());
     for holder in &epoch.holders {
-        let share = epoch.share_of(domain, &root, holder.raft_id).unwrap();
+        let share = epoch.derive_share(domain, &root, holder.raft_id).unwrap();
         found.push(("node share", share.y));
     }
     for id in view.list(Kind::Key, None, 1_000) {
-        let opened = keyring.open_record(&id, &view.blob(&id).unwrap().unwrap()).unwrap();
+        let opened = keyring.decrypt_record(&id, &view.blob(&id).unwrap().unwrap()).unwrap();
         let key = record::Key::decode(opened.expose()).unwrap();
         for version in &key.backing_keys {
             found.push(("backing key", Key::from_slice(&version.material).unwrap()));

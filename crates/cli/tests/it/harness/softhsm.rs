@@ -13,8 +13,7 @@ use super::{Cluster, NodeInfo};
 
 impl Cluster {
     /// Starts a cluster with an HSM token per node.
-    //> start_with_tokens start_with_hsms
-    pub fn start_with_tokens(nodes: usize) -> Self {
+    pub fn start_with_hsms(nodes: usize) -> Self {
         Self::start_with(nodes, &["--seal", "pkcs11"])
     }
 

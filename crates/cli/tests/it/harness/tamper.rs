@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use conclave_replica::log::{LogStore, Owner};
+use conclave_replica::log::{LogOwner, LogStore};
 use conclave_replica::types::{Leader, Vote};
 use conclave_seal::DomainId;
 use openraft::storage::RaftLogStorage;
@@ -27,7 +27,7 @@ impl Cluster {
     /// Writes a vote of a later term to the Raft log. The log stays well-formed, because the
     /// checksums need no key.
     pub fn plant_vote(&self, id: &str, raft_id: u64) {
-        let owner = Owner { domain: self.domain_id(id).0, raft_id };
+        let owner = LogOwner { domain: self.domain_id(id).0, raft_id };
         let vote = Vote { leader_id: Leader { term: 1_000, node_id: raft_id }, committed: true };
         let mut log = LogStore::open(&self.domain_dir(id).join("raft"), owner).unwrap();
         tokio::runtime::Runtime::new().unwrap().block_on(log.save_vote(&vote)).unwrap();

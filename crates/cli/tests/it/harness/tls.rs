@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use conclave_pki::domain::{SIGNED_KEY_LEN, on_connection};
-use conclave_pki::{Authority, new_authority};
+use conclave_pki::domain::{SIGNED_KEY_LEN, encode_proof};
+use conclave_pki::{CertificateAuthority, create_ca};
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
@@ -52,14 +52,14 @@ pub struct Ca {
 impl Ca {
     pub fn of(pki: &Path) -> Self {
         let Certificate { cert_pem, key_pem } = Certificate::load(pki, "ca");
-        Authority::load(&cert_pem, &key_pem).unwrap();
+        CertificateAuthority::load(&cert_pem, &key_pem).unwrap();
         Self { cert_pem, key_pem }
     }
 
     /// Creates an unrelated CA with the name of `cluster`.
     pub fn new(cluster: &str) -> Self {
         let now = std::time::SystemTime::now();
-        let issued = new_authority(&cluster.parse().unwrap(), 30, now).unwrap();
+        let issued = create_ca(&cluster.parse().unwrap(), 30, now).unwrap();
         Self {
             cert_pem: issued.certificate_pem.clone(),
             key_pem: issued.key_pem.expose().to_owned(),
@@ -289,7 +289,7 @@ async fn send_proof(
     let exporter = stream.get_ref().1.export_keying_material([0; 32], EXPORTER_LABEL, None);
     let exporter = &exporter.map_err(std::io::Error::other)?;
     let frame = roots.frame(&Binding { exporter, from_client: true, name });
-    stream.write_all(&[&frame[..], &on_connection(&[])].concat()).await?;
+    stream.write_all(&[&frame[..], &encode_proof(&[])].concat()).await?;
     stream.flush().await?;
     timeout(LONG, read_proof(stream)).await.expect("a proof or an end").map(drop)
 }

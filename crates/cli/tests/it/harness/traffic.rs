@@ -6,7 +6,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant, SystemTime};
 
 use conclave_client::{Client, ClientConfig, ClientError};
-use conclave_pki::{Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{DecryptRequest, EncryptRequest};
 use futures::future::join_all;
 
@@ -24,7 +24,7 @@ fn tls(cluster: &Cluster) -> TlsMaterial {
         cert: file("CONCLAVE_CLIENT_CERT"),
         key: file("CONCLAVE_CLIENT_KEY"),
     };
-    TlsMaterial::load(&files, &[Kind::Client], SystemTime::now()).unwrap()
+    TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now()).unwrap()
 }
 
 fn client(tls: &TlsMaterial, endpoints: &[String], timeout: Duration) -> Client {

@@ -294,7 +294,7 @@ fn left(runtime: &Runtime, cluster: &Cluster, epoch: u64) -> Option<u64> {
     let client = load::client(cluster, 0, REQUEST_LIMIT);
     let asked = client.status(v1::StatusRequest { local_only: false });
     let status = runtime.block_on(asked).unwrap().value;
-    status.records_to_reseal.filter(|_| u64::from(status.domain_key) == epoch)
+    status.records_to_reencrypt.filter(|_| u64::from(status.domain_key) == epoch)
 }
 
 /// Waits until `epoch` is the only domain key, and no snapshot or log contains an older key.

@@ -7,7 +7,7 @@ use std::time::SystemTime;
 
 use crate::harness::{LONG, NodeInfo, conclave, run, spare_node, start_code_files, wait_for};
 use conclave_client::{Client, ClientConfig};
-use conclave_pki::{Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use serde_json::Value;
 
 /// Running nodes that belong to no domain yet.
@@ -83,7 +83,8 @@ impl EmptyNodes {
     }
 
     pub fn client_at(&self, id: &str) -> Client {
-        let tls = TlsMaterial::load(&self.files(), &[Kind::Client], SystemTime::now()).unwrap();
+        let tls =
+            TlsMaterial::load(&self.files(), &[IdentityKind::Client], SystemTime::now()).unwrap();
         let endpoints = vec![self.node(id).api.parse().unwrap()];
         Client::new(ClientConfig { endpoints, domain: None, tls, timeout: LONG }).unwrap()
     }

@@ -14,7 +14,7 @@ const CLIENTS: usize = 4;
 #[test]
 fn from_one_node_to_five_to_three_to_one_under_load_again_and_again() {
     let rounds = harness::faults::count("CONCLAVE_GROWTH_ROUNDS", 1);
-    let mut cluster = Cluster::start_with_tokens(1);
+    let mut cluster = Cluster::start_with_hsms(1);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap().to_owned();
     let load = Traffic::start(&cluster, &key, &["n1"], CLIENTS);

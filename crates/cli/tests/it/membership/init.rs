@@ -14,9 +14,9 @@ use conclave_proto::peer::members_client::MembersClient;
 use conclave_proto::v1::{
     CommitInitRequest, GetStartKeysRequest, InitMember, InitPlan, InitShares, PrepareInitRequest,
 };
-use conclave_replica::Identity;
+use conclave_replica::DomainIdentity;
 use conclave_seal::proof::HeldRoots;
-use conclave_seal::start_code::{Method, Way, encrypt_request, encrypt_root_key};
+use conclave_seal::start_code::{JoinKind, Method, encrypt_request, encrypt_root_key};
 use conclave_seal::{EpochNumber, IdentityKey, RaftId};
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
@@ -109,12 +109,12 @@ fn plant_domain(nodes: &EmptyNodes, root: (EpochNumber, &Key)) -> Result<(), ton
     let domain = identity.keys().domain();
     blocking(async {
         let mut members = MembersClient::new(peer_channel(&target.peer, &stolen, &ca));
-        let hello = members.hello(peer::HelloRequest {}).await?.into_inner();
+        let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await?.into_inner();
         let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
-        let (to, process) = ((domain, RaftId(7), Way::Founding), (&start_key, start_code));
+        let (to, process) = ((domain, RaftId(7), JoinKind::Init), (&start_key, start_code));
         let root_key = encrypt_root_key(root, to, process, &identity, &mut SystemEntropy).unwrap();
         let domain_id = domain.0.to_vec();
-        members.found(peer::FoundRequest { domain_id, raft_id: 7, root_key }).await?;
+        members.initialize(peer::InitializeRequest { domain_id, raft_id: 7, root_key }).await?;
         Ok(())
     })
 }
@@ -157,7 +157,7 @@ fn admit_n1(nodes: &EmptyNodes, raft_ids: &[u64]) -> Vec<bool> {
     let (domain, entropy) = (identity.keys().domain(), &mut SystemEntropy);
     blocking(async {
         let mut members = MembersClient::new(peer_channel(&nodes.node("n1").peer, &stolen, &ca));
-        let hello = members.hello(peer::HelloRequest {}).await.unwrap().into_inner();
+        let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
         let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
         let (encrypted, reply_key) =
             encrypt_request(Method::Describe, &[], &start_key, entropy).unwrap();
@@ -169,7 +169,7 @@ fn admit_n1(nodes: &EmptyNodes, raft_ids: &[u64]) -> Vec<bool> {
         for &raft_id in raft_ids {
             let (root, to) = (
                 (EpochNumber(1), &Key::generate(entropy)),
-                (domain, RaftId(raft_id), Way::Admission),
+                (domain, RaftId(raft_id), JoinKind::Admission),
             );
             let root_key =
                 encrypt_root_key(root, to, (&key, start_code), &identity, entropy).unwrap();
@@ -201,7 +201,7 @@ fn a_root_key_from_before_init_proves_nothing() {
         let mut roots = HeldRoots::default();
         roots.insert(EpochNumber(1_000_000), false_root);
         let channel = proving_channel(&target.peer, &stolen, &ca, ("n3", roots));
-        let addressed = Identity::new("test", initialized).addressed_to(1).unwrap();
+        let addressed = DomainIdentity::new("test", initialized).addressed_to(1).unwrap();
         let mut members = MembersClient::with_interceptor(channel, addressed);
         members.drain(peer::DrainRequest { drained: true, log_index: 1 }).await.unwrap_err()
     });

@@ -161,7 +161,7 @@ fn an_outdated_join_token_stays_invalid_after_the_removal_of_its_node() {
 /// earlier attempt.
 #[test]
 fn the_removal_of_a_half_added_node_ends_all_its_join_tokens() {
-    let mut cluster = Cluster::start_with_tokens(1);
+    let mut cluster = Cluster::start_with_hsms(1);
     cluster.add_spare_node_with_hsm("n2");
     cluster.kill("n2");
     let hsm = cluster.make_hsm_faulty("n2");
@@ -223,7 +223,7 @@ fn a_node_refuses_a_join_token_on_a_disk() {
 /// A thief stalls the join of the real node, and comes with the same token, then with an older token.
 #[test]
 fn a_join_token_gives_the_root_key_to_one_process() {
-    let mut cluster = Cluster::start_with_tokens(1);
+    let mut cluster = Cluster::start_with_hsms(1);
     cluster.add_spare_node_with_hsm("n2");
     cluster.kill("n2");
     let hsm = cluster.make_hsm_faulty("n2");

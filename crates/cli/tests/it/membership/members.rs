@@ -284,7 +284,7 @@ fn a_machine_that_comes_back_after_it_was_replaced_wipes_its_keys() {
 /// fetched data across all retries.
 #[test]
 fn an_interrupted_admission_resumes() {
-    let mut cluster = Cluster::start_with_tokens(1);
+    let mut cluster = Cluster::start_with_hsms(1);
     cluster.add_spare_node_with_hsm("n2");
     run(&mut add(&cluster, &["n2"]));
     let epoch = wait_voters(&cluster, &["n1", "n2"], 2, 1);

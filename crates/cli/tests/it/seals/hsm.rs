@@ -30,7 +30,7 @@ fn wait_detail(cluster: &Cluster, id: &str, part: &str) {
 
 #[test]
 fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_person() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let key = new_key(&cluster);
     for id in ALL {
         assert_eq!(cluster.own_status(id).unwrap()["seal"], "pkcs11");
@@ -53,7 +53,7 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
     for id in ALL {
         cluster.kill(id);
     }
-    cluster.tokens("n3").take_out();
+    cluster.tokens("n3").remove_tokens();
     for id in ALL {
         cluster.launch(id, &[]);
     }
@@ -62,7 +62,7 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
     }
     wait_detail(&cluster, "n3", "token");
     encrypt_often(&cluster, &key, &["n1", "n2"], 10, 2);
-    cluster.tokens("n3").put_back();
+    cluster.tokens("n3").restore_tokens();
     cluster.wait_state("n3", "open");
 
     // After a root key rotation, every node wraps its new share, and the HSM keeps no older key.
@@ -83,7 +83,7 @@ fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_
 /// After `operator seal`, the HSM must not unseal the node. Only operator shares can.
 #[test]
 fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {
-    let cluster = Cluster::start_with_tokens(3);
+    let cluster = Cluster::start_with_hsms(3);
     let id = cluster.follower();
     run(cluster.cli_at(&id).args(["operator", "seal"]));
     wait_detail(&cluster, &id, "sealed by an operator");
@@ -99,7 +99,7 @@ fn an_hsm_does_not_unseal_a_node_that_an_operator_sealed() {
 /// stay responsive, report the problem, and open when the HSM recovers.
 #[test]
 fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let key = new_key(&cluster);
     let id = cluster.follower();
     let others: Vec<&str> = ALL.into_iter().filter(|other| *other != id).collect();
@@ -138,9 +138,9 @@ fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
     control.set(&Faults { delay_ms: 500, ..Faults::default() });
     cluster.launch(&id, &[]);
     wait_for("the node to answer", LONG, || cluster.own_status(&id));
-    cluster.tokens(&id).go_away();
+    cluster.tokens(&id).disconnect();
     encrypt_often(&cluster, &key, &others, 10, 2);
-    cluster.tokens(&id).come_back();
+    cluster.tokens(&id).reconnect();
     control.set(&Faults::default());
     cluster.wait_state(&id, "open");
     // The process that was launched last still serves.
@@ -151,7 +151,7 @@ fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
 /// waits. The node must store the share anyway and complete the epoch.
 #[test]
 fn a_node_with_a_slow_hsm_is_dealt_to_all_the_same() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let id = cluster.follower();
     let control = cluster.make_hsm_faulty(&id);
     cluster.kill(&id);
@@ -217,7 +217,7 @@ fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
 /// A node shuts down cleanly on SIGTERM even while an HSM call hangs.
 #[test]
 fn a_node_stops_though_its_hsm_hangs() {
-    let mut cluster = Cluster::start_with_tokens(1);
+    let mut cluster = Cluster::start_with_hsms(1);
     let control = cluster.make_hsm_faulty("n1");
     cluster.kill("n1");
     let functions = vec!["C_Decrypt".to_owned()];

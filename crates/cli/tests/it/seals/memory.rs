@@ -45,7 +45,7 @@ fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
 /// no old or new secret may remain in memory.
 #[test]
 fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
-    let mut cluster = Cluster::start_with_tokens(NODES.len());
+    let mut cluster = Cluster::start_with_hsms(NODES.len());
     cluster.kill(READABLE);
     let planted = launch_readable(&mut cluster);
     cluster.wait_state(READABLE, "open");

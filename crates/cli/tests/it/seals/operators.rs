@@ -221,13 +221,13 @@ fn new_shares_can_be_encrypted_to_each_operator_by_age() {
 /// dealing gives every node a share again.
 #[test]
 fn when_all_hsms_are_lost_k_operator_shares_open_the_domain_and_deal_anew() {
-    let mut cluster = Cluster::start_with_tokens(3);
+    let mut cluster = Cluster::start_with_hsms(3);
     let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = created["key_id"].as_str().unwrap().to_owned();
     let encrypted = run_with_input(cluster.cli().args(["encrypt", "--key", &key]), b"kept");
     for id in ALL {
         cluster.kill(id);
-        cluster.tokens(id).take_out();
+        cluster.tokens(id).remove_tokens();
         cluster.set_seal(id, "pkcs11", "operator");
     }
     for id in ALL {

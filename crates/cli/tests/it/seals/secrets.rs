@@ -11,7 +11,7 @@ use crate::harness::{Cluster, LONG, json, run, run_with_input, wait_for};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use conclave_client::{Client, ClientConfig};
-use conclave_pki::{Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::seal::OperatorShare;
 use conclave_proto::v1::{EncryptRequest, Tag};
 use prost::Message;
@@ -273,7 +273,8 @@ fn client(cluster: &Cluster, principal: &str) -> Client {
         cert: pki.join(format!("{principal}.pem")),
         key: pki.join(format!("{principal}.key")),
     };
-    let tls = TlsMaterial::load(&files, &[Kind::Client], std::time::SystemTime::now()).unwrap();
+    let tls =
+        TlsMaterial::load(&files, &[IdentityKind::Client], std::time::SystemTime::now()).unwrap();
     let endpoints =
         cluster.nodes.iter().map(|node| format!("https://{}", node.api).parse().unwrap()).collect();
     Client::new(ClientConfig { endpoints, domain: None, tls, timeout: Duration::from_secs(30) })

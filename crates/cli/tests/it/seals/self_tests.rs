@@ -22,7 +22,7 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
     tracing_subscriber::fmt().with_ansi(false).with_writer(writer).init();
     let config = cluster.node(BROKEN).config.clone();
     let answers: Vec<KnownAnswer> = known_answers().into_iter().map(corrupt_ed25519).collect();
-    std::thread::spawn(move || conclave_server::run_tested(&config, &answers).unwrap());
+    std::thread::spawn(move || conclave_server::run_with_self_tests(&config, &answers).unwrap());
 
     let status = wait_for("the node to have caught up", LONG, || {
         let status = cluster.own_status(BROKEN)?;
@@ -50,7 +50,7 @@ fn a_node_whose_self_test_fails_stays_sealed_and_says_which() {
 
 fn corrupt_ed25519(answer: KnownAnswer) -> KnownAnswer {
     match answer.algorithm {
-        Algorithm::Ed25519 => answer.spoilt(),
+        Algorithm::Ed25519 => answer.corrupted(),
         _ => answer,
     }
 }

@@ -8,7 +8,7 @@ use crate::harness::tls::{
 };
 use crate::harness::{Cluster, json, run, run_with_input};
 use conclave_pki::{
-    ExpectedPeer, Kind, TlsFiles, TlsMaterial, api_client_config, peer_client_config,
+    ExpectedPeer, IdentityKind, TlsFiles, TlsMaterial, api_client_config, peer_client_config,
 };
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -93,8 +93,8 @@ async fn tls_1_3_alone_post_quantum_and_every_session_from_the_start() {
         };
         TlsMaterial::load(&files, &[kind], SystemTime::now()).unwrap()
     };
-    let client = load(&cluster.pki().join("dev"), Kind::Client);
-    let n1 = load(&folder.join("node"), Kind::Node);
+    let client = load(&cluster.pki().join("dev"), IdentityKind::Client);
+    let n1 = load(&folder.join("node"), IdentityKind::Node);
     let named = ExpectedPeer::Named("n1".parse().unwrap());
     let cluster_name = n1.identity().cluster().clone();
 

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant, SystemTime};
 use crate::harness::tls::{Ca, Certificate, HTTP_1, HTTP_2, Metrics, connect, refused};
 use crate::harness::{Cluster, LONG, NodeInfo, conclave, json, run};
 use conclave_client::{Client, ClientConfig};
-use conclave_pki::{Identity, Kind, TlsFiles, TlsMaterial};
+use conclave_pki::{Identity, IdentityKind, TlsFiles, TlsMaterial};
 use conclave_proto::v1::{CreateKeyRequest, DecryptRequest, EncryptRequest};
 use serde_json::Value;
 
@@ -96,10 +96,10 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     assert_eq!(nodes.len(), 3);
     for node in nodes {
         assert_eq!(node["state"], "open", "{node}");
-        for end in ["certificate_not_after", "authority_not_after"] {
+        for end in ["certificate_not_after", "ca_not_after"] {
             assert!(node[end].as_str().unwrap().ends_with('Z'), "{node}");
         }
-        assert!(node["certificate_not_after"].as_str() < node["authority_not_after"].as_str());
+        assert!(node["certificate_not_after"].as_str() < node["ca_not_after"].as_str());
     }
 }
 
@@ -277,7 +277,7 @@ impl TlsPaths {
     fn load(&self) -> TlsMaterial {
         let files =
             TlsFiles { ca: self.ca.clone(), cert: self.cert.clone(), key: self.key.clone() };
-        TlsMaterial::load(&files, &[Kind::Client], SystemTime::now()).unwrap()
+        TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now()).unwrap()
     }
 }
 

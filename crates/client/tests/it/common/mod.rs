@@ -9,9 +9,12 @@ use std::{
 };
 
 use conclave_client::{Client, ClientConfig, Endpoint};
-use conclave_pki::{Authority, Issued, Kind, TlsMaterial, api_server_config, new_authority};
-pub(crate) use scripted::Answer;
-use scripted::{AnswerFn, Call, serve};
+use conclave_pki::{
+    CertificateAuthority, IdentityKind, IssuedCertificate, TlsMaterial, api_server_config,
+    create_ca,
+};
+pub(crate) use scripted::ScriptedResponse;
+use scripted::{Call, ResponseFn, serve};
 use tokio::net::TcpListener;
 
 /// The retry headers of a request that reached a node.
@@ -23,20 +26,20 @@ pub(crate) struct ReceivedRequest {
 
 pub(crate) struct Cluster {
     name: &'static str,
-    ca: Issued,
+    ca: IssuedCertificate,
 }
 
 impl Cluster {
     pub(crate) fn new(name: &'static str) -> Self {
-        let ca = new_authority(&name.parse().unwrap(), 30, SystemTime::now()).unwrap();
+        let ca = create_ca(&name.parse().unwrap(), 30, SystemTime::now()).unwrap();
         Self { name, ca }
     }
 
-    fn authority(&self) -> Authority {
-        Authority::load(&self.ca.certificate_pem, self.ca.key_pem.expose()).unwrap()
+    fn authority(&self) -> CertificateAuthority {
+        CertificateAuthority::load(&self.ca.certificate_pem, self.ca.key_pem.expose()).unwrap()
     }
 
-    fn material(&self, ca: &str, issued: &Issued, kind: Kind) -> TlsMaterial {
+    fn material(&self, ca: &str, issued: &IssuedCertificate, kind: IdentityKind) -> TlsMaterial {
         TlsMaterial::from_pem(
             ca.as_bytes(),
             issued.certificate_pem.as_bytes(),
@@ -50,20 +53,20 @@ impl Cluster {
     /// Starts a scripted node. The closure receives the number of each request, counted from 0.
     pub(crate) async fn node(
         &self,
-        answer: impl Fn(usize) -> Answer + Send + Sync + 'static,
+        answer: impl Fn(usize) -> ScriptedResponse + Send + Sync + 'static,
     ) -> (Endpoint, Arc<Mutex<Vec<ReceivedRequest>>>) {
         let hosts = ["127.0.0.1".to_owned()];
         let issued = self
             .authority()
             .issue_node(&"n1".parse().unwrap(), &hosts, 1, SystemTime::now())
             .unwrap();
-        let material = self.material(&self.ca.certificate_pem, &issued, Kind::Node);
+        let material = self.material(&self.ca.certificate_pem, &issued, IdentityKind::Node);
         let tls = api_server_config(&material, &self.name.parse().unwrap()).unwrap();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
         let received = Arc::new(Mutex::new(Vec::<ReceivedRequest>::new()));
         let recorded = received.clone();
-        let answer: AnswerFn = Arc::new(move |call: &Call| {
+        let answer: ResponseFn = Arc::new(move |call: &Call| {
             let mut recorded = recorded.lock().unwrap();
             recorded.push(ReceivedRequest {
                 request_id: call.request_id.clone(),
@@ -93,7 +96,7 @@ impl Cluster {
         Client::new(ClientConfig {
             domain: None,
             endpoints: endpoints.iter().map(|endpoint| (*endpoint).clone()).collect(),
-            tls: self.material(&ca, &issued, Kind::Client),
+            tls: self.material(&ca, &issued, IdentityKind::Client),
             timeout: Duration::from_millis(timeout_ms),
         })
         .unwrap()

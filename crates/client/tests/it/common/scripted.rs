@@ -31,8 +31,7 @@ impl Call {
 }
 
 /// The reaction of the node to a request.
-//> Answer ScriptedResponse
-pub(crate) enum Answer {
+pub(crate) enum ScriptedResponse {
     /// Messages, one if the call is unary, and a revision.
     Messages(Vec<Vec<u8>>, &'static str),
     /// A status with the error's name and the decision's revision.
@@ -41,7 +40,7 @@ pub(crate) enum Answer {
     Silence,
 }
 
-impl Answer {
+impl ScriptedResponse {
     pub(crate) fn of(message: &impl Message) -> Self {
         Self::Messages(vec![message.encode_to_vec()], "eu:42:7")
     }
@@ -51,12 +50,11 @@ impl Answer {
     }
 }
 
-//> AnswerFn ResponseFn
-pub(crate) type AnswerFn = Arc<dyn Fn(&Call) -> Answer + Send + Sync>;
+pub(crate) type ResponseFn = Arc<dyn Fn(&Call) -> ScriptedResponse + Send + Sync>;
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Serves for as long as the runtime lives.
-pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer: AnswerFn) {
+pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer: ResponseFn) {
     let tls = TlsAcceptor::from(tls);
     loop {
         let (stream, _) = listener.accept().await.unwrap();
@@ -80,7 +78,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer:
 
 async fn respond(
     request: Request<Incoming>,
-    answer: AnswerFn,
+    answer: ResponseFn,
 ) -> Result<Response<Body>, Infallible> {
     if request.uri().path().starts_with("/grpc.health.") {
         return Ok(Response::default());
@@ -99,18 +97,18 @@ async fn respond(
     let mut trailers = HeaderMap::new();
     let mut frames = Vec::new();
     match answer(&call) {
-        Answer::Messages(messages, revision) => {
+        ScriptedResponse::Messages(messages, revision) => {
             response = response.header("conclave-revision", revision);
             frames.extend(messages.iter().map(|message| Ok(Frame::data(framed(message)))));
             trailers.insert("grpc-status", HeaderValue::from_static("0"));
         }
-        Answer::Error(code, name, revision) => {
+        ScriptedResponse::Error(code, name, revision) => {
             trailers.insert("grpc-status", HeaderValue::from(code as i32));
             trailers.insert("grpc-message", HeaderValue::from_static("said%20so"));
             trailers.insert("conclave-error", HeaderValue::from_static(name));
             trailers.insert("conclave-revision", HeaderValue::from_static(revision));
         }
-        Answer::Silence => std::future::pending().await,
+        ScriptedResponse::Silence => std::future::pending().await,
     }
     frames.push(Ok(Frame::trailers(trailers)));
     let body = StreamBody::new(futures::stream::iter(frames));

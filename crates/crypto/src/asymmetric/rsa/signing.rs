@@ -17,7 +17,7 @@ use super::{Size, check_private, public_size};
 use crate::digest::Hash;
 use crate::keys::{GenerateError, KeyError, PAIRWISE_TEST_MESSAGE};
 use crate::secret::Secret;
-use crate::signature::{SignError, ToSign, VerifyError, import_digest};
+use crate::signature::{SignError, SigningInput, VerifyError, import_digest};
 
 /// The padding of an RSA signature.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -136,14 +136,14 @@ impl SigningKey {
     ///
     /// # Errors
     /// [`SignError::Digest`] if a digest has the wrong length for the scheme's hash function.
-    pub fn sign(&self, scheme: Scheme, input: ToSign<'_>) -> Result<Vec<u8>, SignError> {
+    pub fn sign(&self, scheme: Scheme, input: SigningInput<'_>) -> Result<Vec<u8>, SignError> {
         let mut signature = vec![0; self.size.modulus_len()];
         let (encoding, out) = (scheme.encoding(), &mut signature[..]);
         let signed = match input {
-            ToSign::Message(message) => {
+            SigningInput::Message(message) => {
                 self.pair.sign(encoding, &SystemRandom::new(), message, out)
             }
-            ToSign::Digest(bytes) => {
+            SigningInput::Digest(bytes) => {
                 self.pair.sign_digest(encoding, &import_digest(scheme.hash, bytes)?, out)
             }
         };
@@ -161,7 +161,7 @@ impl SigningKey {
     /// # Errors
     /// [`KeyError::Inconsistent`] if a test signature does not verify.
     pub fn check_pair(&self) -> Result<(), KeyError> {
-        let (scheme, input) = (Scheme::ALL[0], ToSign::Message(PAIRWISE_TEST_MESSAGE));
+        let (scheme, input) = (Scheme::ALL[0], SigningInput::Message(PAIRWISE_TEST_MESSAGE));
         let signature = self.sign(scheme, input).map_err(|_| KeyError::Inconsistent)?;
         self.public.verify(scheme, input, &signature).map_err(|_| KeyError::Inconsistent)
     }
@@ -212,15 +212,15 @@ impl VerifyingKey {
     pub fn verify(
         &self,
         scheme: Scheme,
-        input: ToSign<'_>,
+        input: SigningInput<'_>,
         signature: &[u8],
     ) -> Result<(), VerifyError> {
         let parse = || ParsedPublicKey::new(scheme.parameters(), &self.spki).ok();
         let key = self.parsed[scheme.index()].get_or_init(parse).as_ref();
         let key = key.ok_or(VerifyError::BadSignature)?;
         let verified = match input {
-            ToSign::Message(message) => key.verify_sig(message, signature),
-            ToSign::Digest(bytes) => {
+            SigningInput::Message(message) => key.verify_sig(message, signature),
+            SigningInput::Digest(bytes) => {
                 key.verify_digest_sig(&import_digest(scheme.hash, bytes)?, signature)
             }
         };

@@ -191,8 +191,7 @@ pub enum Refusal {
     ShareEpochPending,
     /// A record has changed since the server prepared an administrative step.
     #[error("the cluster's state changed during the operation; run the command again")]
-    //> Overtaken Conflict
-    Overtaken,
+    Conflict,
     #[error(
         "{older} older domain keys are still in use, which is the maximum; wait until the records \
          are re-encrypted, see `conclave status`"
@@ -252,7 +251,7 @@ impl Refusal {
             | Self::NotDue { .. }
             | Self::OtherMaterialPending { .. }
             | Self::ShareEpochPending => Exception::InvalidState,
-            Self::Overtaken => Exception::Conflict,
+            Self::Conflict => Exception::Conflict,
             Self::RotationLimit { .. }
             | Self::TooManyDomainKeys { .. }
             | Self::KeyLimit { .. }

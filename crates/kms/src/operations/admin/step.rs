@@ -10,8 +10,7 @@ use crate::operations::prelude::*;
 /// A step of an administrative procedure, prepared by the server. The step's writes and the audit
 /// entry go into a single transaction.
 #[derive(Debug)]
-//> Admin AdminStep
-pub struct Admin {
+pub struct AdminStep {
     /// The action to authorize.
     pub action: AdminAction,
     /// The affected nodes, for the audit entry.
@@ -41,26 +40,25 @@ pub enum AdminAction {
 
 impl Request {
     /// Wraps a step approved by k operators, bypassing the role check. Verify the signatures first.
-    pub fn approved(step: Admin) -> Self {
+    pub fn approved(step: AdminStep) -> Self {
         Self(RequestKind::Approved(Box::new(step)))
     }
 
     /// Wraps a step that commits once per request id. A retry gets the revision of the first
     /// attempt.
-    //> once idempotent
-    pub fn once(step: Admin) -> Self {
+    pub fn idempotent(step: AdminStep) -> Self {
         let fingerprint = compute_fingerprint(step.action(), step.resources.join("\0").as_bytes());
         Self(RequestKind::Write(Box::new(step), fingerprint))
     }
 }
 
-impl From<Admin> for Request {
-    fn from(step: Admin) -> Self {
+impl From<AdminStep> for Request {
+    fn from(step: AdminStep) -> Self {
         Self::read(step)
     }
 }
 
-impl Operation for Admin {
+impl Operation for AdminStep {
     fn action(&self) -> Action {
         match self.action {
             AdminAction::AddNodes => Action::AddNodes,
@@ -82,11 +80,11 @@ impl Operation for Admin {
     }
 }
 
-impl ReadOperation for Admin {
+impl ReadOperation for AdminStep {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         for (record, read) in &self.guards {
             if txn.reads.guard(*record) != *read {
-                return Err(Refusal::Overtaken.into());
+                return Err(Refusal::Conflict.into());
             }
         }
         txn.write_all(&self.writes);
@@ -94,7 +92,7 @@ impl ReadOperation for Admin {
     }
 }
 
-impl WriteOperation for Admin {
+impl WriteOperation for AdminStep {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         ReadOperation::perform(self, txn)?;
         Ok(WriteOutcome::empty(txn.now_ms))

@@ -144,7 +144,8 @@ pub(crate) fn decrypt(
         return Err(Refusal::PendingImport { arn: txn.domain.key_arn(id) }.into());
     };
     let material = material.symmetric().ok_or(Refusal::InvalidCiphertext)?;
-    let plaintext = envelope.open(material, &params.context).ok_or(Refusal::InvalidCiphertext)?;
+    let plaintext =
+        envelope.decrypt(material, &params.context).ok_or(Refusal::InvalidCiphertext)?;
     let material_id = Some(hex::encode(version.id));
     Ok(DecryptOutput { plaintext, key_arn: txn.domain.key_arn(id), algorithm, material_id })
 }

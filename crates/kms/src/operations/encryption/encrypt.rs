@@ -129,7 +129,7 @@ pub(crate) fn encrypt(
     };
     let header = Header { key: key.id, version };
     let ciphertext =
-        ciphertext::seal(header, material, &encryption.context, plaintext, txn.entropy);
+        ciphertext::encrypt(header, material, &encryption.context, plaintext, txn.entropy);
     let material_id = Some(hex::encode(current.id));
     Ok(EncryptOutput { ciphertext, key_arn: arn, algorithm, material_id })
 }

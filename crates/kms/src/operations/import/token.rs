@@ -45,7 +45,7 @@ impl ImportToken {
     ) -> Result<Self, Refusal> {
         let encrypted = bytes.strip_prefix(&MAGIC_AND_FORMAT).ok_or(Refusal::InvalidImportToken)?;
         let plaintext =
-            keyring.open_import_token(id.bytes(), encrypted).map_err(|error| match error {
+            keyring.decrypt_import_token(id.bytes(), encrypted).map_err(|error| match error {
                 ImportTokenError::NotAuthentic => Refusal::InvalidImportToken,
                 ImportTokenError::Replaced { .. } => Refusal::ExpiredImportToken,
             })?;

@@ -62,7 +62,7 @@ fn default_policy(domain: &DomainInfo) -> String {
 
 #[cfg(test)]
 mod tests {
-    use conclave_policy::{Policy, Question};
+    use conclave_policy::{AccessRequest, Policy};
 
     use super::*;
 
@@ -73,6 +73,11 @@ mod tests {
         policy.check_account(&domain.account).unwrap();
         let (principal, action, resource) = ("ada", "kms:PutKeyPolicy", "arn:aws:kms:eu:1:key/2");
         let account = &domain.account;
-        assert!(policy.allows_surely(&Question { account, principal, action, resource }));
+        assert!(policy.allows_unconditionally(&AccessRequest {
+            account,
+            principal,
+            action,
+            resource
+        }));
     }
 }

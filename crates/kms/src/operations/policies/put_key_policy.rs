@@ -1,6 +1,6 @@
 //! PutKeyPolicy: replaces the policy of a key. CreateKey shares the checks.
 
-use conclave_policy::Question;
+use conclave_policy::AccessRequest;
 
 use crate::engine::reads::{key_policy_record_id, key_record_id};
 use crate::model::records::KeyPolicyRecord;
@@ -61,13 +61,13 @@ pub(crate) fn put_policy(
 ) -> Result<(), Abort> {
     let policy = document.policy();
     policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
-    let question = Question {
+    let question = AccessRequest {
         account: &txn.domain.account,
         principal: &txn.caller.principal,
         action: "kms:PutKeyPolicy",
         resource: &txn.domain.key_arn(key),
     };
-    if !bypass_lockout_check && !policy.allows_surely(&question) {
+    if !bypass_lockout_check && !policy.allows_unconditionally(&question) {
         return Err(Refusal::PolicyLockout.into());
     }
     // The read adds a guard, so concurrent changes conflict.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conclave_crypto::rsa::{Padding, Scheme};
-use conclave_crypto::{Hash, SignError, ToSign, VerifyError};
+use conclave_crypto::{Hash, SignError, SigningInput, VerifyError};
 
 use crate::model::algorithm::SigningAlgorithm;
 use crate::model::material::VerifyingKeyRef;
@@ -100,10 +100,12 @@ impl SignatureParams {
         Err(Refusal::IncompatibleAlgorithm { algorithm, spec })
     }
 
-    fn input(&self) -> ToSign<'_> {
+    fn input(&self) -> SigningInput<'_> {
         match self.message_type {
-            MessageType::Raw => ToSign::Message(self.message.bytes()),
-            MessageType::Digest | MessageType::ExternalMu => ToSign::Digest(self.message.bytes()),
+            MessageType::Raw => SigningInput::Message(self.message.bytes()),
+            MessageType::Digest | MessageType::ExternalMu => {
+                SigningInput::Digest(self.message.bytes())
+            }
         }
     }
 

@@ -6,11 +6,11 @@ use std::collections::BTreeMap;
 use conclave_crypto::{HpkePrivateKey, SeededEntropy};
 use conclave_kms::params::{PrincipalName, RequestId, Roles};
 use conclave_kms::{
-    Cache, Caller, Ctx, DomainInfo, Plan, Refusal, Request, Response, decide_whole,
+    Cache, Caller, DomainInfo, Plan, Refusal, Request, RequestContext, Response, decide_blocking,
     encode_principal, replay,
 };
 use conclave_proto::{audit, record, v1};
-use conclave_seal::{FoundingInput, Keyring, OperatorSplit, found};
+use conclave_seal::{DomainInitInput, Keyring, OperatorSplit, init_domain};
 use conclave_store::{Kind, MemoryStore, Outcome, RecordId, View, Write};
 
 pub(crate) const NOW_MS: u64 = 1_700_000_000_000;
@@ -41,7 +41,7 @@ impl Service {
     pub(crate) fn new() -> Self {
         let mut entropy = SeededEntropy::from_number(1);
         let enrolment = HpkePrivateKey::generate(&mut entropy).public().as_bytes().to_vec();
-        let input = FoundingInput {
+        let input = DomainInitInput {
             domain_name: "eu".to_owned(),
             account: ACCOUNT.to_owned(),
             cluster: "test".to_owned(),
@@ -58,7 +58,7 @@ impl Service {
             now_ms: NOW_MS,
             creator: "olga".to_owned(),
         };
-        let founding = found(&input, &mut entropy).unwrap();
+        let founding = init_domain(&input, &mut entropy).unwrap();
         let mut store = MemoryStore::new(founding.keyring.domain().0);
         store.write(founding.writes);
         let mut service = Self {
@@ -82,7 +82,7 @@ impl Service {
         let id = self.keyring.name_id(Kind::Principal, ACCOUNT, name);
         let roles = Roles::parse(&[role.to_owned()]).unwrap();
         let encoded = encode_principal(&PrincipalName::parse(name).unwrap(), &roles, NOW_MS);
-        let blob = self.keyring.seal_record(&id, &encoded, &mut self.entropy);
+        let blob = self.keyring.encrypt_record(&id, &encoded, &mut self.entropy);
         self.store.write(vec![Write::put(id, blob)]);
     }
 
@@ -102,11 +102,15 @@ impl Service {
         caller: &Caller,
         request: &Request,
     ) -> Plan {
-        decide_whole(&mut self.ctx(view, caller), request).unwrap()
+        decide_blocking(&mut self.ctx(view, caller), request).unwrap()
     }
 
-    pub(crate) fn ctx<'a>(&'a mut self, view: &'a dyn View, caller: &'a Caller) -> Ctx<'a> {
-        Ctx {
+    pub(crate) fn ctx<'a>(
+        &'a mut self,
+        view: &'a dyn View,
+        caller: &'a Caller,
+    ) -> RequestContext<'a> {
+        RequestContext {
             view,
             keyring: &self.keyring,
             cache: &self.cache,
@@ -127,14 +131,14 @@ impl Service {
     }
 
     pub(crate) fn commit(&mut self, caller: &Caller, request: &Request, plan: Plan) -> CallResult {
-        let entry = self.keyring.open_entry(&plan.body.audit).unwrap().entry;
+        let entry = self.keyring.decrypt_entry(&plan.body.audit).unwrap().entry;
         let reply = match self.store.commit(plan.body, self.now_ms) {
             Outcome::Committed(_) => {
-                let step = self.store.steps().last().unwrap().entry.clone().unwrap();
-                assert_eq!(self.keyring.open_entry(&step).unwrap().entry, entry);
+                let step = self.store.chain_entries().last().unwrap().entry.clone().unwrap();
+                assert_eq!(self.keyring.decrypt_entry(&step).unwrap().entry, entry);
                 plan.reply
             }
-            Outcome::Known { answer, .. } => {
+            Outcome::AlreadyApplied { response: answer, .. } => {
                 let store = self.store.clone();
                 replay(&self.ctx(&store, caller), request, &answer).unwrap()
             }
@@ -154,7 +158,7 @@ impl Service {
 
     /// The records of scheduled actions, earliest first.
     pub(crate) fn due(&self) -> Vec<RecordId> {
-        self.store.list(Kind::Due, None, 100)
+        self.store.list(Kind::ScheduledAction, None, 100)
     }
 
     /// Runs all actions due at `passed_ms`, in the scheduler's order.
@@ -164,7 +168,9 @@ impl Service {
         while let Some(first) = self.due().into_iter().next() {
             let store = self.store.clone();
             let mut ctx = self.ctx(&store, &caller);
-            let Some(request) = Request::due(&mut ctx, first, passed_ms).unwrap() else { break };
+            let Some(request) = Request::scheduled(&mut ctx, first, passed_ms).unwrap() else {
+                break;
+            };
             result.push(self.call_as(&caller, &request));
         }
         result
@@ -257,7 +263,7 @@ pub(crate) fn decrypt(ciphertext: &[u8]) -> v1::DecryptRequest {
 /// Builds a request for every action. `key` is a key id, and `alias` is used wherever aliases are
 /// allowed.
 pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Request> {
-    use conclave_kms::{Admin, AdminAction, ReadAudit};
+    use conclave_kms::{AdminAction, AdminStep, ReadAudit};
     let key = key.to_owned();
     let alias_name = if alias.starts_with("alias/") { alias } else { "alias/none" }.to_owned();
     let alias = alias.to_owned();
@@ -273,7 +279,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         AdminAction::ExcludeNode,
         AdminAction::DealOperatorShares,
     ] {
-        requests.push(Request::from(Admin {
+        requests.push(Request::from(AdminStep {
             action,
             resources: vec!["node/node-2".to_owned()],
             parameters: Vec::new(),

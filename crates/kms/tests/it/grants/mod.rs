@@ -9,7 +9,7 @@ use crate::common::{self, ACCOUNT, CallResult, Service, created, encrypt, pairs}
 use conclave_kms::params::GrantOperation;
 use conclave_kms::{AwsEnum, GRANTS_MAX, KeyId, KeySpec, KeyUsage, Refusal, Request};
 use conclave_proto::v1;
-use conclave_store::{Family, Guarded, Kind, Outcome, RecordId, View, Write};
+use conclave_store::{ChildSet, FailedGuard, Kind, Outcome, RecordId, View, Write};
 
 const NO_GRANT: &str = "0123456789abcdef0123456789abcdef";
 
@@ -123,9 +123,9 @@ fn a_grant_is_shown_as_it_was_made() {
     // The grant is a child of the key, with a separate id.
     let record = |kind, id: &[u8]| RecordId::new(kind, id.try_into().unwrap());
     let child_set =
-        Family::new(record(Kind::Key, KeyId::parse(&key).unwrap().bytes()), Kind::Grant);
+        ChildSet::new(record(Kind::Key, KeyId::parse(&key).unwrap().bytes()), Kind::Grant);
     let id = hex::decode(&output.grant_id).unwrap();
-    assert_eq!(service.store.family(&child_set, None, 9), [record(Kind::Grant, &id)]);
+    assert_eq!(service.store.children(&child_set, None, 9), [record(Kind::Grant, &id)]);
     assert_ne!(output.grant_id, key.replace('-', ""));
 }
 
@@ -302,7 +302,7 @@ fn the_grant_quota_holds() {
     let mut service = Service::new();
     let key = service.key("");
     let parent = RecordId::new(Kind::Key, *KeyId::parse(&key).unwrap().bytes());
-    let child_set = Family::new(parent, Kind::Grant);
+    let child_set = ChildSet::new(parent, Kind::Grant);
     let filled = 1..u64::from(GRANTS_MAX);
     let put = |n| Write::put(RecordId::numbered(Kind::Grant, n), b"x".to_vec()).under(parent);
     for chunk in filled.map(put).collect::<Vec<_>>().chunks(50) {
@@ -318,7 +318,7 @@ fn the_grant_quota_holds() {
     assert!(matches!(service.store.commit(one.body, service.now_ms), Outcome::Committed(_)));
     let outcome = service.store.commit(other.body, service.now_ms);
     assert!(
-        matches!(outcome, Outcome::Conflict { on, .. } if on == Some(Guarded::Fewer(child_set))),
+        matches!(outcome, Outcome::Conflict { on, .. } if on == Some(FailedGuard::CountBelow(child_set))),
         "{outcome:?}"
     );
     let refused = decide(&mut service);

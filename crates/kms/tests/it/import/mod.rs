@@ -9,7 +9,7 @@ use crate::import_helpers::{
 };
 use conclave_kms::{AwsEnum, Decision, KeySpec, KeyUsage, Request, decide};
 use conclave_proto::v1;
-use conclave_store::{Guarded, Kind, Outcome, RecordId};
+use conclave_store::{FailedGuard, Kind, Outcome, RecordId};
 
 const DAY_MS: u64 = 86_400_000;
 

@@ -49,7 +49,7 @@ fn a_token_lasts_as_long_as_its_domain_key() {
     assert!(plan.reply.is_ok());
     rotate_domain_key(&mut service);
     let outcome = service.store.commit(plan.body, service.now_ms);
-    let keys = Some(Guarded::Record(RecordId::singleton(Kind::DomainKeys)));
+    let keys = Some(FailedGuard::Record(RecordId::singleton(Kind::DomainKeys)));
     assert!(matches!(outcome, Outcome::Conflict { on, .. } if on == keys));
 
     let refused = import(&mut service, &wrapped.request(&[7; 32]));
@@ -59,7 +59,7 @@ fn a_token_lasts_as_long_as_its_domain_key() {
 }
 
 fn refresh(service: &mut Service) {
-    if let Some(next) = service.keyring.refreshed(&service.store).unwrap() {
+    if let Some(next) = service.keyring.reload_if_changed(&service.store).unwrap() {
         service.keyring = next;
     }
 }

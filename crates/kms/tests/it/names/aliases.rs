@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use conclave_kms::{ALIASES_MAX, Refusal, Request};
 use conclave_proto::v1;
-use conclave_store::{Guarded, Outcome, View};
+use conclave_store::{FailedGuard, Outcome, View};
 
 use super::{NO_KEY, arn, delete_alias, described, done, key_of, refusal_of, refused, to_delete};
 use crate::common::{NOW_MS, Service, create_alias, decrypt, encrypt, update_alias};
@@ -200,7 +200,7 @@ fn a_key_has_at_most_fifty_aliases() {
     let (plan, late_plan) = (service.decide(&caller, &first), service.decide(&late, &second));
     assert!(service.commit(&caller, &first, plan).reply.is_ok());
     let outcome = service.store.commit(late_plan.body, service.now_ms);
-    let Outcome::Conflict { on: Some(Guarded::Fewer(child_set)), .. } = outcome else {
+    let Outcome::Conflict { on: Some(FailedGuard::CountBelow(child_set)), .. } = outcome else {
         panic!("{outcome:?}");
     };
     assert_eq!(service.store.count(&child_set), ALIASES_MAX);
@@ -219,7 +219,7 @@ fn a_key_has_at_most_fifty_aliases() {
     assert_eq!(full.reply.as_ref().unwrap_err().name(), "LimitExceededException");
     done(&mut service, update_alias("alias/0", &other));
     let outcome = service.store.commit(full.body, service.now_ms);
-    assert!(matches!(outcome, Outcome::Conflict { on: Some(Guarded::Scan(_)), .. }));
+    assert!(matches!(outcome, Outcome::Conflict { on: Some(FailedGuard::SetUnchanged(_)), .. }));
     assert!(service.call_as(&caller, &request).reply.is_ok());
     done(&mut service, delete_alias("alias/second"));
     done(&mut service, create_alias("alias/third", &key));
@@ -272,5 +272,5 @@ fn aliases_are_listed_page_by_page_and_guarded_only_by_who_asks() {
     let plan = service.decide(&caller, &request);
     let page = v1::ListAliasesResponse::try_from(plan.reply.unwrap()).unwrap();
     assert_eq!((page.aliases.len(), page.truncated), (50, true), "fifty by default");
-    assert_eq!((plan.body.guards.len(), plan.body.scans.len()), (1, 0));
+    assert_eq!((plan.body.guards.len(), plan.body.unchanged_sets.len()), (1, 0));
 }

@@ -5,7 +5,9 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-use conclave_pki::{Authority, ClusterName, Issued, Kind, TlsMaterial, new_authority};
+use conclave_pki::{
+    CertificateAuthority, ClusterName, IdentityKind, IssuedCertificate, TlsMaterial, create_ca,
+};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, Issuer, KeyPair, SanType};
 use rustls::{
     ClientConfig, ClientConnection, Error, NamedGroup, ProtocolVersion, ServerConfig,
@@ -17,8 +19,8 @@ pub(crate) const DAY: Duration = Duration::from_secs(86_400);
 pub(crate) const HOST: &str = "n1.example";
 
 pub(crate) struct Ca {
-    pub(crate) issued: Issued,
-    pub(crate) authority: Authority,
+    pub(crate) issued: IssuedCertificate,
+    pub(crate) authority: CertificateAuthority,
 }
 
 pub(crate) fn cluster(name: &str) -> ClusterName {
@@ -27,8 +29,9 @@ pub(crate) fn cluster(name: &str) -> ClusterName {
 
 /// Creates a CA dated ten days back, so tests can issue certificates in the past.
 pub(crate) fn ca(name: &str) -> Ca {
-    let issued = new_authority(&cluster(name), 3650, SystemTime::now() - 10 * DAY).unwrap();
-    let authority = Authority::load(&issued.certificate_pem, issued.key_pem.expose()).unwrap();
+    let issued = create_ca(&cluster(name), 3650, SystemTime::now() - 10 * DAY).unwrap();
+    let authority =
+        CertificateAuthority::load(&issued.certificate_pem, issued.key_pem.expose()).unwrap();
     Ca { issued, authority }
 }
 
@@ -53,12 +56,12 @@ impl Ca {
         self.material(&issued, now)
     }
 
-    pub(crate) fn material(&self, issued: &Issued, now: SystemTime) -> TlsMaterial {
+    pub(crate) fn material(&self, issued: &IssuedCertificate, now: SystemTime) -> TlsMaterial {
         TlsMaterial::from_pem(
             self.issued.certificate_pem.as_bytes(),
             issued.certificate_pem.as_bytes(),
             issued.key_pem.expose().as_bytes(),
-            &[Kind::Client, Kind::Node],
+            &[IdentityKind::Client, IdentityKind::Node],
             now,
         )
         .unwrap()
@@ -86,7 +89,7 @@ impl Ca {
             self.issued.certificate_pem.as_bytes(),
             certificate.as_bytes(),
             key.as_bytes(),
-            &[Kind::Client, Kind::Node],
+            &[IdentityKind::Client, IdentityKind::Node],
             SystemTime::now(),
         )
         .unwrap()

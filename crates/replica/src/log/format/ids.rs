@@ -4,8 +4,7 @@ const SUFFIX: &str = ".seg";
 
 /// The replica that a log belongs to. Files of another owner are refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-//> Owner LogOwner
-pub struct Owner {
+pub struct LogOwner {
     /// The domain's id.
     pub domain: [u8; 16],
     /// The node's Raft id in the domain.

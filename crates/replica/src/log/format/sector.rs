@@ -4,7 +4,7 @@
 //! A sector is written once, from all zeros to its final content. So a single sector shows whether
 //! it was written, and where its batch begins and ends. `record` defines the payload.
 
-use super::ids::{Owner, SegmentNumber};
+use super::ids::{LogOwner, SegmentNumber};
 
 /// The unit of atomic writes, in bytes. Every disk promises at least 512.
 pub(crate) const SECTOR: usize = 512;
@@ -34,7 +34,7 @@ impl BatchNumber {
 pub(crate) struct Salt(u32);
 
 impl Salt {
-    pub(crate) fn of(owner: &Owner, segment: SegmentNumber) -> Self {
+    pub(crate) fn of(owner: &LogOwner, segment: SegmentNumber) -> Self {
         let sum = crc32c::crc32c(&owner.domain);
         let sum = crc32c::crc32c_append(sum, &owner.raft_id.to_be_bytes());
         Self(crc32c::crc32c_append(sum, &segment.0.to_be_bytes()))

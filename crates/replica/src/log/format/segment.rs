@@ -1,6 +1,6 @@
 //! The size and the header of a segment file.
 
-use super::ids::{Owner, SegmentNumber};
+use super::ids::{LogOwner, SegmentNumber};
 use super::sector::{PAGE_SECTORS, SECTOR, Salt};
 
 pub(crate) const SEGMENT_BYTES: u32 = 16 << 20;
@@ -16,7 +16,7 @@ pub(crate) const FIRST_SECTOR: u32 = PAGE_SECTORS;
 /// The first sector of every segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Header {
-    pub(crate) owner: Owner,
+    pub(crate) owner: LogOwner,
     pub(crate) number: SegmentNumber,
     pub(crate) bytes: u32,
 }
@@ -74,7 +74,7 @@ impl Fields {
         let (raft_id, body) = body.split_first_chunk()?;
         let (number, body) = body.split_first_chunk()?;
         let (bytes, _) = body.split_first_chunk()?;
-        let owner = Owner { domain: *domain, raft_id: u64::from_be_bytes(*raft_id) };
+        let owner = LogOwner { domain: *domain, raft_id: u64::from_be_bytes(*raft_id) };
         let number = SegmentNumber(u32::from_be_bytes(*number));
         let header = Header { owner, number, bytes: u32::from_be_bytes(*bytes) };
         Some(Self { format: u32::from_be_bytes(*format), header })

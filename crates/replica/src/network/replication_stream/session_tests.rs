@@ -17,7 +17,7 @@ use crate::network::raft_network::NetworkFactory;
 use crate::readiness::ReadinessTracker;
 use crate::rollback::RollbackDetector;
 use crate::types::{Leader, PeerNode, Vote};
-use crate::{Replica, ReplicaConfig, Standing, SystemClock};
+use crate::{Readiness, Replica, ReplicaConfig, SystemClock};
 
 /// Turns a hang into a test failure.
 const LONG: Duration = Duration::from_secs(60);
@@ -55,7 +55,7 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
     let config = ReplicaConfig::new(folder.path().join("member"), "test", [7; 16], 1, "member");
     let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
     let member = Replica::start(config, Arc::new(Dialer(channel))).await.unwrap();
-    while member.standing() == Standing::CheckingDisk {
+    while member.readiness() == Readiness::CheckingDisk {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -5,22 +5,22 @@ use std::collections::BTreeSet;
 use crate::common::{
     self, Cluster, all_chain_entries, body, commit, number_of, record, soon, try_commit,
 };
-use conclave_replica::{Decided, WallClock as _};
-use conclave_store::{Family, Guarded, Kind, RecordId, View};
+use conclave_replica::{TxnOutcome, WallClock as _};
+use conclave_store::{ChildSet, FailedGuard, Kind, RecordId, View};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_node_commits() {
     let cluster = Cluster::initialized(1, |_| {}).await;
     let node = cluster.node(1);
     let first = cluster.commit(1, 7).await;
-    let siblings = Family::new(RecordId::numbered(Kind::Alias, 1), Kind::Key);
+    let siblings = ChildSet::new(RecordId::numbered(Kind::Alias, 1), Kind::Key);
     node.wait_applied(first.log_index.0, soon()).await.unwrap();
     {
         let view = node.view();
         assert_eq!(view.blob(&record(7)).unwrap().unwrap()[..8], 7u64.to_be_bytes());
         assert!(view.blob(&record(8)).unwrap().is_none());
-        assert_eq!(view.family(&siblings, None, 9), [record(7)]);
-        assert_eq!((view.count(&siblings), view.scan_guard(&siblings).is_some()), (1, true));
+        assert_eq!(view.children(&siblings, None, 9), [record(7)]);
+        assert_eq!((view.count(&siblings), view.set_digest(&siblings).is_some()), (1, true));
         assert_eq!(view.last_use(&record(7)).map(|last| last.operation), Some(7));
     }
     // A failed guard is a conflict, and leaves no chain entry.
@@ -28,21 +28,21 @@ async fn a_single_node_commits() {
     stale.guards.insert(record(7), None);
     let decided = node.propose(stale, soon()).await.unwrap();
     assert!(
-        matches!(decided, Decided::Conflict { on: Some(Guarded::Record(at)), .. } if at == record(7))
+        matches!(decided, TxnOutcome::Conflict { on: Some(FailedGuard::Record(at)), .. } if at == record(7))
     );
     let mut stale = body(7, node.now_ms().unwrap());
-    stale.scans.insert(siblings, None);
+    stale.unchanged_sets.insert(siblings, None);
     let decided = node.propose(stale, soon()).await.unwrap();
     assert!(
-        matches!(decided, Decided::Conflict { on: Some(Guarded::Scan(at)), .. } if at == siblings)
+        matches!(decided, TxnOutcome::Conflict { on: Some(FailedGuard::SetUnchanged(at)), .. } if at == siblings)
     );
     // A repeated idempotency key returns the original response.
     let mut first = body(9, node.now_ms().unwrap());
-    (first.token, first.answer) = (Some([1; 32]), b"sealed".to_vec());
+    (first.idempotency_key, first.response) = (Some([1; 32]), b"sealed".to_vec());
     let again = first.clone();
-    let Decided::Committed(at) = node.propose(first, soon()).await.unwrap() else { panic!() };
+    let TxnOutcome::Committed(at) = node.propose(first, soon()).await.unwrap() else { panic!() };
     let known = node.propose(again, soon()).await.unwrap();
-    assert_eq!(known, Decided::Known { revision: at, answer: b"sealed".to_vec() });
+    assert_eq!(known, TxnOutcome::AlreadyApplied { revision: at, response: b"sealed".to_vec() });
 
     assert_eq!(all_chain_entries(node).iter().map(number_of).collect::<Vec<_>>(), [7, 9]);
     assert!(node.read_index(soon()).await.unwrap() >= at.log_index.0);
@@ -136,7 +136,7 @@ async fn without_a_majority_nothing_is_acknowledged() {
     cluster.links.isolate(leader, false);
     assert!(matches!(
         try_commit(node, 4).await,
-        Ok(Decided::Committed(_) | Decided::Conflict { .. })
+        Ok(TxnOutcome::Committed(_) | TxnOutcome::Conflict { .. })
     ));
     cluster.converge().await;
     let numbers: Vec<u64> = all_chain_entries(node).iter().map(number_of).collect();

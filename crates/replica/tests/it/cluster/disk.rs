@@ -8,12 +8,12 @@ use crate::common::{Cluster, DOMAIN, Tweak, eventually};
 use crate::log_support::{append, id, vote};
 use conclave_crypto::Key;
 use conclave_replica::Replica;
-use conclave_replica::log::{LogStore, Owner};
+use conclave_replica::log::{LogOwner, LogStore};
 use conclave_replica::types::{Entry, Payload};
 use openraft::storage::RaftLogStorage;
 
 const SEALED: Tweak = |config| {
-    config.starts_silent = true;
+    config.starts_sealed = true;
     config.snapshot_every = 10;
 };
 
@@ -28,7 +28,7 @@ async fn stopped() -> Cluster {
     let node = cluster.node(1);
     assert!(node.was_blank());
     node.set_disk_key(key(7)).unwrap();
-    node.take_part(true);
+    node.set_participating(true);
     node.initialize(BTreeMap::from([(1, cluster.peer(1))])).await.unwrap();
     for number in 0..25 {
         cluster.commit(1, number).await;
@@ -52,11 +52,11 @@ async fn wrote_disk(cluster: &mut Cluster) -> bool {
 
 async fn is_authentic(cluster: &mut Cluster, keys: &[u8]) -> bool {
     let keys = keys.iter().map(|byte| key(*byte)).collect();
-    inspect(cluster, |node| !node.was_blank() && node.wrote_disk(keys).is_some()).await
+    inspect(cluster, |node| !node.was_blank() && node.authenticate_disk(keys).is_some()).await
 }
 
 async fn log(dir: &Path) -> LogStore {
-    let owner = Owner { domain: DOMAIN, raft_id: 1 };
+    let owner = LogOwner { domain: DOMAIN, raft_id: 1 };
     eventually("the log closes", async || LogStore::open(&dir.join("raft"), owner).ok()).await
 }
 
@@ -81,7 +81,7 @@ async fn a_disk_gets_another_key_and_a_crash_on_the_way_does_no_harm() {
 
     cluster.start(1).await;
     cluster.node(1).set_disk_key(key(8)).unwrap();
-    cluster.node(1).write_code().await.unwrap();
+    cluster.node(1).write_mac().await.unwrap();
     cluster.stop(1).await;
     assert!(is_authentic(&mut cluster, &[8]).await);
 }
@@ -130,7 +130,7 @@ async fn a_planted_snapshot_is_recognized() {
     drop(log(&dir).await);
     copy_all(&dir, &copy);
     let mut config = cluster.config(1, &copy);
-    config.starts_silent = false;
+    config.starts_sealed = false;
     let other = Replica::start(config, cluster.links.dialer(1)).await.unwrap();
     for number in 100..125 {
         crate::common::commit(&other, number).await;

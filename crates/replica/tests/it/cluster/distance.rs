@@ -54,7 +54,7 @@ async fn a_drained_node_leads_if_no_other_node_reaches_a_majority() {
     cluster.commit(1, 1).await;
     cluster.converge().await;
     let hub = cluster.leader().await % 5 + 1;
-    cluster.node(hub).set_reluctant(true);
+    cluster.node(hub).set_yield_leadership(true);
     for from in (1..=5).filter(|id| *id != hub) {
         for to in (1..=5).filter(|id| *id != hub && *id != from) {
             cluster.links.cut(from, to, true);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::common::{Cluster, all_chain_entries, eventually, sealed, soon};
 use conclave_proto::store::MemberChange;
-use conclave_replica::{MembersError, PeerNode};
+use conclave_replica::{MembershipError, PeerNode};
 use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
 
 fn members_record() -> RecordId {
@@ -36,7 +36,7 @@ async fn change_voters(cluster: &Cluster, via: u64, voters: &[u64], text: &str) 
         match cluster.node(via).change_members(voters, change(text), &BTreeMap::new(), soon()).await
         {
             Ok(index) => Some(index),
-            Err(MembersError::Refused(reason)) => {
+            Err(MembershipError::Refused(reason)) => {
                 tracing::info!(%reason, "refused");
                 None
             }
@@ -69,7 +69,7 @@ async fn one_to_three_to_five_to_three() {
     // An admission writes its records in the final entry.
     assert_eq!(cluster.node(5).status().nodes.len(), 5);
     let last_entry = all_chain_entries(cluster.node(4)).pop().unwrap();
-    assert_eq!((last_entry.log_index, last_entry.writer), (index, 0));
+    assert_eq!((last_entry.log_index, last_entry.session), (index, 0));
 
     // The leader transfers the leadership, and is removed together with another node.
     let old = cluster.leader().await;
@@ -106,11 +106,11 @@ async fn a_stale_or_invalid_membership_change_is_refused() {
     };
     let refused = async |voters: &[u64], planned_on| {
         let answer = asked(voters, planned_on).await;
-        let Err(MembersError::Refused(reason)) = answer else { panic!("{answer:?}") };
+        let Err(MembershipError::Refused(reason)) = answer else { panic!("{answer:?}") };
         reason
     };
     let overtaken = asked(&[1, 2], Some(GuardDigest([1; 16]))).await;
-    assert!(matches!(overtaken, Err(MembersError::Overtaken)), "{overtaken:?}");
+    assert!(matches!(overtaken, Err(MembershipError::Conflict)), "{overtaken:?}");
     assert!(refused(&[1, 3], None).await.contains("not a learner"));
     assert!(refused(&[1], None).await.contains("already"));
     assert_eq!(node.status().voters, [1]);
@@ -131,7 +131,7 @@ async fn a_half_done_admission_is_taken_back() {
         .node(1)
         .change_members(&[1, 2, 3], change("three"), &BTreeMap::new(), deadline)
         .await;
-    assert!(matches!(answer, Err(MembersError::OutcomeUnknown(_))), "{answer:?}");
+    assert!(matches!(answer, Err(MembershipError::OutcomeUnknown(_))), "{answer:?}");
     assert!(cluster.node(1).status().is_joint);
     cluster.stop(1).await;
     for id in [2, 3] {
@@ -200,7 +200,7 @@ async fn a_learner_that_joins_again_replaces_its_old_raft_id() {
     assert_eq!(nodes(&cluster), [1, 3, 4]);
     // A late request of the first admission does not restore the old id.
     let late = cluster.node(1).add_learner(2, cluster.peer(2), soon()).await;
-    assert!(matches!(late, Err(MembersError::Refused(_))), "{late:?}");
+    assert!(matches!(late, Err(MembershipError::Refused(_))), "{late:?}");
     change_voters(&cluster, 1, &[1, 3, 4], "three").await;
     cluster.converge().await;
     assert_eq!(nodes(&cluster), [1, 3, 4]);

@@ -8,7 +8,7 @@ use crate::common::{Cluster, DOMAIN, eventually};
 use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::raft::append_entries_response::Result as Outcome;
 use conclave_proto::raft::{AppendEntriesRequest, AppendEntriesResponse, LogId, Vote};
-use conclave_replica::{Identity, PeerCaller, Replica, Standing};
+use conclave_replica::{DomainIdentity, PeerCaller, Readiness, Replica};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -30,7 +30,7 @@ impl Stream {
         let cluster = Cluster::empty(|_| {});
         let config = cluster.config(1, &cluster.data_dir(1));
         let replica = Replica::start(config, cluster.links.dialer(1)).await.unwrap();
-        let returned = async || (replica.standing() != Standing::CheckingDisk).then_some(());
+        let returned = async || (replica.readiness() != Readiness::CheckingDisk).then_some(());
         eventually("the disk check ends", returned).await;
         let admitted = Arc::new(AtomicBool::new(true));
         let asked = Arc::clone(&admitted);
@@ -51,7 +51,7 @@ impl Stream {
 
         let channel = tonic::transport::Endpoint::from_shared(format!("http://{address}"));
         let channel = channel.unwrap().connect().await.unwrap();
-        let addressed = Identity::new("test", DOMAIN).addressed_to(1).unwrap();
+        let addressed = DomainIdentity::new("test", DOMAIN).addressed_to(1).unwrap();
         let (requests, receiver) = mpsc::unbounded_channel();
         let responses = ReplicationClient::with_interceptor(channel, addressed)
             .append_stream(UnboundedReceiverStream::new(receiver))

@@ -8,8 +8,8 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use crate::common::{self, Cluster, all_chain_entries, number_of, soon, try_commit};
-use conclave_proto::audit::Step;
-use conclave_replica::{Decided, Replica, ReplicaConfig};
+use conclave_proto::audit::ChainEntry;
+use conclave_replica::{Replica, ReplicaConfig, TxnOutcome};
 use conclave_store::Revision;
 
 type Acknowledged = Arc<Mutex<BTreeMap<u64, Revision>>>;
@@ -19,7 +19,7 @@ type Acknowledged = Arc<Mutex<BTreeMap<u64, Revision>>>;
 async fn load(node: Replica, first: u64, acknowledged: Acknowledged, stop: Arc<AtomicBool>) {
     let mut number = first;
     while !stop.load(Ordering::Relaxed) {
-        if let Ok(Decided::Committed(revision)) = try_commit(&node, number).await {
+        if let Ok(TxnOutcome::Committed(revision)) = try_commit(&node, number).await {
             acknowledged.lock().unwrap().insert(number, revision);
         } else {
             tokio::time::sleep(Duration::from_millis(5)).await;
@@ -30,8 +30,8 @@ async fn load(node: Replica, first: u64, acknowledged: Acknowledged, stop: Arc<A
 
 /// Each acknowledged number must be in exactly one chain entry, at its revision. No txn id may
 /// appear twice.
-fn check_exactly_once(entries: &[Step], acknowledged: &BTreeMap<u64, Revision>) {
-    let mut by_number = BTreeMap::<u64, Vec<&Step>>::new();
+fn check_exactly_once(entries: &[ChainEntry], acknowledged: &BTreeMap<u64, Revision>) {
+    let mut by_number = BTreeMap::<u64, Vec<&ChainEntry>>::new();
     for entry in entries {
         by_number.entry(number_of(entry)).or_default().push(entry);
     }
@@ -43,7 +43,7 @@ fn check_exactly_once(entries: &[Step], acknowledged: &BTreeMap<u64, Revision>) 
             (revision.log_index.0, revision.position)
         );
     }
-    let mut ids: Vec<_> = entries.iter().map(|entry| (entry.writer, entry.sequence)).collect();
+    let mut ids: Vec<_> = entries.iter().map(|entry| (entry.session, entry.sequence)).collect();
     ids.sort_unstable();
     ids.dedup();
     assert_eq!(ids.len(), entries.len(), "a txn took effect twice");
@@ -147,7 +147,7 @@ async fn child() {
         clients.push(tokio::spawn(async move {
             for n in 0.. {
                 let number = base + client * 100_000 + n;
-                if let Ok(Decided::Committed(at)) = try_commit(&node, number).await {
+                if let Ok(TxnOutcome::Committed(at)) = try_commit(&node, number).await {
                     let line =
                         format!("acknowledged {number} {} {}\n", at.log_index.0, at.position);
                     std::io::stderr().write_all(line.as_bytes()).unwrap();

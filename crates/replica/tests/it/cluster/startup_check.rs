@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use crate::common::{self, Cluster, Tweak, eventually};
-use conclave_replica::Standing;
+use conclave_replica::Readiness;
 
 const PLAIN: Tweak = |_| {};
 /// For tests in which a voter does not respond to the disk check.
@@ -42,9 +42,9 @@ async fn commit_from(cluster: &Cluster, via: u64, numbers: std::ops::Range<u64>)
 async fn wait_until_ready(cluster: &Cluster) {
     for (id, node) in &cluster.nodes {
         eventually("every node is ready", async || {
-            let standing = node.replica.standing();
+            let standing = node.replica.readiness();
             tracing::debug!(id, ?standing);
-            (standing == Standing::Proven).then_some(())
+            (standing == Readiness::Ready).then_some(())
         })
         .await;
     }
@@ -145,7 +145,7 @@ async fn a_voter_that_returns_late_still_reveals_a_rollback() {
     restore(&cluster, back, images.path());
     cluster.start(back).await;
     eventually("the disk check ends", async || {
-        (cluster.node(back).standing() != Standing::CheckingDisk).then_some(())
+        (cluster.node(back).readiness() != Readiness::CheckingDisk).then_some(())
     })
     .await;
     cluster.links.isolate(leader, false);
@@ -178,7 +178,7 @@ async fn two_replicas_with_different_histories_stop_serving() {
     eventually("neither history is served", async || {
         let soon = std::time::Instant::now() + Duration::from_millis(500);
         // Asks for checkpoints, which otherwise come once a minute.
-        let _ = cluster.node(away).settle(soon).await;
+        let _ = cluster.node(away).persist_commit_index(soon).await;
         tokio::time::sleep_until(soon.into()).await;
         [holder, away].iter().all(|id| !cluster.node(*id).has_quorum()).then_some(())
     })
@@ -196,7 +196,7 @@ async fn a_node_serves_only_with_a_majority_of_its_state() {
     }
     cluster.start(1).await;
     eventually("the disk check times out", async || {
-        matches!(cluster.node(1).standing(), Standing::CheckingState { .. }).then_some(())
+        matches!(cluster.node(1).readiness(), Readiness::CheckingState { .. }).then_some(())
     })
     .await;
     let soon = std::time::Instant::now() + Duration::from_millis(300);
@@ -249,7 +249,8 @@ async fn a_replica_of_another_state_is_stopped_by_the_majority() {
         cluster.stop(third).await;
         cluster.start(3).await;
         eventually("the leader stops serving", async || {
-            matches!(cluster.node(leader).standing(), Standing::CheckingState { .. }).then_some(())
+            matches!(cluster.node(leader).readiness(), Readiness::CheckingState { .. })
+                .then_some(())
         })
         .await;
         cluster.start(third).await;

@@ -9,9 +9,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_proto::audit::{SealedEntry, Step};
-use conclave_replica::{Decided, PeerNode, ProposeError, Replica, ReplicaConfig};
-use conclave_store::{Kind, RecordId, Revision, Touch, TxnBody, Write};
+use conclave_proto::audit::{ChainEntry, EncryptedEntry};
+use conclave_replica::{PeerNode, ProposeError, Replica, ReplicaConfig, TxnOutcome};
+use conclave_store::{Kind, RecordId, RecordUse, Revision, TxnBody, Write};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -180,10 +180,10 @@ pub fn record(number: u64) -> RecordId {
 }
 
 /// An audit entry that names `number`.
-pub fn sealed(number: u64) -> SealedEntry {
+pub fn sealed(number: u64) -> EncryptedEntry {
     let mut commitment = vec![0; 32];
     commitment[..8].copy_from_slice(&number.to_be_bytes());
-    SealedEntry { key: 1, commitment, sealed: vec![0xa5; 100] }
+    EncryptedEntry { key: 1, commitment, ciphertext: vec![0xa5; 100] }
 }
 
 pub fn body(number: u64, now_ms: u64) -> TxnBody {
@@ -191,15 +191,15 @@ pub fn body(number: u64, now_ms: u64) -> TxnBody {
     // compare both across the nodes.
     let (record, parent) = (record(number % 500), RecordId::numbered(Kind::Alias, number % 3));
     let write = Write::put(record, number.to_be_bytes().repeat(16)).under(parent);
-    let touches = vec![Touch { record, operation: number as u32 }];
-    TxnBody { writes: vec![write], touches, ..TxnBody::new(now_ms, sealed(number)) }
+    let touches = vec![RecordUse { record, operation: number as u32 }];
+    TxnBody { writes: vec![write], uses: touches, ..TxnBody::new(now_ms, sealed(number)) }
 }
 
 pub async fn commit(node: &Replica, number: u64) -> Revision {
     loop {
         match try_commit(node, number).await {
-            Ok(Decided::Committed(revision)) => return revision,
-            Ok(Decided::Conflict { .. }) | Err(ProposeError::Overloaded) => {}
+            Ok(TxnOutcome::Committed(revision)) => return revision,
+            Ok(TxnOutcome::Conflict { .. }) | Err(ProposeError::Overloaded) => {}
             other => panic!("txn {number}: {other:?}"),
         }
         tokio::time::sleep(Duration::from_millis(5)).await;
@@ -207,28 +207,28 @@ pub async fn commit(node: &Replica, number: u64) -> Revision {
 }
 
 /// Proposes once. Uses the node's own clock before the first cluster timestamp.
-pub async fn try_commit(node: &Replica, number: u64) -> Result<Decided, ProposeError> {
+pub async fn try_commit(node: &Replica, number: u64) -> Result<TxnOutcome, ProposeError> {
     let now_ms = node.now_ms().unwrap_or_else(|| node.own_clock_ms());
     node.propose(body(number, now_ms), soon()).await
 }
 
 /// Reads and verifies all chain entries of a node.
-pub fn all_chain_entries(node: &Replica) -> Vec<Step> {
+pub fn all_chain_entries(node: &Replica) -> Vec<ChainEntry> {
     let size = node.status().audit_size;
     let mut entries = Vec::new();
     while (entries.len() as u64) < size {
-        entries.extend(node.steps(entries.len() as u64, size).unwrap());
+        entries.extend(node.chain_entries(entries.len() as u64, size).unwrap());
     }
     let mut hash = conclave_audit::Head::genesis(&DOMAIN).hash;
     for (index, entry) in (0..).zip(&entries) {
-        hash = conclave_audit::check_step(&hash, index, entry).unwrap();
+        hash = conclave_audit::check_chain_entry(&hash, index, entry).unwrap();
     }
     assert_eq!(hash, node.status().audit_head);
     entries
 }
 
 /// The number in the entry's commitment.
-pub fn number_of(entry: &Step) -> u64 {
+pub fn number_of(entry: &ChainEntry) -> u64 {
     let commitment = &entry.entry.as_ref().unwrap().commitment;
     u64::from_be_bytes(commitment[..8].try_into().unwrap())
 }

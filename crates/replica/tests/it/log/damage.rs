@@ -9,7 +9,7 @@ use crate::log_support::{
     OWNER, SMALL, all, append, entry, id, member_entry, open, open_small, runtime, vote,
 };
 use conclave_replica::codec::encode_entry;
-use conclave_replica::log::{Damage, LogStore, OpenError, Owner};
+use conclave_replica::log::{Damage, LogOwner, LogStore, OpenError};
 use conclave_replica::types::{Command, Entry, Payload, Vote};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
@@ -234,7 +234,7 @@ fn a_segment_of_another_history_is_refused() {
 #[test]
 fn the_log_of_another_member_is_refused() {
     let files = image();
-    for owner in [Owner { raft_id: 2, ..OWNER }, Owner { domain: [7; 16], ..OWNER }] {
+    for owner in [LogOwner { raft_id: 2, ..OWNER }, LogOwner { domain: [7; 16], ..OWNER }] {
         let disk = Arc::new(SimDir::with(0, &files));
         let error = LogStore::open_on(disk, owner, SMALL).err().unwrap();
         assert!(error.to_string().contains("rejoin under a new Raft id"), "{error}");

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use crate::log_support::disk::SimDir;
 use crate::log_support::{all, append, begin_append, entry, id, open_small, vote};
-use conclave_replica::log::{LogStore, Room};
+use conclave_replica::log::{DiskSpace, LogStore};
 use futures::FutureExt;
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
@@ -14,7 +14,7 @@ use openraft::storage::RaftLogStorage;
 /// Generous: the machine may be busy with other things.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-async fn reach(log: &LogStore, space: Room) {
+async fn reach(log: &LogStore, space: DiskSpace) {
     let mut watch = log.disk_space();
     let reached = watch.wait_for(|now| *now == space);
     tokio::time::timeout(TIMEOUT, reached).await.expect("the disk space changes").unwrap();
@@ -25,7 +25,7 @@ async fn fill(log: &mut LogStore) -> u64 {
     for index in 1.. {
         let mut flushed = pin!(begin_append(log, vec![entry(index)]).await.unwrap());
         let mut space = log.disk_space();
-        let full = space.wait_for(|space| *space == Room::Exhausted).map(drop);
+        let full = space.wait_for(|space| *space == DiskSpace::Exhausted).map(drop);
         tokio::select! {
             answer = &mut flushed => answer.unwrap(),
             () = full => return index - 1,
@@ -53,12 +53,12 @@ async fn a_full_disk_only_delays() {
     assert!(!saved.is_finished());
     assert_eq!(all(&mut log).await, (1..=next).map(entry).collect::<Vec<_>>());
     assert_eq!(log.read_vote().await.unwrap(), None, "no vote that is not durable");
-    assert_eq!(*log.disk_space().borrow(), Room::Exhausted);
+    assert_eq!(*log.disk_space().borrow(), DiskSpace::Exhausted);
 
     disk.set_free_space(None);
     flushed.await.unwrap();
     saved.await.unwrap().unwrap();
-    reach(&log, Room::Enough).await;
+    reach(&log, DiskSpace::Enough).await;
     append(&mut log, vec![entry(next + 1)]).await.unwrap();
     drop(log);
     let mut log = open_small(&disk).unwrap();
@@ -76,11 +76,11 @@ async fn disk_space_is_low_before_it_is_exhausted() {
     for index in 1..4 {
         append(&mut log, vec![entry(index)]).await.unwrap();
     }
-    reach(&log, Room::Short).await;
+    reach(&log, DiskSpace::Low).await;
     append(&mut log, vec![entry(4)]).await.unwrap();
     // A purge frees the first segment, which is enough space.
     log.purge(id(3)).await.unwrap();
-    reach(&log, Room::Enough).await;
+    reach(&log, DiskSpace::Enough).await;
     for index in 5..8 {
         append(&mut log, vec![entry(index)]).await.unwrap();
     }

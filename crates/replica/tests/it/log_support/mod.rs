@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use conclave_replica::log::{LogStore, OpenError, Owner};
+use conclave_replica::log::{LogOwner, LogStore, OpenError};
 use conclave_replica::types::{
     Command, Entry, Flushed, Leader, LogId, Membership, Payload, PeerNode, Types, Vote,
 };
@@ -14,7 +14,7 @@ use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use openraft::type_config::TypeConfigExt;
 
-pub(crate) const OWNER: Owner = Owner { domain: [0xd0; 16], raft_id: 1 };
+pub(crate) const OWNER: LogOwner = LogOwner { domain: [0xd0; 16], raft_id: 1 };
 
 /// Opens or creates a log on the real file system.
 pub(crate) fn open(dir: &Path) -> LogStore {

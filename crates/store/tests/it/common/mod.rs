@@ -1,11 +1,11 @@
 //! Test helpers: a builder for txns, and a text rendering of all effects of a command.
 
-use conclave_proto::audit::SealedEntry;
+use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::store as proto;
 use conclave_proto::store::command::Op;
 use conclave_store::{
-    ApplyEffects, BatchBuilder, BlobDigest, Family, Fatal, GuardDigest, Guarded, Kind, MemoryStore,
-    Outcome, RecordId, State, Touch, TxnBody, TxnId, View, Write,
+    ApplyEffects, BatchBuilder, BlobDigest, ChildSet, FailedGuard, Fatal, GuardDigest, Kind,
+    MemoryStore, Outcome, RecordId, RecordUse, State, TxnBody, TxnId, View, Write,
 };
 use prost::Message;
 
@@ -20,8 +20,8 @@ pub fn grant(n: u8) -> RecordId {
 }
 
 /// The grants under a key.
-pub fn grants_of(key: RecordId) -> Family {
-    Family::new(key, Kind::Grant)
+pub fn grants_of(key: RecordId) -> ChildSet {
+    ChildSet::new(key, Kind::Grant)
 }
 
 /// The key with the id `[n; 16]`.
@@ -29,8 +29,8 @@ pub fn key(n: u8) -> RecordId {
     RecordId::new(Kind::Key, [n; 16])
 }
 
-pub fn encrypted_entry(n: u8) -> SealedEntry {
-    SealedEntry { key: 1, commitment: vec![n; 32], sealed: vec![n; 40] }
+pub fn encrypted_entry(n: u8) -> EncryptedEntry {
+    EncryptedEntry { key: 1, commitment: vec![n; 32], ciphertext: vec![n; 40] }
 }
 
 pub fn guard_of(blob: &str) -> GuardDigest {
@@ -47,12 +47,12 @@ pub struct TestTxn {
 /// An empty txn of the default session, decided at `NOW`.
 pub fn txn(sequence: u64) -> TestTxn {
     let audit = encrypted_entry(sequence as u8);
-    TestTxn { id: TxnId { writer: SESSION, sequence }, body: TxnBody::new(NOW, audit) }
+    TestTxn { id: TxnId { session: SESSION, sequence }, body: TxnBody::new(NOW, audit) }
 }
 
 impl TestTxn {
     pub fn in_session(mut self, session: u64) -> TestTxn {
-        self.id.writer = session;
+        self.id.session = session;
         self
     }
     pub fn at(mut self, now_ms: u64) -> TestTxn {
@@ -80,21 +80,21 @@ impl TestTxn {
         self
     }
     /// Adds a guard on the current digest of the child set in `store`.
-    pub fn lists(mut self, store: &MemoryStore, set: Family) -> TestTxn {
-        self.body.scans.insert(set, store.scan_guard(&set));
+    pub fn lists(mut self, store: &MemoryStore, set: ChildSet) -> TestTxn {
+        self.body.unchanged_sets.insert(set, store.set_digest(&set));
         self
     }
-    pub fn quota(mut self, set: Family, quota: u32) -> TestTxn {
-        self.body.fewer.insert(set, quota);
+    pub fn quota(mut self, set: ChildSet, quota: u32) -> TestTxn {
+        self.body.quotas.insert(set, quota);
         self
     }
     pub fn uses(mut self, record: RecordId, operation: u32) -> TestTxn {
-        self.body.touches.push(Touch { record, operation });
+        self.body.uses.push(RecordUse { record, operation });
         self
     }
     pub fn idempotent(mut self, idempotency_key: u8, response: &str) -> TestTxn {
-        self.body.token = Some([idempotency_key; 32]);
-        self.body.answer = response.into();
+        self.body.idempotency_key = Some([idempotency_key; 32]);
+        self.body.response = response.into();
         self
     }
 }
@@ -114,8 +114,8 @@ pub fn batch(txns: &[TestTxn]) -> proto::Command {
 }
 
 pub fn register(raft_id: u64) -> proto::Command {
-    let register = proto::RegisterWriter { raft_id, nonce: vec![raft_id as u8; 16] };
-    command(NOW, Op::RegisterWriter(register))
+    let register = proto::RegisterSession { raft_id, nonce: vec![raft_id as u8; 16] };
+    command(NOW, Op::RegisterSession(register))
 }
 
 pub fn checkpoint() -> proto::Command {
@@ -142,29 +142,29 @@ pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
             Outcome::Committed(revision) => format!("committed {revision}"),
             Outcome::Conflict { log_index, on } => {
                 let on = match on {
-                    Some(Guarded::Record(record)) => short(record),
-                    Some(Guarded::Scan(set)) => format!("set {}", short_set(set)),
-                    Some(Guarded::Fewer(set)) => format!("quota {}", short_set(set)),
+                    Some(FailedGuard::Record(record)) => short(record),
+                    Some(FailedGuard::SetUnchanged(set)) => format!("set {}", short_set(set)),
+                    Some(FailedGuard::CountBelow(set)) => format!("quota {}", short_set(set)),
                     None => "time".to_owned(),
                 };
                 format!("conflict {log_index} {on}")
             }
-            Outcome::Known { revision, answer: response } => {
+            Outcome::AlreadyApplied { revision, response } => {
                 format!("already applied {revision} {}", String::from_utf8_lossy(&response))
             }
             Outcome::Rejected(rejection) => format!("rejected {rejection:?}"),
         };
-        lines.push(format!("txn {}/{} {outcome}", txn.writer, txn.sequence));
+        lines.push(format!("txn {}/{} {outcome}", txn.session, txn.sequence));
     }
     for (record, blob) in &applied.writes {
         let blob = blob.as_ref().map(|blob| String::from_utf8_lossy(blob).into_owned());
         lines.push(format!("{} = {}", short(*record), blob.unwrap_or("nothing".into())));
     }
-    for (segment, chain_entry) in &applied.steps {
+    for (segment, chain_entry) in &applied.chain_entries {
         lines.push(format!(
             "entry {} of {}/{} at {}.{} in segment {segment}",
             chain_entry.index,
-            chain_entry.writer,
+            chain_entry.session,
             chain_entry.sequence,
             chain_entry.log_index,
             chain_entry.position
@@ -174,7 +174,7 @@ pub fn show(applied: &Result<ApplyEffects, Fatal>) -> String {
         lines.push("rolled".into());
     }
     if let Some(registered) = applied.registered {
-        lines.push(format!("session {} of Raft id {}", registered.writer, registered.raft_id));
+        lines.push(format!("session {} of Raft id {}", registered.session, registered.raft_id));
     }
     if let Some(note) = applied.checkpoint {
         lines.push(format!("checkpoint at {}", note.index));
@@ -186,7 +186,7 @@ fn short(record: RecordId) -> String {
     format!("{:?} {}", record.kind(), record.id()[0])
 }
 
-fn short_set(set: Family) -> String {
+fn short_set(set: ChildSet) -> String {
     format!("{:?} under {}", set.kind, short(set.parent))
 }
 
