@@ -1,6 +1,6 @@
 //! A closed-loop load generator: each client sends its next request when the previous request ends.
 //!
-//! `conclave bench` and `scripts/compare` share the generator, so their results are comparable.
+//! `conclave bench` and `scripts/compare` share the generator, to get comparable results.
 
 use std::time::{Duration, Instant};
 
@@ -22,7 +22,7 @@ pub trait LoadClient: Send + 'static {
 pub struct Measurement {
     /// The number of failed requests.
     pub errors: u64,
-    /// The first error of one of the clients.
+    /// The first error of an arbitrary client.
     pub first_error: Option<String>,
     /// The latencies of the successful requests, sorted by [`measure`].
     latencies_us: Vec<u32>,

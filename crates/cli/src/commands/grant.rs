@@ -1,6 +1,6 @@
 //! `conclave grant`: manages the grants of keys.
 
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use conclave_client::Client;
 use conclave_proto::v1::{
     CreateGrantRequest, GrantConstraints, GrantListEntry, ListGrantsRequest,
@@ -25,6 +25,7 @@ pub(crate) enum GrantCommand {
     /// Create a grant for a key (stored, but not enforced yet).
     Create(CreateArgs),
     /// List the grants of a key, or the grants that a principal may retire.
+    #[command(group = ArgGroup::new("scope").args(["key", "key_option", "retirable_by"]).required(true))]
     List {
         #[command(flatten)]
         key: OptionalKeyArg,
@@ -33,7 +34,6 @@ pub(crate) enum GrantCommand {
         grantee: Option<String>,
         /// List the grants that this principal may retire, across all keys.
         #[arg(long, value_name = "PRINCIPAL")]
-        #[arg(required_unless_present = "any_key", conflicts_with = "any_key")]
         retirable_by: Option<String>,
     },
     /// Retire a grant, as its retiring principal or grantee.
