@@ -26,7 +26,7 @@ fn config_toml(input: &[u8]) -> bool {
 }
 
 fn configs() -> Vec<Vec<u8>> {
-    let shipped = include_str!("../../../../docs/conclave.toml");
+    let shipped = include_str!("../../../../../docs/conclave.toml");
     let short = r#"
 data_dir = "data"
 region = "eu-west"

@@ -119,7 +119,7 @@ fn json_requests() -> Vec<Vec<u8>> {
 /// The operations come from the compatibility table, which is tested against real nodes.
 #[test]
 fn every_operation_that_is_offered_has_a_body() {
-    let compatible = include_str!("../../../../docs/aws-compatibility.md");
+    let compatible = include_str!("../../../../../docs/aws-compatibility.md");
     let rows =
         compatible.lines().filter_map(|line| line.strip_prefix("| ")?.split_once(" | offered |"));
     for (operation, _) in rows {
