@@ -54,16 +54,17 @@ fn main() -> ExitCode {
 }
 
 async fn run(app: &App, command: Command) -> Result<(), CliError> {
+    // These commands hold operator shares or the CA's key in memory.
+    if let Command::Operator(_) | Command::Node(_) | Command::Recover(_) | Command::Pki(_) = command
+    {
+        let _ = ProcessHardening::apply();
+    }
     match command {
         Command::Dev(_) | Command::Server(_) => {
             Err(CliError::Usage("dev and server run by themselves".to_owned()))
         }
         Command::Pki(command) => commands::pki::run(app, command),
-        Command::Operator(command) => {
-            // Protect the process memory, which will hold operator shares.
-            let _ = ProcessHardening::apply();
-            commands::operator::run(app, command).await
-        }
+        Command::Operator(command) => commands::operator::run(app, command).await,
         Command::Node(command) => commands::node::run(app, command).await,
         Command::Recover(command) => commands::recover::run(app, command).await,
         Command::Status => commands::status::run(app).await,

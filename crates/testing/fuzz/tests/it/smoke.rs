@@ -26,7 +26,9 @@ fn run(name: &str) {
         Ok(())
     });
     if let Err(failure) = outcome {
-        panic!("{failure}\nkeep that input as crates/testing/fuzz/regressions/{name}/WHAT-IT-SHOWS");
+        panic!(
+            "{failure}\nkeep that input as crates/testing/fuzz/regressions/{name}/WHAT-IT-SHOWS"
+        );
     }
 }
 
