@@ -1,5 +1,7 @@
 //! Checks every sector and replays every record when a log is opened.
 //!
+//! A segment file holds batches of records. A batch starts on a page and fills whole sectors.
+//!
 //! A batch is written only after the sync of the previous batch, and each sector is written only
 //! once. So three cases can be distinguished without guessing:
 //!
@@ -68,7 +70,7 @@ pub(super) struct ReplayedLog {
     pub(super) sectors: u32,
     pub(super) next_batch: BatchNumber,
     pub(super) history: HistoryDigest,
-    /// The MAC in the last batch.
+    /// The MAC in the last batch. Not verified here, because a sealed node lacks the disk key.
     pub(super) tag: Option<MacTag>,
 }
 
@@ -114,7 +116,7 @@ pub(super) fn replay_log(
         file.sync()?;
         file.drop_cache()?;
         let header = read_segment(&*file, owner, number, &mut bytes)?;
-        replay.segment(header, file, &bytes)?;
+        replay.replay_segment(header, file, &bytes)?;
     }
     let Some(BatchEnd { batch, history, tag, next_sector, sectors }) = replay.end else {
         return Err(Damage::Discontinuity { segment: first.0 }.into());
@@ -122,10 +124,10 @@ pub(super) fn replay_log(
     if let Some(index) = replay.memory.first_missing() {
         return Err(Damage::Missing { index }.into());
     }
+    // Change files only after the log has passed all checks.
     if let Some(torn) = replay.torn {
         torn.erase()?;
     }
-    // Change files only after the log has passed all checks.
     match dir.remove(UNFINISHED) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error.into()),
         _ => {}
@@ -212,7 +214,7 @@ impl TornBatch {
 }
 
 impl Replay<'_> {
-    fn segment(
+    fn replay_segment(
         &mut self,
         header: Header,
         file: Arc<dyn SegmentFile>,
@@ -223,6 +225,7 @@ impl Replay<'_> {
         let mut at = FIRST_SECTOR;
         let mut extent = None;
         while let Some(batch) = segment.next_batch(at, self.end.map(|end| end.batch))? {
+            // No batch may follow a torn batch or a blank segment.
             if self.torn.is_some() || !self.ready.is_empty() {
                 return Err(segment
                     .out_of_sequence(batch.first, self.end.map(|end| end.batch))
@@ -237,7 +240,7 @@ impl Replay<'_> {
                 break;
             }
             let extent = extent.get_or_insert(Extent { segment: header.number, last_index: None });
-            let (history, tag) = self.batch(&segment, &batch, &mut extent.last_index)?;
+            let (history, tag) = self.replay_batch(&segment, &batch, &mut extent.last_index)?;
             let sectors = segment.sectors();
             self.end =
                 Some(BatchEnd { batch: batch.number, history, tag, next_sector: at, sectors });
@@ -252,7 +255,7 @@ impl Replay<'_> {
         Ok(())
     }
 
-    fn batch(
+    fn replay_batch(
         &mut self,
         segment: &Segment<'_>,
         batch: &Batch,
@@ -264,14 +267,15 @@ impl Replay<'_> {
         loop {
             let decoded = decode(&batch.payload.slice(offset..));
             let record = decoded.map_err(|error| segment.record_damage(batch, error))?;
-            let begins = batch.first == FIRST_SECTOR && offset == 0;
-            let (start, at) = (offset, file_offset(batch.first, offset));
+            let expects_prologue = batch.first == FIRST_SECTOR && offset == 0;
+            let (start, offset_in_file) = (offset, file_offset(batch.first, offset));
             offset += record.as_ref().map_or(0, |(_, bytes)| *bytes);
             match record {
-                Some((Record::Prologue(prologue), _)) if begins => {
+                Some((Record::Prologue(prologue), _)) if expects_prologue => {
                     before = self.check_prologue(number, prologue)?;
                 }
-                _ if begins => return Err(Damage::Discontinuity { segment: number }.into()),
+                _ if expects_prologue => return Err(Damage::Discontinuity { segment: number }.into()),
+                // Only padding remains, so the batch has no MAC.
                 None => {
                     return Ok((
                         before.with_batch(batch.number, [&batch.payload[..start], &[]]),
@@ -295,7 +299,7 @@ impl Replay<'_> {
                         }
                         *last_index = (*last_index).max(Some(found.index));
                     }
-                    let slot = Slot::new(segment.number, at, &batch.payload[start..offset]);
+                    let slot = Slot::new(segment.number, offset_in_file, &batch.payload[start..offset]);
                     self.memory.replay(change, slot);
                 }
             }
@@ -370,18 +374,20 @@ impl Segment<'_> {
                 break;
             }
         }
-        let Some((number, known)) = found else { return Ok(None) };
+        // A torn batch may lack its first sectors.
+        let Some((number, first_written)) = found else { return Ok(None) };
         let out_of_sequence = || self.out_of_sequence(number, after);
         let expected = match after {
             Some(after) => after.next(),
             None if self.number == SegmentNumber::FIRST => BatchNumber::FIRST,
-            None => known.batch,
+            // Earlier segments were purged, so any number is possible.
+            None => first_written.batch,
         };
-        let end = at + known.count;
-        if known.batch != expected || number - at != known.position || end > self.sectors() {
+        let end = at + first_written.count;
+        if first_written.batch != expected || number - at != first_written.position || end > self.sectors() {
             return Err(out_of_sequence());
         }
-        let mut payload = Vec::with_capacity(known.count as usize * SECTOR);
+        let mut payload = Vec::with_capacity(first_written.count as usize * SECTOR);
         let mut is_complete = true;
         for number in at..end {
             let Some(written) = self.sector(number)? else {
@@ -389,13 +395,13 @@ impl Segment<'_> {
                 continue;
             };
             let place = (written.batch, written.position, written.count);
-            if place != (known.batch, number - at, known.count) {
+            if place != (first_written.batch, number - at, first_written.count) {
                 return Err(self.out_of_sequence(number, after));
             }
             payload.extend_from_slice(written.payload);
         }
         Ok(Some(Batch {
-            number: known.batch,
+            number: first_written.batch,
             first: at,
             end,
             payload: payload.into(),

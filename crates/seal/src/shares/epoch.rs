@@ -50,9 +50,11 @@ pub struct Holder {
     pub raft_id: RaftId,
     /// The x coordinate of the share, 1 to 255.
     pub x: u8,
-    /// The public key that verifies the share and the holder's signatures.
+    /// The Ed25519 public key derived from the share. Verifies the holder's signatures, and a second
+    /// derivation verifies the share.
     pub verification_key: VerifyingKey,
-    /// The seal that wraps the share. `None` until the holder reports the share as durably stored.
+    /// The share's protection: the operators or an HSM. `None` until the holder reports the share as
+    /// durably stored.
     pub acknowledged: Option<SealKind>,
 }
 
@@ -71,7 +73,8 @@ impl ShareEpoch {
         Self::deal_with_threshold(domain, number, root, members, 1)
     }
 
-    /// Like [`ShareEpoch::deal`], with a threshold of at least `threshold_min` shares.
+    /// Like [`ShareEpoch::deal`], with a threshold of at least `threshold_min` shares. Lets a new
+    /// dealing keep the previous threshold.
     pub(crate) fn deal_with_threshold(
         domain: DomainId,
         number: EpochNumber,
@@ -94,7 +97,7 @@ impl ShareEpoch {
             return Err(DealError::MemberTwice { raft_id: pair[0] });
         }
 
-        let count = u8::try_from(members.len()).map_err(|_| DealError::NumberZero)?;
+        let count = u8::try_from(members.len()).map_err(|_| DealError::Members { found: members.len() })?;
         let threshold = threshold_min.max(count / 2 + 1);
         let xs: Vec<u8> = (1..=count).collect();
         let coefficients = labels::share_coefficients(root, domain, number, threshold);
@@ -268,6 +271,7 @@ impl ShareEpoch {
         if record.epoch == 0 {
             return Err(ShareEpochError::NumberZero);
         }
+        // `ShareEpochs` uses the same message, and owns these two fields.
         if record.pending.is_some() || record.rotation_due {
             return Err(ShareEpochError::Pending);
         }

@@ -5,16 +5,20 @@
 //!
 //! 1. Count the records under older keys.
 //! 2. Re-encrypt these records under the newest key.
-//! 3. Count again. When no record is left and all retries have expired, a txn retires the older
-//!    keys.
+//! 3. Count again. When no record is left and the newest key is `RETIRE_AFTER_MS` old, a txn
+//!    retires the older keys. The wait is for retries of clients: their idempotency records are
+//!    not re-encrypted.
+//!
+//! The leader also rotates a domain key that a removed node or former operators may know.
 //!
 //! `conclave_seal::keyring::rotation` explains why no new record uses an older key.
 //!
 //! Requests have priority: after each page, the leader pauses for several times the duration of the
-//! page. A request for a freshly re-encrypted record may conflict once, and the node decides again.
+//! page. A request for a freshly re-encrypted record may conflict once, and then runs again.
 //!
 //! After a key is retired, each node takes a snapshot and purges the older log, so no live state
-//! contains the key.
+//! contains the key. A node that restarts in between may keep the wrapped key until the next
+//! regular snapshot and purge.
 
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
@@ -99,7 +103,7 @@ async fn step(
     if is_open_leader && owes_rotation(hosted) {
         match rotate_domain_key(hosted).await {
             Ok(()) => return Ok(Pause::Proportional),
-            // There may be too many domain keys, so the retirement of older keys must go on.
+            // Rotation fails at `DOMAIN_KEYS_MAX`. Continue, because a retirement frees a slot.
             Err(error) => debug!(reason = error.message, "no new domain key yet"),
         }
     }
@@ -108,7 +112,7 @@ async fn step(
         hosted.reencryption.clear();
         return Ok(Pause::Idle);
     }
-    if phase.newest() != Some(epochs.current) {
+    if phase.target_epoch() != Some(epochs.current) {
         *phase = ReencryptionPhase::Idle;
         hosted.reencryption.clear();
     }
@@ -156,7 +160,7 @@ impl ReencryptionPhase {
         start_scan(hosted).map(Self::Counting)
     }
 
-    fn newest(&self) -> Option<u32> {
+    fn target_epoch(&self) -> Option<u32> {
         match self {
             Self::Idle => None,
             Self::Counting(scan) | Self::Reencrypting(scan) => Some(scan.newest()),
@@ -178,20 +182,20 @@ fn read_page(hosted: &HostedDomain, scan: &RecordScan) -> Result<ScanPage, Reque
 /// Re-encrypts records in a single txn. A concurrent change of any record aborts the whole txn.
 async fn reencrypt_records(
     hosted: &Arc<HostedDomain>,
-    older: &[StaleRecord],
+    stale: &[StaleRecord],
 ) -> Result<(), RequestError> {
     let encrypted = hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed"))?;
         let writes =
-            keyring.reencrypt_records(older, &mut SystemEntropy).map_err(reencryption_failed)?;
+            keyring.reencrypt_records(stale, &mut SystemEntropy).map_err(reencryption_failed)?;
         Ok::<_, RequestError>((writes, keyring.domain_keys_guard(), keyring.domain_key_epoch()))
     })?;
     let (writes, keys_guard, epoch) = encrypted;
-    let guards = older.iter().map(|older| (older.id, older.guard)).chain([keys_guard]).collect();
+    let guards = stale.iter().map(|record| (record.id, record.guard)).chain([keys_guard]).collect();
     let event = SystemEvent {
         action: "ReSealRecords",
         resources: vec![domain_key_resource(epoch)],
-        parameters: vec![("count", older.len().to_string())],
+        parameters: vec![("count", stale.len().to_string())],
         ..SystemEvent::default()
     };
     commit_event_once(hosted, &event, &writes, guards).await.map(drop)
@@ -208,6 +212,7 @@ async fn retire_older_keys(
         keyring.map(|keyring| keyring.retire_domain_keys(&view, now_ms, proof))
     });
     let change = match change {
+        // The node is sealed, the wait is not over, or the keyring is outdated: try later.
         None | Some(Err(DomainKeyError::TooSoon { .. } | DomainKeyError::Stale)) => {
             return Ok(Pause::Idle);
         }
