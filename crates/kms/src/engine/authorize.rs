@@ -6,12 +6,11 @@
 
 use crate::model::action::Action;
 use crate::model::grant::GrantOperation;
-use crate::model::principal::{Role, Roles};
+use crate::model::principal::Role;
 use crate::model::records::{GrantRecord, PrincipalRecord};
 
 impl Action {
-    /// The roles allowed to perform the action. A denial suggests the last role, so list
-    /// administrative roles first.
+    /// The roles allowed to perform the action.
     pub fn roles(self) -> &'static [Role] {
         use Role::{Auditor, KeyAdministrator, KeyUser, Operator};
         match self {
@@ -147,7 +146,13 @@ pub(crate) fn denial_hint(
     principal: Option<&PrincipalRecord>,
     action: Action,
 ) -> String {
-    let Some(&needed) = action.roles().last() else { return String::new() };
+    // The roles differ in power, so the operator chooses among several.
+    let names: Vec<_> = action.roles().iter().map(|role| role.name()).collect();
+    let (needed, choice) = match names[..] {
+        [] => return String::new(),
+        [only] => (only, String::new()),
+        _ => ("ROLE", format!(", where ROLE is {}", names.join(" or "))),
+    };
     let (cause, command, present) = match principal {
         Some(principal) => ("a role is missing", "set-roles", principal.roles.as_slice()),
         None => ("the principal does not exist", "create", &[][..]),
@@ -155,8 +160,9 @@ pub(crate) fn denial_hint(
     // Operators cannot change their own roles.
     let operator =
         if present.contains(&Role::Operator) { "Another operator" } else { "An operator" };
-    let roles = Roles::new([present, &[needed]].concat()).to_cli_options();
-    format!(" because {cause}. {operator} can run `conclave principal {command} {name} {roles}`")
+    let roles: Vec<_> = present.iter().map(|role| role.name()).chain([needed]).collect();
+    let command = format!("conclave principal {command} {name} --role {}", roles.join(" --role "));
+    format!(" because {cause}. {operator} can run `{command}`{choice}")
 }
 
 /// Whether a principal may retire a grant. `arn` is the ARN of the principal.

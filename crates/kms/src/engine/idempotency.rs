@@ -162,7 +162,8 @@ fn truncate_message(mut message: String) -> String {
         while !message.is_char_boundary(end) {
             end -= 1;
         }
-        message.truncate(end);
+        // Never keep a part of a suggested command: a shorter list of roles would remove roles.
+        message.truncate(message[..end].find("`conclave ").unwrap_or(end));
         message += MARK;
     }
     message
@@ -215,6 +216,12 @@ mod tests {
             "0a102222222222222222222222222222222210055003"
         );
         assert_eq!(stored.outcome().unwrap(), outcome);
+    }
+
+    #[test]
+    fn a_truncated_message_has_no_partial_command() {
+        let message = format!("Run `conclave principal set-roles{}`", " --role auditor".repeat(9));
+        assert_eq!(truncate_message(message), "Run …");
     }
 
     #[test]

@@ -114,12 +114,12 @@ fn refusals_name_the_command_that_helps() {
         ),
         (
             service.call("uma", v1::ListPrincipalsRequest::default()),
-            "set-roles uma --role key-user --role auditor",
+            "set-roles uma --role key-user --role ROLE",
         ),
         (service.call("nobody", encrypt("alias/a", b"x")), "create nobody --role key-user"),
         (service.call("olga", existing), "set-roles uma --role auditor"),
     ] {
         let message = result.reply.unwrap_err().message();
-        assert!(message.ends_with(&format!("`conclave principal {command}`")), "{message}");
+        assert!(message.contains(&format!("`conclave principal {command}`")), "{message}");
     }
 }

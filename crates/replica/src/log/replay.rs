@@ -274,7 +274,9 @@ impl Replay<'_> {
                 Some((Record::Prologue(prologue), _)) if expects_prologue => {
                     before = self.check_prologue(number, prologue)?;
                 }
-                _ if expects_prologue => return Err(Damage::Discontinuity { segment: number }.into()),
+                _ if expects_prologue => {
+                    return Err(Damage::Discontinuity { segment: number }.into());
+                }
                 // Only padding remains, so the batch has no MAC.
                 None => {
                     return Ok((
@@ -299,7 +301,8 @@ impl Replay<'_> {
                         }
                         *last_index = (*last_index).max(Some(found.index));
                     }
-                    let slot = Slot::new(segment.number, offset_in_file, &batch.payload[start..offset]);
+                    let slot =
+                        Slot::new(segment.number, offset_in_file, &batch.payload[start..offset]);
                     self.memory.replay(change, slot);
                 }
             }
@@ -384,7 +387,10 @@ impl Segment<'_> {
             None => first_written.batch,
         };
         let end = at + first_written.count;
-        if first_written.batch != expected || number - at != first_written.position || end > self.sectors() {
+        if first_written.batch != expected
+            || number - at != first_written.position
+            || end > self.sectors()
+        {
             return Err(out_of_sequence());
         }
         let mut payload = Vec::with_capacity(first_written.count as usize * SECTOR);

@@ -97,7 +97,8 @@ impl ShareEpoch {
             return Err(DealError::MemberTwice { raft_id: pair[0] });
         }
 
-        let count = u8::try_from(members.len()).map_err(|_| DealError::Members { found: members.len() })?;
+        let count =
+            u8::try_from(members.len()).map_err(|_| DealError::Members { found: members.len() })?;
         let threshold = threshold_min.max(count / 2 + 1);
         let xs: Vec<u8> = (1..=count).collect();
         let coefficients = labels::share_coefficients(root, domain, number, threshold);

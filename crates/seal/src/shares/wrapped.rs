@@ -200,7 +200,7 @@ fn aad(domain: DomainId, epoch: EpochNumber, x: u8, wrap: WrappingKey, name: &st
 #[expect(missing_docs, reason = "the error messages are the documentation")]
 pub enum WrappedShareError {
     #[error(
-        "the wrapped share is malformed; if the share file is damaged, empty the data directory, then run `conclave node replace`"
+        "the wrapped share is malformed; if the share file is damaged, move the data directory aside, then run `conclave node replace`"
     )]
     Encoding,
     #[error("the wrapped share has format {found}, this version knows {FORMAT}; upgrade the node")]
@@ -218,7 +218,7 @@ pub enum UnwrapError {
     #[error("the share is wrapped by a different operator key or by an HSM")]
     OtherSeal,
     #[error(
-        "the wrapped share was changed, or belongs to another node; empty the data directory, then run `conclave node replace`"
+        "the wrapped share was changed, or belongs to another node; if the right disk is mounted, move the data directory aside, then run `conclave node replace`"
     )]
     NotAuthentic,
     /// Decryption succeeded, but the result is not the dealt share.

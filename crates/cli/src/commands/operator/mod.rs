@@ -70,22 +70,25 @@ pub(crate) enum OperatorCommand {
 }
 
 pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliError> {
-    let client = app.client()?.at_first();
+    // `approve` works offline, without endpoints and certificates.
+    let connect = || app.client().map(|client| client.at_first());
     match command {
-        OperatorCommand::Init(args) => init::run(app, &client, &args).await,
+        OperatorCommand::Init(args) => init::run(app, &connect()?, &args).await,
         OperatorCommand::Unseal { share_files, start_codes } => {
+            let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             unseal::run(app, &client, &start_key, &share_files).await
         }
         OperatorCommand::Approve(args) => approve(app, &args),
         OperatorCommand::Seal => {
-            let reply = app.wait("sealing", client.seal(SealRequest {})).await?;
+            let reply = app.wait("sealing", connect()?.seal(SealRequest {})).await?;
             app.show(&with_meta(json!({ "state": "sealed" }), &reply), |out| {
                 writeln!(out, "{} is sealed; the other nodes continue", reply.endpoint)
             })
         }
-        OperatorCommand::Deal(args) => deal::run(app, &client, &args, None).await,
+        OperatorCommand::Deal(args) => deal::run(app, &connect()?, &args, None).await,
         OperatorCommand::Recover { share_files, start_codes } => {
+            let client = connect()?;
             let start_key = app.wait("waiting for the cluster", start_codes.check(&client)).await?;
             let shares = read_shares(&share_files)?;
             let reply = app.wait("recovering", start_key.recover(&client, &shares)).await?;
@@ -129,7 +132,7 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             })
         }
         OperatorCommand::RotateDomainKey => rotate_domain_key(app).await,
-        OperatorCommand::Status => status::fetch_and_show(app, &client, true).await.map(drop),
+        OperatorCommand::Status => status::fetch_and_show(app, &connect()?, true).await.map(drop),
     }
 }
 

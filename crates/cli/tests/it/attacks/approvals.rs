@@ -179,7 +179,7 @@ fn recorded_shares_do_not_open_a_node_that_was_sealed_since() {
 fn approved_shares_go_to_the_principal_that_operators_named() {
     let cluster = Cluster::start(1);
     let approve = |principal: &str, operator: usize| {
-        let mut command = cluster.cli();
+        let mut command = crate::harness::conclave();
         command.args(["operator", "approve", "--deal", "2-of-3", "--principal", principal]);
         let approval = run(command.arg("--share-file").arg(cluster.share_file(operator)));
         let file = cluster.dir.path().join(format!("{principal}-{operator}"));

@@ -76,7 +76,7 @@ pub enum Refusal {
         /// Advice to append to the message. Empty unless the role check failed.
         hint: String,
     },
-    /// Operators can neither give themselves access to keys nor give up the operator role.
+    /// Operators cannot change their own roles.
     #[error(
         "Principal '{principal}' is not authorized to change its own roles; another operator can"
     )]

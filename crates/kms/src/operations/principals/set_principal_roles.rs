@@ -34,7 +34,7 @@ impl Operation for SetPrincipalRoles {
 }
 
 impl WriteOperation for SetPrincipalRoles {
-    /// Operators cannot change their own roles, so they cannot give themselves access to keys.
+    /// Operators cannot change their own roles, so access to keys needs a second certificate.
     ///
     /// The rule also keeps an operator in the domain: the caller stays an operator, and the guard
     /// on the caller's record fails after a concurrent demotion or deletion.
