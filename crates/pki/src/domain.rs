@@ -189,7 +189,7 @@ pub enum ProofError {
     },
     /// The proof is malformed, or a signature is invalid for the connection.
     #[error(
-        "the node does not have the identity key of the domain: somebody else answers in place of the node"
+        "the node does not have the identity key of the domain: an impostor may be responding"
     )]
     Signature,
 }

@@ -85,7 +85,7 @@ pub(crate) mod pairs {
             let mut pairs = BTreeMap::new();
             while let Some((name, value)) = given.next_entry()? {
                 if pairs.insert(name, value).is_some() {
-                    return Err(A::Error::custom("a name stands twice"));
+                    return Err(A::Error::custom("a name occurs twice"));
                 }
             }
             Ok(pairs)

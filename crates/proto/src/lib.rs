@@ -2,7 +2,7 @@
 //!
 //! The sources are in `proto/`. Messages with secrets or confidential names get a redacted `Debug`.
 //! `build.rs` adds the JSON form of the AWS API to the messages of the key service.
-#![allow(missing_docs, unreachable_pub, reason = "generated from proto/, where the comments stand")]
+#![allow(missing_docs, unreachable_pub, reason = "generated from proto/, which has the comments")]
 #![allow(clippy::all, reason = "generated")]
 
 pub mod codec;

@@ -37,7 +37,7 @@ pub(crate) async fn set_drained(
     };
     if drained && !can_another_node_serve(node, hosted, &member).await {
         return Err(precondition(format!(
-            "nobody could serve in place of {name}: unseal or undrain another voter first, or stop {name} if that is meant"
+            "no node could serve in place of {name}: unseal or undrain another voter first, or stop {name} if you accept the outage"
         )));
     }
     if member.raft_id == hosted.raft_id().0 {

@@ -25,7 +25,7 @@ pub enum DataDirError {
     /// A symbolic or hard link. Conclave creates no links, and following a link could delete or
     /// overwrite unrelated files.
     #[error(
-        "{path} is a link, or has another name: somebody changed this disk, and the node must be replaced. If you copied the directory yourself, copy the files instead of linking them"
+        "{path} is a link (symbolic or hard): this disk was tampered with, and the node must be replaced. If you copied the directory yourself, copy the files instead of linking them"
     )]
     Link {
         /// The file or directory.
@@ -33,7 +33,7 @@ pub enum DataDirError {
     },
     /// The content of a file is damaged.
     #[error(
-        "{path} is damaged ({reason}); restore the file, or remove the node from the cluster, empty its data directory and add it anew"
+        "{path} is damaged ({reason}); restore the file, or remove the node from the cluster, empty its data directory and add it again"
     )]
     Damaged {
         /// The file.

@@ -32,7 +32,7 @@ pub(crate) fn dealing_inputs(
             return Ok(record);
         }
         warn!(
-            "somebody changed the record of the operators' key; this node goes on with the key in its share, and `conclave operator rotate-root` brings the record back"
+            "the operator key record was tampered with; this node uses the key from its share file. Run `conclave operator rotate-root` to restore the record"
         );
         let previous = signed.previous.clone().filter(|_| epochs.pending.is_some());
         Ok(OperatorKeyRecord { previous, ..signed.clone() })

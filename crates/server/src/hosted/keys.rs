@@ -50,7 +50,7 @@ impl HostedDomain {
     /// could have forged an older share.
     fn check_disk(&self, seal: &NodeSeal, epoch: EpochNumber, root: &Key) -> Result<(), String> {
         const CHANGED: &str = "the Raft log or the snapshot was changed while this node was stopped; \
-                               find out by whom, and replace the node";
+                               investigate the change, and replace the node";
         let kept = match seal.stored_share(epoch) {
             Some(stored) => {
                 Some(stored.disk_keys_by_root(root, self.raft_id()).unwrap_or_default())

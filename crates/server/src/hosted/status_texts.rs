@@ -8,7 +8,7 @@ pub(crate) const NO_QUORUM: &str =
 pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node list` at another node agrees, stop this node and empty its data directory";
 
 /// The status of a node from the old group after a recovery.
-pub(crate) const LEFT_BEHIND: &str = "operators let another node go on with the domain alone, after a quorum was lost; if `conclave status` there agrees, stop this node and empty its data directory";
+pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another node after a loss of quorum; if `conclave status` there agrees, stop this node and empty its data directory";
 
 /// The status of a member without a share of the newest dealing.
 pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave node replace` brings it back with an empty data directory";

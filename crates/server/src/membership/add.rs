@@ -85,7 +85,7 @@ pub(crate) async fn add_nodes(
             }
             Some(_) if !description.domain_id.is_empty() => {
                 return Err(precondition(format!(
-                    "{} still has its disk; if it shall be replaced, stop it and empty its data directory first",
+                    "{} still has its disk; to replace the node, stop it and empty its data directory first",
                     new.name
                 )));
             }

@@ -99,7 +99,7 @@ pub(crate) async fn commit_operator_shares(
     });
     let prepared = prepared.ok_or_else(|| {
         precondition(
-            "these operator shares are not prepared here. If `conclave status` shows their generation, they count. If not, destroy them and run `conclave operator deal` again",
+            "these operator shares are not prepared here. If `conclave status` shows their generation, they are valid. If not, destroy them and run `conclave operator deal` again",
         )
     })?;
     let PendingOperators { operators, stolen, .. } = prepared;

@@ -85,7 +85,7 @@ pub(crate) async fn recover_with_shares(
     if !hosted.holds_root() {
         let detail = hosted.detail();
         return Err(precondition(format!(
-            "no root key in the records of this node counts. The disk may be forged or damaged: recover from another disk. {detail}"
+            "the records of this node contain no valid root key. The disk may be forged or damaged: recover from another disk. {detail}"
         )));
     }
     hosted.shares_changed.notify_one();

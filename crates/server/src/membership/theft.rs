@@ -112,7 +112,7 @@ impl AdminProcedure<'_> {
         let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
         if hosted.is_member_or_admitted(&name) || !self.records_match_dealing(epoch) {
             return Err(unavailable(
-                "this node has not applied the removal, or somebody changed the records meanwhile; run the command again",
+                "this node has not applied the removal, or the records changed in the meantime; run the command again",
             ));
         }
         // The thief can read every record under the present domain key, also from later copies of
@@ -174,7 +174,7 @@ impl AdminProcedure<'_> {
             }
             if Instant::now() >= deadline {
                 return Err(unavailable(format!(
-                    "the node is removed, but {} did not prove to have the new root key: somebody may hold up their connections. The removal is complete when `conclave status` shows them open",
+                    "the node is removed, but {} did not prove possession of the new root key: an attacker may be delaying their connections. The removal is complete when `conclave status` shows them open",
                     missing.join(", ")
                 )));
             }

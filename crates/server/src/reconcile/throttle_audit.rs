@@ -45,7 +45,7 @@ async fn audit_principal(
         action: "Throttle",
         resources: vec![hosted.name.clone()],
         parameters: vec![("count", count.to_string()), ("of", limit.to_owned())],
-        refused: format!("ThrottlingException: {count} turned away since the last such entry"),
+        refused: format!("ThrottlingException: {count} rejected since the last such entry"),
     };
     match record_event(&hosted, &event).await {
         Ok(_) => throttle.mark_audited(&principal, count),

@@ -385,7 +385,7 @@ fn the_old_group_stops_after_a_recovery() {
         wait_for(&format!("{id} to stop"), LONG, || {
             let own = cluster.own_status(id)?;
             let stopped = own["state"] == "sealed"
-                && own["detail"].as_str()?.contains("another node go on with the domain");
+                && own["detail"].as_str()?.contains("recovered the domain on another node");
             stopped.then_some(())
         });
     }

@@ -37,7 +37,7 @@ fn a_drained_leader_transfers_leadership_and_refuses_clients_until_undrained() {
     run(cluster.cli().args(["node", "drain", &follower]));
     let serving = cluster.leader();
     let last = cluster.cli().args(["node", "drain", &serving]).output().unwrap();
-    assert!(String::from_utf8_lossy(&last.stderr).contains("nobody could serve"), "{last:?}");
+    assert!(String::from_utf8_lossy(&last.stderr).contains("no node could serve"), "{last:?}");
     let denied = cluster.cli_as("key-user").args(["node", "undrain", &drained]).output().unwrap();
     assert!(String::from_utf8_lossy(&denied.stderr).contains("AccessDenied"), "{denied:?}");
 
