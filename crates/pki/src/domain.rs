@@ -188,9 +188,7 @@ pub enum ProofError {
         expected: DomainId,
     },
     /// The proof is malformed, or a signature is invalid for the connection.
-    #[error(
-        "the node does not have the identity key of the domain: an impostor may be responding"
-    )]
+    #[error("the node does not have the identity key of the domain: an impostor may be responding")]
     Signature,
 }
 

@@ -138,6 +138,9 @@ pub(crate) fn find_codecs(operation: &str) -> Option<Codecs> {
             both::<v1::DeleteCustomKeyStoreRequest, v1::DeleteCustomKeyStoreResponse>()
         }
         "CreatePrincipal" => grpc_only::<v1::CreatePrincipalRequest, v1::CreatePrincipalResponse>(),
+        "SetPrincipalRoles" => {
+            grpc_only::<v1::SetPrincipalRolesRequest, v1::SetPrincipalRolesResponse>()
+        }
         "ListPrincipals" => grpc_only::<v1::ListPrincipalsRequest, v1::ListPrincipalsResponse>(),
         "DeletePrincipal" => grpc_only::<v1::DeletePrincipalRequest, v1::DeletePrincipalResponse>(),
         _ => return None,
