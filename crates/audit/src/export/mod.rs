@@ -119,7 +119,7 @@ impl TryFrom<&ExportedEntry> for DecryptedEntry {
                 position: exported.position,
                 key: exported.key,
                 commitment: entry::commitment(&salt, &exported.entry),
-                ciphertext_sha256: digest("sealed_sha256", &exported.ciphertext_sha256)?,
+                ciphertext_sha256: digest("ciphertext_sha256", &exported.ciphertext_sha256)?,
             },
             entry: entry::decode_entry(&exported.entry)?,
             salt,
@@ -190,14 +190,14 @@ struct CheckpointLine {
 struct EntryLine {
     index: u64,
     time_ms: u64,
-    writer: u64,
+    session: u64,
     sequence: u64,
     revision: Revision,
     key: u32,
     entry: EntryObject,
     salt: Bytes<32>,
     commitment: Bytes<32>,
-    sealed_sha256: Bytes<32>,
+    ciphertext_sha256: Bytes<32>,
     hash: Bytes<32>,
 }
 
@@ -214,14 +214,14 @@ impl From<&DecryptedEntry> for EntryLine {
         Self {
             index: exported.index,
             time_ms: data.time_ms,
-            writer: data.session,
+            session: data.session,
             sequence: data.sequence,
             revision: Revision { log_index: data.log_index, position: data.position },
             key: data.key,
             entry: EntryObject::from(&exported.entry),
             salt: Bytes(exported.salt),
             commitment: Bytes(data.commitment),
-            sealed_sha256: Bytes(data.ciphertext_sha256),
+            ciphertext_sha256: Bytes(data.ciphertext_sha256),
             hash: Bytes(exported.hash),
         }
     }
@@ -237,13 +237,13 @@ impl TryFrom<EntryLine> for DecryptedEntry {
             index: line.index,
             data: ChainFields {
                 time_ms: line.time_ms,
-                session: line.writer,
+                session: line.session,
                 sequence: line.sequence,
                 log_index: line.revision.log_index,
                 position: line.revision.position,
                 key: line.key,
                 commitment: line.commitment.0,
-                ciphertext_sha256: line.sealed_sha256.0,
+                ciphertext_sha256: line.ciphertext_sha256.0,
             },
             entry,
             salt: line.salt.0,

@@ -26,8 +26,8 @@ use crate::types::RaftId;
 const PEERS_MAX: usize = 1024;
 /// Largest file that is read.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-const FILE: &str = "witness";
-const TEMP_FILE: &str = "witness.tmp";
+const FILE: &str = "peer-positions";
+const TEMP_FILE: &str = "peer-positions.tmp";
 
 /// The disk positions of this node and its peers.
 pub(crate) struct RollbackDetector {

@@ -15,7 +15,7 @@ use super::error::SnapshotError;
 use crate::audit_log::ChainEnd;
 use crate::disk::{OnFile, create_file};
 
-pub(super) const STAGED_ENTRIES: &str = "steps.tmp";
+pub(super) const STAGED_ENTRIES: &str = "entries.tmp";
 
 /// Collects the chain entries between the end of the local audit log and the snapshot's chain end.
 pub(crate) struct EntryStager {

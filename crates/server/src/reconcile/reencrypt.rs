@@ -193,7 +193,7 @@ async fn reencrypt_records(
     let (writes, keys_guard, epoch) = encrypted;
     let guards = stale.iter().map(|record| (record.id, record.guard)).chain([keys_guard]).collect();
     let event = SystemEvent {
-        action: "ReSealRecords",
+        action: "ReEncryptRecords",
         resources: vec![domain_key_resource(epoch)],
         parameters: vec![("count", stale.len().to_string())],
         ..SystemEvent::default()

@@ -168,7 +168,10 @@ pub(crate) async fn release_own_share(
     let event = SystemEvent {
         action: "ReleaseShare",
         resources: vec![hosted.name.clone(), caller.to_owned()],
-        parameters: vec![("epoch", request.epoch.to_string()), ("asker", requester.to_string())],
+        parameters: vec![
+            ("epoch", request.epoch.to_string()),
+            ("requester", requester.to_string()),
+        ],
         refused: released.as_ref().err().map(ToString::to_string).unwrap_or_default(),
         ..SystemEvent::default()
     };

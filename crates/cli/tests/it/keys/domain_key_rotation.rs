@@ -77,7 +77,7 @@ fn a_rotation_under_load_fails_no_request_and_ends_with_the_old_key_gone() {
     eprintln!("{done} requests, none failed");
     rates.report();
 
-    let sealed: u64 = audited(&cluster, "ReSealRecords").iter().map(count_of).sum();
+    let sealed: u64 = audited(&cluster, "ReEncryptRecords").iter().map(count_of).sum();
     assert!(sealed >= rotations * count as u64, "{sealed} records sealed again");
     assert!(!audited(&cluster, "RetireDomainKey").is_empty());
     assert_eq!(audited(&cluster, "RotateDomainKey").len() as u64, rotations);
@@ -109,7 +109,7 @@ fn a_leader_killed_in_the_middle_leaves_the_rest_to_the_next() {
     wait_retired(&cluster, 2);
     eprintln!("{} requests, none failed", load.stop(&runtime));
 
-    let entries = audited(&cluster, "ReSealRecords");
+    let entries = audited(&cluster, "ReEncryptRecords");
     let by: BTreeSet<&str> = entries.iter().map(|it| it["node"].as_str().unwrap()).collect();
     assert!(by.len() >= 2, "one node did it all: {by:?}");
     runtime.block_on(assert_decrypts(&cluster, &keys));

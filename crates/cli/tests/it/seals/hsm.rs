@@ -23,7 +23,7 @@ fn wait_detail(cluster: &Cluster, id: &str, part: &str) {
     wait_for(&format!("{id} to say {part:?}"), LONG, || {
         let status = cluster.own_status(id)?;
         assert_ne!(status["state"], "open");
-        let said = format!("{} {}", status["detail"].as_str()?, status["token"].as_str()?);
+        let said = format!("{} {}", status["detail"].as_str()?, status["hsm_status"].as_str()?);
         said.contains(part).then_some(())
     });
 }

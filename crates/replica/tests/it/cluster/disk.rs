@@ -109,7 +109,7 @@ async fn a_planted_entry_is_recognized() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_deleted_log_or_rollback_file_is_detected() {
-    for what in ["raft", "witness"] {
+    for what in ["raft", "peer-positions"] {
         let mut cluster = stopped().await;
         drop(log(&cluster.data_dir(1)).await);
         let path = cluster.data_dir(1).join(what);
