@@ -32,7 +32,7 @@ pub(crate) struct Plan {
     pub(crate) seed: u64,
 }
 
-/// The name of the run's folder.
+/// The name of the run's directory.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { workload, fault, nodes, rounds, seed, .. } = self;

@@ -52,14 +52,14 @@ impl Counts {
 }
 
 impl Summary {
-    pub(crate) fn load(folder: &Path) -> Result<Self> {
-        let path = folder.join(SUMMARY_FILE);
+    pub(crate) fn load(dir: &Path) -> Result<Self> {
+        let path = dir.join(SUMMARY_FILE);
         let text = fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         Ok(serde_json::from_slice(&text)?)
     }
 
-    pub(crate) fn save(&self, folder: &Path) -> Result<()> {
-        Ok(fs::write(folder.join(SUMMARY_FILE), serde_json::to_vec_pretty(self)?)?)
+    pub(crate) fn save(&self, dir: &Path) -> Result<()> {
+        Ok(fs::write(dir.join(SUMMARY_FILE), serde_json::to_vec_pretty(self)?)?)
     }
 }
 
@@ -74,9 +74,9 @@ impl fmt::Display for Summary {
 pub(crate) fn print(out: &Path) -> Result<()> {
     let mut runs = Vec::new();
     for entry in fs::read_dir(out).with_context(|| format!("cannot read {}", out.display()))? {
-        let folder = entry?.path();
-        if folder.join(SUMMARY_FILE).exists() {
-            runs.push(Summary::load(&folder)?);
+        let dir = entry?.path();
+        if dir.join(SUMMARY_FILE).exists() {
+            runs.push(Summary::load(&dir)?);
         }
     }
     runs.sort_by_key(|run| run.plan.to_string());

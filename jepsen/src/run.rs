@@ -21,18 +21,18 @@ use crate::workload::{Clients, Procedure, Workload};
 /// So small that a node often needs a snapshot after a fault.
 const SNAPSHOT_ENTRIES: u64 = 300;
 
-/// Runs a plan, and writes history, node logs and verdict into `folder`.
+/// Runs a plan, and writes history, node logs and verdict into `dir`.
 ///
 /// # Errors
 /// If the cluster does not start or the files cannot be written. Later failures are verdicts.
-pub(crate) fn run(conclave: &Path, plan: Plan, folder: &Path) -> Result<Summary> {
+pub(crate) fn run(conclave: &Path, plan: Plan, dir: &Path) -> Result<Summary> {
     let Plan { workload, fault, nodes, ipv6, seal, seed, .. } = plan;
     ensure!(workload != Workload::Membership || nodes > 3, "this workload needs --nodes 4 or more");
     let began = Instant::now();
     let fake_clocks = matches!(fault, Fault::Clock | Fault::Combined);
     let setup = Setup {
         conclave,
-        logs: folder,
+        logs: dir,
         nodes,
         ipv6,
         seal,
@@ -53,17 +53,17 @@ pub(crate) fn run(conclave: &Path, plan: Plan, folder: &Path) -> Result<Summary>
     });
     drop(cluster);
     let history = clients.into_history();
-    history::save(&folder.join("history.jsonl"), &history)?;
+    history::save(&dir.join("history.jsonl"), &history)?;
     let verdict = match audit {
         Ok(audit) => {
-            history::save(&folder.join("audit.jsonl"), &audit)?;
+            history::save(&dir.join("audit.jsonl"), &audit)?;
             judge(&history, &audit)
         }
         Err(error) => Verdict::Invalid(format!("{error:#}")),
     };
     let seconds = began.elapsed().as_secs();
     let summary = Summary { plan, verdict, seconds, calls: Counts::of(&history), faults };
-    summary.save(folder)?;
+    summary.save(dir)?;
     Ok(summary)
 }
 

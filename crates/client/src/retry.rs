@@ -135,12 +135,12 @@ impl RetryState {
         endpoint: &Endpoint,
         result: Result<Response<T>, AttemptError>,
     ) -> Option<Result<Reply<T>, ClientError>> {
-        let is_in_doubt = self.possibly_applied || !self.open.is_empty();
+        let is_outcome_unknown = self.possibly_applied || !self.open.is_empty();
         match result {
             Ok(response) => return Some(Ok(self.reply(endpoint, response))),
             // Throttling says nothing about an earlier attempt, which may have taken effect.
             Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
-                if is_in_doubt && name == "ThrottlingException" =>
+                if is_outcome_unknown && name == "ThrottlingException" =>
             {
                 let failure = EndpointFailure { endpoint, name: Some(name), message };
                 self.record_failure(FailedAttempt {

@@ -66,7 +66,7 @@ pub enum HsmError {
     #[error(
         "the key {label} in the token must not be used: {cause}; remove the key if no other application needs it, and check the token's policy"
     )]
-    KeyUnfit { label: KeyLabel, cause: &'static str },
+    KeyUnsuitable { label: KeyLabel, cause: &'static str },
     #[error(
         "the token still lists the key {label} after destroying it; remove the key with the vendor's tool"
     )]
@@ -136,7 +136,7 @@ impl HsmError {
             | Self::PinNotReady
             | Self::DuplicateKeys { .. }
             | Self::KeyAbsent { .. }
-            | Self::KeyUnfit { .. }
+            | Self::KeyUnsuitable { .. }
             | Self::NotDestroyed { .. }
             | Self::NotAuthentic { .. }
             | Self::Malformed { .. }

@@ -42,9 +42,9 @@ fn entry(c: &mut Criterion) {
     c.bench_function("seal an audit entry", |b| {
         b.iter(|| keyring.encrypt_entry(black_box(&entry), entropy));
     });
-    let sealed = keyring.encrypt_entry(&entry, entropy);
+    let encrypted = keyring.encrypt_entry(&entry, entropy);
     c.bench_function("open an audit entry", |b| {
-        b.iter(|| keyring.decrypt_entry(black_box(&sealed)))
+        b.iter(|| keyring.decrypt_entry(black_box(&encrypted)))
     });
 }
 

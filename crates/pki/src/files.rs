@@ -73,7 +73,7 @@ fn create(path: &Path, bytes: &[u8], mode: u32) -> Result<(), FileError> {
 
 fn parent_dir(path: &Path) -> &Path {
     match path.parent() {
-        Some(folder) if !folder.as_os_str().is_empty() => folder,
+        Some(dir) if !dir.as_os_str().is_empty() => dir,
         _ => Path::new("."),
     }
 }
@@ -123,8 +123,8 @@ mod tests {
 
     #[test]
     fn keys_are_private_and_nothing_is_overwritten() {
-        let folder = tempfile::tempdir().unwrap();
-        let key = folder.path().join("key.pem");
+        let dir = tempfile::tempdir().unwrap();
+        let key = dir.path().join("key.pem");
         write_private(&key, b"secret").unwrap();
         assert_eq!(mode(&key), 0o600);
         assert_eq!(read_private(&key).unwrap().as_slice(), b"secret");
@@ -141,10 +141,10 @@ mod tests {
 
     #[test]
     fn reading_has_a_limit() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("large.pem");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("large.pem");
         write_public(&path, &vec![b'x'; FILE_BYTES_MAX as usize + 1]).unwrap();
         assert!(matches!(read(&path), Err(FileError::TooLarge(_))));
-        assert!(matches!(read(&folder.path().join("none")), Err(FileError::Io { .. })));
+        assert!(matches!(read(&dir.path().join("none")), Err(FileError::Io { .. })));
     }
 }

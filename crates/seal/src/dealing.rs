@@ -63,8 +63,8 @@ impl DealingInputs {
     /// keys.
     fn complete(&mut self, newest: ShareEpoch) {
         let number = newest.number;
-        let owes_rotation = self.epochs.owes_rotation;
-        self.epochs = ShareEpochs { complete: newest, pending: None, owes_rotation };
+        let rotation_due = self.epochs.rotation_due;
+        self.epochs = ShareEpochs { complete: newest, pending: None, rotation_due };
         self.domain_keys.wraps.retain(|wrap| wrap.share_epoch == number.0);
         self.operator.retain_roots(&[number]);
         self.operator.previous = None;
@@ -206,7 +206,7 @@ pub fn plan_with_threshold(
     let plan = Plan::new(epoch.clone(), inputs.operator.clone(), domain, &identity);
     let deliveries = deliver(domain, (&plan, &root), members, entropy)?;
     // The former operators can decrypt all data under the current domain key.
-    inputs.epochs.owes_rotation |= operators.is_some();
+    inputs.epochs.rotation_due |= operators.is_some();
     Ok(Dealing { epoch, root, deliveries, inputs, plan })
 }
 
@@ -242,7 +242,7 @@ impl Dealing {
         let before = &inputs.epochs.complete;
         let leaves = before.holders.iter().any(|holder| epoch.holder(holder.raft_id).is_none());
         let threshold_grows = before.threshold < epoch.threshold;
-        inputs.epochs.owes_rotation |= exclude_missing || leaves || threshold_grows;
+        inputs.epochs.rotation_due |= exclude_missing || leaves || threshold_grows;
         if exclude_missing {
             epoch.holders.retain(|holder| holder.acknowledged.is_some());
         }

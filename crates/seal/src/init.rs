@@ -127,7 +127,7 @@ pub fn init_domain(
     for (member, seal) in &input.members {
         complete.acknowledge(RaftId(member.raft_id), *seal);
     }
-    let epochs = ShareEpochs { complete, pending: None, owes_rotation: false };
+    let epochs = ShareEpochs { complete, pending: None, rotation_due: false };
     let mut records = public_records(input, domain, &epochs, &operator_record, &verifier_key);
     let keys = keyring.records(entropy);
     keyring.set_source_records(&keys);

@@ -59,9 +59,9 @@ pub fn audit_filter(request: &ListAuditRequest) -> bool {
 
 /// Loads a data directory as at startup: the enrolment key, the domain and the shares.
 pub fn data_dir(path: &Path) -> bool {
-    let Ok(folder) = DataDir::open(path) else { return false };
-    let enrolment = folder.load_or_create_enrolment_key();
-    let shares = folder.find_domain().and_then(|domain| {
+    let Ok(dir) = DataDir::open(path) else { return false };
+    let enrolment = dir.load_or_create_enrolment_key();
+    let shares = dir.find_domain().and_then(|domain| {
         domain.map(|domain| domain.shares()).transpose().map(Option::unwrap_or_default)
     });
     let parse = |(_, bytes): &(u64, Vec<u8>)| conclave_seal::StoredShare::parse(bytes).is_ok();

@@ -62,13 +62,13 @@ fn writes(first: u64) -> Command {
 }
 
 /// Builds a batch that starts at the given sequence number.
-type Make = fn(u64) -> Command;
+type BatchFactory = fn(u64) -> Command;
 
 fn apply(c: &mut Criterion) {
     let (mut state, mut index) = populated_state();
     let mut group = c.benchmark_group("apply a batch of 64");
     group.throughput(Throughput::Elements(TXNS));
-    let kinds: [(&str, Make); 4] = [
+    let kinds: [(&str, BatchFactory); 4] = [
         ("uses", reads),
         ("recorded uses", uses),
         ("recorded uses of one key", one_key),
@@ -95,7 +95,7 @@ fn apply(c: &mut Criterion) {
 }
 
 fn digest(c: &mut Criterion) {
-    let kinds: [(&str, Make); 2] = [("changed", writes), ("used", uses)];
+    let kinds: [(&str, BatchFactory); 2] = [("changed", writes), ("used", uses)];
     for (name, make) in kinds {
         let (mut state, mut index) = populated_state();
         let mut sequence = RECORDS + 1;

@@ -31,10 +31,10 @@ pub(crate) struct Cluster {
     pub(crate) network: Network,
     conclave: PathBuf,
     seal: Seal,
-    authority: CertificateAuthority,
+    ca: CertificateAuthority,
     /// The domain id and the audit verifier key, after the initialization.
     identity: Option<(DomainId, String)>,
-    /// The last field, so that the disks are unmounted before the folder is removed.
+    /// The last field, so that the disks are unmounted before the directory is removed.
     root: tempfile::TempDir,
 }
 
@@ -45,18 +45,14 @@ impl Cluster {
         let root = tempfile::Builder::new().prefix("jepsen-").tempdir()?;
         let ca = conclave_pki::create_ca(&"jepsen".parse()?, 30, yesterday())?;
         save(root.path(), "ca", &ca)?;
-        let authority = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let ca = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
         let network = Network::create(setup.nodes, setup.ipv6)?;
         let mut nodes = Vec::new();
         for index in 0..setup.nodes {
             let address = network.address(index);
             let mut node = Node::create(setup, root.path(), index, address)?;
-            let issued = authority.issue_node(
-                &node.name.parse()?,
-                &[address.to_string()],
-                29,
-                yesterday(),
-            )?;
+            let issued =
+                ca.issue_node(&node.name.parse()?, &[address.to_string()], 29, yesterday())?;
             save(root.path(), &node.name, &issued)?;
             node.start()?;
             retry(|| node.get("/healthz"))?;
@@ -64,7 +60,7 @@ impl Cluster {
         }
         let (conclave, members, seal) = (setup.conclave.to_owned(), setup.nodes, setup.seal);
         let mut cluster =
-            Self { nodes, members, network, conclave, seal, authority, identity: None, root };
+            Self { nodes, members, network, conclave, seal, ca, identity: None, root };
         cluster.initialize()?;
         Ok(cluster)
     }
@@ -74,11 +70,7 @@ impl Cluster {
         let root = self.root.path();
         let [cert, key] = ["pem", "key"].map(|kind| root.join(format!("{principal}.{kind}")));
         if !cert.exists() {
-            save(
-                root,
-                principal,
-                &self.authority.issue_client(&principal.parse()?, 29, yesterday())?,
-            )?;
+            save(root, principal, &self.ca.issue_client(&principal.parse()?, 29, yesterday())?)?;
         }
         let files = TlsFiles { ca: root.join("ca.pem"), cert, key };
         Ok(TlsMaterial::load(&files, &[IdentityKind::Client], SystemTime::now())?)

@@ -32,7 +32,7 @@ pub(crate) enum Seal {
 #[derive(Clone, Copy)]
 pub(crate) struct Setup<'a> {
     pub(crate) conclave: &'a Path,
-    /// The folder for the logs of the nodes.
+    /// The directory for the logs of the nodes.
     pub(crate) logs: &'a Path,
     pub(crate) nodes: usize,
     pub(crate) ipv6: bool,
@@ -52,7 +52,7 @@ pub(crate) struct Node {
     pub(crate) log: PathBuf,
     /// Whether the current fault allows the process to end by itself.
     pub(crate) may_exit: bool,
-    /// Whether the current fault has changed the data folder, so that healing must replace the node.
+    /// Whether the current fault has changed the data directory, so that healing must replace the node.
     pub(crate) is_damaged: bool,
     probe: SocketAddr,
     clock: Clock,
@@ -64,8 +64,8 @@ impl Node {
     /// Writes the files of a node under `root`, where the certificates are expected too.
     pub(super) fn create(setup: Setup, root: &Path, index: usize, address: IpAddr) -> Result<Self> {
         let name = format!("n{}", index + 1);
-        let folder = root.join(&name);
-        let disk = Disk::create(&folder.join("disk"))?;
+        let dir = root.join(&name);
+        let disk = Disk::create(&dir.join("disk"))?;
         let [api, peer, probe] = [7400, 7401, 7402].map(|port| SocketAddr::new(address, port));
         let mut config = format!(
             "data_dir = 'disk/data'
@@ -83,9 +83,9 @@ impl Node {
         // `ip netns exec` would also copy the mounts, and so keep the disks of the other nodes in use.
         let mut command = Command::new("nsenter");
         command.arg(format!("--net=/run/netns/host{index}")).arg(setup.conclave);
-        command.args(["server", "--config"]).arg(folder.join("conclave.toml"));
+        command.args(["server", "--config"]).arg(dir.join("conclave.toml"));
         if setup.seal == Seal::Hsm {
-            let hsm = SoftHsm::create(&folder);
+            let hsm = SoftHsm::create(&dir);
             hsm.add_token(&name, PIN);
             command.env("SOFTHSM2_CONF", hsm.configuration()).env("PIN", PIN);
             config += &format!(
@@ -94,14 +94,14 @@ impl Node {
                 softhsm::module()
             );
         }
-        fs::write(folder.join("conclave.toml"), config)?;
-        let clock = Clock::create(folder.join("clock"))?;
+        fs::write(dir.join("conclave.toml"), config)?;
+        let clock = Clock::create(dir.join("clock"))?;
         if setup.fake_clocks {
             command.envs(clock.env());
         }
         let log = setup.logs.join(format!("{name}.log"));
         command.stderr(File::create(&log)?);
-        let data = folder.join("disk/data");
+        let data = dir.join("disk/data");
         let (may_exit, is_damaged, process) = (false, false, None);
         Ok(Self {
             name,
@@ -186,7 +186,7 @@ impl Node {
         self.get("/readyz").is_ok_and(|response| response.starts_with("HTTP/1.1 200"))
     }
 
-    /// Starts the node again with an empty data folder.
+    /// Starts the node again with an empty data directory.
     pub(crate) fn wipe(&mut self) -> Result<()> {
         self.stop(Signal::KILL)?;
         fs::remove_dir_all(&self.data)?;

@@ -41,7 +41,7 @@ pub(crate) enum Fault {
     FailingDisk,
     /// Bits flip in the files of one stopped node.
     BitRot,
-    /// One node starts from an older copy of its data folder.
+    /// One node starts from an older copy of its data directory.
     OldImage,
     /// One wall clock jumps by up to two hours.
     Clock,
@@ -192,6 +192,6 @@ fn restore_old_image(cluster: &mut Cluster, victim: usize) -> Result<String> {
         fs::rename(&image, &data)?;
         (node.may_exit, node.is_damaged) = (true, true);
         node.start()?;
-        Ok("started from the data folder of before its previous start".to_owned())
+        Ok("started from the data directory of before its previous start".to_owned())
     })
 }

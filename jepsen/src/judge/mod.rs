@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_without_answers_is_undecided() {
+    fn a_history_without_responses_is_undecided() {
         assert!(matches!(judge(&[], &[]), Verdict::Undecided(_)));
     }
 }

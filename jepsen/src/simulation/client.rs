@@ -62,7 +62,7 @@ impl Clients {
         let decryption = self.ciphertexts.with(|it| rng().choice(it.iter()).cloned());
         let decryption = decryption.filter(|_| op == Op::Encrypt && rng().bool());
         let (op, payload) = decryption.unwrap_or((op, number.to_be_bytes().to_vec()));
-        let (began_ns, outcome) = (now().as_nanos() as i64, Outcome::Unknown("no answer".into()));
+        let (began_ns, outcome) = (now().as_nanos() as i64, Outcome::Unknown("no response".into()));
         let call = Call { number, client, object: 0, op, began_ns, ended_ns: i64::MAX, outcome };
         self.history.with(|it| it.push(call.clone()));
 
@@ -91,8 +91,8 @@ impl Clients {
             let attempt = self.world.network.call(link, ATTEMPT_TIMEOUT, |it| async move {
                 it.execute(&call.0, &call.1).await
             });
-            if let Some(answer) = attempt.await {
-                return Some(answer);
+            if let Some(response) = attempt.await {
+                return Some(response);
             }
             sleep_ms(200).await;
         }

@@ -47,18 +47,18 @@ impl Cluster {
             now_ms: START_MS,
             creator: OPERATOR.into(),
         };
-        let founding = conclave_seal::init_domain(&input, &mut entropy())?;
-        let mut founded = MemoryStore::new(founding.keyring.domain().0);
-        founded.write(founding.writes.clone());
+        let domain_init = conclave_seal::init_domain(&input, &mut entropy())?;
+        let mut initial_store = MemoryStore::new(domain_init.keyring.domain().0);
+        initial_store.write(domain_init.writes.clone());
         let mut disks = BTreeMap::new();
-        for delivery in &founding.deliveries {
+        for delivery in &domain_init.deliveries {
             let disk: &Shared<Disk> = disks.entry(delivery.to.0).or_default();
-            let mut keys = Keys::load(founding.keyring.domain(), delivery.to.0, disk.clone());
-            keys.store_share(&delivery.to_request(&founding.plan()), &founded);
+            let mut keys = Keys::load(domain_init.keyring.domain(), delivery.to.0, disk.clone());
+            keys.store_share(&delivery.to_request(&domain_init.plan()), &initial_store);
         }
         let network = Network { links: Shared::default(), processes: Shared::default() };
-        let world = Arc::new(World { domain, founded, network, agreed: Shared::default() });
-        let cluster = Self { world, hosts, keyring: founding.keyring, disks };
+        let world = Arc::new(World { domain, initial_store, network, agreed: Shared::default() });
+        let cluster = Self { world, hosts, keyring: domain_init.keyring, disks };
         cluster.heal().await?;
         let voters: BTreeMap<_, _> = (1..=nodes).map(|host| (host, PeerNode::default())).collect();
         cluster.processes()[0].raft.initialize(voters).await?;

@@ -18,7 +18,7 @@ use super::executor::{Host, Shared, rng};
 pub(super) struct Keys {
     pub(super) domain: DomainId,
     pub(super) seal: NodeSeal,
-    pub(super) giver: ShareReleaser,
+    pub(super) releaser: ShareReleaser,
     pub(super) roots: HeldRoots,
     id: RaftId,
     keyring: Option<Keyring>,
@@ -34,9 +34,9 @@ impl Keys {
         let files = disk.with(|it| it.shares.clone());
         let shares = files.values().map(|file| StoredShare::parse(file).expect("a whole file"));
         let seal = NodeSeal::new(domain, id, format!("n{host}"), shares);
-        let giver = ShareReleaser::new(domain, id, Key::generate(&mut entropy()));
+        let releaser = ShareReleaser::new(domain, id, Key::generate(&mut entropy()));
         let (roots, keyring, seen) = Default::default();
-        let mut keys = Self { domain, seal, giver, roots, id, keyring, disk, seen };
+        let mut keys = Self { domain, seal, releaser, roots, id, keyring, disk, seen };
         while let Some(share) = keys.seal.next_share_to_unwrap().cloned() {
             let effects = keys.seal.on_hsm_unwrapped(share.epoch, share.wrapped());
             keys.carry_out(effects.expect("the node has stored its own share"));
@@ -99,7 +99,7 @@ impl Keys {
         &self,
         request: &ReleaseShareRequest,
     ) -> Option<ReleaseShareResponse> {
-        let release = self.giver.check(request, &self.seal, 0).ok()?;
+        let release = self.releaser.check(request, &self.seal, 0).ok()?;
         let own = self.seal.own_share(release.epoch())?;
         release.respond(own, &mut entropy()).ok()
     }
@@ -130,7 +130,7 @@ pub(super) fn enrolment_key(host: Host) -> HpkePrivateKey {
 
 /// A public record that each domain has.
 pub(super) fn record(store: &MemoryStore, kind: Kind) -> Vec<u8> {
-    store.blob(&RecordId::singleton(kind)).ok().flatten().expect("a founded domain").to_vec()
+    store.blob(&RecordId::singleton(kind)).ok().flatten().expect("an initialized domain").to_vec()
 }
 
 pub(super) fn dealings(store: &MemoryStore) -> DealingState {

@@ -18,7 +18,7 @@ use super::executor::Shared;
 use super::runtime::Types;
 
 /// For each log index, the log id and the audit head of the first node that applied the entry.
-pub(super) type Agreed = BTreeMap<u64, (LogId, [u8; 32])>;
+pub(super) type FirstApplied = BTreeMap<u64, (LogId, [u8; 32])>;
 
 #[derive(Clone)]
 pub(super) struct Machine {
@@ -26,7 +26,7 @@ pub(super) struct Machine {
     pub(super) batcher: Shared<Batcher<oneshot::Sender<TxnResult>>>,
     pub(super) meta: Shared<SnapshotMeta>,
     pub(super) disk: Shared<Disk>,
-    pub(super) agreed: Shared<Agreed>,
+    pub(super) agreed: Shared<FirstApplied>,
 }
 
 impl Machine {

@@ -39,7 +39,7 @@ const RECOVERY_MAX: Duration = Duration::from_secs(30);
 /// The result of a valid run.
 #[derive(Debug, PartialEq)]
 struct Summary {
-    answers: usize,
+    responses: usize,
     /// Virtual time.
     elapsed: Duration,
     audit_head: [u8; 32],
@@ -51,16 +51,16 @@ struct Summary {
 /// At the first seed that is not valid.
 pub(crate) fn run(seeds: Range<u64>) -> Result<()> {
     let count = seeds.end - seeds.start;
-    let (mut answers, mut elapsed) = (0, Duration::ZERO);
+    let (mut responses, mut elapsed) = (0, Duration::ZERO);
     for seed in seeds {
         let summary = simulate(seed, count == 1)
             .with_context(|| format!("Invalid; repeat with: jepsen simulate --seed {seed}"))?;
-        answers += summary.answers;
+        responses += summary.responses;
         elapsed += summary.elapsed;
     }
     let (faults, minutes) = (count * ROUNDS, elapsed.as_secs() / 60);
     println!(
-        "{count} seeds are valid: {answers} answers, {faults} faults, {minutes} simulated minutes"
+        "{count} seeds are valid: {responses} answers, {faults} faults, {minutes} simulated minutes"
     );
     Ok(())
 }
@@ -106,8 +106,8 @@ async fn scenario(is_verbose: bool) -> Result<Summary> {
     let history = clients.history.with(std::mem::take);
     let verdict = judge(&history, &read_audit_log(&cluster, &store)?);
     ensure!(verdict == Verdict::Valid, "{verdict:?}");
-    let answers = history.iter().filter(|it| matches!(it.outcome, Outcome::Ok(..))).count();
-    Ok(Summary { answers, elapsed: now(), audit_head: store.state().head().hash })
+    let responses = history.iter().filter(|it| matches!(it.outcome, Outcome::Ok(..))).count();
+    Ok(Summary { responses, elapsed: now(), audit_head: store.state().head().hash })
 }
 
 /// Injects one fault, sometimes during a rotation of the root key. A third of the faults last into the next round.
@@ -149,12 +149,18 @@ async fn converge(cluster: &Cluster) -> MemoryStore {
 
 fn read_audit_log(cluster: &Cluster, store: &MemoryStore) -> Result<Vec<AuditEntry>> {
     let mut entries = Vec::new();
-    for step in &store.chain_entries()[cluster.world.founded.chain_entries().len()..] {
-        let entry =
-            cluster.keyring.decrypt_entry(step.entry.as_ref().context("an empty step")?)?.entry;
+    for chain_entry in &store.chain_entries()[cluster.world.initial_store.chain_entries().len()..] {
+        let entry = cluster
+            .keyring
+            .decrypt_entry(chain_entry.entry.as_ref().context("an empty chain entry")?)?
+            .entry;
         if let Some(call) = call_number(&entry.request_id) {
             let succeeded = entry.outcome() == audit::Outcome::Success;
-            entries.push(AuditEntry { revision: (step.log_index, step.position), call, succeeded });
+            entries.push(AuditEntry {
+                revision: (chain_entry.log_index, chain_entry.position),
+                call,
+                succeeded,
+            });
         }
     }
     Ok(entries)

@@ -40,9 +40,9 @@ impl<P: Clone + Send + 'static> Network<P> {
         let exchange = spawn_on(OUTSIDE, async move {
             network.travel(from, to).await;
             let process = network.processes.with(|it| it.get(&to).cloned())?;
-            let answer = spawn_on(to, async move { handler(process).await }).await.ok()?;
+            let response = spawn_on(to, async move { handler(process).await }).await.ok()?;
             network.travel(to, from).await;
-            answer
+            response
         });
         timeout(limit, exchange).await?.ok()?
     }

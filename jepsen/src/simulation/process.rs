@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 use super::disk::{Disk, Log, Snapshot, SnapshotData};
 use super::executor::{Host, Shared, now, rng, sleep_ms, spawn, timeout};
 use super::keys::{Keys, entropy};
-use super::machine::{Agreed, Machine};
+use super::machine::{FirstApplied, Machine};
 use super::network::Network;
 use super::runtime::{Types, instant};
 
@@ -41,9 +41,9 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) struct World {
     pub(super) domain: DomainInfo,
     /// The records before the first log entry.
-    pub(super) founded: MemoryStore,
+    pub(super) initial_store: MemoryStore,
     pub(super) network: Network<Arc<Process>>,
-    pub(super) agreed: Shared<Agreed>,
+    pub(super) agreed: Shared<FirstApplied>,
 }
 
 pub(super) struct Process {
@@ -58,9 +58,9 @@ pub(super) struct Process {
 impl Process {
     /// Starts from the disk. The calling task must run on `host`.
     pub(super) async fn start(world: Arc<World>, host: Host, disk: Shared<Disk>) -> Arc<Self> {
-        let domain = *world.founded.state().domain_id();
+        let domain = *world.initial_store.state().domain_id();
         let machine = Machine {
-            store: Shared::new(world.founded.clone()),
+            store: Shared::new(world.initial_store.clone()),
             batcher: Shared::new(Batcher::new(host, rng().u128(..).to_be_bytes(), instant())),
             meta: Shared::default(),
             disk: disk.clone(),
@@ -90,7 +90,7 @@ impl Process {
         request: &Request,
     ) -> Option<(Revision, Result<Response, Refusal>)> {
         if request.needs_read_index() {
-            let barrier = self.ask_leader(command::Op::Batch(Default::default())).await?;
+            let barrier = self.call_leader(command::Op::Batch(Default::default())).await?;
             self.wait_applied(barrier.log_index).await;
         }
         loop {
@@ -99,10 +99,10 @@ impl Process {
             match self.propose(plan.body).await? {
                 TxnOutcome::Committed(revision) => return Some((revision, plan.reply)),
                 TxnOutcome::Conflict { log_index, .. } => self.wait_applied(log_index.0).await,
-                TxnOutcome::AlreadyApplied { revision, response: answer } => {
+                TxnOutcome::AlreadyApplied { revision, response } => {
                     self.wait_applied(revision.log_index.0).await;
-                    let reply = self.with_ctx(caller, |ctx| replay(ctx, request, &answer))?;
-                    return Some((revision, reply.expect("the first answer is readable")));
+                    let reply = self.with_ctx(caller, |ctx| replay(ctx, request, &response))?;
+                    return Some((revision, reply.expect("the first response is readable")));
                 }
             }
         }
@@ -164,8 +164,8 @@ impl Process {
                 };
                 let process = self.clone();
                 spawn(async move {
-                    let answer = process.ask_leader(op).await;
-                    process.machine.batcher.with(|it| it.finish(proposal, answer, instant()));
+                    let response = process.call_leader(op).await;
+                    process.machine.batcher.with(|it| it.finish(proposal, response, instant()));
                     process.proposer.notify_one();
                 });
             }
@@ -179,7 +179,7 @@ impl Process {
         }
     }
 
-    async fn ask_leader(&self, op: command::Op) -> Option<Applied> {
+    async fn call_leader(&self, op: command::Op) -> Option<Applied> {
         let append = |leader: Arc<Self>| async move {
             let skew_ms = leader.clock_skew_ms.with(|it| *it);
             let time_ms = (START_MS + now().as_millis() as u64).saturating_add_signed(skew_ms);
@@ -253,8 +253,8 @@ impl RaftClient {
         F: Future<Output = Option<T>> + Send + 'static,
         T: Send + 'static,
     {
-        let answer = self.from.call_open(self.to, RPC_TIMEOUT, handler).await;
-        answer.ok_or_else(|| Unreachable::new(&io::Error::from(io::ErrorKind::TimedOut)))
+        let response = self.from.call_open(self.to, RPC_TIMEOUT, handler).await;
+        response.ok_or_else(|| Unreachable::new(&io::Error::from(io::ErrorKind::TimedOut)))
     }
 }
 

@@ -33,34 +33,34 @@ pub(super) async fn keep_open(process: Arc<Process>) {
     }
 }
 
-async fn collect_share(peer: &Peer, epoch: &ShareEpoch, giver: RaftId) -> Option<()> {
+async fn collect_share(peer: &Peer, epoch: &ShareEpoch, releaser: RaftId) -> Option<()> {
     let Peer { world, host, keys } = peer;
-    let (asker, link) = (RaftId(*host), (*host, giver.0));
+    let (requester, link) = (RaftId(*host), (*host, releaser.0));
     if keys.with(|it| it.roots.contains(epoch.number)) {
         return None;
     }
-    let challenge = move |it: &mut Keys| it.giver.challenge(asker, &it.seal, 0).ok();
+    let challenge = move |it: &mut Keys| it.releaser.challenge(requester, &it.seal, 0).ok();
     let nonce = world
         .network
         .call(link, RPC_TIMEOUT, move |it| ready(it.peer.keys.with(challenge)))
         .await?;
-    let (asked, request) = keys.with(|it| {
+    let (pending, request) = keys.with(|it| {
         let own = it.seal.own_share(epoch.number)?;
         Some(request_share(
             own,
             it.domain,
             epoch.number,
-            Participants { requester: asker, releaser: giver },
+            Participants { requester, releaser },
             &nonce,
             &mut entropy(),
         ))
     })?;
     let release = move |it: &mut Keys| it.release_share(&request);
-    let answer =
+    let response =
         world.network.call(link, RPC_TIMEOUT, |it| ready(it.peer.keys.with(release))).await?;
-    let share = asked.receive(&answer, epoch).expect("the giver is honest");
+    let share = pending.receive(&response, epoch).expect("the releaser is honest");
     keys.with(|it| {
-        let effects = it.seal.on_share_received(giver, epoch.number, share);
+        let effects = it.seal.on_share_received(releaser, epoch.number, share);
         it.carry_out(effects.expect("the share belongs to the dealing"));
     });
     Some(())
@@ -70,7 +70,7 @@ async fn collect_share(peer: &Peer, epoch: &ShareEpoch, giver: RaftId) -> Option
 pub(super) async fn rotate_root(process: Arc<Process>, caller: Caller) -> Option<()> {
     let store = process.machine.store.with(|it| it.clone());
     let members = Members::decode(&record(&store, Kind::Members)[..]).ok()?.members;
-    let ground = DealingInputs {
+    let inputs = DealingInputs {
         epochs: dealings(&store).epochs,
         domain_keys: DomainKeys::decode(&record(&store, Kind::DomainKeys)[..]).ok()?,
         operator: OperatorKeyRecord::parse(&record(&store, Kind::OperatorKey)).ok()?,
@@ -86,14 +86,14 @@ pub(super) async fn rotate_root(process: Arc<Process>, caller: Caller) -> Option
     };
 
     let counter = record(&store, Kind::ShareCounter);
-    let (number, reservation) = dealing::reserve_epoch(&counter, &ground.epochs).ok()?;
+    let (number, reservation) = dealing::reserve_epoch(&counter, &inputs.epochs).ok()?;
     let (reserved, reply) =
         process.execute(&caller, &step(&counter, vec![reservation.clone()])).await?;
     reply.ok()?;
 
     let recipients = recipients(&members).ok()?;
     let dealt = process.with_state(|keys, store| {
-        dealing::plan(keys.keyring(store)?, &ground, number, &recipients, None, &mut entropy()).ok()
+        dealing::plan(keys.keyring(store)?, &inputs, number, &recipients, None, &mut entropy()).ok()
     })?;
     let mut deliveries = Vec::new();
     for delivery in &dealt.deliveries {

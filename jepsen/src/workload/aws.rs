@@ -57,9 +57,9 @@ impl AwsClient {
             self.connection = Some(connection);
             anyhow::Ok((head, body))
         };
-        let answer = tokio::time::timeout(timeout, exchange).await;
-        let (head, body) = match answer.unwrap_or_else(|elapsed| Err(elapsed.into())) {
-            Ok(answer) => answer,
+        let response = tokio::time::timeout(timeout, exchange).await;
+        let (head, body) = match response.unwrap_or_else(|elapsed| Err(elapsed.into())) {
+            Ok(response) => response,
             Err(error) if is_sent => return Some(Outcome::Unknown(error.to_string())),
             Err(error) => return Some(Outcome::Fail(error.to_string())),
         };

@@ -73,7 +73,7 @@ impl Clients {
     pub(crate) fn wait_for_progress(&self) -> Result<()> {
         let goal = self.shared.answered.load(Relaxed) + CALLS_PER_STEP;
         retry(|| {
-            ensure!(self.shared.answered.load(Relaxed) >= goal, "the clients get no answers");
+            ensure!(self.shared.answered.load(Relaxed) >= goal, "the clients get no responses");
             Ok(())
         })
     }

@@ -42,7 +42,7 @@ impl Object {
         self.ciphertexts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The output for a key id or ARN that an answer names as the target of the alias.
+    /// The output for a key id or ARN that a response names as the target of the alias.
     pub(super) fn target(&self, key_id: &str) -> Option<Output> {
         self.keys.iter().position(|key| key_id.ends_with(key)).map(Output::Target)
     }
@@ -75,8 +75,8 @@ impl Object {
         Ok(match op {
             Op::Read { key } => {
                 let request = v1::DescribeKeyRequest { key_id: id(key), ..Default::default() };
-                client.describe_key(request).await?.map(|answer| {
-                    let key = answer.key_metadata?;
+                client.describe_key(request).await?.map(|response| {
+                    let key = response.key_metadata?;
                     Some(Output::Key { value: key.description.parse().ok()?, enabled: key.enabled })
                 })
             }
@@ -96,7 +96,7 @@ impl Object {
             Op::Rotate { key } => {
                 let request = v1::RotateKeyOnDemandRequest { key_id: id(key) };
                 let reply = client.rotate_key_on_demand(request).await?;
-                reply.map(|answer| Some(Output::Versions(answer.key?.versions)))
+                reply.map(|response| Some(Output::Versions(response.key?.versions)))
             }
             Op::MoveAlias { key } => {
                 let request = v1::UpdateAliasRequest {
@@ -105,8 +105,8 @@ impl Object {
                 };
                 done(client.update_alias(request).await?)
             }
-            Op::List => client.list_aliases(Default::default()).await?.map(|answer| {
-                let alias = answer.aliases.iter().find(|alias| alias.alias_name == self.alias)?;
+            Op::List => client.list_aliases(Default::default()).await?.map(|response| {
+                let alias = response.aliases.iter().find(|alias| alias.alias_name == self.alias)?;
                 self.target(&alias.target_key_id)
             }),
             Op::Encrypt => {
@@ -116,17 +116,17 @@ impl Object {
                     plaintext: payload,
                     ..Default::default()
                 };
-                client.encrypt(request).await?.map(|answer| {
-                    let Output::Target(key) = self.target(&answer.key_id)? else { return None };
+                client.encrypt(request).await?.map(|response| {
+                    let Output::Target(key) = self.target(&response.key_id)? else { return None };
                     let decrypt = Op::Decrypt { key, plaintext: plaintext? };
-                    self.ciphertexts().push((decrypt, answer.ciphertext_blob));
+                    self.ciphertexts().push((decrypt, response.ciphertext_blob));
                     Some(Output::Target(key))
                 })
             }
             Op::Decrypt { .. } => {
                 let request = v1::DecryptRequest { ciphertext_blob: payload, ..Default::default() };
                 let reply = client.decrypt(request).await?;
-                reply.map(|answer| plaintext_number(&answer.plaintext).map(Output::Plaintext))
+                reply.map(|response| plaintext_number(&response.plaintext).map(Output::Plaintext))
             }
             Op::SetAccess { allowed: true } => {
                 let (name, roles) = (self.principal.clone(), vec!["key-user".to_owned()]);

@@ -197,11 +197,9 @@ fn the_largest_entry_fits_a_frame() {
         ..chain_entry.clone()
     };
     let entry = chain_entry.entry.take().unwrap();
-    let sealed = vec![1; conclave_audit::MAX_ENCRYPTED];
-    let chain_entry = ChainEntry {
-        entry: Some(EncryptedEntry { key: u32::MAX, ciphertext: sealed, ..entry }),
-        ..most
-    };
+    let ciphertext = vec![1; conclave_audit::MAX_ENCRYPTED];
+    let chain_entry =
+        ChainEntry { entry: Some(EncryptedEntry { key: u32::MAX, ciphertext, ..entry }), ..most };
     let frame = encode_frame(&chain_entry);
     assert!(frame.len() <= MAX_PAYLOAD);
     let mut reader = Reader::resume(&frame, 0, 0);

@@ -79,12 +79,12 @@ fn create_certificates(dir: &Path) -> Result<(), CliError> {
     let cluster: ClusterName = "bench".parse()?;
     let ca = create_ca(&cluster, 1, now)?;
     write_public(&dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
-    let authority = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+    let issuer = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
     let node: NodeName = "echo".parse()?;
     let client: PrincipalName = "bench".parse()?;
     let issued = [
-        ("echo", authority.issue_node(&node, &["127.0.0.1".to_owned()], 1, now)?),
-        ("bench", authority.issue_client(&client, 1, now)?),
+        ("echo", issuer.issue_node(&node, &["127.0.0.1".to_owned()], 1, now)?),
+        ("bench", issuer.issue_client(&client, 1, now)?),
     ];
     for (name, issued) in issued {
         write_public(&dir.join(format!("{name}.pem")), issued.certificate_pem.as_bytes())?;

@@ -155,7 +155,7 @@ fn request(app: &App, name: &str, dir: &Path) -> Result<(), CliError> {
 fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
     let ca_cert = read(&args.dir.join(CA_CERT))?;
     let ca_key = read(&args.dir.join(CA_KEY))?;
-    let authority = CertificateAuthority::load(text(&ca_cert)?, text(&ca_key)?)?;
+    let ca = CertificateAuthority::load(text(&ca_cert)?, text(&ca_key)?)?;
     let now = SystemTime::now();
     let request = match &args.request {
         Some(file) => Some(CertificateRequest::from_pem(text(&read(file)?)?)?),
@@ -164,10 +164,10 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
     let (name, hosts, days) = (&args.name, &args.hosts, args.days);
     let (certificate, key_pem) = match (args.kind, &request) {
         (IssueKind::Node, Some(request)) => {
-            (authority.sign_node(&name.parse()?, hosts, days, now, request)?, None)
+            (ca.sign_node(&name.parse()?, hosts, days, now, request)?, None)
         }
         (IssueKind::Node, None) => {
-            let issued = authority.issue_node(&name.parse()?, hosts, days, now)?;
+            let issued = ca.issue_node(&name.parse()?, hosts, days, now)?;
             (issued.certificate_pem, Some(issued.key_pem))
         }
         (IssueKind::Client, _) if !hosts.is_empty() => {
@@ -175,10 +175,10 @@ fn issue(app: &App, args: IssueArgs) -> Result<(), CliError> {
             return Err(CliError::Usage(message.to_owned()));
         }
         (IssueKind::Client, Some(request)) => {
-            (authority.sign_client(&name.parse()?, days, now, request)?, None)
+            (ca.sign_client(&name.parse()?, days, now, request)?, None)
         }
         (IssueKind::Client, None) => {
-            let issued = authority.issue_client(&name.parse()?, days, now)?;
+            let issued = ca.issue_client(&name.parse()?, days, now)?;
             (issued.certificate_pem, Some(issued.key_pem))
         }
     };

@@ -93,10 +93,10 @@ impl Layout {
         let ca = create_ca(&cluster, DAYS, now)?;
         write_public(&pki.join("ca.pem"), ca.certificate_pem.as_bytes())?;
         write_private(&pki.join("ca.key"), ca.key_pem.expose().as_bytes())?;
-        let authority = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
+        let issuer = CertificateAuthority::load(&ca.certificate_pem, ca.key_pem.expose())?;
         for name in ROLES.iter().chain([&DEV_PRINCIPAL]) {
             let client: PrincipalName = name.parse()?;
-            let issued = authority.issue_client(&client, DAYS, now)?;
+            let issued = issuer.issue_client(&client, DAYS, now)?;
             write_public(&pki.join(format!("{name}.pem")), issued.certificate_pem.as_bytes())?;
             write_private(&pki.join(format!("{name}.key")), issued.key_pem.expose().as_bytes())?;
         }
@@ -110,7 +110,7 @@ impl Layout {
                 .map_err(|error| file_error("create", &node_dir, error))?;
             let node: NodeName = name.parse()?;
             let hosts = ["127.0.0.1".to_owned(), "localhost".to_owned()];
-            let issued = authority.issue_node(&node, &hosts, DAYS, now)?;
+            let issued = issuer.issue_node(&node, &hosts, DAYS, now)?;
             write_public(&node_dir.join("ca.pem"), ca.certificate_pem.as_bytes())?;
             write_public(&node_dir.join("node.pem"), issued.certificate_pem.as_bytes())?;
             write_private(&node_dir.join("node.key"), issued.key_pem.expose().as_bytes())?;

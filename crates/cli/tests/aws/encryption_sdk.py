@@ -37,9 +37,9 @@ def a_file_crosses_the_cluster():
     for node in (NODES[1], NODES[2]):
         with sdk.stream(mode="d", source=io.BytesIO(sealed), keyring=keyring(node, key)) as stream:
             opened = stream.read()
-            told = stream.header.encryption_context["file"]
+            actual = stream.header.encryption_context["file"]
         expect_that("opened is what was sealed", opened == plain)
-        expect("its context", told, "of 1 MiB")
+        expect("its context", actual, "of 1 MiB")
     damaged = bytearray(sealed)
     damaged[len(damaged) // 2] ^= 1
     other = make_key()["Arn"]

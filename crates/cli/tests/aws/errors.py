@@ -6,7 +6,7 @@ import uuid
 from cryptography.hazmat.primitives.asymmetric import ec
 
 from harness import ACCOUNT, ENDPOINTS, NODES, REGION, client, make_key, node, refused, unchecked
-from keys import KINDS, RSA, made
+from keys import KINDS, RSA, created
 from usage import SYMMETRIC, spki
 
 INVALID = "ValidationException"
@@ -32,14 +32,14 @@ def keys_that_are_not_there():
         message = f"Key '{arn}' does not exist"
         for call in (node().describe_key, node().disable_key, node().get_public_key):
             refused(name, call, "NotFoundException", message, KeyId=name)
-    elsewhere = made[SYMMETRIC].replace(f":{REGION}:", ":us-east-1:")
+    elsewhere = created[SYMMETRIC].replace(f":{REGION}:", ":us-east-1:")
     message = "Invalid arn us-east-1"
     refused("region", node().describe_key, "NotFoundException", message, KeyId=elsewhere)
     message = f"Alias {arn_of('alias/nobody')} is not found."
     for name in ("alias/nobody", arn_of("alias/nobody")):
         refused("alias", node().describe_key, "NotFoundException", message, KeyId=name)
     code = "NotFoundException"
-    refused("alias managed", node().disable_key, code, lambda told: told, KeyId="alias/aws-clients")
+    refused("alias managed", node().disable_key, code, lambda actual: actual, KeyId="alias/aws-clients")
 
 
 def invalid_key_parameters():
@@ -60,12 +60,12 @@ def invalid_key_parameters():
         )
 
         # The order of the set is arbitrary.
-        def told_all(told, head=head, values=values):
-            listed = told.removeprefix(head).removesuffix("]").split(", ")
-            return told.startswith(head) and told.endswith("]") and sorted(listed) == sorted(values)
+        def lists_all(actual, head=head, values=values):
+            listed = actual.removeprefix(head).removesuffix("]").split(", ")
+            return actual.startswith(head) and actual.endswith("]") and sorted(listed) == sorted(values)
 
         arguments = {"KeySpec": "RSA_2048", "KeyUsage": "SIGN_VERIFY", name: "X"}
-        refused(f"bad {name}", create, INVALID, told_all, **arguments)
+        refused(f"bad {name}", create, INVALID, lists_all, **arguments)
     for usage, spec in (
         ("KEY_AGREEMENT", "RSA_2048"),
         ("SIGN_VERIFY", "SYMMETRIC_DEFAULT"),
@@ -101,7 +101,7 @@ def invalid_tags():
 
 
 def wrong_key_usage():
-    symmetric, signing = made[SYMMETRIC], made["ECC_NIST_P256", "SIGN_VERIFY"]
+    symmetric, signing = created[SYMMETRIC], created["ECC_NIST_P256", "SIGN_VERIFY"]
     public = spki(ec.generate_private_key(ec.SECP256R1()).public_key())
     sign = {"SigningAlgorithm": "ECDSA_SHA_256", "Message": b"m"}
     mac = {"MacAlgorithm": "HMAC_SHA_256", "Message": b"m"}
@@ -123,7 +123,7 @@ def wrong_key_usage():
         message = f"{key} key usage is {usage} which is not valid for {operation}."
         call = getattr(node(), METHODS[operation])
         refused(operation, call, "InvalidKeyUsageException", message, KeyId=key, **arguments)
-    key = made["HMAC_224", "GENERATE_VERIFY_MAC"]
+    key = created["HMAC_224", "GENERATE_VERIFY_MAC"]
     message = "Algorithm HMAC_SHA_256 is incompatible with key spec HMAC_224."
     refused("MAC", node().generate_mac, "InvalidKeyUsageException", message, KeyId=key, **mac)
 
@@ -136,7 +136,7 @@ METHODS = {
 
 
 def invalid_ciphertexts():
-    key, other = made[SYMMETRIC], make_key()["Arn"]
+    key, other = created[SYMMETRIC], make_key()["Arn"]
     context = {"a": "b"}
     sealed = NODES[0].encrypt(KeyId=key, Plaintext=b"x", EncryptionContext=context)
     blob = sealed["CiphertextBlob"]
@@ -157,11 +157,11 @@ def invalid_ciphertexts():
     for number, given in enumerate(corrupt):
         arguments = {"CiphertextBlob": given, "EncryptionContext": context}
         refused(f"corrupt {number}", node().decrypt, code, "", **arguments)
-    pair = made["RSA_2048", "ENCRYPT_DECRYPT"]
+    pair = created["RSA_2048", "ENCRYPT_DECRYPT"]
     arguments = {"KeyId": pair, "EncryptionAlgorithm": "RSAES_OAEP_SHA_256"}
     garbage = os.urandom(256)
     refused("OAEP", node().decrypt, code, "", CiphertextBlob=garbage, **arguments)
-    kem = {"KeyId": made["ML_KEM_768", "ENCAPSULATE_DECAPSULATE"]}
+    kem = {"KeyId": created["ML_KEM_768", "ENCAPSULATE_DECAPSULATE"]}
     kem |= {"EncapsulationAlgorithm": "ML_KEM", "SharedSecretCiphertextBlob": b"short"}
     refused("ML-KEM", node().decapsulate, code, "", **kem)
 
@@ -173,7 +173,7 @@ def invalid_signatures_and_macs():
         ("ECC_NIST_EDWARDS25519", "ED25519_SHA_512"),
         ("ML_DSA_44", "ML_DSA_SHAKE_256"),
     ):
-        key = {"KeyId": made[spec, "SIGN_VERIFY"], "SigningAlgorithm": algorithm}
+        key = {"KeyId": created[spec, "SIGN_VERIFY"], "SigningAlgorithm": algorithm}
         signature = NODES[0].sign(Message=b"m", **key)["Signature"]
         for what, given in (
             ("message", {"Message": b"n", "Signature": signature}),
@@ -182,7 +182,7 @@ def invalid_signatures_and_macs():
         ):
             code = "KMSInvalidSignatureException"
             refused(f"{algorithm}, {what}", NODES[1].verify, code, "", **key, **given)
-    key = {"KeyId": made["HMAC_256", "GENERATE_VERIFY_MAC"], "MacAlgorithm": "HMAC_SHA_256"}
+    key = {"KeyId": created["HMAC_256", "GENERATE_VERIFY_MAC"], "MacAlgorithm": "HMAC_SHA_256"}
     mac = NODES[0].generate_mac(Message=b"m", **key)["Mac"]
     for message, given in ((b"n", mac), (b"m", mac[:-1]), (b"m", b"garbage")):
         arguments = {"Message": message, "Mac": given}
@@ -193,7 +193,7 @@ def invalid_signatures_and_macs():
         ("ECC_NIST_P384", "ECDSA_SHA_384"),
     ):
         message = f"Digest is invalid length for algorithm {algorithm}."
-        key = {"KeyId": made[spec, "SIGN_VERIFY"], "SigningAlgorithm": algorithm}
+        key = {"KeyId": created[spec, "SIGN_VERIFY"], "SigningAlgorithm": algorithm}
         digest = {"Message": b"short", "MessageType": "DIGEST"}
         refused("digest", node().sign, INVALID, message, **key, **digest)
 
@@ -201,7 +201,7 @@ def invalid_signatures_and_macs():
 def what_is_too_large_or_missing():
     constraint = "failed to satisfy constraint: Member must have"
     message = f"{DETECTED}Value at 'plaintext' {constraint} length less than or equal to 4096"
-    arguments = {"KeyId": made[SYMMETRIC], "Plaintext": b"x" * 4097}
+    arguments = {"KeyId": created[SYMMETRIC], "Plaintext": b"x" * 4097}
     refused("plaintext", node().encrypt, INVALID, message + ENVELOPE, **arguments)
     for spec, sha_1, sha_256 in zip(RSA, (214, 342, 470), (190, 318, 446)):
         for algorithm, most in (("RSAES_OAEP_SHA_1", sha_1), ("RSAES_OAEP_SHA_256", sha_256)):
@@ -209,7 +209,7 @@ def what_is_too_large_or_missing():
                 f"Algorithm {algorithm} and key spec {spec} cannot encrypt data larger than {most} bytes."
             )
             arguments = {"EncryptionAlgorithm": algorithm, "Plaintext": b"x" * (most + 1)}
-            key = made[spec, "ENCRYPT_DECRYPT"]
+            key = created[spec, "ENCRYPT_DECRYPT"]
             refused(spec, node().encrypt, INVALID, message, KeyId=key, **arguments)
     call, at = unchecked.generate_random, "at 'numberOfBytes'"
     refused("no number", call, INVALID, "NumberOfBytes is required.")
@@ -218,10 +218,10 @@ def what_is_too_large_or_missing():
     message = f"{DETECTED}Value '1025' {at} {constraint} value less than or equal to 1024"
     refused("1025", call, INVALID, message, NumberOfBytes=1025)
     for window in (6, 31):
-        arguments = {"KeyId": made[SYMMETRIC], "PendingWindowInDays": window}
+        arguments = {"KeyId": created[SYMMETRIC], "PendingWindowInDays": window}
         what = f"Value '{window}' at 'pendingWindowInDays'"
         call = unchecked.schedule_key_deletion
-        refused(what, call, INVALID, lambda told, what=what: what in told, **arguments)
+        refused(what, call, INVALID, lambda actual, what=what: what in actual, **arguments)
     null = f"{DETECTED}Value null at 'keyId' failed to satisfy constraint: Member must not be null"
     for call in (unchecked.describe_key, unchecked.enable_key, unchecked.get_public_key):
         refused("no key", call, INVALID, null)
@@ -257,7 +257,7 @@ def keys_in_the_wrong_state():
 def invalid_rotations():
     code = "UnsupportedOperationException"
     for kind in (("RSA_2048", "SIGN_VERIFY"), ("HMAC_256", "GENERATE_VERIFY_MAC")):
-        refused(f"{kind}", node().rotate_key_on_demand, code, "", KeyId=made[kind])
+        refused(f"{kind}", node().rotate_key_on_demand, code, "", KeyId=created[kind])
     key = make_key()["Arn"]
     for _ in range(25):
         node().rotate_key_on_demand(KeyId=key)
@@ -269,17 +269,17 @@ def invalid_rotations():
     once = client(ENDPOINTS[1], retries={"total_max_attempts": 1}).rotate_key_on_demand
     refused("rotations", once, "LimitExceededException", message, KeyId=key)
 
-    def begins_so(told):
-        return told.endswith("…") and message.startswith(told[:-1]) and len(told.encode()) <= 128
+    def is_truncated_message(actual):
+        return actual.endswith("…") and message.startswith(actual[:-1]) and len(actual.encode()) <= 128
 
     again = node().rotate_key_on_demand
-    refused("rotations, tried again", again, "LimitExceededException", begins_so, KeyId=key)
+    refused("rotations, tried again", again, "LimitExceededException", is_truncated_message, KeyId=key)
 
 
 def dry_runs_do_nothing():
-    symmetric, signing = made[SYMMETRIC], made["ECC_NIST_P256", "SIGN_VERIFY"]
-    hmac_key, agreeing = made["HMAC_256", "GENERATE_VERIFY_MAC"], made["ECC_NIST_P256", "KEY_AGREEMENT"]
-    kem = made["ML_KEM_768", "ENCAPSULATE_DECAPSULATE"]
+    symmetric, signing = created[SYMMETRIC], created["ECC_NIST_P256", "SIGN_VERIFY"]
+    hmac_key, agreeing = created["HMAC_256", "GENERATE_VERIFY_MAC"], created["ECC_NIST_P256", "KEY_AGREEMENT"]
+    kem = created["ML_KEM_768", "ENCAPSULATE_DECAPSULATE"]
     blob = NODES[0].encrypt(KeyId=symmetric, Plaintext=b"x")["CiphertextBlob"]
     sign = {"KeyId": signing, "Message": b"m", "SigningAlgorithm": "ECDSA_SHA_256"}
     mac = {"KeyId": hmac_key, "Message": b"m", "MacAlgorithm": "HMAC_SHA_256"}
@@ -311,7 +311,7 @@ def dry_runs_do_nothing():
 
 
 def public_keys_of_another_curve():
-    key = made["ECC_NIST_P256", "KEY_AGREEMENT"]
+    key = created["ECC_NIST_P256", "KEY_AGREEMENT"]
     other = spki(ec.generate_private_key(ec.SECP384R1()).public_key())
     for what, public in (("another curve", other), ("garbage", b"garbage"), ("cut", other[:-1])):
         arguments = {"KeyId": key, "KeyAgreementAlgorithm": "ECDH", "PublicKey": public}

@@ -4,7 +4,7 @@ import re
 import uuid
 
 from errors import DETECTED, DRY_RUN, INVALID, arn_of
-from harness import ACCOUNT, expect, expect_that, make_key, members, node, refused
+from harness import ACCOUNT, expect, expect_fields, expect_that, make_key, node, refused
 
 GRANTEE = f"arn:aws:iam::{ACCOUNT}:user/somebody"
 RETIRING = f"arn:aws:iam::{ACCOUNT}:user/somebody-else"
@@ -19,26 +19,26 @@ def grant(key, **arguments):
     return node().create_grant(KeyId=key, **arguments)
 
 
-def ids(answer):
-    return {entry["GrantId"] for entry in answer["Grants"]}
+def ids(response):
+    return {entry["GrantId"] for entry in response["Grants"]}
 
 
-def a_grant_is_shown_as_it_was_made():
+def a_grant_is_listed_as_it_was_created():
     key = make_key()
     constraints = {
         "EncryptionContextEquals": {"a": "1"},
         "EncryptionContextSubset": {"b": "2", "c": "3"},
     }
     named = {"Name": "a:name/of_it-1", "RetiringPrincipal": RETIRING, "Constraints": constraints}
-    made = members("CreateGrant", grant(key["Arn"], **named), ["GrantId", "GrantToken"])
-    expect_that("GrantId", re.fullmatch("[0-9a-f]{32}", made["GrantId"]), made["GrantId"])
-    answer = node().list_grants(KeyId=key["KeyId"])
-    members("ListGrants", answer, ["Grants", "Truncated"])
-    (entry,) = answer["Grants"]
-    members("entry", entry, ENTRY + ["Name", "RetiringPrincipal", "Constraints"])
+    created = expect_fields("CreateGrant", grant(key["Arn"], **named), ["GrantId", "GrantToken"])
+    expect_that("GrantId", re.fullmatch("[0-9a-f]{32}", created["GrantId"]), created["GrantId"])
+    response = node().list_grants(KeyId=key["KeyId"])
+    expect_fields("ListGrants", response, ["Grants", "Truncated"])
+    (entry,) = response["Grants"]
+    expect_fields("entry", entry, ENTRY + ["Name", "RetiringPrincipal", "Constraints"])
     for member, wanted in {
         "KeyId": key["Arn"],
-        "GrantId": made["GrantId"],
+        "GrantId": created["GrantId"],
         "GranteePrincipal": GRANTEE,
         "IssuingAccount": f"arn:aws:iam::{ACCOUNT}:root",
         "Operations": ["Decrypt", "Encrypt"],
@@ -46,26 +46,26 @@ def a_grant_is_shown_as_it_was_made():
     }.items():
         expect(member, entry[member], wanted)
     # CreateGrant is idempotent with a name, and creates a new grant without a name.
-    expect("again", grant(key["KeyId"], **named)["GrantId"], made["GrantId"])
+    expect("again", grant(key["KeyId"], **named)["GrantId"], created["GrantId"])
     others = {grant(key["KeyId"])["GrantId"] for _ in range(2)}
-    expect("others", len(others | {made["GrantId"]}), 3)
+    expect("others", len(others | {created["GrantId"]}), 3)
     shown = node().list_grants(KeyId=key["KeyId"], GrantId=others.pop())["Grants"]
-    members("least", shown[0], ENTRY)
+    expect_fields("least", shown[0], ENTRY)
 
 
 def lists_go_page_by_page():
     key = make_key()["KeyId"]
     mine = f"arn:aws:iam::{ACCOUNT}:user/u{uuid.uuid4().hex[:20]}"
-    made = {grant(key, RetiringPrincipal=mine)["GrantId"] for _ in range(7)}
+    created = {grant(key, RetiringPrincipal=mine)["GrantId"] for _ in range(7)}
     other = grant(key, GranteePrincipal=mine)["GrantId"]
     pages = node().get_paginator("list_grants").paginate(KeyId=key, PaginationConfig={"PageSize": 3})
     pages = [ids(page) for page in pages]
-    expect("pages", (len(pages), set().union(*pages)), (3, made | {other}))
+    expect("pages", (len(pages), set().union(*pages)), (3, created | {other}))
     expect("grantee", ids(node().list_grants(KeyId=key, GranteePrincipal=mine)), {other})
     expect("no such grant", node().list_grants(KeyId=key, GrantId=NO_GRANT)["Grants"], [])
     pages = node().get_paginator("list_retirable_grants")
     pages = pages.paginate(RetiringPrincipal=mine, PaginationConfig={"PageSize": 3})
-    expect("retirable", set().union(*(ids(page) for page in pages)), made)
+    expect("retirable", set().union(*(ids(page) for page in pages)), created)
 
 
 def grants_end():
@@ -78,8 +78,8 @@ def grants_end():
     }
     for what, (end, arguments) in ends.items():
         refused(what, end, "DryRunOperationException", DRY_RUN, DryRun=True, **arguments)
-        members(what, end(**arguments), [])
-        refused(what, end, "NotFoundException", lambda told: "does not exist" in told, **arguments)
+        expect_fields(what, end(**arguments), [])
+        refused(what, end, "NotFoundException", lambda actual: "does not exist" in actual, **arguments)
     expect("none left", node().list_grants(KeyId=key)["Grants"], [])
 
 
@@ -91,7 +91,7 @@ def what_is_refused():
         return grant(key, **arguments)
 
     def begins(text):
-        return lambda told: told.startswith(text)
+        return lambda actual: actual.startswith(text)
 
     arn = begins("ARN does not refer to a valid principal: ")
     operation = "Grant operation Sign is not supported for a key of usage ENCRYPT_DECRYPT and spec SYMMETRIC_DEFAULT."
@@ -117,18 +117,18 @@ def what_is_refused():
     for call in (retire, revoke):
         refused("unknown", call, code, message, KeyId=key, GrantId=NO_GRANT)
     refused("marker", node().list_grants, "InvalidMarkerException", begins("Invalid marker"), KeyId=key, Marker="x")
-    made = grant(key)
+    created = grant(key)
     node().disable_key(KeyId=key)
     refused("disabled", create, "DisabledException", f"{arn_of(f'key/{key}')} is disabled.")
     node().schedule_key_deletion(KeyId=key, PendingWindowInDays=7)
     message = f"{arn_of(f'key/{key}')} is pending deletion."
     refused("pending", create, "KMSInvalidStateException", message)
-    expect("still listed", ids(node().list_grants(KeyId=key)), {made["GrantId"]})
-    members("still revoked", revoke(KeyId=key, GrantId=made["GrantId"]), [])
+    expect("still listed", ids(node().list_grants(KeyId=key)), {created["GrantId"]})
+    expect_fields("still revoked", revoke(KeyId=key, GrantId=created["GrantId"]), [])
 
 
 SECTIONS = [
-    a_grant_is_shown_as_it_was_made,
+    a_grant_is_listed_as_it_was_created,
     lists_go_page_by_page,
     grants_end,
     what_is_refused,

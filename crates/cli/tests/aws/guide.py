@@ -30,8 +30,8 @@ def python_of_the_guide_runs():
 def the_table_is_what_nodes_answer():
     expect("every operation has a row", sorted(dict(rows())), sorted(operations()))
     for operation, standing in rows():
-        answer = post("{}", f"TrentService.{operation}")
-        known = answer.status == 200 or answer.json()["__type"] != "UnknownOperationException"
+        response = post("{}", f"TrentService.{operation}")
+        known = response.status == 200 or response.json()["__type"] != "UnknownOperationException"
         expect(f"{operation} is {standing}", known, standing == "offered")
 
 

@@ -80,25 +80,25 @@ def verifies(what, verify, *arguments):
 def refused(what, call, code, message, **arguments):
     """Expects the exact error name and message. `message` may be a predicate."""
     try:
-        answer = call(**arguments)
+        response = call(**arguments)
     except ClientError as error:
         status = error.response["ResponseMetadata"]["HTTPStatusCode"]
-        told = error.response["Error"]
-        expect(f"{what}: code", told["Code"], code)
+        actual = error.response["Error"]
+        expect(f"{what}: code", actual["Code"], code)
         if callable(message):
-            expect_that(f"{what}: message", message(told["Message"]), told["Message"])
+            expect_that(f"{what}: message", message(actual["Message"]), actual["Message"])
         else:
-            expect(f"{what}: message", told["Message"], message)
+            expect(f"{what}: message", actual["Message"], message)
         expect(f"{what}: HTTP status", status, 400)
     else:
-        answer.pop("ResponseMetadata", None)
-        fail(f"{what}: answered {answer!r}, wanted {code}")
+        response.pop("ResponseMetadata", None)
+        fail(f"{what}: answered {response!r}, wanted {code}")
 
 
-def members(what, answer, wanted):
+def expect_fields(what, response, wanted):
     """Expects exactly the given fields in a response, and returns the response."""
-    expect(f"{what}: members", sorted(set(answer) - {"ResponseMetadata"}), sorted(wanted))
-    return answer
+    expect(f"{what}: fields", sorted(set(response) - {"ResponseMetadata"}), sorted(wanted))
+    return response
 
 
 def section(run):

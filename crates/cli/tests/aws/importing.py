@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_public_key,
 )
 
-from harness import ACCOUNT, NODES, REGION, expect, expect_that, make_key, members, node, refused
+from harness import ACCOUNT, NODES, REGION, expect, expect_fields, expect_that, make_key, node, refused
 from usage import CURVES, spki
 
 HASHES = {"1": hashes.SHA1(), "256": hashes.SHA256()}
@@ -31,22 +31,22 @@ def waiting(**arguments):
 
 
 def parameters(arn, algorithm, spec="RSA_2048"):
-    answer = node().get_parameters_for_import(
+    response = node().get_parameters_for_import(
         KeyId=arn, WrappingAlgorithm=algorithm, WrappingKeySpec=spec
     )
     wanted = {"KeyId", "ImportToken", "PublicKey", "ParametersValidTo"}
-    members(f"GetParametersForImport {algorithm} {spec}", answer, wanted)
-    expect("its KeyId", answer["KeyId"], arn)
-    expect_that("its token fits", len(answer["ImportToken"]) <= 6144, len(answer["ImportToken"]))
-    valid = answer["ParametersValidTo"] - datetime.datetime.now(datetime.UTC)
+    expect_fields(f"GetParametersForImport {algorithm} {spec}", response, wanted)
+    expect("its KeyId", response["KeyId"], arn)
+    expect_that("its token fits", len(response["ImportToken"]) <= 6144, len(response["ImportToken"]))
+    valid = response["ParametersValidTo"] - datetime.datetime.now(datetime.UTC)
     expect_that("its day", 86000 < valid.total_seconds() < 87000, valid)
-    public = load_der_public_key(answer["PublicKey"])
+    public = load_der_public_key(response["PublicKey"])
     expect("its size", public.key_size, int(spec[4:]))
-    return answer
+    return response
 
 
-def wrap(answer, algorithm, material):
-    public = load_der_public_key(answer["PublicKey"])
+def wrap(response, algorithm, material):
+    public = load_der_public_key(response["PublicKey"])
     digest = HASHES[algorithm.rsplit("_", 1)[1]]
     oaep = padding.OAEP(padding.MGF1(digest), digest, None)
     if algorithm.startswith("RSAES"):
@@ -56,11 +56,11 @@ def wrap(answer, algorithm, material):
 
 
 def wrapped(arn, material, algorithm=AES, spec="RSA_2048"):
-    answer = parameters(arn, algorithm, spec)
+    response = parameters(arn, algorithm, spec)
     return {
         "KeyId": arn,
-        "ImportToken": answer["ImportToken"],
-        "EncryptedKeyMaterial": wrap(answer, algorithm, material),
+        "ImportToken": response["ImportToken"],
+        "EncryptedKeyMaterial": wrap(response, algorithm, material),
     }
 
 
@@ -78,15 +78,15 @@ def symmetric_material_by_every_wrapping():
     for algorithm, spec in ways:
         arn, material = waiting(), os.urandom(32)
         arguments = wrapped(arn, material, algorithm, spec)
-        answer = NODES[0].import_key_material(**arguments, **UNENDING)
-        members(f"ImportKeyMaterial {algorithm}", answer, {"KeyId", "KeyMaterialId"})
-        expect("its KeyId", answer["KeyId"], arn)
-        current = answer["KeyMaterialId"]
+        response = NODES[0].import_key_material(**arguments, **UNENDING)
+        expect_fields(f"ImportKeyMaterial {algorithm}", response, {"KeyId", "KeyMaterialId"})
+        expect("its KeyId", response["KeyId"], arn)
+        current = response["KeyMaterialId"]
         expect("described", shown(arn), ("Enabled", True, UNENDING["ExpirationModel"], current))
         blob = NODES[1].encrypt(KeyId=arn, Plaintext=b"imported")["CiphertextBlob"]
-        answer = NODES[2].delete_imported_key_material(KeyId=arn)
-        members("DeleteImportedKeyMaterial", answer, {"KeyId", "KeyMaterialId"})
-        expect("its ids", (answer["KeyId"], answer["KeyMaterialId"]), (arn, current))
+        response = NODES[2].delete_imported_key_material(KeyId=arn)
+        expect_fields("DeleteImportedKeyMaterial", response, {"KeyId", "KeyMaterialId"})
+        expect("its ids", (response["KeyId"], response["KeyMaterialId"]), (arn, current))
         expect("waiting again", shown(arn), ("PendingImport", False, None, current))
         message = f"{arn} is pending import."
         code = "KMSInvalidStateException"
@@ -100,8 +100,8 @@ def other_keys_do_outside_what_they_do_inside():
     for bits, digest in ((224, "sha224"), (256, "sha256"), (384, "sha384"), (512, "sha512")):
         arn = waiting(KeySpec=f"HMAC_{bits}", KeyUsage="GENERATE_VERIFY_MAC")
         material = os.urandom(bits // 8)
-        answer = node().import_key_material(**wrapped(arn, material), **UNENDING)
-        members(f"ImportKeyMaterial HMAC_{bits}", answer, {"KeyId"})
+        response = node().import_key_material(**wrapped(arn, material), **UNENDING)
+        expect_fields(f"ImportKeyMaterial HMAC_{bits}", response, {"KeyId"})
         mac = node().generate_mac(KeyId=arn, Message=b"m", MacAlgorithm=f"HMAC_SHA_{bits}")["Mac"]
         expect(f"HMAC_{bits}", mac, hmac.new(material, b"m", digest).digest())
     keys = {
@@ -126,15 +126,15 @@ def other_keys_do_outside_what_they_do_inside():
             expect(f"{spec}: opened outside", private.decrypt(blob, oaep), b"x")
         elif usage == "KEY_AGREEMENT":
             other = ec.generate_private_key(ec.SECP384R1())
-            answer = node().derive_shared_secret(
+            response = node().derive_shared_secret(
                 KeyId=arn, KeyAgreementAlgorithm="ECDH", PublicKey=spki(other.public_key())
             )
-            expect("DeriveSharedSecret", answer["KeyOrigin"], "EXTERNAL")
+            expect("DeriveSharedSecret", response["KeyOrigin"], "EXTERNAL")
             secret = private.exchange(ec.ECDH(), other.public_key())
-            expect(f"{spec}: both ends", answer["SharedSecret"], secret)
+            expect(f"{spec}: both ends", response["SharedSecret"], secret)
 
 
-def material_expires_when_it_is_told_to():
+def material_expires_at_the_given_time():
     arn, material = waiting(), os.urandom(32)
     code, missing = "ValidationException", "A validTo date must be set if the ExpirationModel is KEY_MATERIAL_EXPIRES"
     arguments = wrapped(arn, material)
@@ -148,8 +148,8 @@ def material_expires_when_it_is_told_to():
     refused("ValidTo", importing, code, bool, **arguments, **UNENDING, ValidTo=now + hour)
     importing(**arguments, ValidTo=now + hour)
     metadata = node().describe_key(KeyId=arn)["KeyMetadata"]
-    told = (metadata["ExpirationModel"], metadata["ValidTo"])
-    expect("described", told, ("KEY_MATERIAL_EXPIRES", now + hour))
+    actual = (metadata["ExpirationModel"], metadata["ValidTo"])
+    expect("described", actual, ("KEY_MATERIAL_EXPIRES", now + hour))
 
 
 def a_second_material_waits_for_its_rotation():
@@ -165,9 +165,9 @@ def a_second_material_waits_for_its_rotation():
     ids.append(importing(**arguments)["KeyMaterialId"])
     expect_that("another", ids[0] != ids[1])
 
-    def in_the_way(told):
+    def in_the_way(actual):
         key = arn.rsplit("/", 1)[1]
-        return told.startswith("New key material (id: ") and told.endswith(
+        return actual.startswith("New key material (id: ") and actual.endswith(
             f") cannot be imported into KMS key {key}, because another key material (id: {ids[1]}) "
             "is pending rotation."
         )
@@ -179,8 +179,8 @@ def a_second_material_waits_for_its_rotation():
     refused("not new", importing, incorrect, bool, **wrapped(arn, first), **UNENDING, **new)
     node().rotate_key_on_demand(KeyId=arn)
     expect("current", shown(arn)[3], ids[1])
-    told = node().decrypt(CiphertextBlob=blob)
-    expect("Decrypt", (told["Plaintext"], told["KeyMaterialId"]), (b"by the first", ids[0]))
+    actual = node().decrypt(CiphertextBlob=blob)
+    expect("Decrypt", (actual["Plaintext"], actual["KeyMaterialId"]), (b"by the first", ids[0]))
     node().delete_imported_key_material(KeyId=arn, KeyMaterialId=ids[0])
     expect("without the first", shown(arn)[0], "PendingImport")
     arguments = {**wrapped(arn, first), **UNENDING, **old, "KeyMaterialId": ids[0]}
@@ -209,14 +209,14 @@ def what_does_not_belong_together_is_refused():
         refused("a bad token", importing, invalid, bool, **{**whole, "ImportToken": bad})
     for bad in (blob[:-1] + bytes([blob[-1] ^ 1]), b"blob", blob[:256]):
         arguments = {**whole, "EncryptedKeyMaterial": bad}
-        refused("bad material", importing, "InvalidCiphertextException", lambda told: True, **arguments)
+        refused("bad material", importing, "InvalidCiphertextException", lambda actual: True, **arguments)
     short = {**wrapped(arn, material[1:]), **UNENDING}
     refused("31 bytes", importing, "InvalidCiphertextException", bool, **short)
     unknown = hashlib.sha256(b"").hexdigest()
     deletion = node().delete_imported_key_material
     refused("unknown id", deletion, "NotFoundException", bool, KeyId=arn, KeyMaterialId=unknown)
-    answer = members("nothing to delete", deletion(KeyId=arn), {"KeyId"})
-    expect("its KeyId", answer["KeyId"], f"arn:aws:kms:{REGION}:{ACCOUNT}:key/{arn.rsplit('/', 1)[1]}")
+    response = expect_fields("nothing to delete", deletion(KeyId=arn), {"KeyId"})
+    expect("its KeyId", response["KeyId"], f"arn:aws:kms:{REGION}:{ACCOUNT}:key/{arn.rsplit('/', 1)[1]}")
     importing(**whole)
     expect("and then", shown(arn)[0], "Enabled")
 
@@ -224,7 +224,7 @@ def what_does_not_belong_together_is_refused():
 SECTIONS = [
     symmetric_material_by_every_wrapping,
     other_keys_do_outside_what_they_do_inside,
-    material_expires_when_it_is_told_to,
+    material_expires_at_the_given_time,
     a_second_material_waits_for_its_rotation,
     what_does_not_belong_together_is_refused,
 ]

@@ -4,7 +4,7 @@ import datetime
 import re
 import subprocess
 
-from harness import ACCOUNT, NODES, REGION, expect, expect_that, make_key, members, node
+from harness import ACCOUNT, NODES, REGION, expect, expect_fields, expect_that, make_key, node
 
 ALWAYS = {
     "AWSAccountId", "Arn", "CreationDate", "Description", "Enabled", "KeyId", "KeyManager",
@@ -40,7 +40,7 @@ for size in (512, 768, 1024):
     KINDS[f"ML_KEM_{size}", "ENCAPSULATE_DECAPSULATE"] = ("EncapsulationAlgorithms", ["ML_KEM"])
 
 # One key of each kind, for all the other checks.
-made = {}
+created = {}
 
 
 def has_old_name(spec):
@@ -57,15 +57,15 @@ def metadata_fields(spec, listed, *more):
     return ALWAYS | of_spec
 
 
-def every_kind_is_made_and_described():
+def every_kind_is_created_and_described():
     now = datetime.datetime.now(datetime.UTC)
     for (spec, usage), (listed, algorithms) in KINDS.items():
         what = f"CreateKey {spec} {usage}"
         description = f"{usage} with é"
-        answer = node().create_key(KeySpec=spec, KeyUsage=usage, Description=description)
-        metadata = answer["KeyMetadata"]
-        made[spec, usage] = metadata["Arn"]
-        members(what, metadata, metadata_fields(spec, listed))
+        response = node().create_key(KeySpec=spec, KeyUsage=usage, Description=description)
+        metadata = response["KeyMetadata"]
+        created[spec, usage] = metadata["Arn"]
+        expect_fields(what, metadata, metadata_fields(spec, listed))
         expect(f"{what}: algorithms", sorted(metadata[listed]), algorithms)
         key_id = metadata["KeyId"]
         expect_that(f"{what}: KeyId", re.fullmatch(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}", key_id))
@@ -89,22 +89,22 @@ def every_kind_is_made_and_described():
             expect(f"DescribeKey {spec} {usage}", described, metadata)
 
 
-def what_is_not_said_has_its_default():
+def omitted_parameters_have_their_defaults():
     metadata = make_key()
     expect("CreateKey without arguments", metadata["KeySpec"], "SYMMETRIC_DEFAULT")
     expect("its description", metadata["Description"], "")
     old = make_key(CustomerMasterKeySpec="RSA_2048", KeyUsage="SIGN_VERIFY")
     expect("CreateKey by the old name", old["KeySpec"], "RSA_2048")
     tagged = make_key(Tags=[{"TagKey": "team", "TagValue": "a"}, {"TagKey": "x", "TagValue": ""}])
-    members("CreateKey with tags", tagged, metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms"))
+    expect_fields("CreateKey with tags", tagged, metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms"))
 
 
 def a_key_for_import_waits_for_it():
     metadata = make_key(Origin="EXTERNAL")
     wanted = metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms") - {"CurrentKeyMaterialId"}
-    members("CreateKey EXTERNAL", metadata, wanted)
-    told = {name: metadata[name] for name in ("Enabled", "KeyState", "Origin")}
-    expect("its state", told, {"Enabled": False, "KeyState": "PendingImport", "Origin": "EXTERNAL"})
+    expect_fields("CreateKey EXTERNAL", metadata, wanted)
+    actual = {name: metadata[name] for name in ("Enabled", "KeyState", "Origin")}
+    expect("its state", actual, {"Enabled": False, "KeyState": "PendingImport", "Origin": "EXTERNAL"})
 
 
 def pages_of_keys_hold_each_key_once():
@@ -112,13 +112,13 @@ def pages_of_keys_hold_each_key_once():
     pages = list(paginator.paginate(PaginationConfig={"PageSize": 7}))
     keys = [entry for page in pages for entry in page["Keys"]]
     for page in pages[:-1]:
-        members("ListKeys, a page", page, {"Keys", "Truncated", "NextMarker"})
+        expect_fields("ListKeys, a page", page, {"Keys", "Truncated", "NextMarker"})
         expect("ListKeys, a page", (len(page["Keys"]), page["Truncated"]), (7, True))
-    members("ListKeys, the last page", pages[-1], {"Keys", "Truncated"})
+    expect_fields("ListKeys, the last page", pages[-1], {"Keys", "Truncated"})
     expect("ListKeys, the last page", pages[-1]["Truncated"], False)
     arns = [entry["KeyArn"] for entry in keys]
     expect("each once", len(arns), len(set(arns)))
-    expect("all of them", sorted(set(made.values()) - set(arns)), [])
+    expect("all of them", sorted(set(created.values()) - set(arns)), [])
     for entry in keys:
         expect("an entry", set(entry), {"KeyId", "KeyArn"})
         expect_that("its names", entry["KeyArn"].endswith(f":key/{entry['KeyId']}"))
@@ -129,44 +129,44 @@ def pages_of_keys_hold_each_key_once():
 def a_key_goes_through_its_states():
     metadata = make_key(Description="to be deleted")
     arn, key_id = metadata["Arn"], metadata["KeyId"]
-    members("DisableKey", NODES[0].disable_key(KeyId=key_id), set())
-    told = NODES[1].describe_key(KeyId=arn)["KeyMetadata"]
-    expect("disabled", (told["KeyState"], told["Enabled"]), ("Disabled", False))
-    members("EnableKey", NODES[1].enable_key(KeyId=arn), set())
-    told = NODES[2].describe_key(KeyId=arn)["KeyMetadata"]
-    expect("enabled", (told["KeyState"], told["Enabled"]), ("Enabled", True))
-    answer = NODES[2].schedule_key_deletion(KeyId=key_id, PendingWindowInDays=7)
+    expect_fields("DisableKey", NODES[0].disable_key(KeyId=key_id), set())
+    actual = NODES[1].describe_key(KeyId=arn)["KeyMetadata"]
+    expect("disabled", (actual["KeyState"], actual["Enabled"]), ("Disabled", False))
+    expect_fields("EnableKey", NODES[1].enable_key(KeyId=arn), set())
+    actual = NODES[2].describe_key(KeyId=arn)["KeyMetadata"]
+    expect("enabled", (actual["KeyState"], actual["Enabled"]), ("Enabled", True))
+    response = NODES[2].schedule_key_deletion(KeyId=key_id, PendingWindowInDays=7)
     wanted = {"KeyId", "DeletionDate", "KeyState", "PendingWindowInDays"}
-    members("ScheduleKeyDeletion", answer, wanted)
-    told = [answer[name] for name in ("KeyId", "KeyState", "PendingWindowInDays")]
-    expect("ScheduleKeyDeletion", told, [arn, "PendingDeletion", 7])
-    days = (answer["DeletionDate"] - metadata["CreationDate"]).total_seconds() / 86400
+    expect_fields("ScheduleKeyDeletion", response, wanted)
+    actual = [response[name] for name in ("KeyId", "KeyState", "PendingWindowInDays")]
+    expect("ScheduleKeyDeletion", actual, [arn, "PendingDeletion", 7])
+    days = (response["DeletionDate"] - metadata["CreationDate"]).total_seconds() / 86400
     expect_that("its date", 7 <= days < 7.1, days)
-    told = NODES[0].describe_key(KeyId=arn)["KeyMetadata"]
+    actual = NODES[0].describe_key(KeyId=arn)["KeyMetadata"]
     wanted = metadata_fields("SYMMETRIC_DEFAULT", "EncryptionAlgorithms", "DeletionDate")
-    members("DescribeKey, pending deletion", told, wanted)
-    expect("its date again", told["DeletionDate"], answer["DeletionDate"])
-    answer = members("CancelKeyDeletion", NODES[1].cancel_key_deletion(KeyId=arn), {"KeyId"})
-    expect("CancelKeyDeletion", answer["KeyId"], arn)
-    told = NODES[2].describe_key(KeyId=arn)["KeyMetadata"]
-    expect("kept", told["KeyState"], "Disabled")
-    answer = NODES[0].schedule_key_deletion(KeyId=arn)
-    expect("30 days by default", answer["PendingWindowInDays"], 30)
+    expect_fields("DescribeKey, pending deletion", actual, wanted)
+    expect("its date again", actual["DeletionDate"], response["DeletionDate"])
+    response = expect_fields("CancelKeyDeletion", NODES[1].cancel_key_deletion(KeyId=arn), {"KeyId"})
+    expect("CancelKeyDeletion", response["KeyId"], arn)
+    actual = NODES[2].describe_key(KeyId=arn)["KeyMetadata"]
+    expect("kept", actual["KeyState"], "Disabled")
+    response = NODES[0].schedule_key_deletion(KeyId=arn)
+    expect("30 days by default", response["PendingWindowInDays"], 30)
 
 
 def rotation_keeps_what_was_encrypted():
     key = make_key()
     arn, first = key["Arn"], key["CurrentKeyMaterialId"]
     old = NODES[0].encrypt(KeyId=arn, Plaintext=b"before")["CiphertextBlob"]
-    answer = members("RotateKeyOnDemand", NODES[1].rotate_key_on_demand(KeyId=arn), {"KeyId"})
-    expect("RotateKeyOnDemand", answer["KeyId"], arn)
+    response = expect_fields("RotateKeyOnDemand", NODES[1].rotate_key_on_demand(KeyId=arn), {"KeyId"})
+    expect("RotateKeyOnDemand", response["KeyId"], arn)
     second = NODES[2].describe_key(KeyId=arn)["KeyMetadata"]["CurrentKeyMaterialId"]
     expect_that("another material", second != first, second)
     new = NODES[0].encrypt(KeyId=arn, Plaintext=b"after")["CiphertextBlob"]
     for blob, plaintext, material in ((old, b"before", first), (new, b"after", second)):
-        answer = NODES[2].decrypt(CiphertextBlob=blob)
-        told = (answer["Plaintext"], answer["KeyMaterialId"])
-        expect("Decrypt after a rotation", told, (plaintext, material))
+        response = NODES[2].decrypt(CiphertextBlob=blob)
+        actual = (response["Plaintext"], response["KeyMaterialId"])
+        expect("Decrypt after a rotation", actual, (plaintext, material))
 
 
 def an_alias_of_the_command_line_names_the_key():
@@ -175,15 +175,15 @@ def an_alias_of_the_command_line_names_the_key():
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
     alias = f"arn:aws:kms:{REGION}:{ACCOUNT}:alias/aws-clients"
     arn = NODES[0].describe_key(KeyId="alias/aws-clients")["KeyMetadata"]["Arn"]
-    answer = NODES[1].encrypt(KeyId=alias, Plaintext=b"by alias")
-    expect("Encrypt by alias", answer["KeyId"], arn)
-    told = NODES[2].decrypt(KeyId="alias/aws-clients", CiphertextBlob=answer["CiphertextBlob"])
-    expect("Decrypt by alias", (told["Plaintext"], told["KeyId"]), (b"by alias", arn))
+    response = NODES[1].encrypt(KeyId=alias, Plaintext=b"by alias")
+    expect("Encrypt by alias", response["KeyId"], arn)
+    actual = NODES[2].decrypt(KeyId="alias/aws-clients", CiphertextBlob=response["CiphertextBlob"])
+    expect("Decrypt by alias", (actual["Plaintext"], actual["KeyId"]), (b"by alias", arn))
 
 
 SECTIONS = [
-    every_kind_is_made_and_described,
-    what_is_not_said_has_its_default,
+    every_kind_is_created_and_described,
+    omitted_parameters_have_their_defaults,
     a_key_for_import_waits_for_it,
     pages_of_keys_hold_each_key_once,
     a_key_goes_through_its_states,

@@ -4,8 +4,8 @@ import datetime
 import uuid
 
 from errors import DETECTED, INVALID, arn_of
-from harness import ENDPOINTS, NODES, client, expect, expect_that, make_key, members, node, refused, unchecked
-from keys import made
+from harness import ENDPOINTS, NODES, client, expect, expect_fields, expect_that, make_key, node, refused, unchecked
+from keys import created
 
 NOT_FOUND = "NotFoundException"
 STATE = "KMSInvalidStateException"
@@ -23,17 +23,17 @@ def aliases_of(key=None, size=7):
     paginator = node().get_paginator("list_aliases")
     pages = list(paginator.paginate(**arguments, PaginationConfig={"PageSize": size}))
     for page in pages[:-1]:
-        members("ListAliases, a page", page, {"Aliases", "Truncated", "NextMarker"})
+        expect_fields("ListAliases, a page", page, {"Aliases", "Truncated", "NextMarker"})
         expect("ListAliases, a page", (len(page["Aliases"]), page["Truncated"]), (size, True))
-    members("ListAliases, the last page", pages[-1], {"Aliases", "Truncated"})
+    expect_fields("ListAliases, the last page", pages[-1], {"Aliases", "Truncated"})
     return {entry["AliasName"]: entry for page in pages for entry in page["Aliases"]}
 
 
-def an_alias_is_made_moved_and_deleted():
+def an_alias_is_created_moved_and_deleted():
     now = datetime.datetime.now(datetime.UTC)
     one, two, alias = make_key(), make_key(), fresh()
-    answer = NODES[0].create_alias(AliasName=alias, TargetKeyId=one["KeyId"])
-    members("CreateAlias", answer, set())
+    response = NODES[0].create_alias(AliasName=alias, TargetKeyId=one["KeyId"])
+    expect_fields("CreateAlias", response, set())
     entry = aliases_of(one["Arn"])[alias]
     expect(
         "an entry",
@@ -46,7 +46,7 @@ def an_alias_is_made_moved_and_deleted():
     expect("not moved yet", entry["LastUpdatedDate"], entry["CreationDate"])
     blob = NODES[1].encrypt(KeyId=alias, Plaintext=b"x")
     expect("Encrypt by alias", blob["KeyId"], one["Arn"])
-    members("UpdateAlias", NODES[1].update_alias(AliasName=alias, TargetKeyId=two["Arn"]), set())
+    expect_fields("UpdateAlias", NODES[1].update_alias(AliasName=alias, TargetKeyId=two["Arn"]), set())
     expect("Encrypt by moved alias", NODES[2].encrypt(KeyId=alias, Plaintext=b"x")["KeyId"], two["Arn"])
     arguments = {"KeyId": alias, "CiphertextBlob": blob["CiphertextBlob"]}
     message = "The key ID in the request does not identify a CMK that can perform this operation."
@@ -55,7 +55,7 @@ def an_alias_is_made_moved_and_deleted():
     expect("made when it was", moved["CreationDate"], entry["CreationDate"])
     expect_that("moved", moved["LastUpdatedDate"] > moved["CreationDate"], moved)
     expect("none is left", aliases_of(one["KeyId"]), {})
-    members("DeleteAlias", NODES[2].delete_alias(AliasName=alias), set())
+    expect_fields("DeleteAlias", NODES[2].delete_alias(AliasName=alias), set())
     message = f"Alias {arn_of(alias)} is not found."
     refused("after that", NODES[0].describe_key, NOT_FOUND, message, KeyId=alias)
     expect("its key is there", NODES[1].describe_key(KeyId=two["Arn"])["KeyMetadata"]["Enabled"], True)
@@ -79,7 +79,7 @@ def pages_of_aliases_hold_each_once():
 
 
 def invalid_aliases():
-    symmetric, hmac_key = make_key()["Arn"], made["HMAC_256", "GENERATE_VERIFY_MAC"]
+    symmetric, hmac_key = make_key()["Arn"], created["HMAC_256", "GENERATE_VERIFY_MAC"]
     taken, none, unknown = fresh("taken"), fresh("none"), str(uuid.uuid4())
     node().create_alias(AliasName=taken, TargetKeyId=symmetric)
     create, update, delete = node().create_alias, node().update_alias, node().delete_alias
@@ -101,19 +101,19 @@ def invalid_aliases():
     refused("no prefix", create, INVALID, message, AliasName="a", TargetKeyId=symmetric)
     for name in ("alias/aws/a", "alias/a:b", "alias/"):
         code = "InvalidAliasNameException"
-        refused(name, create, code, lambda told: told, AliasName=name, TargetKeyId=symmetric)
+        refused(name, create, code, lambda actual: actual, AliasName=name, TargetKeyId=symmetric)
 
-    def told_why(told):
-        return told.startswith(f"Alias {arn_of(taken)} cannot be associated with key {hmac_key}")
+    def gives_reason(actual):
+        return actual.startswith(f"Alias {arn_of(taken)} cannot be associated with key {hmac_key}")
 
-    refused("another kind", update, INVALID, told_why, AliasName=taken, TargetKeyId=hmac_key)
+    refused("another kind", update, INVALID, gives_reason, AliasName=taken, TargetKeyId=hmac_key)
     gone = make_key()["Arn"]
     node().create_alias(AliasName=none, TargetKeyId=gone)
     node().schedule_key_deletion(KeyId=gone)
     message = f"{gone} is pending deletion."
     refused("to a key that goes", create, STATE, message, AliasName=fresh(), TargetKeyId=gone)
     refused("to a key that goes", update, STATE, message, AliasName=taken, TargetKeyId=gone)
-    members("from a key that goes", update(AliasName=none, TargetKeyId=symmetric), set())
+    expect_fields("from a key that goes", update(AliasName=none, TargetKeyId=symmetric), set())
     message = "Invalid marker: pass the NextMarker of the previous page, or list from the start"
     refused("marker", node().list_aliases, "InvalidMarkerException", message, Marker="x")
     listed = node().list_aliases
@@ -131,15 +131,15 @@ def tags_of(key, size=50):
 
 def tags_come_and_go():
     key = make_key(Tags=[tag("made", "with it")])["Arn"]
-    answer = node().list_resource_tags(KeyId=key)
-    members("ListResourceTags", answer, {"Tags", "Truncated"})
-    expect("ListResourceTags", (answer["Tags"], answer["Truncated"]), ([tag("made", "with it")], False))
-    answer = NODES[0].tag_resource(KeyId=key, Tags=[tag("a", ""), tag("é ü", "2"), tag("made", "3")])
-    members("TagResource", answer, set())
+    response = node().list_resource_tags(KeyId=key)
+    expect_fields("ListResourceTags", response, {"Tags", "Truncated"})
+    expect("ListResourceTags", (response["Tags"], response["Truncated"]), ([tag("made", "with it")], False))
+    response = NODES[0].tag_resource(KeyId=key, Tags=[tag("a", ""), tag("é ü", "2"), tag("made", "3")])
+    expect_fields("TagResource", response, set())
     wanted = [("a", ""), ("made", "3"), ("é ü", "2")]
     for size in (1, 2, 50):
         expect(f"in pages of {size}", tags_of(key, size), wanted)
-    members("UntagResource", NODES[1].untag_resource(KeyId=key, TagKeys=["a", "é ü", "none"]), set())
+    expect_fields("UntagResource", NODES[1].untag_resource(KeyId=key, TagKeys=["a", "é ü", "none"]), set())
     expect("one is left", tags_of(key), [("made", "3")])
     node().tag_resource(KeyId=key, Tags=[tag(f"k{number:02}") for number in range(49)])
     refused("too many", node().tag_resource, "TagException", "Too many tags", KeyId=key, Tags=[tag("z")])
@@ -158,10 +158,10 @@ def tags_come_and_go():
 def a_key_is_described_anew():
     key = make_key(Description="before")["KeyId"]
     for description in ("after, with é", ""):
-        answer = node().update_key_description(KeyId=key, Description=description)
-        members("UpdateKeyDescription", answer, set())
-        told = node().describe_key(KeyId=key)["KeyMetadata"]["Description"]
-        expect("its description", told, description)
+        response = node().update_key_description(KeyId=key, Description=description)
+        expect_fields("UpdateKeyDescription", response, set())
+        actual = node().describe_key(KeyId=key)["KeyMetadata"]["Description"]
+        expect("its description", actual, description)
 
 
 def a_key_that_goes_keeps_its_labels():
@@ -186,14 +186,14 @@ def there_is_one_region():
         refused(what, call, NOT_FOUND, message, KeyId=unknown, **arguments)
         message = f"{single} is not a multi-region primary key."
         refused(what, call, UNSUPPORTED, message, KeyId=single, **arguments)
-        refused(what, call, UNSUPPORTED, lambda told: "not supported" in told, KeyId=multi, **arguments)
+        refused(what, call, UNSUPPORTED, lambda actual: "not supported" in actual, KeyId=multi, **arguments)
 
 
 def there_are_no_custom_key_stores():
     create = node().create_custom_key_store
-    refused("Create", create, UNSUPPORTED, lambda told: "not supported" in told, CustomKeyStoreName="a")
-    answer = members("Describe", node().describe_custom_key_stores(), {"CustomKeyStores", "Truncated"})
-    expect("Describe", (answer["CustomKeyStores"], answer["Truncated"]), ([], False))
+    refused("Create", create, UNSUPPORTED, lambda actual: "not supported" in actual, CustomKeyStoreName="a")
+    response = expect_fields("Describe", node().describe_custom_key_stores(), {"CustomKeyStores", "Truncated"})
+    expect("Describe", (response["CustomKeyStores"], response["Truncated"]), ([], False))
     message = "Custom key store 'cks-1' does not exist: custom key stores are not supported"
     describe = node().describe_custom_key_stores
     for name in ("CustomKeyStoreId", "CustomKeyStoreName"):
@@ -204,7 +204,7 @@ def there_are_no_custom_key_stores():
 
 
 SECTIONS = [
-    an_alias_is_made_moved_and_deleted,
+    an_alias_is_created_moved_and_deleted,
     pages_of_aliases_hold_each_once,
     invalid_aliases,
     tags_come_and_go,

@@ -3,7 +3,7 @@
 import json
 
 from errors import arn_of
-from harness import ACCOUNT, expect, expect_that, make_key, members, node, refused
+from harness import ACCOUNT, expect, expect_fields, expect_that, make_key, node, refused
 
 ROOT = f"arn:aws:iam::{ACCOUNT}:root"
 MALFORMED = "MalformedPolicyDocumentException"
@@ -19,10 +19,10 @@ def policy(**changed):
 def the_default_policy():
     key = make_key()
     for name in ({}, {"PolicyName": "default"}):
-        answer = node().get_key_policy(KeyId=key["Arn"], **name)
-        members("GetKeyPolicy", answer, ["Policy", "PolicyName"])
-        expect("PolicyName", answer["PolicyName"], "default")
-        expect("Policy", json.loads(answer["Policy"]), {
+        response = node().get_key_policy(KeyId=key["Arn"], **name)
+        expect_fields("GetKeyPolicy", response, ["Policy", "PolicyName"])
+        expect("PolicyName", response["PolicyName"], "default")
+        expect("Policy", json.loads(response["Policy"]), {
             "Version": "2012-10-17",
             "Id": "key-default-1",
             "Statement": [{
@@ -33,9 +33,9 @@ def the_default_policy():
                 "Resource": "*",
             }],
         })  # fmt: skip
-    answer = node().list_key_policies(KeyId=key["KeyId"])
-    members("ListKeyPolicies", answer, ["PolicyNames", "Truncated"])
-    expect("ListKeyPolicies", (answer["PolicyNames"], answer["Truncated"]), (["default"], False))
+    response = node().list_key_policies(KeyId=key["KeyId"])
+    expect_fields("ListKeyPolicies", response, ["PolicyNames", "Truncated"])
+    expect("ListKeyPolicies", (response["PolicyNames"], response["Truncated"]), (["default"], False))
 
 
 def another_policy():
@@ -44,10 +44,10 @@ def another_policy():
     both = json.loads(given)
     both["Statement"] += json.loads(policy())["Statement"]
     for given in (policy(), json.dumps(both, indent=1)):
-        members("PutKeyPolicy", node().put_key_policy(KeyId=key, Policy=given), [])
+        expect_fields("PutKeyPolicy", node().put_key_policy(KeyId=key, Policy=given), [])
         expect("as it was put", node().get_key_policy(KeyId=key)["Policy"], given)
-    made = make_key(Policy=policy(), Description="with a policy")["KeyId"]
-    expect("CreateKey", node().get_key_policy(KeyId=made)["Policy"], policy())
+    created = make_key(Policy=policy(), Description="with a policy")["KeyId"]
+    expect("CreateKey", node().get_key_policy(KeyId=created)["Policy"], policy())
     # Policies are stored but not enforced, so a denied action succeeds.
     closed = policy(Effect="Deny")
     node().put_key_policy(KeyId=key, Policy=closed, BypassPolicyLockoutSafetyCheck=True)
@@ -70,18 +70,18 @@ def malformed_policies():
         policy(Effect="Deny"): LOCKOUT,
         policy(Action="kms:Encrypt"): LOCKOUT,
     }.items():
-        def told_so(told, begins=begins):
-            return told.startswith(begins)
+        def has_prefix(actual, begins=begins):
+            return actual.startswith(begins)
 
-        refused(f"{given:.80}", put, MALFORMED, told_so, KeyId=key, Policy=given)
-        refused(f"CreateKey {given:.80}", node().create_key, MALFORMED, told_so, Policy=given)
+        refused(f"{given:.80}", put, MALFORMED, has_prefix, KeyId=key, Policy=given)
+        refused(f"CreateKey {given:.80}", node().create_key, MALFORMED, has_prefix, Policy=given)
     long = policy() + " " * (32 << 10)
     code = "LimitExceededException"
-    refused("long", put, code, lambda told: "at most 32768" in told, KeyId=key, Policy=long)
+    refused("long", put, code, lambda actual: "at most 32768" in actual, KeyId=key, Policy=long)
     code = "NotFoundException"
     for call, more in ((put, {"Policy": policy()}), (node().get_key_policy, {})):
         named = {"KeyId": key, "PolicyName": "other", **more}
-        refused("name", call, code, lambda told: told.startswith("No such policy exists"), **named)
+        refused("name", call, code, lambda actual: actual.startswith("No such policy exists"), **named)
         named = {"KeyId": "alias/aws-clients", **more}
         refused("alias", call, code, "Invalid keyId 'alias/aws-clients'", **named)
     node().schedule_key_deletion(KeyId=key, PendingWindowInDays=7)

@@ -26,7 +26,7 @@ def keys_there_are():
     return sum(len(page["Keys"]) for page in pages)
 
 
-def a_second_attempt_is_given_the_first_ones_answer():
+def a_retry_gets_the_first_response():
     before, call = keys_there_are(), new_id()
     body = json.dumps({"Description": "made once"})
     first = post(body, CREATE, 0, attempt(call, 1))
@@ -36,8 +36,8 @@ def a_second_attempt_is_given_the_first_ones_answer():
         expect(f"attempt {number}", (again.status, again.json()), (200, first.json()))
     expect("one key", keys_there_are(), before + 1)
     other = post(json.dumps({"Description": "other"}), CREATE, 1, attempt(call, 2))
-    told = (other.status, other.json()["__type"])
-    expect("the same id for another request", told, (400, "ValidationException"))
+    actual = (other.status, other.json()["__type"])
+    expect("the same id for another request", actual, (400, "ValidationException"))
     fresh = post(body, CREATE, 1, attempt(new_id(), 2))
     expect_that("a first attempt that never came", fresh.json() != first.json())
     expect("two keys", keys_there_are(), before + 2)
@@ -69,13 +69,13 @@ class Lossy(http.server.BaseHTTPRequestHandler):
         is_first = call not in [earlier for earlier, _ in self.calls]
         self.calls.append((call, sent))
         # Send every attempt to a different node.
-        answer = forward(ENDPOINTS[len(self.calls) % len(ENDPOINTS)], body, self.headers)
+        response = forward(ENDPOINTS[len(self.calls) % len(ENDPOINTS)], body, self.headers)
         if is_first:
             self.close_connection = True
             return
-        self.send_response(answer.status)
-        self.send_header("Content-Type", answer.getheader("Content-Type"))
-        data = answer.read()
+        self.send_response(response.status)
+        self.send_header("Content-Type", response.getheader("Content-Type"))
+        data = response.read()
         self.send_header("Content-Length", str(len(data)))
         self.end_headers()
         self.wfile.write(data)
@@ -91,14 +91,14 @@ def forward(endpoint, body, headers):
     return connection.getresponse()
 
 
-def certificate(folder):
+def certificate(directory):
     """A self-signed certificate for a server on loopback."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, "lossy")])
     now = datetime.datetime.now(datetime.UTC)
     day = datetime.timedelta(days=1)
     alternative = x509.SubjectAlternativeName([x509.IPAddress(ipaddress.ip_address("127.0.0.1"))])
-    made = (
+    created = (
         x509.CertificateBuilder()
         .subject_name(name)
         .issuer_name(name)
@@ -110,16 +110,16 @@ def certificate(folder):
         .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
         .sign(key, hashes.SHA256())
     )
-    path = f"{folder}/lossy.pem"
+    path = f"{directory}/lossy.pem"
     with open(path, "wb") as file:
         file.write(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
-        file.write(made.public_bytes(Encoding.PEM))
+        file.write(created.public_bytes(Encoding.PEM))
     return path
 
 
 def boto3_tries_again_by_itself():
-    with tempfile.TemporaryDirectory() as folder:
-        pem = certificate(folder)
+    with tempfile.TemporaryDirectory() as directory:
+        pem = certificate(directory)
         server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Lossy)
         tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         tls.load_cert_chain(pem)
@@ -132,8 +132,8 @@ def boto3_tries_again_by_itself():
             server.server_close()
 
 
-def through_it(endpoint, authority):
-    ca, harness.CA = harness.CA, authority
+def through_it(endpoint, ca_file):
+    ca, harness.CA = harness.CA, ca_file
     try:
         lossy = harness.client(endpoint, retries={"mode": "standard", "total_max_attempts": 3})
     finally:
@@ -144,19 +144,19 @@ def through_it(endpoint, authority):
     expect("CreateKey was tried twice", len(Lossy.calls), 2)
     (first, number), (second, next_number) = Lossy.calls
     expect("as one call", first, second)
-    told = (number.split(";")[0], next_number.split(";")[0])
-    expect("and counted", told, ("attempt=1", "attempt=2"))
+    actual = (number.split(";")[0], next_number.split(";")[0])
+    expect("and counted", actual, ("attempt=1", "attempt=2"))
     material = NODES[0].describe_key(KeyId=key)["KeyMetadata"]["CurrentKeyMaterialId"]
     lossy.rotate_key_on_demand(KeyId=key)
     lossy.rotate_key_on_demand(KeyId=key)
-    told = NODES[1].describe_key(KeyId=key)["KeyMetadata"]["CurrentKeyMaterialId"]
-    expect_that("rotated", told != material)
+    actual = NODES[1].describe_key(KeyId=key)["KeyMetadata"]["CurrentKeyMaterialId"]
+    expect_that("rotated", actual != material)
     blob = lossy.encrypt(KeyId=key, Plaintext=b"x")["CiphertextBlob"]
     expect("Decrypt", lossy.decrypt(CiphertextBlob=blob)["Plaintext"], b"x")
 
 
 SECTIONS = [
-    a_second_attempt_is_given_the_first_ones_answer,
+    a_retry_gets_the_first_response,
     a_refusal_is_given_again_too,
     boto3_tries_again_by_itself,
 ]

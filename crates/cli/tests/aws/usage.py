@@ -16,8 +16,8 @@ from cryptography.hazmat.primitives.serialization import (
     load_der_public_key,
 )
 
-from harness import NODES, expect, expect_that, members, node, verifies
-from keys import KINDS, RSA, has_old_name, made
+from harness import NODES, expect, expect_that, expect_fields, node, verifies
+from keys import KINDS, RSA, has_old_name, created
 
 CONTEXT = {"purpose": "test", "naïve": "ключ"}
 HASHES = {"256": hashes.SHA256(), "384": hashes.SHA384(), "512": hashes.SHA512()}
@@ -40,7 +40,7 @@ public_keys = {}
 
 
 def of_usage(usage):
-    return [(spec, made[spec, usage]) for spec, of in KINDS if of == usage]
+    return [(spec, created[spec, usage]) for spec, of in KINDS if of == usage]
 
 
 def spki(key):
@@ -48,22 +48,22 @@ def spki(key):
 
 
 def public_keys_are_standard():
-    for (spec, usage), arn in made.items():
+    for (spec, usage), arn in created.items():
         if spec.startswith(("SYMMETRIC", "HMAC")):
             continue
         what = f"GetPublicKey {spec} {usage}"
         listed, algorithms = KINDS[spec, usage]
-        answer = node().get_public_key(KeyId=arn)
+        response = node().get_public_key(KeyId=arn)
         wanted = {"KeyId", "PublicKey", "KeySpec", "KeyUsage", listed}
         if has_old_name(spec):
             wanted.add("CustomerMasterKeySpec")
-        members(what, answer, wanted)
-        told = (answer["KeyId"], answer["KeySpec"], answer["KeyUsage"], sorted(answer[listed]))
-        expect(what, told, (arn, spec, usage, algorithms))
+        expect_fields(what, response, wanted)
+        actual = (response["KeyId"], response["KeySpec"], response["KeyUsage"], sorted(response[listed]))
+        expect(what, actual, (arn, spec, usage, algorithms))
         if spec == "ML_KEM_512":
-            expect("its length", len(answer["PublicKey"]), 800 + 22)
+            expect("its length", len(response["PublicKey"]), 800 + 22)
             continue
-        key = load_der_public_key(answer["PublicKey"])
+        key = load_der_public_key(response["PublicKey"])
         public_keys[arn] = key
         kind = {"RSA": rsa.RSAPublicKey, "ECC": ec.EllipticCurvePublicKey}.get(spec[:3])
         if spec == "ECC_NIST_EDWARDS25519":
@@ -75,31 +75,31 @@ def public_keys_are_standard():
             expect(f"{what}: size", size, (int(spec[4:]), 65537))
         if spec in CURVES:
             expect(f"{what}: curve", key.curve.name, CURVES[spec].name)
-        expect(f"{what}: encoding", spki(key), answer["PublicKey"])
+        expect(f"{what}: encoding", spki(key), response["PublicKey"])
 
 
 def symmetric_encryption():
-    arn = made[SYMMETRIC]
+    arn = created[SYMMETRIC]
     material = node().describe_key(KeyId=arn)["KeyMetadata"]["CurrentKeyMaterialId"]
     for plaintext in (b"\0", b"a few bytes", os.urandom(4096)):
         what = f"Encrypt {len(plaintext)} bytes"
-        answer = NODES[0].encrypt(KeyId=arn, Plaintext=plaintext, EncryptionContext=CONTEXT)
-        members(what, answer, {"CiphertextBlob", "KeyId", "EncryptionAlgorithm"})
-        expect(what, (answer["KeyId"], answer["EncryptionAlgorithm"]), (arn, "SYMMETRIC_DEFAULT"))
-        blob = answer["CiphertextBlob"]
+        response = NODES[0].encrypt(KeyId=arn, Plaintext=plaintext, EncryptionContext=CONTEXT)
+        expect_fields(what, response, {"CiphertextBlob", "KeyId", "EncryptionAlgorithm"})
+        expect(what, (response["KeyId"], response["EncryptionAlgorithm"]), (arn, "SYMMETRIC_DEFAULT"))
+        blob = response["CiphertextBlob"]
         expect_that(f"{what}: nothing shows", len(plaintext) < 8 or plaintext not in blob)
         for named in ({}, {"KeyId": arn}, {"EncryptionAlgorithm": "SYMMETRIC_DEFAULT"}):
             opened = NODES[1].decrypt(CiphertextBlob=blob, EncryptionContext=CONTEXT, **named)
             wanted = {"KeyId", "Plaintext", "EncryptionAlgorithm", "KeyMaterialId"}
-            members("Decrypt", opened, wanted)
-            told = (opened["Plaintext"], opened["KeyId"], opened["KeyMaterialId"])
-            expect("Decrypt", told, (plaintext, arn, material))
+            expect_fields("Decrypt", opened, wanted)
+            actual = (opened["Plaintext"], opened["KeyId"], opened["KeyMaterialId"])
+            expect("Decrypt", actual, (plaintext, arn, material))
 
 
 def re_encryption_changes_key_and_context():
-    source, destination = made[SYMMETRIC], node().create_key()["KeyMetadata"]["Arn"]
+    source, destination = created[SYMMETRIC], node().create_key()["KeyMetadata"]["Arn"]
     blob = NODES[0].encrypt(KeyId=source, Plaintext=b"moved", EncryptionContext=CONTEXT)
-    answer = NODES[1].re_encrypt(
+    response = NODES[1].re_encrypt(
         CiphertextBlob=blob["CiphertextBlob"],
         SourceEncryptionContext=CONTEXT,
         DestinationKeyId=destination,
@@ -109,28 +109,28 @@ def re_encryption_changes_key_and_context():
         "CiphertextBlob", "SourceKeyId", "KeyId", "SourceEncryptionAlgorithm",
         "DestinationEncryptionAlgorithm", "SourceKeyMaterialId", "DestinationKeyMaterialId",
     }  # fmt: skip
-    members("ReEncrypt", answer, wanted)
-    expect("ReEncrypt", (answer["SourceKeyId"], answer["KeyId"]), (source, destination))
-    moved = answer["CiphertextBlob"]
+    expect_fields("ReEncrypt", response, wanted)
+    expect("ReEncrypt", (response["SourceKeyId"], response["KeyId"]), (source, destination))
+    moved = response["CiphertextBlob"]
     opened = NODES[2].decrypt(CiphertextBlob=moved, EncryptionContext={"now": "here"})
     expect("Decrypt after it", (opened["Plaintext"], opened["KeyId"]), (b"moved", destination))
     # Re-encrypt to an RSA key, and re-encrypt an external RSA ciphertext to a symmetric key.
-    pair = made["RSA_2048", "ENCRYPT_DECRYPT"]
-    answer = NODES[2].re_encrypt(
+    pair = created["RSA_2048", "ENCRYPT_DECRYPT"]
+    response = NODES[2].re_encrypt(
         CiphertextBlob=moved,
         SourceEncryptionContext={"now": "here"},
         DestinationKeyId=pair,
         DestinationEncryptionAlgorithm="RSAES_OAEP_SHA_256",
     )
     wanted -= {"DestinationKeyMaterialId"}
-    members("ReEncrypt to RSA", answer, wanted)
-    answer = NODES[0].re_encrypt(
+    expect_fields("ReEncrypt to RSA", response, wanted)
+    response = NODES[0].re_encrypt(
         CiphertextBlob=oaep(public_keys[pair], hashes.SHA1(), b"from outside"),
         SourceKeyId=pair,
         SourceEncryptionAlgorithm="RSAES_OAEP_SHA_1",
         DestinationKeyId=source,
     )
-    opened = NODES[1].decrypt(CiphertextBlob=answer["CiphertextBlob"])
+    opened = NODES[1].decrypt(CiphertextBlob=response["CiphertextBlob"])
     expect("Decrypt after ReEncrypt from RSA", opened["Plaintext"], b"from outside")
 
 
@@ -141,7 +141,7 @@ def oaep(key, algorithm, plaintext):
 
 def rsa_encryption_inside_and_outside():
     for spec in RSA:
-        arn = made[spec, "ENCRYPT_DECRYPT"]
+        arn = created[spec, "ENCRYPT_DECRYPT"]
         for name, algorithm in (("1", hashes.SHA1()), ("256", hashes.SHA256())):
             name = f"RSAES_OAEP_SHA_{name}"
             most = int(spec[4:]) // 8 - 2 * algorithm.digest_size - 2
@@ -152,47 +152,47 @@ def rsa_encryption_inside_and_outside():
             for blob in (outside, inside["CiphertextBlob"]):
                 opened = node().decrypt(KeyId=arn, CiphertextBlob=blob, EncryptionAlgorithm=name)
                 wanted = {"KeyId", "Plaintext", "EncryptionAlgorithm"}
-                members(f"Decrypt {spec} {name}", opened, wanted)
+                expect_fields(f"Decrypt {spec} {name}", opened, wanted)
                 expect(f"Decrypt {spec} {name}", opened["Plaintext"], plaintext)
 
 
 def data_keys_are_wrapped():
-    arn = made[SYMMETRIC]
+    arn = created[SYMMETRIC]
     lengths = [({"KeySpec": "AES_256"}, 32), ({"KeySpec": "AES_128"}, 16)]
     lengths += [({"NumberOfBytes": bytes_}, bytes_) for bytes_ in (1, 24, 1024)]
     for given, length in lengths:
         arguments = {"KeyId": arn, "EncryptionContext": CONTEXT, **given}
-        answer = node().generate_data_key(**arguments)
+        response = node().generate_data_key(**arguments)
         wanted = {"CiphertextBlob", "KeyId", "KeyMaterialId"}
-        members(f"GenerateDataKey {given}", answer, wanted | {"Plaintext"})
-        expect(f"GenerateDataKey {given}", len(answer["Plaintext"]), length)
-        opened = node().decrypt(CiphertextBlob=answer["CiphertextBlob"], EncryptionContext=CONTEXT)
-        expect("its Decrypt", opened["Plaintext"], answer["Plaintext"])
-        answer = node().generate_data_key_without_plaintext(**arguments)
-        members(f"GenerateDataKeyWithoutPlaintext {given}", answer, wanted)
-        opened = node().decrypt(CiphertextBlob=answer["CiphertextBlob"], EncryptionContext=CONTEXT)
+        expect_fields(f"GenerateDataKey {given}", response, wanted | {"Plaintext"})
+        expect(f"GenerateDataKey {given}", len(response["Plaintext"]), length)
+        opened = node().decrypt(CiphertextBlob=response["CiphertextBlob"], EncryptionContext=CONTEXT)
+        expect("its Decrypt", opened["Plaintext"], response["Plaintext"])
+        response = node().generate_data_key_without_plaintext(**arguments)
+        expect_fields(f"GenerateDataKeyWithoutPlaintext {given}", response, wanted)
+        opened = node().decrypt(CiphertextBlob=response["CiphertextBlob"], EncryptionContext=CONTEXT)
         expect("its Decrypt", len(opened["Plaintext"]), length)
 
 
 def data_key_pairs_are_wrapped():
-    arn = made[SYMMETRIC]
+    arn = created[SYMMETRIC]
     specs = [*RSA, *CURVES, "ECC_NIST_EDWARDS25519", "ML_KEM_512", *ML_KEM]
     for spec in specs:
         what = f"GenerateDataKeyPair {spec}"
         arguments = {"KeyId": arn, "KeyPairSpec": spec, "EncryptionContext": CONTEXT}
         wanted = {"PrivateKeyCiphertextBlob", "PublicKey", "KeyId", "KeyPairSpec", "KeyMaterialId"}
-        answer = node().generate_data_key_pair(**arguments)
-        members(what, answer, wanted | {"PrivateKeyPlaintext"})
-        expect(what, (answer["KeyId"], answer["KeyPairSpec"]), (arn, spec))
-        private = answer["PrivateKeyPlaintext"]
-        blob = answer["PrivateKeyCiphertextBlob"]
+        response = node().generate_data_key_pair(**arguments)
+        expect_fields(what, response, wanted | {"PrivateKeyPlaintext"})
+        expect(what, (response["KeyId"], response["KeyPairSpec"]), (arn, spec))
+        private = response["PrivateKeyPlaintext"]
+        blob = response["PrivateKeyCiphertextBlob"]
         opened = node().decrypt(CiphertextBlob=blob, EncryptionContext=CONTEXT)
         expect(f"{what}: Decrypt", opened["Plaintext"], private)
-        one_pair(spec, private, answer["PublicKey"])
+        one_pair(spec, private, response["PublicKey"])
         if spec in RSA[1:]:
             continue  # Large primes take seconds to find.
         answer2 = node().generate_data_key_pair_without_plaintext(**arguments)
-        members(f"{what}WithoutPlaintext", answer2, wanted)
+        expect_fields(f"{what}WithoutPlaintext", answer2, wanted)
         blob = answer2["PrivateKeyCiphertextBlob"]
         private2 = node().decrypt(CiphertextBlob=blob, EncryptionContext=CONTEXT)["Plaintext"]
         expect_that(f"{what}: another each time", private2 != private)
@@ -207,9 +207,9 @@ def one_pair(spec, private, public):
 
 def randomness_has_its_length():
     for length in (1, 32, 1024):
-        answer = node().generate_random(NumberOfBytes=length)
-        members("GenerateRandom", answer, {"Plaintext"})
-        expect("GenerateRandom", len(answer["Plaintext"]), length)
+        response = node().generate_random(NumberOfBytes=length)
+        expect_fields("GenerateRandom", response, {"Plaintext"})
+        expect("GenerateRandom", len(response["Plaintext"]), length)
 
 
 def verifier(spec, arn, algorithm):
@@ -238,13 +238,13 @@ def signed(arn, algorithm, message, message_type):
     if message_type != "RAW":
         arguments["MessageType"] = message_type
     what = f"Sign {algorithm} {message_type}"
-    answer = members(what, node().sign(**arguments), {"KeyId", "Signature", "SigningAlgorithm"})
-    expect(what, (answer["KeyId"], answer["SigningAlgorithm"]), (arn, algorithm))
-    told = node().verify(**arguments, Signature=answer["Signature"])
-    members(f"Verify {algorithm}", told, {"KeyId", "SignatureValid", "SigningAlgorithm"})
+    response = expect_fields(what, node().sign(**arguments), {"KeyId", "Signature", "SigningAlgorithm"})
+    expect(what, (response["KeyId"], response["SigningAlgorithm"]), (arn, algorithm))
+    actual = node().verify(**arguments, Signature=response["Signature"])
+    expect_fields(f"Verify {algorithm}", actual, {"KeyId", "SignatureValid", "SigningAlgorithm"})
     wanted = (arn, True, algorithm)
-    expect("Verify", (told["KeyId"], told["SignatureValid"], told["SigningAlgorithm"]), wanted)
-    return answer["Signature"]
+    expect("Verify", (actual["KeyId"], actual["SignatureValid"], actual["SigningAlgorithm"]), wanted)
+    return response["Signature"]
 
 
 def signatures_hold_outside():
@@ -286,27 +286,27 @@ def macs_hold_on_other_nodes():
     for spec, arn in of_usage("GENERATE_VERIFY_MAC"):
         bits = spec[5:]
         arguments = {"KeyId": arn, "MacAlgorithm": f"HMAC_SHA_{bits}", "Message": os.urandom(99)}
-        answer = NODES[0].generate_mac(**arguments)
-        members(f"GenerateMac {spec}", answer, {"Mac", "MacAlgorithm", "KeyId"})
-        told = (len(answer["Mac"]) * 8, answer["MacAlgorithm"], answer["KeyId"])
-        expect(f"GenerateMac {spec}", told, (int(bits), f"HMAC_SHA_{bits}", arn))
-        told = NODES[1].verify_mac(**arguments, Mac=answer["Mac"])
-        members(f"VerifyMac {spec}", told, {"KeyId", "MacValid", "MacAlgorithm"})
-        expect(f"VerifyMac {spec}", (told["KeyId"], told["MacValid"]), (arn, True))
+        response = NODES[0].generate_mac(**arguments)
+        expect_fields(f"GenerateMac {spec}", response, {"Mac", "MacAlgorithm", "KeyId"})
+        actual = (len(response["Mac"]) * 8, response["MacAlgorithm"], response["KeyId"])
+        expect(f"GenerateMac {spec}", actual, (int(bits), f"HMAC_SHA_{bits}", arn))
+        actual = NODES[1].verify_mac(**arguments, Mac=response["Mac"])
+        expect_fields(f"VerifyMac {spec}", actual, {"KeyId", "MacValid", "MacAlgorithm"})
+        expect(f"VerifyMac {spec}", (actual["KeyId"], actual["MacValid"]), (arn, True))
 
 
 def secrets_are_agreed_on_with_the_outside():
     for spec, arn in of_usage("KEY_AGREEMENT"):
         private = ec.generate_private_key(CURVES[spec])
-        answer = node().derive_shared_secret(
+        response = node().derive_shared_secret(
             KeyId=arn, KeyAgreementAlgorithm="ECDH", PublicKey=spki(private.public_key())
         )
         wanted = {"KeyId", "SharedSecret", "KeyAgreementAlgorithm", "KeyOrigin"}
-        members(f"DeriveSharedSecret {spec}", answer, wanted)
-        told = (answer["KeyId"], answer["KeyAgreementAlgorithm"], answer["KeyOrigin"])
-        expect(f"DeriveSharedSecret {spec}", told, (arn, "ECDH", "AWS_KMS"))
+        expect_fields(f"DeriveSharedSecret {spec}", response, wanted)
+        actual = (response["KeyId"], response["KeyAgreementAlgorithm"], response["KeyOrigin"])
+        expect(f"DeriveSharedSecret {spec}", actual, (arn, "ECDH", "AWS_KMS"))
         outside = private.exchange(ec.ECDH(), public_keys[arn])
-        expect(f"{spec}: both ends", answer["SharedSecret"], outside)
+        expect(f"{spec}: both ends", response["SharedSecret"], outside)
         # And with another key of the service.
         other = node().create_key(KeySpec=spec, KeyUsage="KEY_AGREEMENT")["KeyMetadata"]["Arn"]
         ends = [
@@ -323,17 +323,17 @@ def secrets_are_agreed_on_with_the_outside():
 def secrets_are_encapsulated():
     for spec, arn in of_usage("ENCAPSULATE_DECAPSULATE"):
         arguments = {"KeyId": arn, "EncapsulationAlgorithm": "ML_KEM"}
-        answer = NODES[0].encapsulate(**arguments)
+        response = NODES[0].encapsulate(**arguments)
         wanted = {"KeyId", "SharedSecret", "EncapsulationAlgorithm"}
-        members(f"Encapsulate {spec}", answer, wanted | {"SharedSecretCiphertextBlob"})
-        ends = [(answer["SharedSecret"], answer["SharedSecretCiphertextBlob"])]
+        expect_fields(f"Encapsulate {spec}", response, wanted | {"SharedSecretCiphertextBlob"})
+        ends = [(response["SharedSecret"], response["SharedSecretCiphertextBlob"])]
         if spec in ML_KEM:
             ends.append(public_keys[arn].encapsulate())
         for shared, blob in ends:
-            answer = NODES[1].decapsulate(SharedSecretCiphertextBlob=blob, **arguments)
-            members(f"Decapsulate {spec}", answer, wanted)
-            told = (answer["KeyId"], answer["EncapsulationAlgorithm"], answer["SharedSecret"])
-            expect(f"Decapsulate {spec}", told, (arn, "ML_KEM", shared))
+            response = NODES[1].decapsulate(SharedSecretCiphertextBlob=blob, **arguments)
+            expect_fields(f"Decapsulate {spec}", response, wanted)
+            actual = (response["KeyId"], response["EncapsulationAlgorithm"], response["SharedSecret"])
+            expect(f"Decapsulate {spec}", actual, (arn, "ML_KEM", shared))
             expect("its length", len(shared), 32)
 
 

@@ -23,7 +23,7 @@ fn sealed() -> ScriptedResponse {
 }
 
 #[tokio::test]
-async fn an_answer_comes_with_its_revision_and_request_id() {
+async fn a_response_comes_with_its_revision_and_request_id() {
     let cluster = Cluster::new("c1");
     let (endpoint, received) = cluster.node(|_| enabled()).await;
     let client = cluster.client(&[&endpoint], 5_000);
@@ -115,7 +115,7 @@ fn frozen_node() -> (TcpListener, Endpoint) {
 }
 
 #[tokio::test]
-async fn a_request_that_never_left_is_not_in_doubt() {
+async fn a_request_that_was_never_sent_has_a_known_outcome() {
     let (_listener, frozen) = frozen_node();
     let error = Cluster::new("c1").client(&[&frozen], 300).enable_key(enable()).await.unwrap_err();
     assert!(matches!(error, ClientError::Unreachable { .. }), "{error}");
@@ -134,12 +134,12 @@ async fn the_next_node_is_asked_while_unresponsive_nodes_are_still_awaited() {
 #[tokio::test]
 async fn a_throttled_retry_does_not_hide_an_unknown_outcome() {
     let cluster = Cluster::new("c1");
-    let answer = |number| match number {
+    let response = |number| match number {
         0 => ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
         1 => ScriptedResponse::Error(Code::ResourceExhausted, "ThrottlingException", ""),
         _ => enabled(),
     };
-    let (endpoint, _) = cluster.node(answer).await;
+    let (endpoint, _) = cluster.node(response).await;
     cluster.client(&[&endpoint], 5_000).enable_key(enable()).await.unwrap();
 }
 

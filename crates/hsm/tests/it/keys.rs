@@ -242,7 +242,7 @@ fn a_key_that_somebody_else_made_is_not_used() {
         let session = sandbox.connector("n1").connect().unwrap();
         for name in ["readable", "extractable", "short", "wraps", "id", "known"] {
             let error = session.wrap(&label(name), b"", SHARE).unwrap_err();
-            assert!(matches!(error, HsmError::KeyUnfit { .. }), "{name}: {error}");
+            assert!(matches!(error, HsmError::KeyUnsuitable { .. }), "{name}: {error}");
             assert_eq!(error.remedy(), Remedy::NeedsOperator);
         }
         let error = session.wrap(&label("twice"), b"", SHARE).unwrap_err();

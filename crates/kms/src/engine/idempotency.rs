@@ -181,7 +181,7 @@ mod tests {
 
     /// Other nodes and later releases must be able to read these bytes.
     #[test]
-    fn golden_answers() {
+    fn golden_responses() {
         let outcome = changed(1000, 2);
         let stored = IdempotencyRecord::new([0x33; 16], 5, Ok(&outcome));
         assert_eq!(

@@ -101,8 +101,8 @@ fn role_by_action() {
     let requests = every_request(&key, &key, &ciphertext);
     let names: BTreeSet<_> = requests.iter().map(|request| request.action().name()).collect();
     // Actions without roles are tested in `scheduled.rs`.
-    let asked_for = Action::ALL.iter().filter(|action| !action.roles().is_empty());
-    assert_eq!(names, asked_for.map(|action| action.name()).collect());
+    let requested = Action::ALL.iter().filter(|action| !action.roles().is_empty());
+    assert_eq!(names, requested.map(|action| action.name()).collect());
     for request in &requests {
         let action = request.action().name();
         let (_, letters) = TABLE.iter().find(|(name, _)| *name == action).unwrap();
@@ -147,14 +147,14 @@ impl View for Spy<'_> {
     fn list(&self, kind: Kind, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
         self.store.list(kind, after, limit)
     }
-    fn children(&self, family: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.store.children(family, after, limit)
+    fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.store.children(set, after, limit)
     }
-    fn count(&self, family: &ChildSet) -> u32 {
-        self.store.count(family)
+    fn count(&self, set: &ChildSet) -> u32 {
+        self.store.count(set)
     }
-    fn set_digest(&self, family: &ChildSet) -> Option<GuardDigest> {
-        self.store.set_digest(family)
+    fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest> {
+        self.store.set_digest(set)
     }
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {
         self.store.last_use(id)

@@ -272,7 +272,7 @@ fn a_data_key_is_what_its_ciphertext_holds() {
 }
 
 #[test]
-fn keys_are_listed_page_by_page_and_guarded_only_by_who_asks() {
+fn keys_are_listed_page_by_page_and_guarded_only_by_the_caller() {
     let mut service = Service::new();
     let mut output: Vec<_> = (0..5).map(|_| service.key("")).collect();
     output.sort();

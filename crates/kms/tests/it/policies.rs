@@ -159,7 +159,7 @@ fn the_state_of_the_key_does_not_matter() {
 }
 
 #[test]
-fn a_key_can_be_made_with_its_policy() {
+fn a_key_can_be_created_with_its_policy() {
     let mut service = Service::new();
     let create = |policy: &str| v1::CreateKeyRequest {
         policy: policy.to_owned(),

@@ -7,7 +7,7 @@ use conclave_proto::v1;
 use conclave_seal::keyring::IdempotencyRecordError;
 use conclave_seal::keyring::reencryption::RecordScan;
 use conclave_seal::keyring::rotation::RETIRE_AFTER_MS;
-use conclave_store::{FailedGuard, Kind, Outcome as Committed, RecordId, View};
+use conclave_store::{FailedGuard, Kind, Outcome as StoreOutcome, RecordId, View};
 
 fn keys(service: &Service) -> usize {
     service.store.list(Kind::Key, None, 100).len()
@@ -239,7 +239,7 @@ fn a_mutation_does_not_outlive_a_rotation() {
         rotate(&mut service, id);
         let outcome = service.store.commit(plan.body, service.now_ms);
         let keys = Some(FailedGuard::Record(RecordId::singleton(Kind::DomainKeys)));
-        assert!(matches!(outcome, Committed::Conflict { on, .. } if on == keys));
+        assert!(matches!(outcome, StoreOutcome::Conflict { on, .. } if on == keys));
     }
     assert!(service.call_as(&ada(), &create("alias/b", "")).reply.is_ok());
 }
@@ -276,13 +276,13 @@ fn an_idempotency_record_lasts_until_its_domain_key_is_retired() {
     refresh(&mut service);
 
     let plan = service.decide(&ada(), &request);
-    let Committed::AlreadyApplied { response: answer, .. } =
+    let StoreOutcome::AlreadyApplied { response, .. } =
         service.store.commit(plan.body, service.now_ms)
     else {
         panic!("the idempotency key has expired")
     };
     let store = service.store.clone();
-    let result = replay(&service.ctx(&store, &ada()), &request, &answer);
+    let result = replay(&service.ctx(&store, &ada()), &request, &response);
     let unknown = DecideError::IdempotencyRecord(IdempotencyRecordError::UnknownEpoch { epoch: 1 });
     assert_eq!(result.unwrap_err().to_string(), unknown.to_string());
 }

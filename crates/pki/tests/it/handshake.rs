@@ -129,13 +129,13 @@ fn nobody_with_tls_1_2() {
 
 /// Includes a foreign CA with our CA's name, whose certificates differ only in the signature.
 #[test]
-fn nobody_of_another_authority() {
+fn peers_of_another_ca_are_refused() {
     let ours = ca("c");
     let n1 = ours.node("n1");
     let api_server = api_server_config(&n1, &cluster("c")).unwrap();
     let peer_server = peer_server_config(&n1, &cluster("c")).unwrap();
-    let (namesake, stranger) = (AlertDescription::DecryptError, AlertDescription::UnknownCA);
-    for (theirs, alert) in [(ca("c"), namesake), (ca("d"), stranger)] {
+    let (same_name, unknown_ca) = (AlertDescription::DecryptError, AlertDescription::UnknownCA);
+    for (theirs, alert) in [(ca("c"), same_name), (ca("d"), unknown_ca)] {
         for (server, uri) in [
             (&api_server, "spiffe://c/client/alice"),
             (&api_server, "spiffe://c/node/n2"),
@@ -173,7 +173,7 @@ fn a_client_never_acts_as_a_peer() {
 
 /// Clusters stay isolated even with a shared CA.
 #[test]
-fn clusters_of_one_authority_stay_apart() {
+fn clusters_of_one_ca_stay_apart() {
     let ca = ca("c");
     let (n1, n2) = (ca.node("n1"), ca.node("n2"));
     let foreign = ca.forged_material("spiffe://d/node/n2");

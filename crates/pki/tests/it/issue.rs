@@ -98,7 +98,7 @@ fn what_cannot_be_issued_says_what_to_do() {
 }
 
 #[test]
-fn an_authority_is_loaded_whole_or_not_at_all() {
+fn a_ca_is_loaded_completely_or_not_at_all() {
     let (ca, other) = (old_ca(), old_ca());
     let client = ca.authority.issue_client(&"a".parse().unwrap(), 1, now()).unwrap();
     let (certificate, key) = (&ca.issued.certificate_pem, ca.issued.key_pem.expose());
@@ -116,9 +116,9 @@ fn an_authority_is_loaded_whole_or_not_at_all() {
 #[test]
 fn material_from_files() {
     let ca = ca("prod");
-    let (now, folder) = (SystemTime::now(), tempfile::tempdir().unwrap());
+    let (now, dir) = (SystemTime::now(), tempfile::tempdir().unwrap());
     let issued = ca.authority.issue_client(&"alice".parse().unwrap(), 1, now).unwrap();
-    let path = |name: &str| folder.path().join(name);
+    let path = |name: &str| dir.path().join(name);
     let files = TlsFiles { ca: path("ca.pem"), cert: path("a.pem"), key: path("a.key") };
     write_public(&files.ca, ca.issued.certificate_pem.as_bytes()).unwrap();
     write_public(&files.cert, issued.certificate_pem.as_bytes()).unwrap();

@@ -31,9 +31,9 @@ fn operations(service: &str) -> BTreeMap<&'static str, &'static str> {
 fn every_operation_says_what_it_does() {
     for service in ["conclave.v1.Kms", "conclave.v1.Cluster", "conclave.v1.Audit"] {
         for (operation, section) in operations(service) {
-            let said = section.trim_start().lines().next().unwrap_or_default();
+            let text = section.trim_start().lines().next().unwrap_or_default();
             assert!(
-                said.ends_with('.') && !said.starts_with(['|', '*']),
+                text.ends_with('.') && !text.starts_with(['|', '*']),
                 "{operation} of {service} has no comment: in kms.proto above its request, else above the rpc"
             );
         }

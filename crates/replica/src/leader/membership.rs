@@ -38,19 +38,19 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Why the leader did not change the membership.
-enum ChangeError {
+enum MembershipChangeError {
     NotLeader(RaftId),
     Refused(String),
     /// A guarded record has changed.
     Conflict,
 }
 
-fn refused<T>(reason: impl Into<String>) -> Result<T, ChangeError> {
-    Err(ChangeError::Refused(reason.into()))
+fn refused<T>(reason: impl Into<String>) -> Result<T, MembershipChangeError> {
+    Err(MembershipChangeError::Refused(reason.into()))
 }
 
-fn caller_removed(status: Status) -> ChangeError {
-    ChangeError::Refused(status.message().to_owned())
+fn caller_removed(status: Status) -> MembershipChangeError {
+    MembershipChangeError::Refused(status.message().to_owned())
 }
 
 impl Core {
@@ -62,9 +62,13 @@ impl Core {
         use add_learner_response::Result;
         let result = match self.add_learner(request, caller).await {
             Ok(log_index) => Result::LogIndex(log_index),
-            Err(ChangeError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
-            Err(ChangeError::Refused(reason)) => Result::Refused(reason),
-            Err(ChangeError::Conflict) => Result::Refused(MembershipError::Conflict.to_string()),
+            Err(MembershipChangeError::NotLeader(leader)) => {
+                Result::NotLeader(NotLeader { leader })
+            }
+            Err(MembershipChangeError::Refused(reason)) => Result::Refused(reason),
+            Err(MembershipChangeError::Conflict) => {
+                Result::Refused(MembershipError::Conflict.to_string())
+            }
         };
         AddLearnerResponse { result: Some(result) }
     }
@@ -73,7 +77,7 @@ impl Core {
         self: &Arc<Self>,
         request: AddLearnerRequest,
         caller: Option<PeerCaller>,
-    ) -> Result<u64, ChangeError> {
+    ) -> Result<u64, MembershipChangeError> {
         let id = request.raft_id;
         let Some(node) = request.node else { return refused("the learner's address is missing") };
         if id == 0 || node.name.len().max(node.peer.len()) > NODE_TEXT_BYTES_MAX {
@@ -114,7 +118,7 @@ impl Core {
             }
             if Instant::now() >= deadline {
                 // `NotLeader` makes the requester retry until its own deadline.
-                return Err(ChangeError::NotLeader(self.own_id()));
+                return Err(MembershipChangeError::NotLeader(self.own_id()));
             }
             tokio::time::sleep(POLL).await;
         }
@@ -127,21 +131,25 @@ impl Core {
     ) -> ChangeMembersResponse {
         use change_members_response::Result;
         let changed = self.change_members(request, caller).await;
-        let overtaken = matches!(changed, Err(ChangeError::Conflict));
+        let conflict = matches!(changed, Err(MembershipChangeError::Conflict));
         let result = match changed {
             Ok(log_index) => Result::LogIndex(log_index),
-            Err(ChangeError::NotLeader(leader)) => Result::NotLeader(NotLeader { leader }),
-            Err(ChangeError::Refused(reason)) => Result::Refused(reason),
-            Err(ChangeError::Conflict) => Result::Refused(MembershipError::Conflict.to_string()),
+            Err(MembershipChangeError::NotLeader(leader)) => {
+                Result::NotLeader(NotLeader { leader })
+            }
+            Err(MembershipChangeError::Refused(reason)) => Result::Refused(reason),
+            Err(MembershipChangeError::Conflict) => {
+                Result::Refused(MembershipError::Conflict.to_string())
+            }
         };
-        ChangeMembersResponse { result: Some(result), conflict: overtaken }
+        ChangeMembersResponse { result: Some(result), conflict }
     }
 
     async fn change_members(
         self: &Arc<Self>,
         request: ChangeMembersRequest,
         caller: Option<PeerCaller>,
-    ) -> Result<u64, ChangeError> {
+    ) -> Result<u64, MembershipChangeError> {
         let change = VoterChange::parse(request)?;
         let exclusive = self.membership_lock.clone().lock_owned().await;
         self.check_voters(&self.leader_metrics()?, &change)?;
@@ -151,14 +159,14 @@ impl Core {
         check(caller.as_ref()).map_err(caller_removed)?;
         self.check_voters(&metrics, &change)?;
         if !self.guards_hold(&change.guards) {
-            return Err(ChangeError::Conflict);
+            return Err(MembershipChangeError::Conflict);
         }
         let removes = metrics.membership_config.voter_ids().any(|id| !change.voters.contains(&id));
         let command =
             self.timestamp_command(command::Op::MemberChange(change.change)).map_err(|error| {
                 match error {
-                    WriteError::NotLeader(leader) => ChangeError::NotLeader(leader),
-                    WriteError::Unavailable(reason) => ChangeError::Refused(reason),
+                    WriteError::NotLeader(leader) => MembershipChangeError::NotLeader(leader),
+                    WriteError::Unavailable(reason) => MembershipChangeError::Refused(reason),
                 }
             })?;
         let (with_records, blank) = (Payload::normal(command), Payload::blank());
@@ -204,7 +212,7 @@ impl Core {
         request: ChangeMembershipRequest<Types>,
         exclusive: OwnedMutexGuard<()>,
         gate: OwnedRwLockWriteGuard<()>,
-    ) -> Result<ChangeMembershipOutcome<Types>, ChangeError> {
+    ) -> Result<ChangeMembershipOutcome<Types>, MembershipChangeError> {
         let core = self.clone();
         let change = tokio::spawn(async move {
             let outcome = core.raft.change_membership_with_payload(request).await;
@@ -218,7 +226,11 @@ impl Core {
     }
 
     /// Checks that the new voters have caught up, and that a majority is reachable.
-    fn check_voters(&self, metrics: &RaftMetrics, change: &VoterChange) -> Result<(), ChangeError> {
+    fn check_voters(
+        &self,
+        metrics: &RaftMetrics,
+        change: &VoterChange,
+    ) -> Result<(), MembershipChangeError> {
         if !is_membership_stable(metrics) {
             return refused("another membership change is under way; try again");
         }
@@ -247,7 +259,7 @@ impl Core {
     }
 
     /// Waits until the whole log is applied, including the last membership change.
-    async fn wait_until_applied(&self) -> Result<RaftMetrics, ChangeError> {
+    async fn wait_until_applied(&self) -> Result<RaftMetrics, MembershipChangeError> {
         let deadline = Instant::now() + APPLY_TIMEOUT;
         loop {
             let metrics = self.leader_metrics()?;
@@ -262,11 +274,11 @@ impl Core {
         }
     }
 
-    fn leader_metrics(&self) -> Result<RaftMetrics, ChangeError> {
+    fn leader_metrics(&self) -> Result<RaftMetrics, MembershipChangeError> {
         let metrics = self.metrics();
         match metrics.state.is_leader() {
             true => Ok(metrics),
-            false => Err(ChangeError::NotLeader(metrics.current_leader.unwrap_or(0))),
+            false => Err(MembershipChangeError::NotLeader(metrics.current_leader.unwrap_or(0))),
         }
     }
 
@@ -309,7 +321,7 @@ struct VoterChange {
 }
 
 impl VoterChange {
-    fn parse(request: ChangeMembersRequest) -> Result<Self, ChangeError> {
+    fn parse(request: ChangeMembersRequest) -> Result<Self, MembershipChangeError> {
         let voters: BTreeSet<RaftId> = request.voters.iter().copied().collect();
         if voters.is_empty() || voters.len() > NODES_MAX || voters.contains(&0) {
             return refused("the new voters must be 1 to 64 Raft ids other than 0");
@@ -362,12 +374,14 @@ fn lag(metrics: &RaftMetrics, id: RaftId) -> Option<u64> {
     Some(metrics.last_log_index.unwrap_or(0).saturating_sub(matched))
 }
 
-fn from_raft_error(error: RaftError<Types, ClientWriteError<Types>>) -> ChangeError {
+fn from_raft_error(error: RaftError<Types, ClientWriteError<Types>>) -> MembershipChangeError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
-            ChangeError::NotLeader(forward.leader_id.unwrap_or(0))
+            MembershipChangeError::NotLeader(forward.leader_id.unwrap_or(0))
         }
-        RaftError::Fatal(Fatal::Stopped) => ChangeError::Refused("this node is stopping".into()),
-        error => ChangeError::Refused(error.to_string()),
+        RaftError::Fatal(Fatal::Stopped) => {
+            MembershipChangeError::Refused("this node is stopping".into())
+        }
+        error => MembershipChangeError::Refused(error.to_string()),
     }
 }

@@ -50,9 +50,9 @@ impl PeerNetwork {
     /// its votes and acknowledgements must not count.
     fn record_disk_position(
         &self,
-        held: Option<&proto::DiskPosition>,
+        position: Option<&proto::DiskPosition>,
     ) -> Result<(), Unreachable<Types>> {
-        self.rollback.record(self.target, held).map_err(|rolled_back| {
+        self.rollback.record(self.target, position).map_err(|rolled_back| {
             tracing::error!(node = self.node.name, error = %rolled_back, "ignoring a node whose disk was rolled back: replace the node with `conclave node replace`");
             Unreachable::new(&rolled_back)
         })

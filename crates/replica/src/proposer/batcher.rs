@@ -235,11 +235,11 @@ impl<T> Batcher<T> {
     }
 
     fn next_batch_at(&self) -> Instant {
-        let gathered = match self.in_flight {
+        let batch_deadline = match self.in_flight {
             0 => self.adaptive.until,
             _ => self.last_sent + BATCH_DELAY_MAX,
         };
-        gathered.max(self.not_before)
+        batch_deadline.max(self.not_before)
     }
 
     /// Fills a batch, first with retries and then with new txns.
@@ -294,8 +294,8 @@ impl<T> Batcher<T> {
         let result = match outcome {
             Outcome::Committed(revision) => Ok(TxnOutcome::Committed(revision)),
             Outcome::Conflict { log_index, on } => Ok(TxnOutcome::Conflict { log_index, on }),
-            Outcome::AlreadyApplied { revision, response: answer } => {
-                Ok(TxnOutcome::AlreadyApplied { revision, response: answer.to_vec() })
+            Outcome::AlreadyApplied { revision, response } => {
+                Ok(TxnOutcome::AlreadyApplied { revision, response: response.to_vec() })
             }
             Outcome::Rejected(Rejection::UnknownSession | Rejection::SequenceTooOld) => {
                 if self.session == Some(number.0) {

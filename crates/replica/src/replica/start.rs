@@ -65,15 +65,15 @@ impl Replica {
             .on(&config.data_dir)?;
 
         let peers = Arc::new(Peers::new(&config, dialer));
-        let mut run_id = [0; 8];
-        SystemEntropy.fill(&mut run_id);
-        let run_id = u64::from_be_bytes(run_id);
+        let mut boot_id = [0; 8];
+        SystemEntropy.fill(&mut boot_id);
+        let boot_id = u64::from_be_bytes(boot_id);
         let disk_position = log.disk_position();
         let position = disk_position.get();
         let last_log_index =
             log.log_state().on(&config.data_dir)?.last_log_id.map_or(0, |last| last.index);
         let rollback =
-            Arc::new(RollbackDetector::open(&config.data_dir, run_id, disk_position, mac.clone()));
+            Arc::new(RollbackDetector::open(&config.data_dir, boot_id, disk_position, mac.clone()));
         let readiness = Arc::new(ReadinessTracker::new(config.starts_sealed));
         let network = NetworkFactory {
             peers: peers.clone(),

@@ -32,7 +32,7 @@ const TEMP_FILE: &str = "witness.tmp";
 /// The disk positions of this node and its peers.
 pub(crate) struct RollbackDetector {
     /// A random number that identifies the current run of this node.
-    run_id: u64,
+    boot_id: u64,
     own_position: Arc<DurablePosition>,
     dir: PathBuf,
     mac: Arc<DiskMac>,
@@ -53,15 +53,15 @@ struct PeerPositions {
 #[derive(Clone, Copy, Default)]
 struct PeerPosition {
     /// The member's latest run. `current` is the highest position in this run.
-    run_id: u64,
+    boot_id: u64,
     current: DiskPosition,
     /// The highest position in all earlier runs.
     before: DiskPosition,
 }
 
 impl PeerPosition {
-    fn before(self, run_id: u64) -> DiskPosition {
-        if self.run_id == run_id { self.before } else { self.before.max(self.current) }
+    fn before(self, boot_id: u64) -> DiskPosition {
+        if self.boot_id == boot_id { self.before } else { self.before.max(self.current) }
     }
 }
 
@@ -79,7 +79,7 @@ impl RollbackDetector {
     /// known to other nodes too, or were lost in the power failure.
     pub(crate) fn open(
         dir: &Path,
-        run_id: u64,
+        boot_id: u64,
         own_position: Arc<DurablePosition>,
         mac: Arc<DiskMac>,
     ) -> Self {
@@ -100,7 +100,7 @@ impl RollbackDetector {
             }
         }
         let (seen, writing) = (Mutex::new(seen), Mutex::default());
-        Self { run_id, own_position, dir: dir.to_owned(), mac, loaded, seen, writing }
+        Self { boot_id, own_position, dir: dir.to_owned(), mac, loaded, seen, writing }
     }
 
     /// Whether this node wrote the loaded file under `key`. A missing file fails: an attacker may
@@ -119,13 +119,13 @@ impl RollbackDetector {
         *self.seen() = PeerPositions::default();
     }
 
-    pub(crate) fn run_id(&self) -> u64 {
-        self.run_id
+    pub(crate) fn boot_id(&self) -> u64 {
+        self.boot_id
     }
 
     /// The position of the local disk, for outgoing messages.
     pub(crate) fn own_position(&self) -> proto::DiskPosition {
-        self.own_position.get().to_proto(self.run_id)
+        self.own_position.get().to_proto(self.boot_id)
     }
 
     /// Records the position that `raft_id` has reported, if any. Fails on a rollback.
@@ -135,27 +135,27 @@ impl RollbackDetector {
         reported: Option<&proto::DiskPosition>,
     ) -> Result<(), DiskRolledBack> {
         let Some(reported) = reported else { return Ok(()) };
-        let (run_id, now) = (reported.boot_id, DiskPosition::from_proto(reported));
+        let (boot_id, now) = (reported.boot_id, DiskPosition::from_proto(reported));
         let mut seen = self.seen();
         if seen.by_id.len() >= PEERS_MAX && !seen.by_id.contains_key(&raft_id) {
             return Ok(());
         }
         let known = seen.by_id.get(&raft_id).copied().unwrap_or_default();
-        let before = known.before(run_id);
+        let before = known.before(boot_id);
         if now < before {
             return Err(DiskRolledBack { raft_id, now, before });
         }
-        let current = if known.run_id == run_id { known.current.max(now) } else { now };
-        if (known.run_id, known.current) != (run_id, current) {
-            seen.by_id.insert(raft_id, PeerPosition { run_id, current, before });
+        let current = if known.boot_id == boot_id { known.current.max(now) } else { now };
+        if (known.boot_id, known.current) != (boot_id, current) {
+            seen.by_id.insert(raft_id, PeerPosition { boot_id, current, before });
             seen.is_saved = false;
         }
         Ok(())
     }
 
-    /// The highest position of `raft_id` before the run `run_id`.
-    pub(crate) fn before(&self, raft_id: RaftId, run_id: u64) -> Option<DiskPosition> {
-        self.seen().by_id.get(&raft_id).map(|known| known.before(run_id))
+    /// The highest position of `raft_id` before the run `boot_id`.
+    pub(crate) fn before(&self, raft_id: RaftId, boot_id: u64) -> Option<DiskPosition> {
+        self.seen().by_id.get(&raft_id).map(|known| known.before(boot_id))
     }
 
     /// Writes the file if a position has changed and writes are allowed.
@@ -202,16 +202,16 @@ fn encode_positions(by_id: &BTreeMap<RaftId, PeerPosition>) -> Vec<u8> {
 }
 
 fn encode(by_id: &BTreeMap<RaftId, PeerPosition>, key: Option<&Key>) -> Vec<u8> {
-    let code = key.map(|key| peer_positions_mac(key, &encode_positions(by_id)));
-    let code = code.map(Bytes::from_owner).unwrap_or_default();
-    let bytes = proto::PeerPositionFile { mac: code, ..to_proto(by_id) }.encode_to_vec();
+    let mac = key.map(|key| peer_positions_mac(key, &encode_positions(by_id)));
+    let mac = mac.map(Bytes::from_owner).unwrap_or_default();
+    let bytes = proto::PeerPositionFile { mac, ..to_proto(by_id) }.encode_to_vec();
     [crc32c::crc32c(&bytes).to_be_bytes().as_slice(), &bytes].concat()
 }
 
 fn to_proto(by_id: &BTreeMap<RaftId, PeerPosition>) -> proto::PeerPositionFile {
     let seen = by_id.iter().map(|(raft_id, peer)| proto::PeerPosition {
         raft_id: *raft_id,
-        position: Some(peer.current.to_proto(peer.run_id)),
+        position: Some(peer.current.to_proto(peer.boot_id)),
         earlier_position: Some(peer.before.to_proto(0)),
     });
     proto::PeerPositionFile { peers: seen.collect(), mac: Bytes::new() }
@@ -225,11 +225,11 @@ fn decode(bytes: &[u8]) -> Option<(BTreeMap<RaftId, PeerPosition>, Bytes)> {
     }
     let file = proto::PeerPositionFile::decode(bytes).ok()?;
     let peer = |seen: proto::PeerPosition| {
-        let (held, before) = (seen.position?, seen.earlier_position?);
-        let (run_id, held) = (held.boot_id, DiskPosition::from_proto(&held));
+        let (current, before) = (seen.position?, seen.earlier_position?);
+        let (boot_id, current) = (current.boot_id, DiskPosition::from_proto(&current));
         Some((
             seen.raft_id,
-            PeerPosition { run_id, current: held, before: DiskPosition::from_proto(&before) },
+            PeerPosition { boot_id, current, before: DiskPosition::from_proto(&before) },
         ))
     };
     let by_id = file.peers.into_iter().take(PEERS_MAX).map(peer).collect::<Option<_>>()?;
@@ -244,8 +244,8 @@ mod tests {
         RollbackDetector::open(dir, 1, Arc::default(), Arc::new(DiskMac::disabled()))
     }
 
-    fn position(term: u64, index: u64, run_id: u64) -> proto::DiskPosition {
-        proto::DiskPosition { term, leader: 1, committed: true, index, boot_id: run_id }
+    fn position(term: u64, index: u64, boot_id: u64) -> proto::DiskPosition {
+        proto::DiskPosition { term, leader: 1, committed: true, index, boot_id }
     }
 
     #[test]

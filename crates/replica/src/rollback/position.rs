@@ -36,9 +36,9 @@ impl DiskPosition {
     }
 
     /// The wire form, together with the run id of the disk's node.
-    pub(crate) fn to_proto(self, run_id: u64) -> proto::DiskPosition {
+    pub(crate) fn to_proto(self, boot_id: u64) -> proto::DiskPosition {
         let Self { term, leader, is_committed, index } = self;
-        proto::DiskPosition { term, leader, committed: is_committed, index, boot_id: run_id }
+        proto::DiskPosition { term, leader, committed: is_committed, index, boot_id }
     }
 
     /// All values are valid.

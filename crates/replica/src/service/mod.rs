@@ -216,9 +216,10 @@ impl Replication for ReplicationService {
         &self,
         request: Request<GetPeerPositionRequest>,
     ) -> Result<Response<GetPeerPositionResponse>, Status> {
-        let GetPeerPositionRequest { raft_id, boot_id: start } = self.accept(request)?;
-        let held = self.core.rollback.before(raft_id, start).map(|held| held.to_proto(0));
-        Ok(Response::new(GetPeerPositionResponse { position: held }))
+        let GetPeerPositionRequest { raft_id, boot_id } = self.accept(request)?;
+        let position =
+            self.core.rollback.before(raft_id, boot_id).map(|position| position.to_proto(0));
+        Ok(Response::new(GetPeerPositionResponse { position }))
     }
 
     async fn get_checkpoint(

@@ -102,7 +102,7 @@ async fn get_peer_position(
     node: &PeerNode,
 ) -> Result<DiskPosition, Status> {
     let request =
-        GetPeerPositionRequest { raft_id: core.own_id(), boot_id: core.rollback.run_id() };
+        GetPeerPositionRequest { raft_id: core.own_id(), boot_id: core.rollback.boot_id() };
     let mut client = core.peers.client(id, node)?;
     match tokio::time::timeout(RPC_TIMEOUT, client.get_peer_position(request)).await {
         Ok(Ok(response)) => {

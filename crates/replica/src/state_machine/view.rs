@@ -37,16 +37,16 @@ impl View for AppliedView<'_> {
         self.content.state.list(kind, after, limit)
     }
 
-    fn children(&self, family: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
-        self.content.state.children(family, after, limit)
+    fn children(&self, set: &ChildSet, after: Option<&RecordId>, limit: usize) -> Vec<RecordId> {
+        self.content.state.children(set, after, limit)
     }
 
-    fn count(&self, family: &ChildSet) -> u32 {
-        self.content.state.count(family)
+    fn count(&self, set: &ChildSet) -> u32 {
+        self.content.state.count(set)
     }
 
-    fn set_digest(&self, family: &ChildSet) -> Option<GuardDigest> {
-        self.content.state.set_digest(family)
+    fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest> {
+        self.content.state.set_digest(set)
     }
 
     fn last_use(&self, id: &RecordId) -> Option<LastUse> {

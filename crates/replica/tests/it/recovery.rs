@@ -62,8 +62,8 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     assert_eq!(summary.snapshot_index.is_some(), has_snapshot);
     assert_eq!((summary.audit_size, summary.records as u64), (count, count));
 
-    let made = cluster.data_dir(1 << 50);
-    let raft_id = rebuild(&source, &summary, &made, lone(), key()).await.unwrap();
+    let recovered_dir = cluster.data_dir(1 << 50);
+    let raft_id = rebuild(&source, &summary, &recovered_dir, lone(), key()).await.unwrap();
     assert!(
         raft_id > summary.last.index + INDEX_GAP && raft_id < summary.last.index + 2 * INDEX_GAP
     );
@@ -72,7 +72,7 @@ async fn goes_on_alone(tweak: Tweak, count: u64, has_snapshot: bool) {
     let twin = cluster.data_dir(1 << 51);
     assert_ne!(rebuild(&source, &summary, &twin, lone(), key()).await.unwrap(), raft_id);
 
-    fs::rename(&made, cluster.data_dir(raft_id)).unwrap();
+    fs::rename(&recovered_dir, cluster.data_dir(raft_id)).unwrap();
     cluster.start(raft_id).await;
     // A commit shows that the replica has passed the normal startup checks.
     let revision = cluster.commit(raft_id, count).await;
@@ -150,9 +150,9 @@ async fn a_link_in_the_source_copies_no_secret() {
     let share = tempfile::NamedTempFile::new().unwrap();
     fs::write(&share, "an operator share").unwrap();
     std::os::unix::fs::symlink(&share, cluster.data_dir(1).join("audit/x.seg")).unwrap();
-    let (source, made) = (source(&cluster, 1), cluster.data_dir(1 << 50));
-    rebuild(&source, &read(&source).await.unwrap(), &made, lone(), key()).await.unwrap();
-    assert!(content(&made).values().all(|bytes| bytes != b"an operator share"));
+    let (source, recovered_dir) = (source(&cluster, 1), cluster.data_dir(1 << 50));
+    rebuild(&source, &read(&source).await.unwrap(), &recovered_dir, lone(), key()).await.unwrap();
+    assert!(content(&recovered_dir).values().all(|bytes| bytes != b"an operator share"));
 }
 
 /// The log of a former leader has entries that were never committed.

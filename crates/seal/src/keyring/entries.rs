@@ -28,8 +28,9 @@ impl Keyring {
         let (&number, key) =
             self.secrets.audit.last_key_value().expect("a keyring has at least one audit key");
         let (commitment, opening) = commit(entry, entropy);
-        let sealed = aead::encrypt(key, entropy, &labels::audit_aad(self.domain, number), &opening);
-        EncryptedEntry { key: number, commitment, ciphertext: sealed }
+        let ciphertext =
+            aead::encrypt(key, entropy, &labels::audit_aad(self.domain, number), &opening);
+        EncryptedEntry { key: number, commitment, ciphertext }
     }
 
     /// Decrypts an audit entry under any audit key, and verifies the commitment.

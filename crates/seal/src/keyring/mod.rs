@@ -277,9 +277,8 @@ fn encrypt_blob(
     entropy: &mut dyn Entropy,
 ) -> Vec<u8> {
     let aad = record_aad(domain, id, ENCRYPTED_RECORD_FORMAT);
-    let sealed = aead::encrypt(key, entropy, &aad, plaintext);
-    record::EncryptedRecord { format: ENCRYPTED_RECORD_FORMAT, epoch, ciphertext: sealed }
-        .encode_to_vec()
+    let ciphertext = aead::encrypt(key, entropy, &aad, plaintext);
+    record::EncryptedRecord { format: ENCRYPTED_RECORD_FORMAT, epoch, ciphertext }.encode_to_vec()
 }
 
 fn decrypt_blob(

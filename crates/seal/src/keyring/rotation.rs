@@ -121,7 +121,7 @@ impl Keyring {
         change.guards.insert(planted, view.guard(&planted));
         change.writes.push(Write::delete(planted));
 
-        if std::mem::take(&mut epochs.owes_rotation) {
+        if std::mem::take(&mut epochs.rotation_due) {
             change.writes.push(Write::put(SHARE_EPOCH, epochs.encode()));
         }
         Ok(change)

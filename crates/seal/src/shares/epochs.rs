@@ -24,7 +24,7 @@ pub struct ShareEpochs {
     pub pending: Option<ShareEpoch>,
     /// Whether the domain key must be rotated as soon as no dealing is pending. A removed node,
     /// former operators or a thief with enough old shares may know the key.
-    pub owes_rotation: bool,
+    pub rotation_due: bool,
 }
 
 /// The state of all dealings at a log index.
@@ -77,9 +77,8 @@ impl ShareEpochs {
     /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         let pending = self.pending.as_ref().map(|epoch| Box::new(epoch.to_proto()));
-        let owes_rotation = self.owes_rotation;
-        record::ShareEpoch { pending, rotation_due: owes_rotation, ..self.complete.to_proto() }
-            .encode_to_vec()
+        let rotation_due = self.rotation_due;
+        record::ShareEpoch { pending, rotation_due, ..self.complete.to_proto() }.encode_to_vec()
     }
 
     /// Decodes and validates the record.
@@ -89,9 +88,9 @@ impl ShareEpochs {
     pub fn parse(blob: &[u8]) -> Result<Self, ShareEpochError> {
         let mut record = record::ShareEpoch::decode(blob).map_err(|_| ShareEpochError::Encoding)?;
         let pending = record.pending.take().map(|pending| ShareEpoch::from_proto(*pending));
-        let owes_rotation = std::mem::take(&mut record.rotation_due);
+        let rotation_due = std::mem::take(&mut record.rotation_due);
         let complete = ShareEpoch::from_proto(record)?;
-        let epochs = Self { complete, pending: pending.transpose()?, owes_rotation };
+        let epochs = Self { complete, pending: pending.transpose()?, rotation_due };
         let is_complete = epochs.complete.unacknowledged().next().is_none();
         let in_order =
             epochs.pending.as_ref().is_none_or(|later| later.number > epochs.complete.number);

@@ -60,7 +60,7 @@ impl Plan {
     /// The signature may come from the identity key of `known` or from a newer identity key.
     ///
     /// # Errors
-    /// [`NotProven`].
+    /// [`ProofError`].
     pub fn check(&self, domain: DomainId, known: DomainId) -> Result<(), ProofError> {
         let message = labels::plan_message(domain, &self.dealing.encode(), &self.operator.encode());
         known.verify_proof(&self.proof, &message)
@@ -135,7 +135,7 @@ pub struct StoredShare {
     disk_keys: Vec<u8>,
     /// A MAC that binds the plan to the share. A thief may be able to sign a different plan, but
     /// lacks the share.
-    plan_code: Vec<u8>,
+    plan_mac: Vec<u8>,
 }
 
 impl StoredShare {
@@ -151,9 +151,9 @@ impl StoredShare {
         current_key: &Key,
         entropy: &mut dyn Entropy,
     ) -> Self {
-        let (log_index, disk_keys, plan_code) = (0, Vec::new(), Vec::new());
+        let (log_index, disk_keys, plan_mac) = (0, Vec::new(), Vec::new());
         let mut stored =
-            Self { share: wrapped, plan, log_index, after_theft: false, disk_keys, plan_code };
+            Self { share: wrapped, plan, log_index, after_theft: false, disk_keys, plan_mac };
         stored.bind_plan(&own.share, holder);
         let next = Key::generate(entropy);
         stored.set_disk_keys(&[&next, current_key], &own.disk_secret, holder, entropy);
@@ -162,13 +162,13 @@ impl StoredShare {
 
     pub(crate) fn bind_plan(&mut self, own: &Share, holder: RaftId) {
         let key = labels::plan_mac_key(&own.y);
-        self.plan_code = hmac_sha256(&key, &[&self.context(holder)]).to_vec();
+        self.plan_mac = hmac_sha256(&key, &[&self.context(holder)]).to_vec();
     }
 
     /// Whether the plan's MAC verifies with `own`, the share of `holder`.
     pub(crate) fn is_bound(&self, own: &Share, holder: RaftId) -> bool {
         let key = labels::plan_mac_key(&own.y);
-        hmac_sha256_verify(&key, &[&self.context(holder)], &self.plan_code)
+        hmac_sha256_verify(&key, &[&self.context(holder)], &self.plan_mac)
     }
 
     pub(crate) fn set_disk_keys(
@@ -210,7 +210,7 @@ impl StoredShare {
         let Plan { dealing, operator, proof } = &self.plan;
         let (dealing, operator, proof) = (dealing.encode(), operator.encode(), proof.clone());
         let share = Some(self.share.to_proto());
-        let (disk_keys, plan_code) = (self.disk_keys.clone(), self.plan_code.clone());
+        let (disk_keys, plan_mac) = (self.disk_keys.clone(), self.plan_mac.clone());
         let Self { log_index, after_theft, .. } = *self;
         seal::StoredShare {
             share,
@@ -218,7 +218,7 @@ impl StoredShare {
             operator,
             proof,
             disk_keys,
-            plan_mac: plan_code,
+            plan_mac,
             log_index,
             after_theft,
         }
@@ -239,8 +239,8 @@ impl StoredShare {
         if plan.dealing.number != share.epoch {
             return Err(WrappedShareError::Encoding.into());
         }
-        let seal::StoredShare { log_index, after_theft, disk_keys, plan_mac: plan_code, .. } = file;
-        Ok(Self { share, plan, log_index, after_theft, disk_keys, plan_code })
+        let seal::StoredShare { log_index, after_theft, disk_keys, plan_mac, .. } = file;
+        Ok(Self { share, plan, log_index, after_theft, disk_keys, plan_mac })
     }
 }
 

@@ -234,7 +234,7 @@ fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
     let hurried = deal(&fixture, 4, 1..=3);
     let all = [1, 2].map(|id| (RaftId(id), SealKind::Pkcs11)).into();
     fixture.store.write(hurried.writes(&all, true).unwrap());
-    let ShareEpochs { complete, pending: None, owes_rotation: true } = fixture.epochs() else {
+    let ShareEpochs { complete, pending: None, rotation_due: true } = fixture.epochs() else {
         panic!("pending")
     };
     assert_eq!((complete.threshold, complete.holders.len()), (2, 2));
@@ -365,8 +365,8 @@ fn a_node_takes_only_the_senders_own_share() {
     let epoch = &fixture.init.epoch;
     let third = || epoch.derive_share(DOMAIN, root, RaftId(3)).unwrap();
     assert!(node.on_share_received(RaftId(2), epoch.number, third()).is_err());
-    let stranger = node.on_share_received(RaftId(9), epoch.number, third());
-    assert!(stranger.is_err());
+    let from_non_member = node.on_share_received(RaftId(9), epoch.number, third());
+    assert!(from_non_member.is_err());
     assert_eq!(node.state(), SealState::ShareReady);
 }
 

@@ -50,8 +50,8 @@ fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
     let entropy = &mut SeededEntropy::from_number(2);
     let split = OperatorSplit::new(1, 1).unwrap();
     let record = fixture.operator_record();
-    let mut made = || NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
-    let (first, second) = (made(), made());
+    let mut generate = || NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
+    let (first, second) = (generate(), generate());
     let plan = |fixture: &TestDomain, keyring: &Keyring, number: u64, operators: &NewOperators| {
         let entropy = &mut SeededEntropy::from_number(number);
         let (inputs, number) = (dealing_inputs(&fixture.store), EpochNumber(number));

@@ -38,8 +38,8 @@ fn the_keyring_read_from_the_records_is_the_initial_keyring() {
         record::Principal::decode(opened.decrypt_record(&alice, &blob).unwrap().expose()).unwrap();
     assert_eq!(principal.roles, [i32::from(record::Role::Operator)]);
 
-    let sealed = initial.encrypt_entry(&entry(), &mut entropy());
-    assert_eq!(opened.decrypt_entry(&sealed).unwrap().entry, entry());
+    let encrypted = initial.encrypt_entry(&entry(), &mut entropy());
+    assert_eq!(opened.decrypt_entry(&encrypted).unwrap().entry, entry());
     let key: VerifierKey = fixture.init.verifier_key.parse().unwrap();
     assert_eq!(*key.key(), opened.audit_signing_key().verifying_key());
     assert_eq!(key.name(), "conclave/example.org/eu-1");
@@ -77,13 +77,13 @@ fn name_ids_and_idempotency_keys_are_unambiguous() {
     assert_eq!((key_id[6] >> 4, key_id[8] >> 6), (4, 2));
     assert_eq!(key_id, keyring.derived_key_id(&token));
 
-    let answer = [7; IDEMPOTENCY_RECORD_LEN_MAX];
-    let sealed = keyring.encrypt_idempotency_record(&token, &answer, &mut entropy()).unwrap();
-    assert_eq!(sealed.len(), 256);
-    assert!(keyring.decrypt_idempotency_record(&token, &sealed).unwrap().ct_eq(&answer));
+    let response = [7; IDEMPOTENCY_RECORD_LEN_MAX];
+    let encrypted = keyring.encrypt_idempotency_record(&token, &response, &mut entropy()).unwrap();
+    assert_eq!(encrypted.len(), 256);
+    assert!(keyring.decrypt_idempotency_record(&token, &encrypted).unwrap().ct_eq(&response));
     let other = keyring.idempotency_key("alice", "r2");
     assert_eq!(
-        keyring.decrypt_idempotency_record(&other, &sealed).unwrap_err(),
+        keyring.decrypt_idempotency_record(&other, &encrypted).unwrap_err(),
         IdempotencyRecordError::NotAuthentic
     );
     assert!(
@@ -100,14 +100,14 @@ fn name_ids_and_idempotency_keys_are_unambiguous() {
 #[test]
 fn an_audit_entry_opens_under_its_own_key_and_fits_its_commitment() {
     let keyring = TestDomain::new(1, 1, 1).init.keyring;
-    let mut sealed = keyring.encrypt_entry(&entry(), &mut entropy());
-    assert_eq!(keyring.decrypt_entry(&sealed).unwrap().entry, entry());
+    let mut encrypted = keyring.encrypt_entry(&entry(), &mut entropy());
+    assert_eq!(keyring.decrypt_entry(&encrypted).unwrap().entry, entry());
 
-    sealed.commitment[0] ^= 1;
-    assert_eq!(keyring.decrypt_entry(&sealed).unwrap_err(), EntryError::Commitment);
-    sealed.key = 2;
-    assert_eq!(keyring.decrypt_entry(&sealed).unwrap_err(), EntryError::UnknownKey { key: 2 });
-    sealed.key = 1;
-    sealed.ciphertext[30] ^= 1;
-    assert_eq!(keyring.decrypt_entry(&sealed).unwrap_err(), EntryError::NotAuthentic { key: 1 });
+    encrypted.commitment[0] ^= 1;
+    assert_eq!(keyring.decrypt_entry(&encrypted).unwrap_err(), EntryError::Commitment);
+    encrypted.key = 2;
+    assert_eq!(keyring.decrypt_entry(&encrypted).unwrap_err(), EntryError::UnknownKey { key: 2 });
+    encrypted.key = 1;
+    encrypted.ciphertext[30] ^= 1;
+    assert_eq!(keyring.decrypt_entry(&encrypted).unwrap_err(), EntryError::NotAuthentic { key: 1 });
 }

@@ -27,7 +27,7 @@ fn a_changed_recovery_key_is_found() {
 
 /// An attacker could add keys to the record, to sign approvals.
 #[test]
-fn three_of_five_shares_tell_all_signing_keys() {
+fn three_of_five_shares_determine_all_signing_keys() {
     let fixture = TestDomain::new(3, 3, 5);
     let signing_keys = fixture.operator_record().signing_keys;
     let split = OperatorSplit::new(3, 5).unwrap();

@@ -91,13 +91,13 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let (mut store, keyring, mut entropy) = domain(count);
     let image = store.clone();
     let token = keyring.idempotency_key("alice", "r1");
-    let answer = keyring.encrypt_idempotency_record(&token, b"done", &mut entropy).unwrap();
+    let response = keyring.encrypt_idempotency_record(&token, b"done", &mut entropy).unwrap();
     assert_eq!(
         DomainKeyEpochs::read(&store).unwrap().unwrap(),
         DomainKeyEpochs { current: 1, older: vec![], since_ms: 0 }
     );
 
-    let sealed = encrypted_records(&store);
+    let encrypted = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     assert!(!keyring.knows_domain_keys_of(&store));
@@ -112,12 +112,12 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
     let blob = store.blob(&id).unwrap().unwrap();
     assert!(rotated.decrypt_record(&id, &blob).unwrap().ct_eq(&0_u64.to_be_bytes()));
     assert_eq!(record_epoch(&rotated.encrypt_record(&id, b"", &mut entropy)), Some(2));
-    assert!(rotated.decrypt_idempotency_record(&token, &answer).unwrap().ct_eq(b"done"));
+    assert!(rotated.decrypt_idempotency_record(&token, &response).unwrap().ct_eq(b"done"));
 
     assert_eq!(proof(&store), None, "all is still under the first");
-    assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), sealed.len() as u64);
+    assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), encrypted.len() as u64);
     assert_eq!(reencrypt_all(&mut store, &rotated, &mut entropy), 0);
-    assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
+    assert!(encrypted.iter().all(|id| epoch_of(&store, id) == 2));
     let nothing_older = proof(&store).unwrap();
     // The keyring's own records were re-encrypted too.
     let rotated = rotated.reload_if_changed(&store).unwrap().unwrap();
@@ -136,7 +136,7 @@ fn after_rotation_reencryption_and_retirement_nothing_needs_the_old_key() {
         assert!(opened.ct_eq(&number.to_be_bytes()));
     }
     // A late retry gets an error, never a wrong result.
-    let unknown = after.decrypt_idempotency_record(&token, &answer).unwrap_err();
+    let unknown = after.decrypt_idempotency_record(&token, &response).unwrap_err();
     assert_eq!(unknown, IdempotencyRecordError::UnknownEpoch { epoch: 1 });
 
     // The old disk image and the root key decrypt no current record. The current keys decrypt no
@@ -206,12 +206,12 @@ fn pages_fit_into_txns_and_miss_nothing() {
         let blob = keyring.encrypt_record(&id, &large, &mut entropy);
         store.write(vec![Write::put(id, blob)]);
     }
-    let sealed = encrypted_records(&store);
+    let encrypted = encrypted_records(&store);
     let change = keyring.rotate_domain_key(&store, NOW_MS, &mut entropy).unwrap();
     assert!(commit(&mut store, change, NOW_MS));
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
-    assert_eq!(reencrypt_all(&mut store, &keyring, &mut entropy), sealed.len() as u64);
-    assert!(sealed.iter().all(|id| epoch_of(&store, id) == 2));
+    assert_eq!(reencrypt_all(&mut store, &keyring, &mut entropy), encrypted.len() as u64);
+    assert!(encrypted.iter().all(|id| epoch_of(&store, id) == 2));
 }
 
 /// Several nodes write, reload, rotate, re-encrypt and retire at random, with stale state. Txns

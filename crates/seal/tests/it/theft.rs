@@ -63,10 +63,13 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     let mut right = 0;
     for set in subsets(&shares) {
         // Two shares with the same x coordinate cannot be combined.
-        let Ok(made) = combine(&set) else { continue };
-        assert!(image_epochs.find_by_root(DOMAIN, &made).is_none(), "the old root key came out");
-        assert!(matches!(Keyring::open(&made, &image), Err(KeyringError::OtherRoot)));
-        right += usize::from(made.ct_eq(&without.root));
+        let Ok(combined) = combine(&set) else { continue };
+        assert!(
+            image_epochs.find_by_root(DOMAIN, &combined).is_none(),
+            "the old root key came out"
+        );
+        assert!(matches!(Keyring::open(&combined, &image), Err(KeyringError::OtherRoot)));
+        right += usize::from(combined.ct_eq(&without.root));
     }
     // Only three or four of the four current shares yield the current root key.
     assert_eq!(right, 5);
@@ -140,7 +143,7 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let plan = keyring.sign_plan(two.epoch.clone(), record).unwrap();
     assert_eq!(plan.check(DOMAIN, operators.key.domain()), Ok(()));
 
-    assert!(dealing_inputs(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.rotation_due);
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let id = RecordId::new(Kind::Key, [4; 16]);
@@ -207,11 +210,11 @@ fn a_domain_without_one_of_its_nodes_owes_a_new_domain_key() {
     let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let same = deal(&store, &keyring, 2, &[1, 2, 3]);
     commit(&mut store, &same);
-    assert!(!dealing_inputs(&store).epochs.owes_rotation);
+    assert!(!dealing_inputs(&store).epochs.rotation_due);
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let smaller = deal(&store, &keyring, 3, &[1, 2]);
     commit(&mut store, &smaller);
-    assert!(dealing_inputs(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.rotation_due);
 }
 
 /// The share of a single node is the root key. After growth to three nodes, a rotation and
@@ -227,11 +230,11 @@ fn an_image_of_a_lone_node_decrypts_nothing_after_growth_and_rotation() {
 
     let three = deal(&store, &lone, 2, &[1, 2, 3]);
     commit(&mut store, &three);
-    assert!(dealing_inputs(&store).epochs.owes_rotation);
+    assert!(dealing_inputs(&store).epochs.rotation_due);
     let keyring = Keyring::open(&three.root, &store).unwrap();
     let change = keyring.rotate_domain_key(&store, 1_000, entropy).unwrap();
     store.write(change.writes);
-    assert!(!dealing_inputs(&store).epochs.owes_rotation);
+    assert!(!dealing_inputs(&store).epochs.rotation_due);
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let encrypted = reencrypt_all(&mut store, &keyring);
 

@@ -51,7 +51,7 @@ pub(crate) struct DealingChange {
     pub(crate) changes_voters: bool,
     /// Whether a new domain key must follow. A removed node or the process of an abandoned
     /// admission knows the present key.
-    pub(crate) owes_rotation: bool,
+    pub(crate) rotation_due: bool,
     /// Whether the share threshold must not fall, although a member leaves.
     pub(crate) keeps_threshold: bool,
     /// New members. The commit requires their acknowledgements.
@@ -77,7 +77,7 @@ impl DealingChange {
             members_guard,
             changes_voters: false,
             keeps_threshold: false,
-            owes_rotation: false,
+            rotation_due: false,
             must_store: Vec::new(),
             operators: None,
             theft: None,
@@ -93,7 +93,7 @@ impl DealingChange {
     ) -> DealingChange {
         DealingChange {
             changes_voters: true,
-            owes_rotation: true,
+            rotation_due: true,
             must_store,
             ..DealingChange::deal_to(next, members_guard)
         }
@@ -132,7 +132,7 @@ impl AdminProcedure<'_> {
         let names: Vec<&str> =
             change.members.members.iter().map(|member| member.name.as_str()).collect();
         let (mut inputs, mut guards) = dealing_inputs(hosted)?;
-        inputs.epochs.owes_rotation |= change.owes_rotation;
+        inputs.epochs.rotation_due |= change.rotation_due;
         guards.insert(RecordId::singleton(Kind::Members), change.members_guard);
         let (number, reserved) = self.reserve_epoch(&inputs, &guards, &names).await?;
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);

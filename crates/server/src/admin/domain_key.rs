@@ -15,9 +15,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Whether a removed node or former operators may know the domain key, and no share epoch is
 /// pending.
-pub(crate) fn owes_rotation(hosted: &HostedDomain) -> bool {
+pub(crate) fn rotation_due(hosted: &HostedDomain) -> bool {
     let epochs = hosted.share_epochs();
-    epochs.is_some_and(|epochs| epochs.owes_rotation && epochs.pending.is_none())
+    epochs.is_some_and(|epochs| epochs.rotation_due && epochs.pending.is_none())
 }
 
 /// The epoch of the domain key in use.

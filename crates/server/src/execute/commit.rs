@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use conclave_kms::Computation;
 use conclave_planted_bugs::Bug;
-use conclave_replica::{ProposeError, TxnOutcome as Proposed};
+use conclave_replica::{ProposeError, TxnOutcome};
 use conclave_store::{Revision, TxnBody};
 
 use crate::error::{RequestError, outcome_unknown, unavailable};
@@ -61,16 +61,16 @@ pub(crate) async fn commit_decision<T>(
             }
         };
         match hosted.replica.propose(body, deadline).await {
-            Ok(Proposed::Committed(revision)) => {
+            Ok(TxnOutcome::Committed(revision)) => {
                 return Ok(Committed { revision, value, first_response: None });
             }
-            Ok(Proposed::AlreadyApplied { revision, response: answer }) => {
+            Ok(TxnOutcome::AlreadyApplied { revision, response }) => {
                 // The response is encrypted under a domain key, and this node may not have applied
                 // the key yet.
                 wait_applied(hosted, revision.log_index.0, deadline).await?;
-                return Ok(Committed { revision, value, first_response: Some(answer) });
+                return Ok(Committed { revision, value, first_response: Some(response) });
             }
-            Ok(Proposed::Conflict { log_index, .. }) => {
+            Ok(TxnOutcome::Conflict { log_index, .. }) => {
                 wait_applied(hosted, log_index.0, deadline).await?;
             }
             Err(ProposeError::OutcomeUnknown) => {

@@ -157,10 +157,10 @@ async fn decide_and_commit(
     request: &Request,
 ) -> Result<CommittedRequest, RequestError> {
     let deadline = Instant::now() + COMMIT_TIMEOUT;
-    let standing = hosted.replica.readiness();
+    let readiness = hosted.replica.readiness();
     // A sealed node is silent, and gives a more helpful error below.
-    if !matches!(standing, Readiness::Ready | Readiness::Sealed) {
-        return Err(unavailable(format!("this node is {standing}; retry on another node")));
+    if !matches!(readiness, Readiness::Ready | Readiness::Sealed) {
+        return Err(unavailable(format!("this node is {readiness}; retry on another node")));
     }
     if request.needs_read_index() {
         read_barrier(hosted, deadline).await?;

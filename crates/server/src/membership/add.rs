@@ -203,9 +203,9 @@ pub(crate) async fn add_node_with_token(
     name: &str,
     request: JoinRequest,
 ) -> Result<(), RequestError> {
-    let JoinRequest { peer, approvals, retry: again } = request;
+    let JoinRequest { peer, approvals, retry } = request;
     let mut caller = Caller::node(name);
-    caller.retry_of = again.then(|| caller.request_id.clone());
+    caller.retry_of = retry.then(|| caller.request_id.clone());
     let procedure = AdminProcedure::new(node, hosted, &caller, AdminAction::AddNodes);
     let start_code = find_start_code(name, &approvals).unwrap_or_default();
     let new = InitMember { name: name.to_owned(), peer, start_code };

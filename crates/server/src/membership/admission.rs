@@ -68,7 +68,7 @@ impl AdminProcedure<'_> {
         guards: Guards,
         approved_by: String,
     ) -> Result<Revision, RequestError> {
-        let (held_raft_id, admission_key) =
+        let (previous_raft_id, admission_key) =
             (description.raft_id, description.admission_key.clone());
         let added_ms = self.hosted.replica.own_clock_ms();
         let member = Member { added_ms, ..member_record(&new.peer, 0, description) };
@@ -92,7 +92,7 @@ impl AdminProcedure<'_> {
         admissions.admissions.push(Admission {
             member: Some(member),
             nonce,
-            previous_raft_id: held_raft_id,
+            previous_raft_id,
             start_key: start_key.as_bytes().to_vec(),
             admission_key,
         });
@@ -119,12 +119,12 @@ impl AdminProcedure<'_> {
         let admissions = self.hosted.admissions().admissions;
         let applied = self.hosted.replica.view().applied().0;
         let is_this = |admission: &Admission| {
-            let held = admission.previous_raft_id;
+            let previous = admission.previous_raft_id;
             admission.member.as_ref().is_some_and(|member| {
                 member.name == new.name
                     && member.peer == new.peer
                     && member.enrolment_key == description.enrolment_key
-                    && description.raft_id > held
+                    && description.raft_id > previous
                     && description.raft_id <= applied
             })
         };

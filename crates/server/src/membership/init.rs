@@ -95,18 +95,23 @@ pub(crate) async fn prepare_init(
         now_ms: wall_clock_ms(),
         creator: caller.principal.clone(),
     };
-    let founding = init_domain(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
+    let domain_init =
+        init_domain(&input, &mut entropy).map_err(|error| invalid(error.to_string()))?;
     let response = InitShares {
         init_id: init_id.to_vec(),
-        operator_shares: founding.operator_shares.iter().map(|s| s.expose().to_owned()).collect(),
-        audit_verifier_key: founding.verifier_key.clone(),
-        domain_id: founding.keyring.domain().0.to_vec(),
+        operator_shares: domain_init
+            .operator_shares
+            .iter()
+            .map(|s| s.expose().to_owned())
+            .collect(),
+        audit_verifier_key: domain_init.verifier_key.clone(),
+        domain_id: domain_init.keyring.domain().0.to_vec(),
     };
     let pending = PendingInit {
         init_id,
         prepared: Instant::now(),
         initial_members,
-        founding,
+        domain_init,
         creator: caller.principal.clone(),
     };
     *lock_pending(node) = Some(pending);
@@ -140,7 +145,7 @@ pub(crate) async fn commit_init(
             "no such init is prepared here; run `conclave operator init` again",
         ));
     };
-    let keyring = &pending.founding.keyring;
+    let keyring = &pending.domain_init.keyring;
     let domain_id = keyring.domain();
     for member in &pending.initial_members {
         let mut client =
@@ -169,12 +174,12 @@ pub(crate) async fn commit_init(
     for member in &pending.initial_members {
         let raft_id = RaftId(member.raft_id);
         let delivery = pending
-            .founding
+            .domain_init
             .deliveries
             .iter()
             .find(|delivery| delivery.to == raft_id)
             .ok_or_else(|| unavailable("a member was dealt no share"))?;
-        let request: StoreShareRequest = delivery.to_request(&pending.founding.plan());
+        let request: StoreShareRequest = delivery.to_request(&pending.domain_init.plan());
         // Only the process with the start code has the root key by now.
         let target = Some((domain_id, raft_id));
         let mut client = dialer.client(&member.name, &member.peer, target, RequiredProof::Open)?;
@@ -198,7 +203,7 @@ pub(crate) async fn commit_init(
     let initial_members =
         pending.initial_members.iter().map(|member| member.name.clone()).collect();
     let event = SystemEvent::by(caller, "Init", initial_members);
-    let mut records = Some((pending.founding.guards(), pending.founding.writes.clone()));
+    let mut records = Some((pending.domain_init.guards(), pending.domain_init.writes.clone()));
     let txn = |now_ms| {
         let first = || precondition("another init came first");
         let (guards, writes) = records.take().ok_or_else(first)?;
@@ -209,7 +214,7 @@ pub(crate) async fn commit_init(
     match commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {
         Ok(Committed { revision, .. }) => {
             info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain initialized");
-            Ok((pending.founding.verifier_key.clone(), revision))
+            Ok((pending.domain_init.verifier_key.clone(), revision))
         }
         Err(error) if error.kind == ErrorKind::FailedPrecondition => Err(error),
         Err(error) => {

@@ -33,14 +33,14 @@ impl JoinTokenFile {
     /// because others may have a copy of the join token.
     async fn run(self, node: Weak<Node>, mut stop: watch::Receiver<bool>) {
         let mut last_error = String::new();
-        let mut again = false;
+        let mut retry = false;
         let mut members = self.token.peers.iter().cycle();
         while let (Some(node), Some(member)) = (node.upgrade(), members.next()) {
             if is_member(&node) {
                 info!("this node is a member; delete the file of its join token");
                 return node.renew_start_keys();
             }
-            let pause = match self.request_join(&node, member, again).await {
+            let pause = match self.request_join(&node, member, retry).await {
                 // The membership arrives through the Raft log.
                 Ok(()) => POLL_INTERVAL,
                 Err(error) => {
@@ -59,7 +59,7 @@ impl JoinTokenFile {
                     }
                 }
             };
-            again = true;
+            retry = true;
             drop(node);
             tokio::select! {
                 () = tokio::time::sleep(pause) => {}
@@ -72,14 +72,14 @@ impl JoinTokenFile {
         &self,
         node: &Arc<Node>,
         member: &JoinPeer,
-        again: bool,
+        retry: bool,
     ) -> Result<(), RequestError> {
         let wanted = RequiredProof::Domain(node.config.domain.unwrap_or(self.token.domain));
         let mut client = node.dialer.client(&member.name, &member.peer, None, wanted)?;
         let request = JoinRequest {
             peer: node.config.peer.advertise.clone(),
             approvals: self.approvals.clone(),
-            retry: again,
+            retry,
         };
         call(JOIN_TIMEOUT, client.join(request)).await?;
         Ok(())

@@ -18,7 +18,7 @@ use conclave_seal::approval::Action;
 use conclave_seal::dealing::NewOperators;
 
 use crate::admin::dealing::DealingChange;
-use crate::admin::domain_key::{owes_rotation, rotate_domain_key_while};
+use crate::admin::domain_key::{rotate_domain_key_while, rotation_due};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::admin::root_key::members_without_share;
 use crate::error::{RequestError, invalid, precondition, unavailable};
@@ -113,7 +113,7 @@ pub(crate) async fn commit_operator_shares(
     // The former operators can decrypt all records under the old domain key, including future
     // writes.
     let deadline = Instant::now() + STEP_TIMEOUT;
-    rotate_domain_key_while(hosted, owes_rotation, deadline).await?;
+    rotate_domain_key_while(hosted, rotation_due, deadline).await?;
     let missing = members_without_share(hosted);
     Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys: Vec::new() })
 }

@@ -70,7 +70,7 @@ impl AdminProcedure<'_> {
             }
             let (members, members_guard) = self.members_with_guard()?;
             let change = DealingChange::deal_to(members, members_guard);
-            return self.deal(DealingChange { theft, owes_rotation: true, ..change }).await;
+            return self.deal(DealingChange { theft, rotation_due: true, ..change }).await;
         };
         if next.members.len() == 1 {
             return Err(precondition("the last member cannot be removed"));
@@ -114,7 +114,7 @@ impl AdminProcedure<'_> {
         let (epochs, epochs_guard) = read_with_guard(&replica.view(), Kind::ShareEpoch)?;
         let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
         // The node may know the domain key too.
-        let epochs = ShareEpochs { owes_rotation: true, ..epochs };
+        let epochs = ShareEpochs { rotation_due: true, ..epochs };
         let (members_id, epochs_id) =
             (RecordId::singleton(Kind::Members), RecordId::singleton(Kind::ShareEpoch));
         let guards = BTreeMap::from([

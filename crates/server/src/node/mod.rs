@@ -355,9 +355,9 @@ impl Node {
         if !hosted.is_open() {
             return Some(format!("{}: {}", hosted.state().as_str(), hosted.detail()));
         }
-        let standing = hosted.replica.readiness();
-        if standing != Readiness::Ready {
-            return Some(standing.to_string());
+        let readiness = hosted.replica.readiness();
+        if readiness != Readiness::Ready {
+            return Some(readiness.to_string());
         }
         if hosted.replica.status().disk_space == DiskSpace::Exhausted {
             return Some("the disk is full".to_owned());

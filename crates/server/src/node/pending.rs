@@ -12,7 +12,7 @@ pub(crate) struct PendingInit {
     pub(crate) init_id: [u8; 16],
     pub(crate) prepared: Instant,
     pub(crate) initial_members: Vec<InitialMember>,
-    pub(crate) founding: DomainInit,
+    pub(crate) domain_init: DomainInit,
     pub(crate) creator: String,
 }
 

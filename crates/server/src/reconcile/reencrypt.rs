@@ -27,7 +27,7 @@ use conclave_transport::shutdown_requested;
 use tokio::sync::watch;
 use tracing::{debug, error, info};
 
-use crate::admin::domain_key::{domain_key_resource, owes_rotation, rotate_domain_key};
+use crate::admin::domain_key::{domain_key_resource, rotate_domain_key, rotation_due};
 use crate::error::{RequestError, internal, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_once};
 use crate::hosted::HostedDomain;
@@ -55,10 +55,10 @@ async fn run(hosted: Weak<HostedDomain>, mut stop: watch::Receiver<bool>) {
             let Some(hosted) = hosted.upgrade() else { return };
             let began = Instant::now();
             match step(&hosted, &mut phase, &mut retired).await {
-                Ok(Pause::Proportional) => {
+                Ok(NextDelay::Proportional) => {
                     (began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)
                 }
-                Ok(Pause::Idle) => IDLE_INTERVAL,
+                Ok(NextDelay::Idle) => IDLE_INTERVAL,
                 Err(error) => {
                     debug!(reason = error.message, "re-encryption failed, trying again");
                     RETRY_INTERVAL
@@ -80,7 +80,7 @@ enum ReencryptionPhase {
     Retiring(NoStaleRecords),
 }
 
-enum Pause {
+enum NextDelay {
     Proportional,
     Idle,
 }
@@ -89,16 +89,16 @@ async fn step(
     hosted: &Arc<HostedDomain>,
     phase: &mut ReencryptionPhase,
     retired: &mut RetiredKeyCleanup,
-) -> Result<Pause, RequestError> {
+) -> Result<NextDelay, RequestError> {
     let epochs = DomainKeyEpochs::read(&hosted.replica.view()).map_err(reencryption_failed)?;
-    let Some(epochs) = epochs else { return Ok(Pause::Idle) };
+    let Some(epochs) = epochs else { return Ok(NextDelay::Idle) };
     retired.advance(hosted, &epochs).await;
 
     let status = hosted.replica.status();
     let is_open_leader = hosted.is_open() && status.leader == Some(status.raft_id);
-    if is_open_leader && owes_rotation(hosted) {
+    if is_open_leader && rotation_due(hosted) {
         match rotate_domain_key(hosted).await {
-            Ok(()) => return Ok(Pause::Proportional),
+            Ok(()) => return Ok(NextDelay::Proportional),
             // There may be too many domain keys, so the retirement of older keys must go on.
             Err(error) => debug!(reason = error.message, "no new domain key yet"),
         }
@@ -106,7 +106,7 @@ async fn step(
     if !is_open_leader || epochs.older.is_empty() {
         *phase = ReencryptionPhase::Idle;
         hosted.reencryption.clear();
-        return Ok(Pause::Idle);
+        return Ok(NextDelay::Idle);
     }
     if phase.newest() != Some(epochs.current) {
         *phase = ReencryptionPhase::Idle;
@@ -116,7 +116,7 @@ async fn step(
         ReencryptionPhase::Idle => {
             info!(newest = epochs.current, older = ?epochs.older, "re-encrypting records under the newest domain key");
             *phase = ReencryptionPhase::counting(hosted)?;
-            Ok(Pause::Proportional)
+            Ok(NextDelay::Proportional)
         }
         ReencryptionPhase::Counting(scan) => {
             let page = read_page(hosted, scan)?;
@@ -133,7 +133,7 @@ async fn step(
                     None => ReencryptionPhase::Reencrypting(start_scan(hosted)?),
                 };
             }
-            Ok(Pause::Proportional)
+            Ok(NextDelay::Proportional)
         }
         ReencryptionPhase::Reencrypting(scan) => {
             let page = read_page(hosted, scan)?;
@@ -145,7 +145,7 @@ async fn step(
             if scan.is_finished() {
                 *phase = ReencryptionPhase::counting(hosted)?;
             }
-            Ok(Pause::Proportional)
+            Ok(NextDelay::Proportional)
         }
         ReencryptionPhase::Retiring(proof) => retire_older_keys(hosted, *proof, &epochs).await,
     }
@@ -201,15 +201,15 @@ async fn retire_older_keys(
     hosted: &Arc<HostedDomain>,
     proof: NoStaleRecords,
     epochs: &DomainKeyEpochs,
-) -> Result<Pause, RequestError> {
-    let Some(now_ms) = hosted.replica.now_ms() else { return Ok(Pause::Idle) };
+) -> Result<NextDelay, RequestError> {
+    let Some(now_ms) = hosted.replica.now_ms() else { return Ok(NextDelay::Idle) };
     let change = hosted.with_keyring(|keyring| {
         let view = hosted.replica.view();
         keyring.map(|keyring| keyring.retire_domain_keys(&view, now_ms, proof))
     });
     let change = match change {
         None | Some(Err(DomainKeyError::TooSoon { .. } | DomainKeyError::Stale)) => {
-            return Ok(Pause::Idle);
+            return Ok(NextDelay::Idle);
         }
         Some(change) => change.map_err(reencryption_failed)?,
     };
@@ -225,7 +225,7 @@ async fn retire_older_keys(
         ..SystemEvent::default()
     };
     commit_event_once(hosted, &event, &change.writes, change.guards).await?;
-    Ok(Pause::Idle)
+    Ok(NextDelay::Idle)
 }
 
 fn reencryption_failed(error: impl std::fmt::Display) -> RequestError {
@@ -259,7 +259,7 @@ impl RetiredKeyCleanup {
             self.gone_at = None;
         } else if self
             .snapshot_requested
-            .is_none_or(|asked| asked.elapsed() >= SNAPSHOT_RETRY_INTERVAL)
+            .is_none_or(|requested_at| requested_at.elapsed() >= SNAPSHOT_RETRY_INTERVAL)
         {
             self.snapshot_requested = Some(Instant::now());
             // A later round repeats a failed snapshot or purge.

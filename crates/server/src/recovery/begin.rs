@@ -86,11 +86,11 @@ pub async fn begin(
     let raft_id =
         recovery::rebuild(&locked.source, &contents, unfinished.path(), node, disk_key.duplicate())
             .await?;
-    let made_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
+    let created_ms = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default().as_millis();
     let mut recovered = Recovered {
         format: FORMAT,
         node: name.clone(),
-        created_ms: u64::try_from(made_ms).unwrap_or(u64::MAX),
+        created_ms: u64::try_from(created_ms).unwrap_or(u64::MAX),
         source_raft_id: summary.raft_id,
         last_index: summary.last_index,
         last_term: summary.last_term,

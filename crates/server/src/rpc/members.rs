@@ -211,9 +211,9 @@ impl Members for MembersApi {
         request: Request<NodeStatusRequest>,
     ) -> Result<Response<NodeStatusResponse>, Status> {
         let (node, hosted, caller) = self.check_target_and_caller(&request)?;
-        let asker = request.get_ref().requester;
+        let requester = request.get_ref().requester;
         let mut members = hosted.members().unwrap_or_default().members.into_iter();
-        if members.any(|member| member.name == caller && member.raft_id > asker) {
+        if members.any(|member| member.name == caller && member.raft_id > requester) {
             return Err(Status::permission_denied(format!(
                 "another machine took the place of {caller}"
             )));

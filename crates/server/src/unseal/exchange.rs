@@ -110,13 +110,20 @@ async fn fetch_share(
         .as_slice()
         .try_into()
         .map_err(|_| unavailable("the challenge is malformed"))?;
-    let parties = Participants { requester, releaser };
+    let participants = Participants { requester, releaser };
     let (pending, request) = {
         let seal = hosted.seal();
         let own = seal
             .own_share(epoch.number)
             .ok_or_else(|| unavailable("this node is sealed again, or the share epoch changed"))?;
-        request_share(own, hosted.domain_id(), epoch.number, parties, nonce, &mut SystemEntropy)
+        request_share(
+            own,
+            hosted.domain_id(),
+            epoch.number,
+            participants,
+            nonce,
+            &mut SystemEntropy,
+        )
     };
     let response = call(RELEASE_TIMEOUT, client.release_share(request)).await?;
     pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))

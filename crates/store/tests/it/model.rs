@@ -270,7 +270,7 @@ proptest! {
         wide in any::<bool>(),
     ) {
         let mut builder = BatchBuilder::new();
-        for (sequence, (blob, guards, sealed, id)) in (1..).zip(sizes) {
+        for (sequence, (blob, guards, encrypted, id)) in (1..).zip(sizes) {
             let mut t = txn(sequence).puts(key(id), "").idempotent(id, "");
             t.body.writes[0] = Write::put(key(id), vec![7; blob]).under(grant(id));
             if wide {
@@ -282,7 +282,7 @@ proptest! {
                 t.body.quotas.extend(sets.clone().map(|it| (it, u32::MAX - u32::from(id))));
                 t.body.unchanged_sets.extend(sets.map(|it| (it, Some(guard_of("")))));
             }
-            t.body.audit.ciphertext = vec![7; sealed.max(1)];
+            t.body.audit.ciphertext = vec![7; encrypted.max(1)];
             t.body.response = vec![7; blob % 257];
             let numbers = (0..guards as u64).map(|n| n * u64::from(id));
             t.body.guards = numbers

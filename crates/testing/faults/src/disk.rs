@@ -31,7 +31,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Mounts 1 GiB at `mount`, until the drop. The image lies beside this folder.
+    /// Mounts 1 GiB at `mount`, until the drop. The image lies beside this directory.
     pub fn create(mount: &Path) -> Result<Self> {
         let image = mount.with_extension("img");
         fs::create_dir_all(mount)?;

@@ -47,7 +47,7 @@ impl Target {
         let dir = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("regressions").join(self.name);
         let files = dir.read_dir().into_iter().flatten();
         let mut paths: Vec<PathBuf> =
-            files.map(|file| file.expect("a folder that is there can be read").path()).collect();
+            files.map(|file| file.expect("a directory that is there can be read").path()).collect();
         paths.sort();
         seeds.extend(paths.iter().map(|path| std::fs::read(path).expect("a seed can be read")));
         seeds

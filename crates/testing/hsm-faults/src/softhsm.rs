@@ -37,12 +37,12 @@ impl SoftHsm {
     /// If the directory cannot be written.
     pub fn create(dir: &Path) -> Self {
         let hsm = Self { dir: dir.to_owned() };
-        std::fs::create_dir_all(hsm.tokens()).expect("the folder can be written");
+        std::fs::create_dir_all(hsm.tokens()).expect("the directory can be written");
         let text = format!(
             "directories.tokendir = {}\nobjectstore.backend = file\nlog.level = ERROR\nslots.removable = false\n",
             hsm.tokens().display()
         );
-        std::fs::write(hsm.configuration(), text).expect("the folder can be written");
+        std::fs::write(hsm.configuration(), text).expect("the directory can be written");
         hsm
     }
 
@@ -120,9 +120,9 @@ impl SoftHsm {
 }
 
 fn move_all(from: &Path, to: &Path) {
-    std::fs::create_dir_all(to).expect("the folder can be written");
-    for entry in std::fs::read_dir(from).expect("the folder can be read") {
-        let entry = entry.expect("the folder can be read");
+    std::fs::create_dir_all(to).expect("the directory can be written");
+    for entry in std::fs::read_dir(from).expect("the directory can be read") {
+        let entry = entry.expect("the directory can be read");
         std::fs::rename(entry.path(), to.join(entry.file_name())).expect("the token can be moved");
     }
 }

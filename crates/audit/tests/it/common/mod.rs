@@ -1,6 +1,6 @@
 //! A small test log and its signing key. The four entries together use every field.
 
-use conclave_audit::export::{DecryptedEntry as LineEntry, Header, Line};
+use conclave_audit::export::{DecryptedEntry, Header, Line};
 use conclave_audit::{
     ChainFields, Checkpoint, DomainId, Head, Origin, VerifierKey, commitment, encode_entry,
     new_entry,
@@ -135,7 +135,7 @@ pub(crate) fn note(count: u64) -> String {
 }
 
 pub(crate) fn entry_line(chain_entry: &ExportedEntry) -> Vec<u8> {
-    Line::Entry(Box::new(LineEntry::try_from(chain_entry).expect("a valid entry"))).encode()
+    Line::Entry(Box::new(DecryptedEntry::try_from(chain_entry).expect("a valid entry"))).encode()
 }
 
 /// The lines of an export: header, entries and checkpoint.

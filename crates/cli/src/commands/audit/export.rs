@@ -35,11 +35,11 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     let mut size = 0;
     let note = loop {
         match export.next().await? {
-            Some(Item::Entry(step)) => {
-                let step = DecryptedEntry::try_from(&step);
-                let step = step
+            Some(Item::Entry(chain_entry)) => {
+                let chain_entry = DecryptedEntry::try_from(&chain_entry);
+                let chain_entry = chain_entry
                     .map_err(|_| CliError::Protocol("a chain entry of the export is malformed"))?;
-                file.write(&Line::Entry(Box::new(step)).encode())?;
+                file.write(&Line::Entry(Box::new(chain_entry)).encode())?;
                 size += 1;
                 progress.set_message(format!("exporting: {size} entries"));
             }

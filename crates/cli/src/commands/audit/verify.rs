@@ -99,12 +99,12 @@ async fn verify_export(
     while let Some(item) = export.next().await? {
         match item {
             Item::Header(_) => return Err(CliError::Protocol("a second header")),
-            Item::Entry(step) => {
-                verifier.push_entry(&step)?;
+            Item::Entry(chain_entry) => {
+                verifier.push_entry(&chain_entry)?;
                 // The verifier has just checked the hash of this entry.
-                let size = step.index + 1;
+                let size = chain_entry.index + 1;
                 if sizes.contains(&size)
-                    && let Ok(hash) = step.hash.as_slice().try_into()
+                    && let Ok(hash) = chain_entry.hash.as_slice().try_into()
                 {
                     hashes.insert(size, hash);
                 }

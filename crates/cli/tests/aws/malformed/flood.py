@@ -244,17 +244,17 @@ def cases():
 
 def sent_to_all(requests):
     """Spreads the requests over the three nodes, reusing a connection per node as long as possible."""
-    answers = [None] * len(requests)
+    responses = [None] * len(requests)
     wires = [Wire(endpoint) for endpoint in ENDPOINTS]
 
     def one(number):
         for at in range(number, len(requests), len(wires)):
-            answers[at] = wires[number].ask(requests[at].sent)
+            responses[at] = wires[number].ask(requests[at].sent)
         wires[number].close()
 
     with concurrent.futures.ThreadPoolExecutor(len(wires)) as pool:
         list(pool.map(one, range(len(wires))))
-    return answers, sum(wire.opened for wire in wires)
+    return responses, sum(wire.opened for wire in wires)
 
 
 def nodes():
@@ -277,23 +277,23 @@ def ten_thousand_are_refused():
     sent_to_all(requests[::2])
     before = resident_mib()
     began = time.monotonic()
-    answers, opened = sent_to_all(requests)
+    responses, opened = sent_to_all(requests)
     seconds = time.monotonic() - began
     grown = {node: after - before[node] for node, after in resident_mib().items()}
     tally = collections.Counter()
-    for request, answer in zip(requests, answers, strict=True):
-        if answer is None:
-            fail(f"{request.what}: no answer")
-        elif not (request.may_succeed and answer.status == 200):
-            name = expect_client_error(request.what, answer)
+    for request, response in zip(requests, responses, strict=True):
+        if response is None:
+            fail(f"{request.what}: no response")
+        elif not (request.may_succeed and response.status == 200):
+            name = expect_client_error(request.what, response)
             if request.names:
                 expect_that(f"{request.what}: name", name in request.names, name)
-        tally[request.group, answer and answer.status] += 1
+        tally[request.group, response and response.status] += 1
     good("the flood")
     for node, mib in grown.items():
         expect_that(f"growth of {node} in MiB", mib <= GROWTH_MIB_MAX, mib)
-    told = ", ".join(f"{group} {status}: {count}" for (group, status), count in tally.items())
-    print(f"{len(requests)} in {seconds:.0f} s on {opened} connections; {told}")
+    actual = ", ".join(f"{group} {status}: {count}" for (group, status), count in tally.items())
+    print(f"{len(requests)} in {seconds:.0f} s on {opened} connections; {actual}")
     print("grown by " + ", ".join(f"{node} {mib:.1f} MiB" for node, mib in grown.items()), flush=True)
 
 
@@ -315,15 +315,15 @@ def malformed_http():
 
     def status(endpoint, sent):
         wire = Wire(endpoint)
-        answer = wire.ask(sent)
+        response = wire.ask(sent)
         wire.close()
-        return answer and answer.status
+        return response and response.status
 
     # Send in parallel, because a node waits a while for missing bytes.
-    asked = list(itertools.product(ENDPOINTS, broken))
-    with concurrent.futures.ThreadPoolExecutor(len(asked)) as pool:
-        told = list(pool.map(lambda one: status(*one), asked))
-    for (_, sent), got in zip(asked, told, strict=True):
+    requests = list(itertools.product(ENDPOINTS, broken))
+    with concurrent.futures.ThreadPoolExecutor(len(requests)) as pool:
+        actual = list(pool.map(lambda one: status(*one), requests))
+    for (_, sent), got in zip(requests, actual, strict=True):
         expect_that(f"frame {sent!r:.120}", got is None or 400 <= got < 500, got)
     good("broken frames")
 

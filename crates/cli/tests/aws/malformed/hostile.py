@@ -6,27 +6,27 @@ import json
 import random
 
 from harness import ENDPOINTS, NODES, expect, expect_that, fail, post
-from keys import made
+from keys import created
 from usage import SYMMETRIC
 
 SEED = 20
 RANDOM_BODIES = 100
 
 
-def expect_client_error(what, answer):
+def expect_client_error(what, response):
     """4xx, with a JSON body that names the error."""
-    if not 400 <= answer.status < 500:
-        fail(f"{what}: answered {answer.status} {answer.body!r:.200}, wanted 4xx")
+    if not 400 <= response.status < 500:
+        fail(f"{what}: answered {response.status} {response.body!r:.200}, wanted 4xx")
         return None
     try:
-        body = answer.json()
+        body = response.json()
     except ValueError:
-        fail(f"{what}: body {answer.body!r}")
+        fail(f"{what}: body {response.body!r}")
         return None
     expect_that(f"{what}: __type", isinstance(body.get("__type"), str), body)
     expect_that(f"{what}: message", isinstance(body.get("message"), str), body)
-    expect_that(f"{what}: request id", answer.headers.get("x-amzn-requestid"))
-    media_type = answer.headers.get("content-type")
+    expect_that(f"{what}: request id", response.headers.get("x-amzn-requestid"))
+    media_type = response.headers.get("content-type")
     expect(f"{what}: Content-Type", media_type, "application/x-amz-json-1.1")
     return body.get("__type")
 
@@ -56,13 +56,13 @@ def bodies_that_are_not_json():
         b'{"Marker":"\\ud800"}', b'{"Marker":"\\x"}', b'{"Limit":01}', b'{"Limit":1e999}',
         b'{"Limit":NaN}', b"\xef\xbb\xbf{}", b"Limit=1", b"<Limit>1</Limit>",
     ):  # fmt: skip
-        told = expect_client_error(repr(body), post(body))
-        expect(f"{body!r}: name", told, "SerializationException")
+        actual = expect_client_error(repr(body), post(body))
+        expect(f"{body!r}: name", actual, "SerializationException")
     good("bodies that are not JSON")
 
 
 def parameters_of_the_wrong_type():
-    key = made[SYMMETRIC]
+    key = created[SYMMETRIC]
     blob = base64.b64encode(b"x").decode()
     for operation, bodies in {
         "ListKeys": [[], [1], "x", 1, None, True, {"Limit": "1"}, {"Limit": 1.5}, {"Limit": True},
@@ -93,10 +93,10 @@ def parameters_of_the_wrong_type():
                       {"Description": 1}, {"Description": "x" * 8193}, {"KeySpec": ["RSA_2048"]},
                       {"KeySpec": "RSA_2048"}, {"KeySpec": "SM2", "KeyUsage": "SIGN_VERIFY"},
                       {"Origin": "AWS_CLOUDHSM"}, {"CustomKeyStoreId": "x"}],
-        "Sign": [{"KeyId": made["RSA_2048", "SIGN_VERIFY"], "Message": blob},
-                 {"KeyId": made["RSA_2048", "SIGN_VERIFY"], "Message": blob,
+        "Sign": [{"KeyId": created["RSA_2048", "SIGN_VERIFY"], "Message": blob},
+                 {"KeyId": created["RSA_2048", "SIGN_VERIFY"], "Message": blob,
                   "SigningAlgorithm": "ECDSA_SHA_256"},
-                 {"KeyId": made["RSA_2048", "SIGN_VERIFY"], "Message": blob,
+                 {"KeyId": created["RSA_2048", "SIGN_VERIFY"], "Message": blob,
                   "SigningAlgorithm": "RSASSA_PSS_SHA_256", "MessageType": "EXTERNAL_MU"}],
     }.items():  # fmt: skip
         for body in bodies:
@@ -106,7 +106,7 @@ def parameters_of_the_wrong_type():
 
 
 def repeated_parameters():
-    key = made[SYMMETRIC]
+    key = created[SYMMETRIC]
     body = f'{{"KeyId":"{key}","KeyId":"fake"}}'
     expect_client_error("KeyId twice", post(body, "TrentService.DescribeKey"))
     context = '{"a":"1","a":"2"}'
@@ -123,20 +123,20 @@ def deep_and_large():
         expect_client_error(f"{depth} deep", post(f'{{"Marker":{nested}}}'))
         expect_client_error(f"{depth} deep at the top", post(nested))
         expect_client_error(f"{depth} deep, not closed", post('{"a":' * depth))
-        answer = post(f'{{"Unknown":{nested}}}')
-        expect_that(f"{depth} deep and unknown", answer.status in (200, 400), answer.status)
+        response = post(f'{{"Unknown":{nested}}}')
+        expect_that(f"{depth} deep and unknown", response.status in (200, 400), response.status)
     most = 64 * 1024
     padded = "{" + " " * (most - 2) + "}"
     expect("64 KiB", post(padded).status, 200)
     for size in (most + 1, most + 4096, 1 << 20):
         body = "{" + " " * (size - 2) + "}"
         try:
-            told = expect_client_error(f"{size} bytes", post(body))
+            actual = expect_client_error(f"{size} bytes", post(body))
         except OSError as error:
             # The node may respond and disconnect before the whole body is sent.
             expect_that(f"{size} bytes", size > most + 4096, error)
         else:
-            expect(f"{size} bytes", told, "RequestEntityTooLargeException")
+            expect(f"{size} bytes", actual, "RequestEntityTooLargeException")
     good("deep and large")
 
 
@@ -147,8 +147,8 @@ def other_regions():
             "SignedHeaders=host, Signature=00"
         }
 
-    told = expect_client_error("us-east-1", post("{}", headers=signed("us-east-1")))
-    expect("us-east-1", told, "InvalidSignatureException")
+    actual = expect_client_error("us-east-1", post("{}", headers=signed("us-east-1")))
+    expect("us-east-1", actual, "InvalidSignatureException")
     expect("local", post("{}", headers=signed("local")).status, 200)
     for text in ("", "Credential=", "Credential=a/b", "Bearer x", "\xff", "Credential=" + "/" * 99):
         status = post("{}", headers={"Authorization": text}).status
@@ -167,7 +167,7 @@ def other_regions():
 def random_bodies():
     """Valid requests with deterministically mutated bytes."""
     source = random.Random(SEED)
-    key = made[SYMMETRIC]
+    key = created[SYMMETRIC]
     blob = NODES[0].encrypt(KeyId=key, Plaintext=b"x", EncryptionContext={"a": "b"})
     blob = base64.b64encode(blob["CiphertextBlob"]).decode()
     requests = [
@@ -188,9 +188,9 @@ def random_bodies():
                 del body[place]
             else:
                 body.insert(place, source.choice(b'{}[]",:0\\'))
-        answer = post(bytes(body), f"TrentService.{operation}", number % len(ENDPOINTS))
-        if answer.status != 200:
-            expect_client_error(f"seed {SEED}, {number}: {bytes(body)!r:.120}", answer)
+        response = post(bytes(body), f"TrentService.{operation}", number % len(ENDPOINTS))
+        if response.status != 200:
+            expect_client_error(f"seed {SEED}, {number}: {bytes(body)!r:.120}", response)
     good("random bodies")
 
 

@@ -51,13 +51,13 @@ class Wire:
         try:
             response = http.client.HTTPResponse(self.socket, method="POST")
             response.begin()
-            answer = Response(response, response.read())
+            reply = Response(response, response.read())
         except (OSError, http.client.HTTPException):
             self.close()
             return None
         if response.will_close:
             self.close()
-        return answer
+        return reply
 
     def close(self):
         if self.socket is not None:

@@ -14,8 +14,8 @@ use crate::harness::{Cluster, LONG, run, wait_for, with_each_seal};
 
 fn refused(command: &mut Command, why: &str) {
     let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(!output.status.success() && said.contains(why), "{why}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && stderr.contains(why), "{why}: {stderr}");
 }
 
 /// Writes the approval of one operator to a file.

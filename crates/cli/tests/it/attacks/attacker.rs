@@ -30,11 +30,11 @@ use crate::harness::{Cluster, LONG, run, wait_for};
 
 /// Copies the domain directory of a running node.
 pub fn copy_disk(cluster: &Cluster, id: &str, to: &Path) -> PathBuf {
-    let folder = cluster.domain_dir(id);
+    let dir = cluster.domain_dir(id);
     cluster.stop_process(id);
-    run(Command::new("cp").arg("-r").arg(&folder).arg(to));
+    run(Command::new("cp").arg("-r").arg(&dir).arg(to));
     cluster.continue_process(id);
-    to.join(folder.file_name().unwrap())
+    to.join(dir.file_name().unwrap())
 }
 
 /// The keys in the memory of an open node, reconstructed from the operator shares and the disk.
@@ -98,11 +98,11 @@ pub async fn deal_to_n1(
     let domain = memory.domain();
     let addressed = DomainIdentity::new("dev", domain.0).addressed_to(1).unwrap();
     let mut members = MembersClient::with_interceptor(channel, addressed);
-    let hello = members.get_node_info(GetNodeInfoRequest {}).await?.into_inner();
+    let node_info = members.get_node_info(GetNodeInfoRequest {}).await?.into_inner();
     let to = Recipient {
         raft_id: RaftId(1),
         name: "n1".to_owned(),
-        enrolment_key: HpkePublicKey::from_bytes(&hello.enrolment_key).unwrap(),
+        enrolment_key: HpkePublicKey::from_bytes(&node_info.enrolment_key).unwrap(),
     };
     let (number, entropy) = (EpochNumber(number), &mut SystemEntropy);
     let root = Key::generate(entropy);
@@ -129,7 +129,7 @@ pub fn propose(
     cluster: &Cluster,
     name: &'static str,
     memory: &Keyring,
-    writer: Option<u64>,
+    session: Option<u64>,
     txns: Vec<Vec<Write>>,
 ) -> Result<Vec<store::Outcome>, Status> {
     let leader = cluster.leader();
@@ -152,12 +152,12 @@ pub fn propose(
         };
         let register = RegisterSession { raft_id: 999, nonce: vec![7; 16] };
         let registered = propose(propose_request::Op::RegisterSession(register)).await?;
-        let writer = writer.unwrap_or(registered.log_index);
+        let session = session.unwrap_or(registered.log_index);
         let mut batch = BatchBuilder::new();
         for (sequence, writes) in (1..).zip(txns) {
             let audit = memory.encrypt_entry(&Entry::default(), &mut SystemEntropy);
             let body = TxnBody { writes, ..TxnBody::new(registered.time_ms, audit) };
-            batch.push(TxnId { session: writer, sequence }, &body).unwrap();
+            batch.push(TxnId { session, sequence }, &body).unwrap();
         }
         let batch = batch.finish(number("applied_index"), head);
         Ok(propose(propose_request::Op::Batch(batch)).await?.outcomes)

@@ -151,7 +151,7 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     let mut complete = ShareEpoch::deal(domain, EpochNumber(1), memory.root(), &members).unwrap();
     complete.holders.iter_mut().for_each(|it| it.acknowledged = Some(SealKind::Operator));
     let write = |last_dealt: u64, pending: Option<ShareEpoch>| {
-        let epochs = ShareEpochs { complete: complete.clone(), pending, owes_rotation: false };
+        let epochs = ShareEpochs { complete: complete.clone(), pending, rotation_due: false };
         let writes = vec![
             Write::put(
                 RecordId::singleton(Kind::ShareCounter),
@@ -175,14 +175,14 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     let mut roots = HeldRoots::default();
     roots.insert(planted, root);
     let own = Certificate::load(&cluster.dir.path().join("n4"), "node");
-    let answer = runtime.block_on(async {
+    let response = runtime.block_on(async {
         let channel = proving_channel(&address, &own, &Ca::of(&cluster.pki()), ("n4", roots));
         let to_n1 = DomainIdentity::new("dev", domain.0).addressed_to(1).unwrap();
         ReplicationClient::with_interceptor(channel, to_n1)
             .get_checkpoint(GetCheckpointRequest::default())
             .await
     });
-    assert!(answer.unwrap_err().message().contains("proved to be open"));
+    assert!(response.unwrap_err().message().contains("proved to be open"));
 }
 
 /// The session ids registered in the log of node `id`, by Raft id.
@@ -193,14 +193,14 @@ fn sessions(cluster: &Cluster, id: &str) -> BTreeMap<u64, u64> {
     let owner = LogOwner { domain: cluster.domain_id(id).0, raft_id };
     let mut log = LogStore::open(&copy.join("raft"), owner).unwrap();
     let entries = Runtime::new().unwrap().block_on(log.try_get_log_entries(1..)).unwrap();
-    let writer = |entry: conclave_replica::types::Entry| {
+    let session = |entry: conclave_replica::types::Entry| {
         let command = store::Command::decode(entry.payload.command?.bytes().clone()).unwrap();
         match command.op? {
             store::command::Op::RegisterSession(it) => Some((it.raft_id, entry.log_id.index)),
             _ => None,
         }
     };
-    entries.into_iter().filter_map(writer).collect()
+    entries.into_iter().filter_map(session).collect()
 }
 
 /// The attacker proposes empty txns with the next sequence numbers of n2. If n2 trusted the stored
@@ -210,8 +210,8 @@ fn a_stolen_member_does_not_answer_later_requests() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
     let raft_id = cluster.own_status("n2").unwrap()["raft_id"].as_u64().unwrap();
-    let writer = sessions(&cluster, "n4")[&raft_id];
-    let outcomes = propose(&cluster, "n4", &memory, Some(writer), vec![Vec::new(); 500]).unwrap();
+    let session = sessions(&cluster, "n4")[&raft_id];
+    let outcomes = propose(&cluster, "n4", &memory, Some(session), vec![Vec::new(); 500]).unwrap();
     let is_planted = |it: &store::Outcome| matches!(it.result, Some(outcome::Result::Committed(_)));
     assert!(outcomes.into_iter().filter(is_planted).count() > 400);
     remove(&mut cluster, "n4");
@@ -313,7 +313,7 @@ fn forge_share_for(
 /// The forged share decrypts until the operator shares are replaced, and names the attacker's disk
 /// key. The node must also check the disk against the real share.
 #[test]
-fn a_forged_share_does_not_vouch_for_a_forged_log() {
+fn a_forged_share_does_not_authenticate_a_forged_log() {
     let mut cluster = Cluster::start(4);
     let memory = memory_of(&cluster, "n4");
     remove(&mut cluster, "n4");
@@ -332,8 +332,8 @@ fn a_forged_share_does_not_vouch_for_a_forged_log() {
 /// Writes a vote of a later term, and MACs under the attacker's disk key.
 fn forge_log(cluster: &Cluster, id: &str, raft_id: u64, disk_key: Key) {
     cluster.plant_vote(id, raft_id);
-    let (folder, domain) = (cluster.domain_dir(id), cluster.domain_id(id));
-    let mut config = ReplicaConfig::new(&folder, "dev", domain.0, raft_id, id);
+    let (dir, domain) = (cluster.domain_dir(id), cluster.domain_id(id));
+    let mut config = ReplicaConfig::new(&dir, "dev", domain.0, raft_id, id);
     config.starts_sealed = true;
     Runtime::new().unwrap().block_on(async {
         let replica = Replica::start(config, Arc::new(NullDialer)).await.unwrap();
@@ -363,7 +363,7 @@ fn false_operators(
 /// the attacker's disk key. Then the real operators try to open the node by recovery, which needs
 /// no node share.
 #[test]
-fn operators_of_the_attacker_do_not_vouch_for_a_forged_log() {
+fn operators_of_the_attacker_do_not_authenticate_a_forged_log() {
     let mut cluster = Cluster::start(3);
     let memory = memory_of(&cluster, "n3");
     let raft_id = cluster.own_status("n1").unwrap()["raft_id"].as_u64().unwrap();
@@ -405,8 +405,8 @@ fn new_operator_shares_open_no_share_that_a_removed_node_forged() {
     std::fs::remove_file(shares.join("2")).unwrap();
     cluster.restart("n1");
     let refused = cluster.enter_shares("n1", &[1, 2, 3]);
-    let said = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && said.contains("was changed"), "{said}");
+    let stderr = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && stderr.contains("was changed"), "{stderr}");
     assert_eq!(cluster.own_status("n1").unwrap()["state"], "sealed");
 
     cluster.kill("n1");

@@ -27,7 +27,7 @@ impl Relay {
     fn start(node: String) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
-        let ((release, released), (answer, answered)) = (channel(), channel());
+        let ((release, released), (response, answered)) = (channel(), channel());
         spawn(move || {
             let (mut client, _) = listener.accept().unwrap();
             let mut server = TcpStream::connect(node).unwrap();
@@ -62,7 +62,7 @@ impl Relay {
             turns.recv().unwrap();
             // The node ends the connection: a client with a slow clock needs a new one.
             while turns.recv().is_ok() {}
-            answer.send(()).unwrap();
+            response.send(()).unwrap();
         });
         Self { address, release, answered }
     }

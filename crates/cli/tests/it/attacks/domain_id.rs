@@ -47,8 +47,8 @@ fn a_client_that_knows_the_domain_sends_a_false_node_nothing() {
         assert!(!output.status.success());
         String::from_utf8(output.stderr).unwrap()
     };
-    let said = encrypt(Some(&cluster.env()["CONCLAVE_DOMAIN"]));
-    assert!(said.contains("claims to belong to domain"), "{said}");
+    let result = encrypt(Some(&cluster.env()["CONCLAVE_DOMAIN"]));
+    assert!(result.contains("claims to belong to domain"), "{result}");
     assert_eq!(received.load(Ordering::SeqCst), 0, "the false node got a request");
     // Without the domain id, the same client sends its request.
     encrypt(None);
@@ -60,8 +60,8 @@ fn neither_client_nor_node_accepts_another_domain() {
     let mut cluster = Cluster::start(1);
     let mut list = cluster.cli();
     list.env("CONCLAVE_DOMAIN", OTHER_DOMAIN).args(["--timeout", "3", "key", "list"]);
-    let said = String::from_utf8(list.output().unwrap().stderr).unwrap();
-    assert!(said.contains(&format!("not to {OTHER_DOMAIN}")), "{said}");
+    let output = String::from_utf8(list.output().unwrap().stderr).unwrap();
+    assert!(output.contains(&format!("not to {OTHER_DOMAIN}")), "{output}");
 
     cluster.kill("n1");
     let config = cluster.node("n1").config.clone();
@@ -69,7 +69,7 @@ fn neither_client_nor_node_accepts_another_domain() {
     let with = |domain: &str| std::fs::write(&config, format!("domain = \"{domain}\"\n{text}"));
     with(OTHER_DOMAIN).unwrap();
     cluster.launch("n1", &[]);
-    wait_for("the node to refuse its data folder", LONG, || {
+    wait_for("the node to refuse its data directory", LONG, || {
         cluster.log_of("n1").contains("this is domain").then_some(())
     });
     with(&cluster.env()["CONCLAVE_DOMAIN"].clone()).unwrap();

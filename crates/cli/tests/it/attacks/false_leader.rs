@@ -37,14 +37,15 @@ fn request_vote(cluster: &Cluster, memory: &Keyring, vote: Vote) -> Result<bool,
     Runtime::new().unwrap().block_on(async {
         let mut raft = raft_of_n1(cluster, memory);
         // If n1 believed this disk position, the rollback detector would later stop an honest node.
-        let held = DiskPosition { term: 1 << 40, leader: vote.leader, ..DiskPosition::default() };
+        let disk_position =
+            DiskPosition { term: 1 << 40, leader: vote.leader, ..DiskPosition::default() };
         let request = VoteRequest {
             vote: Some(vote),
-            position: Some(held),
+            position: Some(disk_position),
             pre_vote: true,
             ..Default::default()
         };
-        raft.vote(request).await.map(|answer| answer.into_inner().vote_granted)
+        raft.vote(request).await.map(|response| response.into_inner().vote_granted)
     })
 }
 

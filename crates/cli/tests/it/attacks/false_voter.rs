@@ -80,8 +80,11 @@ fn no_start_code_comes_from_a_log_or_a_false_node() {
     let mut add = cluster.cli_at("n1");
     add.args(["--timeout", "10", "node", "add", &format!("n2={}", cluster.node("n2").peer)]);
     add.args([1, 2, 3].map(|it| format!("--share-file={}", cluster.share_file(it).display())));
-    let said = String::from_utf8(add.output().unwrap().stderr).unwrap();
-    assert!(said.contains("refused with Unavailable") && !said.contains(FALSE_CODE), "{said}");
+    let stderr = String::from_utf8(add.output().unwrap().stderr).unwrap();
+    assert!(
+        stderr.contains("refused with Unavailable") && !stderr.contains(FALSE_CODE),
+        "{stderr}"
+    );
 }
 
 /// A node wipes its keys when most members refuse it as removed. False members must not trigger the
@@ -131,7 +134,7 @@ impl FalseNode {
         runtime.spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 counted.fetch_add(1, Ordering::SeqCst);
-                tokio::spawn(answer(acceptor.clone(), stream, code));
+                tokio::spawn(serve_connection(acceptor.clone(), stream, code));
             }
         });
         Self { calls, _runtime: runtime }
@@ -143,7 +146,11 @@ impl FalseNode {
 }
 
 /// Responds to every message on a connection.
-async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) -> Option<()> {
+async fn serve_connection(
+    acceptor: TlsAcceptor,
+    stream: TcpStream,
+    code: &'static str,
+) -> Option<()> {
     let mut stream = acceptor.accept(stream).await.ok()?;
     // The false node has no root key for a proof, so echo the peer's proof.
     let proof = read_proof(&mut stream).await.ok()?;
@@ -161,17 +168,17 @@ async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) ->
                     .unwrap();
                 return respond.send_response(refusal, true).ok().map(drop);
             }
-            let mut answers = respond.send_response(head.body(()).unwrap(), false).ok()?;
+            let mut responses = respond.send_response(head.body(()).unwrap(), false).ok()?;
             let mut body = request.into_body();
             while let Some(Ok(message)) = body.data().await {
                 body.flow_control().release_capacity(message.len()).ok()?;
                 if message.is_empty() {
                     continue; // The end of the stream may come in a frame of its own.
                 }
-                answers.send_data(positive_response(&path, message), false).ok()?;
+                responses.send_data(positive_response(&path, message), false).ok()?;
             }
             let trailers = [("grpc-status".parse().unwrap(), OK.parse().unwrap())];
-            answers.send_trailers(http::HeaderMap::from_iter(trailers)).ok()
+            responses.send_trailers(http::HeaderMap::from_iter(trailers)).ok()
         });
     }
     Some(())
@@ -182,7 +189,7 @@ async fn answer(acceptor: TlsAcceptor, stream: TcpStream, code: &'static str) ->
 fn positive_response(path: &str, mut message: Bytes) -> Bytes {
     let clock_ms = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_millis();
     let clock_ms = u64::try_from(clock_ms).unwrap();
-    let answer = if path.ends_with("/Vote") {
+    let response = if path.ends_with("/Vote") {
         message.advance(5);
         let vote = raft::VoteRequest::decode(message).unwrap().vote;
         raft::VoteResponse { vote, vote_granted: true, clock_ms, ..Default::default() }
@@ -193,6 +200,6 @@ fn positive_response(path: &str, mut message: Bytes) -> Bytes {
         let result = Some(raft::append_entries_response::Result::Success(true));
         raft::AppendEntriesResponse { result, clock_ms, position: None }.encode_to_vec()
     };
-    let length = u32::try_from(answer.len()).unwrap().to_be_bytes();
-    [&[0], &length[..], &answer].concat().into()
+    let length = u32::try_from(response.len()).unwrap().to_be_bytes();
+    [&[0], &length[..], &response].concat().into()
 }

@@ -26,7 +26,7 @@ use crate::harness::tls::{Ca, Certificate, peer_channel};
 use crate::harness::{Cluster, LONG, wait_for, with_each_seal};
 
 /// A call that is not refused within this time counts as accepted.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
+const RESPONSE_MAX: Duration = Duration::from_secs(5);
 
 /// The methods that answer an impostor: public keys, a nonce to sign, and a status without secrets.
 const ANSWERED: [&str; 4] = [
@@ -82,8 +82,9 @@ fn a_root_key_from_an_impostor_is_refused() {
     Runtime::new().unwrap().block_on(async {
         let channel = peer_channel(&leader.peer, &impostor.certificate, &impostor.authority);
         let mut members = MembersClient::new(channel);
-        let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
-        let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
+        let node_info =
+            members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
+        let start_key = HpkePublicKey::from_bytes(&node_info.start_key).unwrap();
         let entropy = &mut SystemEntropy;
         let false_root = Key::generate(entropy);
         let root = (EpochNumber(1_000_000), &false_root);
@@ -93,14 +94,14 @@ fn a_root_key_from_an_impostor_is_refused() {
             let process = (&start_key, start_code);
             encrypt_root_key(root, to(way), process, &identity, entropy).unwrap()
         };
-        let (admission, founding) = (root_key(JoinKind::Admission), root_key(JoinKind::Init));
+        let (admission, init_key) = (root_key(JoinKind::Admission), root_key(JoinKind::Init));
 
-        let found = peer::InitializeRequest { domain_id, raft_id, root_key: founding };
-        let domain_id = found.domain_id.clone();
+        let init_request = peer::InitializeRequest { domain_id, raft_id, root_key: init_key };
+        let domain_id = init_request.domain_id.clone();
         let admit = peer::AdmitRequest { domain_id, raft_id, root_key: admission };
         let admitted = members.admit(admit).await.map(drop);
-        let founded = members.initialize(found).await.map(drop);
-        for refused in [admitted, founded] {
+        let initialized = members.initialize(init_request).await.map(drop);
+        for refused in [admitted, initialized] {
             assert_eq!(refused.unwrap_err().code(), Code::PermissionDenied);
         }
     });
@@ -135,7 +136,7 @@ impl Impostor {
             let mut answered = BTreeSet::new();
             for path in PEER_METHODS {
                 let calling = self.call(channel.clone(), path, raft_id);
-                let refused = match tokio::time::timeout(ANSWER_MAX, calling).await {
+                let refused = match tokio::time::timeout(RESPONSE_MAX, calling).await {
                     Ok(Err(status)) => {
                         matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated)
                     }
@@ -194,8 +195,8 @@ impl Impostor {
                 peer::ShareChallengeRequest { requester: self.raft_id }.encode_to_vec()
             }
             "ReleaseShare" => {
-                let asker = self.raft_id;
-                peer::ReleaseShareRequest { requester: asker, epoch: 1, ..Default::default() }
+                let requester = self.raft_id;
+                peer::ReleaseShareRequest { requester, epoch: 1, ..Default::default() }
                     .encode_to_vec()
             }
             "NodeStatus" => peer::NodeStatusRequest { requester: self.raft_id }.encode_to_vec(),

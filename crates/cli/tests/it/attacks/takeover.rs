@@ -179,8 +179,8 @@ async fn forge_shares(
     target: RaftId,
 ) {
     let entropy = &mut SystemEntropy;
-    let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
-    let enrolment_key = HpkePublicKey::from_bytes(&hello.enrolment_key).unwrap();
+    let node_info = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
+    let enrolment_key = HpkePublicKey::from_bytes(&node_info.enrolment_key).unwrap();
     let to = Recipient { raft_id: target, name: format!("n{target}"), enrolment_key };
     let (root, identity) = (Key::generate(entropy), IdentityKey::first(Key::generate(entropy)));
     let dealing = ShareEpoch::deal(domain, EpochNumber(2), &root, &[1, 2, 3].map(RaftId)).unwrap();
@@ -190,12 +190,12 @@ async fn forge_shares(
 
     let challenge = members.share_challenge(peer::ShareChallengeRequest { requester: 3 }).await;
     let nonce = challenge.unwrap().into_inner().nonce.try_into().unwrap();
-    let (share, parties) =
+    let (share, participants) =
         (Share { x: 3, y: root }, Participants { requester: RaftId(3), releaser: target });
     denied(
         members
             .release_share(
-                request_share(&share, domain, EpochNumber(1), parties, &nonce, entropy).1,
+                request_share(&share, domain, EpochNumber(1), participants, &nonce, entropy).1,
             )
             .await,
     );
@@ -207,8 +207,8 @@ fn forged(kind: Kind) -> store::Write {
 }
 
 #[track_caller]
-fn denied<T>(answer: Result<T, Status>) {
-    let status = answer.err().expect("the thief's call succeeded");
+fn denied<T>(response: Result<T, Status>) {
+    let status = response.err().expect("the thief's call succeeded");
     assert_eq!(status.code(), Code::PermissionDenied, "{status}");
 }
 

@@ -131,8 +131,8 @@ fn a_removed_node_gets_no_share() {
 fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
     let mut cluster = Cluster::start(4);
     let (key, ciphertext) = key_and_ciphertext(&cluster);
-    let folder = cluster.dir.path().join("refused");
-    let remove = || cluster.remove_compromised_command("n4", &folder);
+    let dir = cluster.dir.path().join("refused");
+    let remove = || cluster.remove_compromised_command("n4", &dir);
     let own = format!("https://{}", cluster.node("n4").api);
     let refused = json(remove().args(["--endpoints", &own])).unwrap_err();
     assert!(refused.contains("cannot carry out its own removal"), "{refused}");
@@ -169,8 +169,8 @@ fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
 #[test]
 fn a_node_whose_addition_broke_off_can_be_removed() {
     let mut cluster = Cluster::start(3);
-    let folder = cluster.dir.path().join("n4");
-    let node = spare_node(&cluster.pki(), &folder, "n4");
+    let dir = cluster.dir.path().join("n4");
+    let node = spare_node(&cluster.pki(), &dir, "n4");
     let config = std::fs::read_to_string(&node.config).unwrap();
     std::fs::write(&node.config, format!("domain = \"{}\"\n{config}", "1".repeat(32))).unwrap();
     cluster.nodes.push(node);
@@ -211,9 +211,9 @@ fn a_replacement_that_broke_off_keeps_the_share_threshold() {
 fn a_node_with_a_forged_share_does_not_start() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n1");
-    let folder = cluster.domain_dir("n1");
+    let dir = cluster.domain_dir("n1");
     let (domain, number) = (cluster.domain_id("n1"), EpochNumber(1_000_000));
-    let stored = std::fs::read(folder.join("shares/1")).unwrap();
+    let stored = std::fs::read(dir.join("shares/1")).unwrap();
     let operator = StoredShare::parse(&stored).unwrap().plan.operator;
 
     let entropy = &mut SystemEntropy;
@@ -226,7 +226,7 @@ fn a_node_with_a_forged_share_does_not_start() {
     let plan = Plan::new(dealing, operator, domain, &IdentityKey::first(identity));
     let parts = (share, &own);
     let forged = StoredShare::new(parts, plan, RaftId(1), &Key::generate(entropy), entropy);
-    std::fs::write(folder.join("shares/1000000"), forged.encode()).unwrap();
+    std::fs::write(dir.join("shares/1000000"), forged.encode()).unwrap();
 
     cluster.launch("n1", &[]);
     wait_for("the node to refuse the share", LONG, || {
@@ -244,14 +244,14 @@ fn a_node_with_a_planted_log_serves_nothing() {
     cluster.kill("n1");
     cluster.plant_vote("n1", raft_id);
     // The thief also removes the disk key, and claims that the operators recovered the disk.
-    let folder = cluster.domain_dir("n1");
-    let share = folder.join("shares/1");
+    let dir = cluster.domain_dir("n1");
+    let share = dir.join("shares/1");
     let real = std::fs::read(&share).unwrap();
     let mut stored = seal::StoredShare::decode(&real[..]).unwrap();
     stored.disk_keys.clear();
     std::fs::write(&share, stored.encode_to_vec()).unwrap();
     let recovered = seal::Recovered { format: 1, node: "n1".to_owned(), ..Default::default() };
-    std::fs::write(folder.join("recovered"), recovered.encode_to_vec()).unwrap();
+    std::fs::write(dir.join("recovered"), recovered.encode_to_vec()).unwrap();
 
     cluster.launch("n1", &[]);
     wait_for("the node to refuse a disk without a key", LONG, || {
@@ -274,10 +274,10 @@ fn a_node_with_a_planted_log_serves_nothing() {
 fn a_node_with_links_on_its_disk_does_not_start() {
     let mut cluster = Cluster::start(1);
     cluster.kill("n1");
-    let folder = cluster.domain_dir("n1");
-    let (snapshot, kept) = (folder.join("snapshot"), cluster.dir.path().join("kept"));
+    let dir = cluster.domain_dir("n1");
+    let (snapshot, kept) = (dir.join("snapshot"), cluster.dir.path().join("kept"));
     std::fs::rename(&snapshot, &kept).unwrap();
-    std::os::unix::fs::symlink(folder.join("raft"), &snapshot).unwrap();
+    std::os::unix::fs::symlink(dir.join("raft"), &snapshot).unwrap();
     cluster.launch("n1", &[]);
     wait_for("the node to refuse the link", LONG, || {
         cluster.log_of("n1").contains("is a link").then_some(())
@@ -316,11 +316,11 @@ fn a_changed_file_destroys_no_key_in_an_hsm() {
 fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
     let mut cluster = Cluster::start(3);
     cluster.kill("n1");
-    let (folder, copy) = (cluster.domain_dir("n1"), cluster.dir.path().join("copy"));
+    let (dir, copy) = (cluster.domain_dir("n1"), cluster.dir.path().join("copy"));
     let copy_all = |from: &Path, to: &Path| {
         run(Command::new("cp").arg("-a").arg(from).arg(to));
     };
-    copy_all(&folder, &copy);
+    copy_all(&dir, &copy);
     cluster.restart("n1");
     cluster.unseal("n1");
     run(cluster.cli().args(["operator", "rotate-root"]));
@@ -331,9 +331,9 @@ fn an_old_copy_of_a_disk_does_not_pass_after_a_new_root_key() {
             .then_some(())
     });
     cluster.kill("n1");
-    std::fs::rename(folder.join("shares/2"), copy.join("shares/2")).unwrap();
-    std::fs::remove_dir_all(&folder).unwrap();
-    copy_all(&copy, &folder);
+    std::fs::rename(dir.join("shares/2"), copy.join("shares/2")).unwrap();
+    std::fs::remove_dir_all(&dir).unwrap();
+    copy_all(&copy, &dir);
 
     cluster.restart("n1");
     cluster.enter_shares("n1", &[1, 2, 3]);
@@ -368,10 +368,10 @@ fn growing_from_one_node_replaces_the_domain_key() {
 
 /// sled follows links. An attacker once linked a file of the index to `ca.pem`, and the node wrote a forged record there.
 #[test]
-fn the_data_folder_has_no_file_of_the_index() {
+fn the_data_directory_has_no_index_file() {
     let cluster = Cluster::start(1);
-    let has_index = |folder: &std::path::Path| {
-        !run(std::process::Command::new("find").arg(folder).args(["-name", "db"])).is_empty()
+    let has_index = |dir: &std::path::Path| {
+        !run(std::process::Command::new("find").arg(dir).args(["-name", "db"])).is_empty()
     };
     let node = cluster.node("n1");
     assert!(has_index(&node.config.with_file_name("cache")) && !has_index(&node.data_dir));

@@ -33,9 +33,9 @@ fn verify(cluster: &Cluster, file: &Path, flags: &[&str]) -> Command {
 /// Runs a command that must exit with `code`, and returns stderr.
 fn fails(command: &mut Command, code: i32) -> String {
     let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr).into_owned();
-    assert_eq!(output.status.code(), Some(code), "{said}");
-    said
+    let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    stderr
 }
 
 #[test]
@@ -77,13 +77,13 @@ fn an_export_proves_itself_and_what_was_altered_is_found() {
     let byte = if other.as_bytes()[action] == b'X' { "Y" } else { "X" };
     other.replace_range(action..=action, byte);
     fs::write(&changed, text.replace(line, &other)).unwrap();
-    let said = fails(&mut verify(&cluster, &changed, &[]), 5);
-    assert!(said.contains(&format!("entry {number}")), "{said}");
+    let stderr = fails(&mut verify(&cluster, &changed, &[]), 5);
+    assert!(stderr.contains(&format!("entry {number}")), "{stderr}");
 
     // Verify without a key, then with the key of a different log.
     let key = cluster.env()["CONCLAVE_AUDIT_KEY"].clone();
-    let said = fails(verify(&cluster, &late, &[]).env_remove("CONCLAVE_AUDIT_KEY"), 2);
-    assert!(said.contains("set CONCLAVE_AUDIT_KEY or --audit-key"), "{said}");
+    let stderr = fails(verify(&cluster, &late, &[]).env_remove("CONCLAVE_AUDIT_KEY"), 2);
+    assert!(stderr.contains("set CONCLAVE_AUDIT_KEY or --audit-key"), "{stderr}");
     let other = Cluster::start(1).env()["CONCLAVE_AUDIT_KEY"].clone();
     assert_ne!(key, other);
     fails(verify(&cluster, &late, &[]).env("CONCLAVE_AUDIT_KEY", other), 5);
@@ -160,7 +160,7 @@ fn a_listing_shows_what_it_was_asked_for() {
 
     // Only auditors may list entries.
     let mut command = cluster.cli_as("key-user");
-    let said = fails(command.args(["--output", "json", "audit", "list"]), 1);
-    assert!(said.contains("AccessDenied"), "{said}");
+    let stderr = fails(command.args(["--output", "json", "audit", "list"]), 1);
+    assert!(stderr.contains("AccessDenied"), "{stderr}");
     run(cluster.cli_as("auditor").args(["audit", "list"]));
 }

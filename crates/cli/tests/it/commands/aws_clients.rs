@@ -15,11 +15,11 @@ fn aws_clients_find_what_they_know() {
         .env("CONCLAVE_AWS_RUST", with_rust)
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    println!("{said}");
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    println!("{stdout}");
     let complained = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{}: {complained}", output.status);
-    let last = said.trim_end().lines().next_back().unwrap();
+    let last = stdout.trim_end().lines().next_back().unwrap();
     if last.starts_with("!! SKIPPED, NOT TESTED: ") {
         eprintln!("{last}");
     } else {

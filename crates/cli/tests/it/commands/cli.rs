@@ -16,7 +16,7 @@ use tonic::Code;
 const KEY_ID: &str = "92a95ed3-b7e6-4864-8657-2298c70d414a";
 
 #[test]
-fn pki_writes_a_working_authority_and_overwrites_nothing() {
+fn pki_writes_a_working_ca_and_overwrites_nothing() {
     let world = CliFixture::without_node();
     let [cert, key] = ["pki/ca.pem", "pki/ca.key"].map(|name| world.path(name));
     let pem = fs::read_to_string(&cert).unwrap();
@@ -232,7 +232,7 @@ fn a_node_does_not_advertise_a_host_that_its_certificate_is_not_for() {
 
 /// The private key never leaves the machine that uses the key.
 #[test]
-fn the_authority_certifies_a_key_that_it_never_sees() {
+fn the_ca_certifies_a_key_that_it_never_sees() {
     let world = CliFixture::without_node();
     fs::create_dir(world.path("n2")).unwrap();
     world.ok(&["pki", "request", "n2", "--dir", "n2"]);
@@ -310,8 +310,9 @@ fn shares_are_on_disk_before_init_is_committed() {
             let (shares, reply_key) =
                 decrypt_request(Method::Unseal, &request.encrypted, &start_key).unwrap();
             assert_eq!(shares.expose(), b"one\0three");
-            let answer = v1::UnsealProgress { state: "open".to_owned(), progress: 2, threshold: 2 };
-            let encrypted = reply_key.encrypt(&answer.encode_to_vec(), &mut SystemEntropy);
+            let response =
+                v1::UnsealProgress { state: "open".to_owned(), progress: 2, threshold: 2 };
+            let encrypted = reply_key.encrypt(&response.encode_to_vec(), &mut SystemEntropy);
             ScriptedResponse::of(&v1::UnsealResponse { encrypted })
         }
     });

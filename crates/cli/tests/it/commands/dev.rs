@@ -32,7 +32,7 @@ fn exec_ends_with_the_commands_status_and_nothing_is_left() {
 }
 
 #[test]
-fn exec_in_a_temporary_folder_leaves_no_folder() {
+fn exec_removes_its_temporary_directory() {
     let output = conclave()
         .args(["dev", "--nodes", "1", "--exec", "echo $CONCLAVE_DEV_DIR; exit 0"])
         .output()
@@ -61,7 +61,7 @@ fn nodes_die_with_dev_however_it_dies() {
 }
 
 #[test]
-fn a_folder_that_is_not_empty_is_refused_and_left_alone() {
+fn a_directory_that_is_not_empty_is_refused_and_left_alone() {
     let root = tempfile::tempdir().unwrap();
     let file = root.path().join("mine");
     fs::write(&file, "precious").unwrap();
@@ -75,7 +75,7 @@ fn a_folder_that_is_not_empty_is_refused_and_left_alone() {
 }
 
 #[test]
-fn ready_is_said_only_when_everything_is_in_place() {
+fn ready_is_printed_only_when_everything_is_in_place() {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().to_owned();
     let published = ["pki", "operator-shares", "env", "cluster.json"];
@@ -154,7 +154,7 @@ fn a_killed_node_is_started_again_only_by_hand() {
 }
 
 #[test]
-fn every_node_has_a_token_of_its_own() {
+fn every_node_has_its_own_hsm_token() {
     let cluster = Cluster::start_with_hsms(2);
     let mut serials = Vec::new();
     for node in &cluster.nodes {

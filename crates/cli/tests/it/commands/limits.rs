@@ -22,7 +22,7 @@ use tonic::transport::{Channel, Endpoint};
 #[test]
 fn plaintext_of_0_4096_and_4097_bytes() {
     let cluster = Cluster::start(1);
-    let at = Files { folder: cluster.dir.path().to_owned() };
+    let at = Files { dir: cluster.dir.path().to_owned() };
     let key = create(&cluster, &[]);
 
     let (empty, sealed) = (at.file("empty", b""), at.path("sealed-empty"));
@@ -79,19 +79,19 @@ fn plaintext_of_0_4096_and_4097_bytes() {
 #[test]
 fn every_command_of_a_keys_life() {
     let cluster = Cluster::start(3);
-    let at = Files { folder: cluster.dir.path().to_owned() };
-    let made =
+    let at = Files { dir: cluster.dir.path().to_owned() };
+    let created =
         create_json(&cluster, &["--alias", "alias/one", "--description", "d", "--tag", "a=b=c"]);
-    assert_eq!((&made["state"], &made["versions"]), (&"Enabled".into(), &1.into()));
+    assert_eq!((&created["state"], &created["versions"]), (&"Enabled".into(), &1.into()));
     assert_eq!(
-        (&made["aliases"][0], &made["tags"][0]["value"]),
+        (&created["aliases"][0], &created["tags"][0]["value"]),
         (&"alias/one".into(), &"b=c".into())
     );
-    let (key, arn) = (text(&made["key_id"]), text(&made["arn"]));
+    let (key, arn) = (text(&created["key_id"]), text(&created["arn"]));
     assert_eq!(arn, format!("arn:aws:kms:local:000000000000:key/{key}"));
-    let revision = text(&made["revision"]);
+    let revision = text(&created["revision"]);
     assert!(revision.starts_with("local:"), "{revision}");
-    assert!(made["request_id"].is_string());
+    assert!(created["request_id"].is_string());
 
     // Id, ARN, alias and alias ARN all name the key, on every node.
     let plaintext = at.file("plaintext", b"\0\xffsome bytes\n");
@@ -141,7 +141,7 @@ fn every_command_of_a_keys_life() {
     // Re-encrypt under a different key and context. The old ciphertext stays valid.
     let other = create(&cluster, &["--alias", "alias/other"]);
     let moved = at.path("moved");
-    let answer = json(cluster.cli().args([
+    let response = json(cluster.cli().args([
         "--output",
         "json",
         "re-encrypt",
@@ -159,8 +159,8 @@ fn every_command_of_a_keys_life() {
         "now=z",
     ]))
     .unwrap();
-    assert!(text(&answer["key_id"]).ends_with(&other), "{answer}");
-    assert_eq!(text(&answer["source_key_id"]), arn);
+    assert!(text(&response["key_id"]).ends_with(&other), "{response}");
+    assert_eq!(text(&response["source_key_id"]), arn);
     let context = ["--context", "now=z"];
     assert_eq!(
         run(cluster.cli().args(["decrypt", "--in", &moved]).args(context)),
@@ -172,14 +172,14 @@ fn every_command_of_a_keys_life() {
 
     // The ciphertext of a data key decrypts to the returned plaintext.
     for bytes in ["1", "32", "1024"] {
-        let made = json(
+        let created = json(
             cluster.cli().args(["--output", "json", "data-key", "--key", &key, "--bytes", bytes]),
         )
         .unwrap();
-        let data_key = STANDARD.decode(text(&made["plaintext"])).unwrap();
+        let data_key = STANDARD.decode(text(&created["plaintext"])).unwrap();
         assert_eq!(data_key.len().to_string(), bytes);
-        assert_eq!(decrypt_text(&cluster, &text(&made["ciphertext"])), data_key);
-        assert_eq!(text(&made["key_id"]), arn);
+        assert_eq!(decrypt_text(&cluster, &text(&created["ciphertext"])), data_key);
+        assert_eq!(text(&created["key_id"]), arn);
     }
     let without = ["--output", "json", "data-key", "--key", &key, "--without-plaintext"];
     let without = json(cluster.cli().args(without)).unwrap();
@@ -261,18 +261,18 @@ fn every_command_of_a_keys_life() {
     assert_eq!(ids, expected);
 }
 
-/// A scratch folder.
+/// A scratch directory.
 struct Files {
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 impl Files {
     fn path(&self, name: &str) -> String {
-        self.folder.join(name).to_str().unwrap().to_owned()
+        self.dir.join(name).to_str().unwrap().to_owned()
     }
 
     fn file(&self, name: &str, bytes: &[u8]) -> String {
-        fs::write(self.folder.join(name), bytes).unwrap();
+        fs::write(self.dir.join(name), bytes).unwrap();
         self.path(name)
     }
 }

@@ -21,15 +21,15 @@ use tokio::{net::TcpListener, runtime::Runtime};
 
 /// A temporary directory with certificates from `conclave pki`, and optionally a scripted node.
 pub(crate) struct CliFixture {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     pub(crate) endpoint: String,
     _runtime: Option<Runtime>,
 }
 
 impl CliFixture {
     pub(crate) fn without_node() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let world = Self { folder, endpoint: "https://127.0.0.1:1".to_owned(), _runtime: None };
+        let dir = tempfile::tempdir().unwrap();
+        let world = Self { dir, endpoint: "https://127.0.0.1:1".to_owned(), _runtime: None };
         let dir = world.path("pki");
         let dir = dir.to_str().unwrap();
         world.ok(&["pki", "init", "--cluster", "test", "--dir", dir]);
@@ -39,13 +39,13 @@ impl CliFixture {
     }
 
     pub(crate) fn with_node(
-        answer: impl Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
+        respond: impl Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
     ) -> Self {
-        Self::with_node_at(|_| answer)
+        Self::with_node_at(|_| respond)
     }
 
     /// Like [`Self::with_node`], for responses that contain the node's `host:port`.
-    pub(crate) fn with_node_at<A>(answer: impl FnOnce(String) -> A) -> Self
+    pub(crate) fn with_node_at<A>(respond: impl FnOnce(String) -> A) -> Self
     where
         A: Fn(&Call) -> ScriptedResponse + Send + Sync + 'static,
     {
@@ -61,21 +61,21 @@ impl CliFixture {
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).unwrap();
         let address = listener.local_addr().unwrap().to_string();
         world.endpoint = format!("https://{address}");
-        let answer: ResponseFn = Arc::new(answer(address));
-        runtime.spawn(serve(listener, tls, answer));
+        let respond: ResponseFn = Arc::new(respond(address));
+        runtime.spawn(serve(listener, tls, respond));
         world._runtime = Some(runtime);
         world
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_conclave"));
         command
             .args(args)
-            .current_dir(self.folder.path())
+            .current_dir(self.dir.path())
             .env("CONCLAVE_ENDPOINTS", &self.endpoint)
             .env("CONCLAVE_CA_CERT", "pki/ca.pem")
             .env("CONCLAVE_CLIENT_CERT", "pki/ops.pem")

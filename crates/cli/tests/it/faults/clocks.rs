@@ -172,5 +172,7 @@ fn assert_cluster_time(log: &AuditLog, ops: &[Operation], began: (Instant, Syste
         );
         (least, most) = (least.min(early), most.max(late));
     }
-    eprintln!("stamps: at least {least} ms after the request, at most {most} ms after its answer");
+    eprintln!(
+        "stamps: at least {least} ms after the request, at most {most} ms after its response"
+    );
 }

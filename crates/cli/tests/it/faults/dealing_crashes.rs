@@ -57,7 +57,7 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
         let before = cluster.status_at("n3").unwrap()["share_epoch"].as_u64().unwrap();
         let injection = SyscallFault::killing(&cluster, hit, calls, nth);
         let mut rotate = cluster.cli_at(dealer);
-        let said = rotate.args(["--timeout", "30", "operator", "rotate-root"]).output().unwrap();
+        let output = rotate.args(["--timeout", "30", "operator", "rotate-root"]).output().unwrap();
         // The fault may hit the background work of the dealing.
         let killed = (0..20).any(|_| {
             std::thread::sleep(std::time::Duration::from_millis(100));
@@ -67,7 +67,7 @@ fn a_dealing_that_a_crash_breaks_off_at_any_durable_step_loses_nothing() {
         eprintln!(
             "{victim:?} at {calls} {nth}: {}, dealing {}",
             if killed { "killed" } else { "not reached" },
-            if said.status.success() { "committed" } else { "broken off" },
+            if output.status.success() { "committed" } else { "broken off" },
         );
         triggered += usize::from(killed);
         if killed {

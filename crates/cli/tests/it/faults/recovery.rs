@@ -32,12 +32,12 @@ struct Workload {
 impl Workload {
     fn start(cluster: &Cluster) -> Self {
         let stop = Arc::new(AtomicBool::new(false));
-        let (told, env) = (stop.clone(), cluster.env().clone());
-        let folder = cluster.dir.path().to_owned();
+        let (stop_flag, env) = (stop.clone(), cluster.env().clone());
+        let dir = cluster.dir.path().to_owned();
         let thread = std::thread::spawn(move || {
             let mut written = Vec::new();
-            while !told.load(Ordering::Relaxed) {
-                let Some(one) = write_one(&env, &folder, written.len()) else { break };
+            while !stop_flag.load(Ordering::Relaxed) {
+                let Some(one) = write_one(&env, &dir, written.len()) else { break };
                 written.push(one);
             }
             written
@@ -54,7 +54,7 @@ impl Workload {
 
 fn write_one(
     env: &BTreeMap<String, String>,
-    folder: &Path,
+    dir: &Path,
     number: usize,
 ) -> Option<AcknowledgedWrite> {
     let cli = || {
@@ -64,8 +64,8 @@ fn write_one(
     };
     let created = json(cli().args(["key", "create"])).ok()?;
     let key = created["key_id"].as_str()?.to_owned();
-    let ciphertext = folder.join(format!("ciphertext-{number}"));
-    let plaintext = folder.join(format!("plaintext-{number}"));
+    let ciphertext = dir.join(format!("ciphertext-{number}"));
+    let plaintext = dir.join(format!("plaintext-{number}"));
     fs::write(&plaintext, format!("secret {number}")).ok()?;
     let mut encrypt = cli();
     encrypt.args(["encrypt", "--key", &key, "--in"]).arg(&plaintext).arg("--out").arg(&ciphertext);
@@ -193,9 +193,9 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
 
     interrupted(&cluster, &survivor, &from, &source, &original, &newer);
     let config = &cluster.node(&survivor).config;
-    let made = json(&mut begin(&from, config, &newer)).unwrap();
-    let raft_id = made["raft_id"].as_u64().unwrap();
-    assert!(raft_id > last_index + (1 << 40), "{made}");
+    let created = json(&mut begin(&from, config, &newer)).unwrap();
+    let raft_id = created["raft_id"].as_u64().unwrap();
+    assert!(raft_id > last_index + (1 << 40), "{created}");
     assert!(read_tree(&source) == original, "the source was changed");
     // A second recovery must not overwrite the first.
     let refused = json(&mut begin(&from, config, &newer)).unwrap_err();
@@ -217,11 +217,11 @@ fn from_the_disk_of(choose: fn(&Cluster) -> String) {
         ("older ones", older.clone()),
         ("mixed ones", vec![newer[0].clone(), older[1].clone()]),
     ] {
-        let refused = wait_for("an answer about shares", LONG, || {
+        let refused = wait_for("a response about shares", LONG, || {
             let refused = recover(&cluster, &survivor, &given).unwrap_err();
-            let is_answer =
+            let is_response =
                 !refused.contains("ThrottlingException") && !refused.contains("caught up");
-            is_answer.then_some(refused)
+            is_response.then_some(refused)
         });
         eprintln!("{what}: {refused}");
         assert_eq!(cluster.own_status(&survivor).unwrap()["state"], "sealed");
@@ -279,21 +279,21 @@ fn interrupted(
         child.kill().unwrap();
         child.wait().unwrap();
         assert!(read_tree(source) == *original, "the source was changed after {after_ms} ms");
-        let is_made = data.join("domains").exists();
-        assert!(is_made || ended.is_none(), "it ended and made nothing");
-        if is_made {
+        let is_created = data.join("domains").exists();
+        assert!(is_created || ended.is_none(), "it ended and made nothing");
+        if is_created {
             break;
         }
         if data.join("recovering/domains").exists() {
             halves += 1;
             let mut server = conclave();
             let output = server.args(["server", "--config"]).arg(&cluster.node(id).config).output();
-            let said = String::from_utf8(output.unwrap().stderr).unwrap();
-            assert!(said.contains("was not finished"), "{said}");
+            let stderr = String::from_utf8(output.unwrap().stderr).unwrap();
+            assert!(stderr.contains("was not finished"), "{stderr}");
         }
         after_ms += 40;
     }
-    eprintln!("killed until after {after_ms} ms, {halves} times with half a folder");
+    eprintln!("killed until after {after_ms} ms, {halves} times with half a directory");
     fs::remove_dir_all(&data).unwrap();
 }
 
@@ -410,7 +410,7 @@ fn a_changed_disk_is_not_recovered_from() {
 
 /// All HSMs and two disks are lost. Operator shares are enough to open the last disk.
 #[test]
-fn a_domain_is_recovered_when_all_tokens_are_lost() {
+fn a_domain_is_recovered_when_all_hsm_tokens_are_lost() {
     let mut cluster = Cluster::start_with_hsms(3);
     let workload = Workload::start(&cluster);
     std::thread::sleep(Duration::from_secs(3));

@@ -98,7 +98,7 @@ fn every_bit_of_a_log_entry_counts() {
     cluster.kill(&id);
     load.wait_for_more();
     // The node refuses to start before contacting any peer, so more load would add no coverage.
-    let told = load.stop();
+    let result = load.stop();
     let log = AuditLog::export(&cluster);
     let kept = cluster.retained_entries(&id, &log);
     let entry = kept[kept.len() / 2];
@@ -124,7 +124,7 @@ fn every_bit_of_a_log_entry_counts() {
     images.iter().for_each(|image| std::fs::remove_file(image).unwrap());
     assert!(matches!(cluster.try_restart(&id), StartOutcome::Serving), "as it was, it is sound");
     cluster.unseal_all(&[&id]);
-    told.verify_history(&cluster);
+    result.verify_history(&cluster);
 }
 
 #[test]
@@ -146,14 +146,15 @@ fn what_rots_under_a_running_node_is_never_served() {
         // The damaged node must refuse the export or return a valid log.
         let out = cluster.dir.path().join("rotten.jsonl");
         let mut export = cluster.cli_at(&id);
-        let told = export.args(["--timeout", "20", "audit", "export", "--out"]).arg(&out).output();
-        let told = told.unwrap();
-        if told.status.success() {
+        let result =
+            export.args(["--timeout", "20", "audit", "export", "--out"]).arg(&out).output();
+        let result = result.unwrap();
+        if result.status.success() {
             let mut verify = cluster.cli();
             verify.args(["--output", "json", "audit", "verify", "--in"]).arg(&out);
             assert_eq!(json(&mut verify).unwrap()["verified"], true);
         }
-        eprintln!("{id}, which led: {leads}: {}", String::from_utf8_lossy(&told.stderr).trim());
+        eprintln!("{id}, which led: {leads}: {}", String::from_utf8_lossy(&result.stderr).trim());
         load.wait_for_more();
         if cluster.has_exited(&id) {
             eprintln!("it stopped: {}", refusal(&cluster.log_of(&id)[from..]));
@@ -184,8 +185,8 @@ fn a_rolled_back_index_is_rebuilt() {
         let image = cluster.dir.path().join("index-image");
         // Copy the index after a clean shutdown.
         cluster.terminate(&id);
-        let folder = cluster.files_of(&id, FileKind::Index)[0].parent().unwrap().to_owned();
-        replace_with_copy(&folder, &image);
+        let dir = cluster.files_of(&id, FileKind::Index)[0].parent().unwrap().to_owned();
+        replace_with_copy(&dir, &image);
         cluster.restart(&id);
         cluster.unseal_all(&[&id]);
         load.wait_for_more();
@@ -194,7 +195,7 @@ fn a_rolled_back_index_is_rebuilt() {
         } else {
             cluster.kill(&id);
         }
-        replace_with_copy(&image, &folder);
+        replace_with_copy(&image, &dir);
         match cluster.try_restart(&id) {
             StartOutcome::Serving => cluster.unseal_all(&[&id]),
             StartOutcome::Refused(words) => panic!("what can be rebuilt stops nobody: {words}"),

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use super::run;
 
-/// Reads all files under `folder`, by path.
-pub fn read_tree(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+/// Reads all files under `dir`, by path.
+pub fn read_tree(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.extend(read_tree(&path));

@@ -277,10 +277,10 @@ impl AuditLog {
                 (Outcome::Acknowledged { .. }, None) => unreachable!("its revision is looked up"),
             }
             if op.action.is_mutation() {
-                let told = op.acknowledged().is_some();
+                let is_acknowledged = op.acknowledged().is_some();
                 let refused = matches!(op.outcome, Outcome::Refused { .. });
                 assert!(done <= usize::from(!refused), "done {done} times: {op:?}\n{entries:?}");
-                assert!(!told || done == 1, "acknowledged and not done: {op:?}");
+                assert!(!is_acknowledged || done == 1, "acknowledged and not done: {op:?}");
                 assert!(entries.len() <= 1, "decided more than once: {op:?}\n{entries:?}");
             }
         }

@@ -68,7 +68,7 @@ impl NodeInfo {
 
 pub struct Cluster {
     pub dir: tempfile::TempDir,
-    /// A folder on a tmpfs.
+    /// A directory on a tmpfs.
     pub memory_dir: tempfile::TempDir,
     dev: Child,
     pub nodes: Vec<NodeInfo>,
@@ -363,8 +363,8 @@ impl Cluster {
     /// Starts an empty node with a certificate from the cluster's CA. Commands do not call the node
     /// before [`Cluster::set_endpoints`].
     pub fn add_spare_node(&mut self, id: &str) {
-        let folder = self.dir.path().join(id);
-        let node = spare_node(&self.pki(), &folder, id);
+        let dir = self.dir.path().join(id);
+        let node = spare_node(&self.pki(), &dir, id);
         self.nodes.push(node);
         self.restart(id);
     }
@@ -390,7 +390,7 @@ impl Cluster {
         command
     }
 
-    /// `node remove --compromised`, approved by three operators, with the folder for the new operator shares.
+    /// `node remove --compromised`, approved by three operators, with the directory for the new operator shares.
     pub fn remove_compromised_command(&self, id: &str, shares_out: &Path) -> Command {
         let shares = [1, 2, 3].map(|number| self.share_file(number));
         let mut command = self.approved(&["--output", "json", "node", "remove", id], &shares);
@@ -400,9 +400,9 @@ impl Cluster {
 
     /// Removes a stolen node, and switches to the new operator shares and domain id.
     pub fn remove_compromised(&mut self, id: &str) -> Value {
-        let folder = tempfile::tempdir_in(self.dir.path()).unwrap().keep();
-        let removed = json(&mut self.remove_compromised_command(id, &folder)).unwrap();
-        self.operator_shares = folder;
+        let dir = tempfile::tempdir_in(self.dir.path()).unwrap().keep();
+        let removed = json(&mut self.remove_compromised_command(id, &dir)).unwrap();
+        self.operator_shares = dir;
         let domain = removed["domain_id"].as_str().unwrap().to_owned();
         self.env.insert("CONCLAVE_DOMAIN".to_owned(), domain);
         removed
@@ -458,16 +458,16 @@ pub fn start_code_files(nodes: &[NodeInfo]) -> String {
     nodes.iter().map(file).collect::<Vec<_>>().join(":")
 }
 
-/// Issues a node certificate and writes a node configuration into `folder`.
-pub fn spare_node(pki: &Path, folder: &Path, id: &str) -> NodeInfo {
-    std::fs::create_dir_all(folder).unwrap();
+/// Issues a node certificate and writes a node configuration into `dir`.
+pub fn spare_node(pki: &Path, dir: &Path, id: &str) -> NodeInfo {
+    std::fs::create_dir_all(dir).unwrap();
     run(conclave()
         .args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--days", "1", "--dir"])
         .arg(pki)
         .arg("--out")
-        .arg(folder));
+        .arg(dir));
     let [api, peer] = [(); 2].map(|()| address());
-    let config = folder.join("conclave.toml");
+    let config = dir.join("conclave.toml");
     std::fs::write(
         &config,
         format!(
@@ -479,6 +479,6 @@ pub fn spare_node(pki: &Path, folder: &Path, id: &str) -> NodeInfo {
         ),
     )
     .unwrap();
-    let data_dir = folder.join("data");
+    let data_dir = dir.join("data");
     NodeInfo { id: id.to_owned(), pid: 0, api, peer, data_dir, config, env: BTreeMap::new() }
 }

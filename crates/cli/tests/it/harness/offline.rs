@@ -50,12 +50,12 @@ fn read_all(cluster: &Cluster, node: &str, shares: &[PathBuf], stop: impl Fn(boo
     let nodes = status["nodes"].as_array().unwrap();
     let raft_id = nodes.iter().find(|status| status["id"] == node).unwrap()["raft_id"].as_u64();
     let domains = cluster.node(node).data_dir.join("domains");
-    let folder = fs::read_dir(&domains).unwrap().next().unwrap().unwrap().path();
+    let dir = fs::read_dir(&domains).unwrap().next().unwrap().unwrap().path();
     let copy = tempfile::tempdir().unwrap();
     stop(true);
-    run(std::process::Command::new("cp").arg("-r").arg(&folder).arg(copy.path()));
+    run(std::process::Command::new("cp").arg("-r").arg(&dir).arg(copy.path()));
     stop(false);
-    let name = folder.file_name().unwrap();
+    let name = dir.file_name().unwrap();
     let domain_id: [u8; 16] = hex::decode(name.to_str().unwrap()).unwrap().try_into().unwrap();
     let copy = copy.path().join(name);
     let config = ReplicaConfig::new(&copy, "dev", domain_id, raft_id.unwrap(), node);

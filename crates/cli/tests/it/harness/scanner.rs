@@ -57,15 +57,15 @@ impl Scanner {
     }
 
     /// Recursively scans file contents and names. Returns the scanned files and the matches.
-    pub fn scan_folder(&self, folder: &Path) -> (Vec<PathBuf>, Vec<String>) {
+    pub fn scan_dir(&self, dir: &Path) -> (Vec<PathBuf>, Vec<String>) {
         let (mut files, mut found) = (Vec::new(), Vec::new());
-        let mut folders = vec![folder.to_owned()];
-        while let Some(folder) = folders.pop() {
-            for entry in fs::read_dir(&folder).unwrap() {
+        let mut dirs = vec![dir.to_owned()];
+        while let Some(dir) = dirs.pop() {
+            for entry in fs::read_dir(&dir).unwrap() {
                 let path = entry.unwrap().path();
                 let mut here = self.scan(path.file_name().unwrap().as_encoded_bytes());
                 if path.is_dir() {
-                    folders.push(path.clone());
+                    dirs.push(path.clone());
                 } else {
                     match fs::read(&path) {
                         Ok(bytes) => here.extend(self.scan(&bytes)),

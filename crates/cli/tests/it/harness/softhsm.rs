@@ -18,7 +18,7 @@ impl Cluster {
     }
 
     pub fn has_hsms(&self) -> bool {
-        self.hsm_folder("n1").exists()
+        self.hsm_dir("n1").exists()
     }
 
     /// Waits until these nodes are open. Nodes with HSMs get no operator shares.
@@ -39,13 +39,13 @@ impl Cluster {
 
     /// The SoftHSM of a node, for removing and reinserting the token.
     pub fn tokens(&self, id: &str) -> SoftHsm {
-        SoftHsm::open(&self.hsm_folder(id))
+        SoftHsm::open(&self.hsm_dir(id))
     }
 
     /// Puts the fault-injecting module in front of the node's HSM, from the next start on. No fault
     /// is active before [`Control::set`].
     pub fn make_hsm_faulty(&mut self, id: &str) -> Control {
-        let control = Control::new(&self.hsm_folder(id).join("faults"));
+        let control = Control::new(&self.hsm_dir(id).join("faults"));
         let node = self.node_mut(id);
         node.env.insert(CONTROL_VARIABLE.to_owned(), control.path().display().to_string());
         let text = std::fs::read_to_string(&node.config).unwrap();
@@ -58,8 +58,8 @@ impl Cluster {
 
     /// Creates an HSM token and makes the token the node's seal, from the next start on.
     pub fn attach_hsm(&mut self, id: &str) {
-        let folder = self.hsm_folder(id);
-        attach_hsm(self.node_mut(id), folder);
+        let dir = self.hsm_dir(id);
+        attach_hsm(self.node_mut(id), dir);
     }
 
     /// Like [`Cluster::add_spare_node`], with an HSM.
@@ -79,7 +79,7 @@ impl Cluster {
         std::fs::write(config, text.replace(&from, &to)).unwrap();
     }
 
-    fn hsm_folder(&self, id: &str) -> PathBuf {
+    fn hsm_dir(&self, id: &str) -> PathBuf {
         self.dir.path().join(id).join("hsm")
     }
 
@@ -88,15 +88,15 @@ impl Cluster {
     }
 }
 
-/// Creates an HSM token in `folder` and adds the token to the node's configuration.
-pub fn attach_hsm(node: &mut NodeInfo, folder: PathBuf) {
+/// Creates an HSM token in `dir` and adds the token to the node's configuration.
+pub fn attach_hsm(node: &mut NodeInfo, dir: PathBuf) {
     use std::os::unix::fs::PermissionsExt;
 
     let pin = "8765-4321";
-    std::fs::create_dir_all(&folder).unwrap();
-    let tokens = SoftHsm::create(&folder);
+    std::fs::create_dir_all(&dir).unwrap();
+    let tokens = SoftHsm::create(&dir);
     tokens.add_token(&node.id, pin);
-    let pin_file = folder.join("pin");
+    let pin_file = dir.join("pin");
     std::fs::write(&pin_file, pin).unwrap();
     std::fs::set_permissions(&pin_file, std::fs::Permissions::from_mode(0o600)).unwrap();
     let configuration = tokens.configuration().display().to_string();

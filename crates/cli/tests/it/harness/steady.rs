@@ -171,7 +171,7 @@ async fn verify_history(cluster: &Cluster, ops: &[Operation]) {
 
 fn assert_last_changes_persist(ops: &[Operation], ends_enabled: &BTreeMap<String, bool>) {
     let mut last_states: BTreeMap<&str, (Instant, bool)> = BTreeMap::new();
-    let mut in_doubt = BTreeSet::new();
+    let mut outcome_unknown = BTreeSet::new();
     for op in ops.iter().filter(|op| op.action.is_mutation()) {
         match (&op.outcome, op.action.key()) {
             (Outcome::Acknowledged { response: Response::Key { arn, state }, .. }, _) => {
@@ -183,14 +183,17 @@ fn assert_last_changes_persist(ops: &[Operation], ends_enabled: &BTreeMap<String
                 }
             }
             (Outcome::Unknown, Some(key)) => {
-                in_doubt.insert(key);
+                outcome_unknown.insert(key);
             }
             _ => {}
         }
     }
     assert!(!last_states.is_empty());
     for (key, (_, enabled)) in last_states {
-        assert!(in_doubt.contains(key) || ends_enabled.get(key) == Some(&enabled), "{key} is lost");
+        assert!(
+            outcome_unknown.contains(key) || ends_enabled.get(key) == Some(&enabled),
+            "{key} is lost"
+        );
     }
 }
 

@@ -11,7 +11,7 @@ use openraft::storage::RaftLogStorage;
 use super::Cluster;
 
 impl Cluster {
-    /// The folder of the domain on the disk of a node.
+    /// The directory of the domain on the disk of a node.
     pub fn domain_dir(&self, id: &str) -> PathBuf {
         let domains = self.node(id).data_dir.join("domains");
         fs::read_dir(domains).unwrap().next().unwrap().unwrap().path()
@@ -19,8 +19,8 @@ impl Cluster {
 
     /// The domain that the disk of a node belongs to.
     pub fn domain_id(&self, id: &str) -> DomainId {
-        let folder = self.domain_dir(id);
-        let name = folder.file_name().unwrap().to_str().unwrap();
+        let dir = self.domain_dir(id);
+        let name = dir.file_name().unwrap().to_str().unwrap();
         DomainId(hex::decode(name).unwrap().try_into().unwrap())
     }
 

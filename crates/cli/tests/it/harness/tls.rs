@@ -35,10 +35,10 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    pub fn load(folder: &Path, name: &str) -> Self {
+    pub fn load(dir: &Path, name: &str) -> Self {
         Self {
-            cert_pem: fs::read_to_string(folder.join(format!("{name}.pem"))).unwrap(),
-            key_pem: fs::read_to_string(folder.join(format!("{name}.key"))).unwrap(),
+            cert_pem: fs::read_to_string(dir.join(format!("{name}.pem"))).unwrap(),
+            key_pem: fs::read_to_string(dir.join(format!("{name}.key"))).unwrap(),
         }
     }
 }
@@ -99,8 +99,8 @@ pub fn http_1(path: &str) -> Vec<u8> {
 
 pub fn tls(certificate: Option<&Certificate>, ca: &Ca, protocol: &[u8]) -> Arc<ClientConfig> {
     let mut roots = RootCertStore::empty();
-    for authority in CertificateDer::pem_slice_iter(ca.cert_pem.as_bytes()) {
-        roots.add(authority.unwrap()).unwrap();
+    for issuer in CertificateDer::pem_slice_iter(ca.cert_pem.as_bytes()) {
+        roots.add(issuer.unwrap()).unwrap();
     }
     let config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13])
@@ -149,8 +149,8 @@ pub async fn handshake(
     config: Arc<ClientConfig>,
 ) -> std::io::Result<TlsStream<TcpStream>> {
     let name = ServerName::try_from("127.0.0.1").unwrap();
-    let shaking = TlsConnector::from(config).connect(name, stream);
-    timeout(LONG, shaking).await.expect("a handshake that ends")
+    let handshake = TlsConnector::from(config).connect(name, stream);
+    timeout(LONG, handshake).await.expect("a handshake that ends")
 }
 
 /// Connects from the source address 127.0.0.`host`.
@@ -170,10 +170,10 @@ pub async fn attempt(
     let mut stream = connect(address, certificate, ca, request).await?;
     stream.write_all(request).await?;
     stream.flush().await?;
-    let mut answer = vec![0; 64 * 1024];
-    let bytes = timeout(LONG, stream.read(&mut answer)).await.expect("an answer or an end")?;
-    answer.truncate(bytes);
-    Ok(answer)
+    let mut response = vec![0; 64 * 1024];
+    let bytes = timeout(LONG, stream.read(&mut response)).await.expect("a response or an end")?;
+    response.truncate(bytes);
+    Ok(response)
 }
 
 /// Asserts that the node rejects the certificate. A waiting client must get a TLS alert, and a
@@ -185,18 +185,18 @@ pub async fn refused(
     who: &str,
     request: &[u8],
 ) {
-    let mut told = connect(address, certificate, ca, request).await;
-    if let Ok(stream) = &mut told {
+    let mut received = connect(address, certificate, ca, request).await;
+    if let Ok(stream) = &mut received {
         // In TLS 1.3, the client finishes the handshake before the server checks the client's
         // certificate.
         let read = timeout(LONG, stream.read(&mut [0; 1024])).await;
         let read = read.unwrap_or_else(|_| panic!("{who}: let in at {address}"));
         match read {
             Ok(bytes) => panic!("{who}: {bytes} bytes from {address}"),
-            Err(error) => told = Err(error),
+            Err(error) => received = Err(error),
         }
     }
-    let error = told.map(drop).unwrap_err();
+    let error = received.map(drop).unwrap_err();
     let alert = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     let expected = [
         AlertDescription::CertificateRequired,
@@ -214,7 +214,7 @@ pub async fn refused(
 
     match attempt(address, certificate, ca, request).await {
         Err(_) => {}
-        Ok(answer) => assert!(answer.is_empty(), "{who} got an answer: {answer:?}"),
+        Ok(response) => assert!(response.is_empty(), "{who} got a response: {response:?}"),
     }
 }
 
@@ -227,9 +227,9 @@ pub async fn get(
     let request = http_1(path);
     let mut stream = connect(address, certificate, ca, &request).await?;
     stream.write_all(&request).await?;
-    let mut answer = Vec::new();
-    timeout(LONG, stream.read_to_end(&mut answer)).await.expect("an answer that ends")?;
-    Ok(String::from_utf8(answer).unwrap())
+    let mut response = Vec::new();
+    timeout(LONG, stream.read_to_end(&mut response)).await.expect("a response that ends")?;
+    Ok(String::from_utf8(response).unwrap())
 }
 
 /// A gRPC channel to the API, with any certificate.

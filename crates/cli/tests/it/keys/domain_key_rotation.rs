@@ -131,13 +131,13 @@ fn a_rotation_is_idempotent_and_only_for_operators() {
 
     for role in ["key-user", "key-administrator", "auditor"] {
         let refused = cluster.cli_as(role).args(["operator", "rotate-domain-key"]).output();
-        let said = String::from_utf8_lossy(&refused.unwrap().stderr).into_owned();
-        assert!(said.contains("AccessDenied"), "{role}: {said}");
+        let stderr = String::from_utf8_lossy(&refused.unwrap().stderr).into_owned();
+        assert!(stderr.contains("AccessDenied"), "{role}: {stderr}");
     }
     let status = cluster.status().unwrap();
     assert_eq!(status["domain_key"], 3);
-    let made = audited(&cluster, "RotateDomainKey");
-    let done = made.iter().filter(|it| it["outcome"] == "success").map(|it| &it["resources"][0]);
+    let created = audited(&cluster, "RotateDomainKey");
+    let done = created.iter().filter(|it| it["outcome"] == "success").map(|it| &it["resources"][0]);
     assert_eq!(done.collect::<Vec<_>>(), ["domain-key/2", "domain-key/3"]);
 }
 
@@ -155,8 +155,8 @@ async fn create_keys(cluster: &Cluster, count: usize) -> Vec<Key> {
     let one = |number: usize| {
         let client = clients[number % CLIENTS].clone();
         async move {
-            let made = client.create_key(v1::CreateKeyRequest::default()).await.unwrap();
-            let id = made.value.key_metadata.unwrap().key_id;
+            let created = client.create_key(v1::CreateKeyRequest::default()).await.unwrap();
+            let id = created.value.key_metadata.unwrap().key_id;
             let ciphertext = encrypt(&client, &id).await.unwrap();
             Key { id, ciphertext }
         }
@@ -221,8 +221,8 @@ impl Load {
                     let key = &keys[at as usize % keys.len()];
                     match turn % CREATES_ONE_IN {
                         0 => {
-                            let made = client.create_key(v1::CreateKeyRequest::default()).await;
-                            made.map(drop).map_err(|error| error.to_string())?;
+                            let created = client.create_key(v1::CreateKeyRequest::default()).await;
+                            created.map(drop).map_err(|error| error.to_string())?;
                         }
                         even if even % 2 == 0 => decrypt(&client, key).await?,
                         _ => drop(encrypt(&client, &key.id).await?),
@@ -292,8 +292,8 @@ fn rotate(cluster: &Cluster, epoch: u64) {
 /// starting a process would disturb the measurement.
 fn left(runtime: &Runtime, cluster: &Cluster, epoch: u64) -> Option<u64> {
     let client = load::client(cluster, 0, REQUEST_LIMIT);
-    let asked = client.status(v1::StatusRequest { local_only: false });
-    let status = runtime.block_on(asked).unwrap().value;
+    let call = client.status(v1::StatusRequest { local_only: false });
+    let status = runtime.block_on(call).unwrap().value;
     status.records_to_reencrypt.filter(|_| u64::from(status.domain_key) == epoch)
 }
 

@@ -24,9 +24,9 @@ struct ImportedKey {
 impl ImportedKey {
     /// Creates a key, imports 32 bytes of `number`, and encrypts the key's id.
     fn new(cluster: &Cluster, number: u8, expires: Option<&str>) -> Self {
-        let made = key(cluster, &["create", "--external"]).unwrap();
-        assert_eq!(made["state"], "PendingImport");
-        let id = made["key_id"].as_str().unwrap().to_owned();
+        let created = key(cluster, &["create", "--external"]).unwrap();
+        assert_eq!(created["state"], "PendingImport");
+        let id = created["key_id"].as_str().unwrap().to_owned();
         let path = |what: &str| cluster.dir.path().join(format!("{id}.{what}"));
         let new = Self { material: path("material"), ciphertext: path("ciphertext"), id };
         fs::write(&new.material, [number; 32]).unwrap();
@@ -68,8 +68,8 @@ impl ImportedKey {
     fn decrypt(&self, mut command: Command) -> Result<String, String> {
         let decrypted = command.args(["--timeout", "60", "decrypt", "--in"]);
         let output = decrypted.arg(&self.ciphertext).output().unwrap();
-        let said = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-        if output.status.success() { Ok(said(&output.stdout)) } else { Err(said(&output.stderr)) }
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+        if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
     }
 
     /// Asserts that all given nodes can decrypt.

@@ -24,7 +24,7 @@ fn a_drained_leader_transfers_leadership_and_refuses_clients_until_undrained() {
     assert_eq!(
         status_field(&cluster, &drained, "term").as_u64().unwrap(),
         term.as_u64().unwrap() + 1,
-        "handed over, not lost: one election"
+        "leadership transferred, not lost: one election"
     );
 
     // The drained node turns clients away. Clients with more endpoints fail over.
@@ -69,7 +69,7 @@ fn a_restart_ends_a_drain() {
 }
 
 #[test]
-fn a_sealed_leader_hands_leadership_to_an_open_voter() {
+fn a_sealed_leader_transfers_leadership_to_an_open_voter() {
     let cluster = Cluster::start(3);
     let sealed = cluster.leader();
     run(cluster.cli_at(&sealed).args(["operator", "seal"]));
@@ -84,8 +84,8 @@ fn a_sealed_leader_hands_leadership_to_an_open_voter() {
 }
 
 fn create_key(cluster: &Cluster) -> String {
-    let made = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
-    made["key_id"].as_str().or(made["arn"].as_str()).unwrap().to_owned()
+    let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
+    created["key_id"].as_str().or(created["arn"].as_str()).unwrap().to_owned()
 }
 
 fn status_field(cluster: &Cluster, id: &str, field: &str) -> Value {

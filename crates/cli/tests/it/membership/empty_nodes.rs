@@ -107,12 +107,12 @@ impl EmptyNodes {
 
     /// Runs `operator init`. Returns the output and the directory of the operator shares.
     pub fn init_with(&self, at: &str, members: &[String], shares: &str) -> (Output, PathBuf) {
-        let folder = self.dir.path().join(format!("shares-{}", uuid::Uuid::new_v4()));
+        let dir = self.dir.path().join(format!("shares-{}", uuid::Uuid::new_v4()));
         let mut command = self.cli_at(at);
         command.args(["--timeout", "60", "--output", "json", "operator", "init"]);
         command.args(members.iter().flat_map(|member| ["--member", member]));
-        command.args(["--shares", shares, "--shares-out"]).arg(&folder);
-        (command.output().unwrap(), folder)
+        command.args(["--shares", shares, "--shares-out"]).arg(&dir);
+        (command.output().unwrap(), dir)
     }
 
     /// Initializes a domain and unseals every member with two operator shares.

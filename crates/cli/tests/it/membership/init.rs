@@ -26,9 +26,9 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// Asserts the exit code and a fragment of stderr.
 fn refused(output: &Output, code: i32, why: &str) {
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(code), "{said}");
-    assert!(said.contains(why), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(code), "{stderr}");
+    assert!(stderr.contains(why), "{stderr}");
 }
 
 const THREE: [&str; 3] = ["n1", "n2", "n3"];
@@ -60,7 +60,7 @@ fn init_works_once_and_only_on_empty_nodes() {
     assert_eq!(std::fs::read_dir(&first).unwrap().count(), 3);
 
     for at in THREE {
-        wait_for("the founding to be applied", LONG, || {
+        wait_for("init to be applied", LONG, || {
             nodes.status(at).filter(|status| status["initialized"] == true)
         });
         refused(&nodes.init(at, &THREE, "2-of-3").0, 1, "init works once");
@@ -109,8 +109,8 @@ fn plant_domain(nodes: &EmptyNodes, root: (EpochNumber, &Key)) -> Result<(), ton
     let domain = identity.keys().domain();
     blocking(async {
         let mut members = MembersClient::new(peer_channel(&target.peer, &stolen, &ca));
-        let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await?.into_inner();
-        let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
+        let node_info = members.get_node_info(peer::GetNodeInfoRequest {}).await?.into_inner();
+        let start_key = HpkePublicKey::from_bytes(&node_info.start_key).unwrap();
         let (to, process) = ((domain, RaftId(7), JoinKind::Init), (&start_key, start_code));
         let root_key = encrypt_root_key(root, to, process, &identity, &mut SystemEntropy).unwrap();
         let domain_id = domain.0.to_vec();
@@ -157,8 +157,9 @@ fn admit_n1(nodes: &EmptyNodes, raft_ids: &[u64]) -> Vec<bool> {
     let (domain, entropy) = (identity.keys().domain(), &mut SystemEntropy);
     blocking(async {
         let mut members = MembersClient::new(peer_channel(&nodes.node("n1").peer, &stolen, &ca));
-        let hello = members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
-        let start_key = HpkePublicKey::from_bytes(&hello.start_key).unwrap();
+        let node_info =
+            members.get_node_info(peer::GetNodeInfoRequest {}).await.unwrap().into_inner();
+        let start_key = HpkePublicKey::from_bytes(&node_info.start_key).unwrap();
         let (encrypted, reply_key) =
             encrypt_request(Method::Describe, &[], &start_key, entropy).unwrap();
         let reply = members.describe(peer::DescribeRequest { encrypted }).await.unwrap();
@@ -208,7 +209,7 @@ fn a_root_key_from_before_init_proves_nothing() {
     assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused}");
 }
 
-/// The relay has the TLS keys of all founders and reads every byte between them.
+/// The relay has the TLS keys of all initial members and reads every byte between them.
 #[test]
 fn no_share_goes_through_a_relay() {
     let nodes = EmptyNodes::start(&THREE);
@@ -228,9 +229,9 @@ fn no_share_goes_through_a_relay() {
         });
     }
     let (output, _) = nodes.init_with("n1", &members, "2-of-3");
-    let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("n2 has not proved to be open"), "{said}");
-    assert!(said.contains("These shares belong to CONCLAVE_DOMAIN="), "{said}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(stderr.contains("n2 has not proved to be open"), "{stderr}");
+    assert!(stderr.contains("These shares belong to CONCLAVE_DOMAIN="), "{stderr}");
 }
 
 async fn forward(
@@ -309,15 +310,15 @@ fn a_new_init_replaces_an_abandoned_init() {
     let nodes = EmptyNodes::start(&THREE);
     let left = prepare(&nodes, "n1");
     assert_eq!(left.operator_shares.len(), 3);
-    let said = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
-    assert!(said.contains("no such init is prepared here"), "{said}");
+    let stderr = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
+    assert!(stderr.contains("no such init is prepared here"), "{stderr}");
     // A wrong id discards the prepared init, so prepare again.
     let left = prepare(&nodes, "n1");
 
     nodes.init_and_unseal("n1", &THREE);
     nodes.wait_open(&THREE);
-    let said = commit(&nodes, "n1", left.init_id).unwrap_err();
-    assert!(said.contains("init works once"), "{said}");
+    let stderr = commit(&nodes, "n1", left.init_id).unwrap_err();
+    assert!(stderr.contains("init works once"), "{stderr}");
 }
 
 #[test]
@@ -326,8 +327,8 @@ fn an_interrupted_init_can_be_repeated() {
     // n1 and n2 already host the domain when the call to n3 fails.
     let prepared = prepare(&nodes, "n1");
     nodes.kill("n3");
-    let said = commit(&nodes, "n1", prepared.init_id).unwrap_err();
-    assert!(said.contains("n3"), "{said}");
+    let stderr = commit(&nodes, "n1", prepared.init_id).unwrap_err();
+    assert!(stderr.contains("n3"), "{stderr}");
     assert_eq!(nodes.status("n1").unwrap()["initialized"], false);
 
     // An init with all three nodes keeps failing while n3 is down.
@@ -390,7 +391,7 @@ fn after_a_crash_before_the_first_txn_init_is_complete_or_repeatable() {
         (output, again) = nodes.init("n1", &THREE, "2-of-3");
     }
     let shares = if output.status.success() {
-        assert!(committed.is_err(), "founded twice");
+        assert!(committed.is_err(), "initialized twice");
         again
     } else {
         refused(&output, 1, "init works once");

@@ -27,8 +27,8 @@ fn give_join_token(cluster: &Cluster, id: &str, operators: &[usize]) -> (PathBuf
     for operator in operators {
         token.arg("--share-file").arg(cluster.share_file(*operator));
     }
-    let made = json(&mut token).unwrap();
-    let code = made["start_code"].as_str().unwrap().to_owned();
+    let created = json(&mut token).unwrap();
+    let code = created["start_code"].as_str().unwrap().to_owned();
     if operators.len() < 3 {
         // The remaining operator approves on a separate machine.
         let mut approve = cluster.cli();
@@ -216,8 +216,8 @@ fn a_node_refuses_a_join_token_on_a_disk() {
     fs::remove_file(&token).unwrap();
     std::os::unix::fs::symlink(&on_disk, &token).unwrap();
     let ended = conclave().args(["server", "--config"]).arg(&cluster.node("n2").config).output();
-    let said = String::from_utf8(ended.unwrap().stderr).unwrap();
-    assert!(said.contains("the file is on a disk"), "{said}");
+    let stderr = String::from_utf8(ended.unwrap().stderr).unwrap();
+    assert!(stderr.contains("the file is on a disk"), "{stderr}");
 }
 
 /// A thief stalls the join of the real node, and comes with the same token, then with an older token.

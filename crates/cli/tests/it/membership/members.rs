@@ -165,8 +165,8 @@ fn a_node_is_added_while_a_voter_is_sealed() {
     // An unauthorized caller learns only that access is denied.
     let mut denied = cluster.cli_as("key-user");
     denied.args(["node", "add", &format!("n4={}", cluster.node("n4").peer)]);
-    let said = String::from_utf8(denied.output().unwrap().stderr).unwrap();
-    assert!(said.contains("AccessDenied"), "{said}");
+    let stderr = String::from_utf8(denied.output().unwrap().stderr).unwrap();
+    assert!(stderr.contains("AccessDenied"), "{stderr}");
     assert_eq!(cluster.status().unwrap()["nodes"].as_array().unwrap().len(), 3);
 
     run(&mut add(&cluster, &["n4"]));
@@ -197,9 +197,9 @@ fn a_node_removed_while_it_was_away_wipes_its_keys_and_can_join_anew() {
 
     // The node's disk still records the old membership. Only an empty node can join.
     let output = add(&cluster, &[&gone]).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("empty its data directory"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("empty its data directory"), "{stderr}");
     cluster.kill(&gone);
     std::fs::remove_dir_all(&cluster.node(&gone).data_dir).unwrap();
     // Write enough entries to force a snapshot, and a fetch of the audit log from the members.
@@ -230,9 +230,9 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
 
     // A node with an intact disk is not replaced.
     let output = replace(&cluster).output().unwrap();
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{said}");
-    assert!(said.contains("still has its disk"), "{said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert_eq!(output.status.code(), Some(1), "{stderr}");
+    assert!(stderr.contains("still has its disk"), "{stderr}");
     wait_voters(&cluster, &["n1", "n2", "n3"], 2, 0);
 
     cluster.kill(&lost);

@@ -23,13 +23,13 @@ fn wait_detail(cluster: &Cluster, id: &str, part: &str) {
     wait_for(&format!("{id} to say {part:?}"), LONG, || {
         let status = cluster.own_status(id)?;
         assert_ne!(status["state"], "open");
-        let said = format!("{} {}", status["detail"].as_str()?, status["token"].as_str()?);
-        said.contains(part).then_some(())
+        let detail = format!("{} {}", status["detail"].as_str()?, status["token"].as_str()?);
+        detail.contains(part).then_some(())
     });
 }
 
 #[test]
-fn a_cluster_with_tokens_opens_within_ten_seconds_of_a_cold_start_and_without_a_person() {
+fn a_cluster_with_hsms_opens_unattended_within_ten_seconds_of_a_cold_start() {
     let mut cluster = Cluster::start_with_hsms(3);
     let key = new_key(&cluster);
     for id in ALL {
@@ -120,13 +120,13 @@ fn an_hsm_that_misbehaves_neither_hangs_nor_ends_its_node() {
         ),
         ("hanging", Faults { functions: decrypt(), hang: true, ..Faults::default() }, "answer"),
     ];
-    for (what, fault, said) in faults {
+    for (what, fault, detail) in faults {
         eprintln!("{what}");
         cluster.kill(&id);
         control.set(&fault);
         cluster.launch(&id, &[]);
-        if !said.is_empty() {
-            wait_detail(&cluster, &id, said);
+        if !detail.is_empty() {
+            wait_detail(&cluster, &id, detail);
             encrypt_often(&cluster, &key, &others, 10, 2);
             control.set(&Faults::default());
         }
@@ -235,7 +235,7 @@ fn a_node_stops_though_its_hsm_hangs() {
 
 /// Migrates the nodes in turn from the operator seal to HSMs and back, under load.
 #[test]
-fn nodes_move_from_the_operators_to_tokens_and_back_one_at_a_time() {
+fn nodes_move_from_the_operator_seal_to_hsms_and_back_one_at_a_time() {
     let mut cluster = Cluster::start(3);
     let key = new_key(&cluster);
     let load = Traffic::start(&cluster, &key, &ALL, 2);

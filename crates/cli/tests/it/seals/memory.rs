@@ -44,7 +44,7 @@ fn keys_lie_on_secret_pages_and_sealing_wipes_them() {
 /// Replaces the operator shares, the root key and the domain key on nodes with HSMs. After sealing,
 /// no old or new secret may remain in memory.
 #[test]
-fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
+fn secrets_of_ceremonies_are_wiped_on_nodes_with_hsms() {
     let mut cluster = Cluster::start_with_hsms(NODES.len());
     cluster.kill(READABLE);
     let planted = launch_readable(&mut cluster);
@@ -52,21 +52,21 @@ fn what_ceremonies_make_and_replace_is_wiped_too_on_nodes_with_tokens() {
     let keys: Vec<String> = (0..KEYS).map(|_| create_key(&cluster)).collect();
     use_everywhere(&cluster, &keys);
 
-    let founding: Vec<PathBuf> = (1..=5).map(|number| cluster.share_file(number)).collect();
-    let mut secrets = every_secret_now(&cluster, READABLE, &founding);
+    let initial_shares: Vec<PathBuf> = (1..=5).map(|number| cluster.share_file(number)).collect();
+    let mut secrets = every_secret_now(&cluster, READABLE, &initial_shares);
     let out = tempfile::tempdir().unwrap();
-    let mut shares = founding;
+    let mut shares = initial_shares;
     // Deal first at a node with unreadable secret pages, then at the readable node.
     for (number, dealer) in [(2, "n1"), (3, READABLE)] {
-        let folder = out.path().join(number.to_string());
+        let dir = out.path().join(number.to_string());
         let mut deal = cluster.cli_at(dealer);
         deal.args(["--timeout", "120", "operator", "deal", "--shares", "3-of-5", "--shares-out"]);
-        deal.arg(&folder);
+        deal.arg(&dir);
         for share in &shares[..3] {
             deal.arg("--share-file").arg(share);
         }
         run(&mut deal);
-        let name = |number| folder.join(format!("operator-share-{number}"));
+        let name = |number| dir.join(format!("operator-share-{number}"));
         shares = (1..=5).map(name).collect();
         wait_for("the dealing to be complete", LONG, || {
             let status = cluster.status()?;

@@ -20,8 +20,8 @@ fn initial_shares(cluster: &Cluster, numbers: &[usize]) -> Vec<PathBuf> {
     numbers.iter().map(|number| cluster.share_file(*number)).collect()
 }
 
-fn new_shares(folder: &Path, numbers: &[usize]) -> Vec<PathBuf> {
-    numbers.iter().map(|number| folder.join(format!("operator-share-{number}"))).collect()
+fn new_shares(dir: &Path, numbers: &[usize]) -> Vec<PathBuf> {
+    numbers.iter().map(|number| dir.join(format!("operator-share-{number}"))).collect()
 }
 
 fn deal(cluster: &Cluster, shares: &[PathBuf], split: &str, out: &Path) -> Output {
@@ -40,7 +40,7 @@ fn recover(cluster: &Cluster, id: &str, shares: &[PathBuf]) -> Output {
     with_shares(command.args(["operator", "recover"]), shares).output().unwrap()
 }
 
-fn said(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
@@ -63,15 +63,15 @@ fn new_operator_shares_take_the_place_of_the_old_ones() {
     let old = initial_shares(&cluster, &[1, 2, 3, 4, 5]);
 
     let too_few = deal(&cluster, &old[..2], "2-of-3", &first);
-    assert!(said(&too_few).contains("2 operators approved"), "{}", said(&too_few));
+    assert!(output_text(&too_few).contains("2 operators approved"), "{}", output_text(&too_few));
     let twice = [old[0].clone(), old[1].clone(), old[0].clone()];
     let twice = deal(&cluster, &twice, "2-of-3", &first);
-    assert!(said(&twice).contains("2 operators approved"), "{}", said(&twice));
+    assert!(output_text(&twice).contains("2 operators approved"), "{}", output_text(&twice));
     let status = cluster.status().unwrap();
     assert_eq!((&status["operator_generation"], &status["share_epoch"]), (&1.into(), &1.into()));
 
     let dealt = deal(&cluster, &old[1..4], "2-of-3", &first);
-    assert!(dealt.status.success(), "{}", said(&dealt));
+    assert!(dealt.status.success(), "{}", output_text(&dealt));
     let status = cluster.status().unwrap();
     assert_eq!(status["operator_generation"], 2);
     assert_eq!((&status["operator_threshold"], &status["operator_shares"]), (&2.into(), &3.into()));
@@ -83,7 +83,7 @@ fn new_operator_shares_take_the_place_of_the_old_ones() {
 
     restart(&mut cluster, "n2");
     let refused = unseal(&cluster, "n2", &old[..3]);
-    assert!(said(&refused).contains("generation"), "{}", said(&refused));
+    assert!(output_text(&refused).contains("generation"), "{}", output_text(&refused));
     let new = new_shares(&first, &[1, 2, 3]);
     unseal(&cluster, "n2", &new[..1]);
     assert_eq!(cluster.own_status("n2").unwrap()["state"], "sealed");
@@ -92,7 +92,7 @@ fn new_operator_shares_take_the_place_of_the_old_ones() {
 
     // Replaced shares cannot approve a dealing.
     let refused = deal(&cluster, &old[..3], "3-of-5", &second);
-    assert!(said(&refused).contains("was replaced"), "{}", said(&refused));
+    assert!(output_text(&refused).contains("was replaced"), "{}", output_text(&refused));
     assert!(deal(&cluster, &new[..2], "3-of-5", &out.path().join("third")).status.success());
     assert_eq!(cluster.status().unwrap()["operator_generation"], 3);
 }
@@ -103,7 +103,7 @@ fn new_operator_shares_take_the_place_of_the_old_ones() {
 fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
     let mut cluster = Cluster::start(3);
     let out = tempfile::tempdir().unwrap();
-    let folder = out.path().join("new");
+    let dir = out.path().join("new");
     // The dealing stalls until n3 responds or the dealer times out.
     cluster.stop_process("n3");
     let steps = |step: &str, outcome: &str| {
@@ -120,7 +120,7 @@ fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
         let dealing = scope.spawn(|| {
             let mut command = cluster.cli_at("n1");
             command.args(["--timeout", "120", "operator", "deal", "--shares", "2-of-3"]);
-            command.arg("--shares-out").arg(&folder);
+            command.arg("--shares-out").arg(&dir);
             with_shares(&mut command, &initial_shares(&cluster, &[1, 2, 3])).output().unwrap()
         });
         wait_for("the dealing to have begun", LONG, || {
@@ -130,8 +130,13 @@ fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
         cluster.continue_process("n3");
         dealing.join().unwrap()
     });
-    assert!(dealing.status.success(), "{}", said(&dealing));
-    assert_eq!(steps("deal", "success"), Some(2), "it did not begin anew: {}", said(&dealing));
+    assert!(dealing.status.success(), "{}", output_text(&dealing));
+    assert_eq!(
+        steps("deal", "success"),
+        Some(2),
+        "it did not begin anew: {}",
+        output_text(&dealing)
+    );
     assert_eq!(steps("commit", "success"), Some(1));
     // The dealing brings one more domain key.
     wait_for("the dealing to be complete, under the new domain key", LONG, || {
@@ -141,7 +146,7 @@ fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
     });
     for id in ALL {
         restart(&mut cluster, id);
-        assert!(unseal(&cluster, id, &new_shares(&folder, &[1, 3])).status.success());
+        assert!(unseal(&cluster, id, &new_shares(&dir, &[1, 3])).status.success());
         cluster.wait_state(id, "open");
     }
 }
@@ -151,17 +156,17 @@ fn a_new_domain_key_in_the_middle_of_a_dealing_does_not_end_it() {
 fn a_node_that_was_away_is_unsealed_with_the_shares_it_knows() {
     let mut cluster = Cluster::start(3);
     let out = tempfile::tempdir().unwrap();
-    let folder = out.path().join("new");
+    let dir = out.path().join("new");
     cluster.kill("n3");
     let old = initial_shares(&cluster, &[1, 2, 3]);
-    let dealt = deal(&cluster, &old, "2-of-2", &folder);
-    assert!(dealt.status.success(), "{}", said(&dealt));
+    let dealt = deal(&cluster, &old, "2-of-2", &dir);
+    assert!(dealt.status.success(), "{}", output_text(&dealt));
     let again = deal(&cluster, &old, "2-of-2", &out.path().join("again"));
     assert!(!again.status.success());
     cluster.restart("n3");
     // n3 accepts only the old operator shares at first. After catching up, n3 receives a new share
     // and accepts only the new operator shares.
-    let new = new_shares(&folder, &[1, 2]);
+    let new = new_shares(&dir, &[1, 2]);
     wait_for("n3 to take the shares that it knows", LONG, || {
         let taken = |shares| unseal(&cluster, "n3", shares).status.success();
         (taken(&old) || taken(&new)).then_some(())
@@ -184,26 +189,26 @@ fn a_node_that_was_away_is_unsealed_with_the_shares_it_knows() {
 fn new_shares_can_be_encrypted_to_each_operator_by_age() {
     let mut cluster = Cluster::start(1);
     let out = tempfile::tempdir().unwrap();
-    let folder = out.path().join("new");
+    let dir = out.path().join("new");
     let people: Vec<age::x25519::Identity> =
         (0..2).map(|_| age::x25519::Identity::generate()).collect();
     let old = initial_shares(&cluster, &[1, 2, 3]);
     let command = |people: &[age::x25519::Identity]| {
         let mut command = cluster.cli_at("n1");
-        command.args(["operator", "deal", "--shares", "2-of-2", "--shares-out"]).arg(&folder);
+        command.args(["operator", "deal", "--shares", "2-of-2", "--shares-out"]).arg(&dir);
         for person in people {
             command.args(["--recipient", &person.to_public().to_string()]);
         }
         with_shares(&mut command, &old).output().unwrap()
     };
     let refused = command(&people[..1]);
-    assert!(said(&refused).contains("one for each"), "{}", said(&refused));
+    assert!(output_text(&refused).contains("one for each"), "{}", output_text(&refused));
     let dealt = command(&people);
-    assert!(dealt.status.success(), "{}", said(&dealt));
+    assert!(dealt.status.success(), "{}", output_text(&dealt));
 
     let shares: Vec<PathBuf> = [1, 2]
         .map(|number| {
-            let file = folder.join(format!("operator-share-{number}.age"));
+            let file = dir.join(format!("operator-share-{number}.age"));
             let encrypted = std::fs::read(&file).unwrap();
             assert!(age::decrypt(&people[number % 2], &encrypted).is_err());
             let share = age::decrypt(&people[number - 1], &encrypted).unwrap();
@@ -242,14 +247,14 @@ fn when_all_hsms_are_lost_k_operator_shares_open_the_domain_and_deal_anew() {
     }
     let shares = initial_shares(&cluster, &[2, 4, 5]);
     let refused = unseal(&cluster, "n1", &shares);
-    assert!(said(&refused).contains("HSM"), "{}", said(&refused));
+    assert!(output_text(&refused).contains("HSM"), "{}", output_text(&refused));
     let refused = recover(&cluster, "n1", &shares[..2]);
-    assert!(said(&refused).contains("2 distinct"), "{}", said(&refused));
+    assert!(output_text(&refused).contains("2 distinct"), "{}", output_text(&refused));
     assert_eq!(cluster.own_status("n1").unwrap()["state"], "sealed");
 
     for id in ALL {
         let recovered = recover(&cluster, id, &shares);
-        assert!(recovered.status.success(), "{}", said(&recovered));
+        assert!(recovered.status.success(), "{}", output_text(&recovered));
     }
     ALL.iter().for_each(|id| cluster.wait_state(id, "open"));
     run(cluster.cli_at("n1").args(["operator", "rotate-root"]));

@@ -219,15 +219,18 @@ fn refuses_use(cluster: &Cluster, at: &str, key: &str) {
 }
 
 fn entered(output: &Output, state: &str, progress: usize) {
-    let answer = entered_any(output, &[state]);
-    assert_eq!((&answer["progress"], &answer["threshold"]), (&progress.into(), &OPERATORS.into()));
+    let response = entered_any(output, &[state]);
+    assert_eq!(
+        (&response["progress"], &response["threshold"]),
+        (&progress.into(), &OPERATORS.into())
+    );
 }
 
 fn entered_any(output: &Output, states: &[&str]) -> Value {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let answer: Value = serde_json::from_slice(&output.stdout).unwrap();
-    assert!(states.contains(&answer["state"].as_str().unwrap()), "{answer}");
-    answer
+    let response: Value = serde_json::from_slice(&output.stdout).unwrap();
+    assert!(states.contains(&response["state"].as_str().unwrap()), "{response}");
+    response
 }
 
 fn refused(cluster: &Cluster, at: &str, share: &str, why: &str) {

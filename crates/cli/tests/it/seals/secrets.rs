@@ -53,10 +53,10 @@ fn no_plaintext_in_any_file_or_log() {
     let scanner = Scanner::new(&workload.markers);
     let mut files = Vec::new();
     for node in &cluster.nodes {
-        let folder = cluster.dir.path().join(&node.id);
-        let log = fs::read_to_string(folder.join("log")).unwrap();
+        let dir = cluster.dir.path().join(&node.id);
+        let log = fs::read_to_string(dir.join("log")).unwrap();
         assert!(log.contains(" DEBUG "), "{} does not log what it could", node.id);
-        let (scanned, found) = scanner.scan_folder(&folder);
+        let (scanned, found) = scanner.scan_dir(&dir);
         assert!(
             found.is_empty(),
             "{} places, such as {:#?}",
@@ -78,13 +78,13 @@ fn the_scanner_finds_every_spelling_of_every_marker() {
         Marker { what: "bytes", bytes: (0..32).map(|n: u8| n.wrapping_mul(251)).collect() },
     ];
     let scanner = Scanner::new(&markers);
-    let folder = tempfile::tempdir().unwrap();
-    let inner = folder.path().join("a/b");
+    let dir = tempfile::tempdir().unwrap();
+    let inner = dir.path().join("a/b");
     fs::create_dir_all(&inner).unwrap();
     let file = inner.join("planted");
     for pattern in scanner.patterns() {
         fs::write(&file, [b"\0before", &*pattern.bytes, b"after\xff"].concat()).unwrap();
-        let (_, found) = scanner.scan_folder(folder.path());
+        let (_, found) = scanner.scan_dir(dir.path());
         assert!(
             found.iter().any(|found| found.contains(pattern.what)),
             "{} as {} was not found",
@@ -97,13 +97,13 @@ fn the_scanner_finds_every_spelling_of_every_marker() {
         for marker in &markers {
             let text = [&b"prefix"[..before], &marker.bytes, b"suffix"].concat();
             fs::write(&file, STANDARD.encode(&text)).unwrap();
-            assert!(!scanner.scan_folder(folder.path()).1.is_empty(), "{} bytes before", before);
+            assert!(!scanner.scan_dir(dir.path()).1.is_empty(), "{} bytes before", before);
         }
     }
     fs::write(&file, b"nothing of interest").unwrap();
-    assert!(scanner.scan_folder(folder.path()).1.is_empty());
+    assert!(scanner.scan_dir(dir.path()).1.is_empty());
     fs::write(inner.join(std::str::from_utf8(&markers[0].bytes).unwrap()), b"").unwrap();
-    assert!(!scanner.scan_folder(folder.path()).1.is_empty(), "in the name of a file");
+    assert!(!scanner.scan_dir(dir.path()).1.is_empty(), "in the name of a file");
 }
 
 /// A workload that collects every secret it creates, for the search.
@@ -150,7 +150,7 @@ impl Workload {
     fn create_keys(&mut self, cluster: &Cluster) {
         let (tag, value) = (marker("tag-key-"), marker("tag-value-"));
         let description = marker("description-");
-        let made = json(cluster.cli_as(&self.principal).args([
+        let created = json(cluster.cli_as(&self.principal).args([
             "--output",
             "json",
             "key",
@@ -163,7 +163,7 @@ impl Workload {
             &format!("{tag}={value}"),
         ]))
         .unwrap();
-        self.key = made["key_id"].as_str().unwrap().to_owned();
+        self.key = created["key_id"].as_str().unwrap().to_owned();
         run(cluster.cli_as(&self.principal).args(["key", "rotate", &self.alias]));
         run(cluster.cli_as(&self.principal).args(["key", "disable", &self.alias]));
         run(cluster.cli_as(&self.principal).args(["key", "enable", &self.alias]));

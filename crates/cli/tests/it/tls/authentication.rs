@@ -31,7 +31,7 @@ async fn nobody_uninvited_reaches_a_request() {
     let uninvited = |kind: &'static str| {
         [
             ("no certificate", None),
-            ("another authority's", Some(elsewhere.issue(&format!("spiffe://dev/{kind}/n1")))),
+            ("another CA's", Some(elsewhere.issue(&format!("spiffe://dev/{kind}/n1")))),
             ("of another cluster", Some(ca.issue(&format!("spiffe://other/{kind}/n1")))),
             ("without a name of ours", Some(ca.issue("https://dev.example/n1"))),
         ]
@@ -71,8 +71,8 @@ async fn nobody_uninvited_reaches_a_request() {
 
     // With valid certificates, the requests succeed and are counted.
     for path in ["/healthz", "/readyz", "/metrics"] {
-        let answer = get(&node.api, Some(&invited), &ca, path).await.unwrap();
-        assert!(answer.starts_with("HTTP/1.1 200"), "{path}: {answer}");
+        let response = get(&node.api, Some(&invited), &ca, path).await.unwrap();
+        assert!(response.starts_with("HTTP/1.1 200"), "{path}: {response}");
         refused(&node.api, None, &ca, "no certificate", &http_1(path)).await;
     }
     assert!(attempt(&node.peer, Some(&n1), &ca, HTTP_2).await.unwrap().starts_with(b"\0\0"));
@@ -84,17 +84,17 @@ async fn nobody_uninvited_reaches_a_request() {
 async fn tls_1_3_alone_post_quantum_and_every_session_from_the_start() {
     let cluster = Cluster::start(1);
     let node = cluster.nodes[0].clone();
-    let folder = node.config.parent().unwrap();
+    let dir = node.config.parent().unwrap();
     let load = |cert: &std::path::Path, kind| {
         let files = TlsFiles {
-            ca: folder.join("ca.pem"),
+            ca: dir.join("ca.pem"),
             cert: cert.with_extension("pem"),
             key: cert.with_extension("key"),
         };
         TlsMaterial::load(&files, &[kind], SystemTime::now()).unwrap()
     };
     let client = load(&cluster.pki().join("dev"), IdentityKind::Client);
-    let n1 = load(&folder.join("node"), IdentityKind::Node);
+    let n1 = load(&dir.join("node"), IdentityKind::Node);
     let named = ExpectedPeer::Named("n1".parse().unwrap());
     let cluster_name = n1.identity().cluster().clone();
 
@@ -143,14 +143,14 @@ fn a_nodes_certificate_is_no_principals() {
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = key["key_id"].as_str().unwrap();
     // A node that has the name of a principal with every role.
-    let folder = cluster.dir.path().join("as-node");
+    let dir = cluster.dir.path().join("as-node");
     run(cluster
         .cli()
         .args(["pki", "issue", "node", "dev", "--host", "127.0.0.1", "--days", "2", "--dir"])
         .arg(cluster.pki())
         .arg("--out")
-        .arg(&folder));
-    let certificate = Certificate::load(&folder, "dev");
+        .arg(&dir));
+    let certificate = Certificate::load(&dir, "dev");
     let endpoint = cluster.nodes[0].api.clone();
     let ca = Ca::of(&cluster.pki());
     let runtime = tokio::runtime::Runtime::new().unwrap();

@@ -33,7 +33,7 @@ const CANCEL: u32 = 8;
 const ENHANCE_YOUR_CALM: u32 = 11;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn connections_that_reset_rapidly_are_cut_and_others_are_served() {
+async fn connections_that_reset_rapidly_are_closed_and_others_are_served() {
     let cluster = Cluster::start(1);
     let key = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
     let key = key["key_id"].as_str().unwrap();
@@ -99,9 +99,9 @@ async fn attack(host: u8, api: &str, certificate: &Certificate, ca: &Ca) -> Disc
     let stream = handshake(stream, tls(Some(certificate), ca, b"h2")).await.unwrap();
     let (mut read, mut write) = tokio::io::split(stream);
     let reading = tokio::spawn(async move {
-        let mut answers = Vec::new();
-        let _ = read.read_to_end(&mut answers).await;
-        answers
+        let mut responses = Vec::new();
+        let _ = read.read_to_end(&mut responses).await;
+        responses
     });
     let head = head(api);
     let mut sent = 0;
@@ -118,8 +118,8 @@ async fn attack(host: u8, api: &str, certificate: &Certificate, ca: &Ca) -> Disc
         sent += BURST;
     }
     drop(write);
-    let answers = tokio::time::timeout(harness::LONG, reading).await.expect("an end").unwrap();
-    Disconnect { sent, goaway_code: goaway(&answers) }
+    let responses = tokio::time::timeout(harness::LONG, reading).await.expect("an end").unwrap();
+    Disconnect { sent, goaway_code: goaway(&responses) }
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {

@@ -22,7 +22,7 @@ const CLIENTS: usize = 4;
 const ROUNDS_PER_CONNECTION: usize = 20;
 
 #[tokio::test(flavor = "multi_thread")]
-async fn certificates_and_authority_are_replaced_under_load_without_a_failed_request() {
+async fn certificates_and_ca_are_replaced_under_load_without_a_failed_request() {
     let cluster = Cluster::start(3);
     let first = cluster.pki();
     let load = Load::start(&cluster, TlsPaths::of(&first, "dev"));
@@ -43,7 +43,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     let both = cluster.dir.path().join("both.pem");
     bundle(&[&first, &second], &both);
     for node in &cluster.nodes {
-        replace(&folder(node).join("ca.pem"), &fs::read(&both).unwrap(), 0o644);
+        replace(&node_dir(node).join("ca.pem"), &fs::read(&both).unwrap(), 0o644);
         send_sighup(&cluster, node);
         until(node, &first, "conclave_tls_files_replaced_total", 2).await;
     }
@@ -65,7 +65,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
 
     let new_ca = fs::read(second.join("ca.pem")).unwrap();
     for node in &cluster.nodes {
-        replace(&folder(node).join("ca.pem"), &new_ca, 0o644);
+        replace(&node_dir(node).join("ca.pem"), &new_ca, 0o644);
         send_sighup(&cluster, node);
         until_trusting(node, &second, &second, "conclave_tls_files_replaced_total", 4).await;
         load.wait_for_more(20).await;
@@ -77,7 +77,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
     let (old_ca, new_ca) = (Ca::of(&first), Ca::of(&second));
     for node in &cluster.nodes {
         let stale = Certificate::load(&first, "dev");
-        refused(&node.api, Some(&stale), &new_ca, "the old authority's", HTTP_1).await;
+        refused(&node.api, Some(&stale), &new_ca, "the old CA's", HTTP_1).await;
         let forged = old_ca.issue("spiffe://dev/node/n1");
         refused(&node.peer, Some(&forged), &new_ca, "its node", HTTP_2).await;
         until(node, &second, "conclave_peer_connections_certificate_expired_total", 1).await;
@@ -107,7 +107,7 @@ async fn certificates_and_authority_are_replaced_under_load_without_a_failed_req
 async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
     let cluster = Cluster::start(1);
     let (node, pki) = (cluster.nodes[0].clone(), cluster.pki());
-    let at = folder(&node);
+    let at = node_dir(&node);
     let good = ["ca.pem", "node.pem", "node.key"].map(|name| fs::read(at.join(name)).unwrap());
     let serial = served_serial(&node.api, &pki).await;
     let put = |[ca, cert, key]: [&[u8]; 3]| {
@@ -136,7 +136,7 @@ async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
         ("a client's", &client, "is a client cert"),
         ("expired", &past, "expired on"),
         ("not yet valid", &future, "valid only from"),
-        ("another authority's", &foreign, "does not verify"),
+        ("another CA's", &foreign, "does not verify"),
     ] {
         let [cert, key] = pem(certificate);
         bad.push((what, [good()[0].to_vec(), cert, key], words));
@@ -145,7 +145,7 @@ async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
     bad.push(("another key", [good()[0].to_vec(), cert, good()[2].to_vec()], "does not match"));
     let [_, cert, key] = good();
     let new_ca = elsewhere.cert_pem.clone().into_bytes();
-    bad.push(("an authority too early", [new_ca, cert.into(), key.into()], "does not verify"));
+    bad.push(("a CA too early", [new_ca, cert.into(), key.into()], "does not verify"));
     bad.push(("half a file", [good()[0].into(), cert[..200].into(), key.into()], "no intact PEM"));
 
     for (number, (what, set, words)) in bad.iter().enumerate() {
@@ -177,7 +177,7 @@ async fn invalid_files_are_refused_and_the_old_files_stay_in_use() {
     assert!(log.contains("expires in less than"), "a certificate of a day is warned of");
 }
 
-fn folder(node: &NodeInfo) -> PathBuf {
+fn node_dir(node: &NodeInfo) -> PathBuf {
     node.config.parent().unwrap().to_owned()
 }
 
@@ -199,7 +199,7 @@ fn renew(node: &NodeInfo, pki: &Path, out: &Path) {
         .arg(out));
     for (suffix, mode) in [("pem", 0o644), ("key", 0o600)] {
         let issued = fs::read(out.join(&node.id).with_extension(suffix)).unwrap();
-        replace(&folder(node).join("node").with_extension(suffix), &issued, mode);
+        replace(&node_dir(node).join("node").with_extension(suffix), &issued, mode);
     }
 }
 
@@ -213,8 +213,8 @@ fn bundle(pkis: &[&Path], out: &Path) {
     pkis.iter().for_each(|pki| {
         command.arg("--in").arg(pki.join("ca.pem"));
     });
-    let made: Value = json(command.arg("--out").arg(out)).unwrap();
-    assert_eq!(made["certificates"].as_array().unwrap().len(), pkis.len());
+    let created: Value = json(command.arg("--out").arg(out)).unwrap();
+    assert_eq!(created["certificates"].as_array().unwrap().len(), pkis.len());
 }
 
 /// Makes the node reload its TLS files now.

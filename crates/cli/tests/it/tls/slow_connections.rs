@@ -72,7 +72,7 @@ async fn a_thousand_idle_and_a_hundred_slow_do_not_hurt_the_others() {
         stalled.push(normal.spawn("slow head, HTTP/1", HEAD, 9, slow_head_1));
         stalled.push(normal.spawn("slow head, HTTP/2", PINGS, 10, slow_head_2));
         stalled.push(normal.spawn("slow body", BODY, 10, slow_body));
-        stalled.push(normal.spawn("takes no answer, HTTP/2", STALL, 11, no_window));
+        stalled.push(normal.spawn("takes no response, HTTP/2", STALL, 11, no_window));
         stalled.push(normal.spawn("reads nothing, HTTP/1", STALL, 11, reads_nothing));
     }
 
@@ -297,7 +297,7 @@ async fn slow_body(peer: Peer, host: u8) -> Duration {
     let (mut send, connection) = h2::client::handshake(stream).await.unwrap();
     let began = Instant::now();
     let mut connection = tokio::spawn(connection);
-    let (_answer, mut body) = send.send_request(encrypt(&peer.api), false).unwrap();
+    let (_response, mut body) = send.send_request(encrypt(&peer.api), false).unwrap();
     // The gRPC prefix of a message of 1,000 bytes.
     body.send_data(Bytes::from_static(&[0, 0, 0, 3, 0xe8]), false).unwrap();
     loop {
@@ -318,7 +318,7 @@ async fn no_window(peer: Peer, host: u8) -> Duration {
     let began = Instant::now();
     let connection = tokio::spawn(connection);
     let get = http::Request::get(format!("https://{}/metrics", peer.api)).body(()).unwrap();
-    let (_answer, _) = send.send_request(get, true).unwrap();
+    let (_response, _) = send.send_request(get, true).unwrap();
     let _ = connection.await;
     began.elapsed()
 }

@@ -33,9 +33,9 @@ fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
     cluster.kill("n1");
     cluster.restart("n1");
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let ask = |request: &str| runtime.block_on(plain(&probe, request));
-    assert!(ask("GET /health HTTP/1.1\r\nhost: x\r\n\r\n").starts_with("HTTP/1.1 200"));
-    let sealed = ask("GET /ready HTTP/1.1\r\nhost: x\r\n\r\n");
+    let send = |request: &str| runtime.block_on(plain(&probe, request));
+    assert!(send("GET /health HTTP/1.1\r\nhost: x\r\n\r\n").starts_with("HTTP/1.1 200"));
+    let sealed = send("GET /ready HTTP/1.1\r\nhost: x\r\n\r\n");
     assert!(sealed.starts_with("HTTP/1.1 503") && sealed.ends_with("\r\n\r\nnot ready\n"));
 
     wait_for("the node to know its place", harness::LONG, || {
@@ -51,16 +51,16 @@ fn a_principal_over_its_rate_is_throttled_counted_and_summed_up() {
 
     cluster.unseal("n1");
     wait_for("the probe to say so", harness::LONG, || {
-        ask("GET /ready HTTP/1.1\r\nhost: x\r\n\r\n").starts_with("HTTP/1.1 200").then_some(())
+        send("GET /ready HTTP/1.1\r\nhost: x\r\n\r\n").starts_with("HTTP/1.1 200").then_some(())
     });
-    for (request, answer) in [
+    for (request, response) in [
         ("GET /metrics HTTP/1.1\r\nhost: x\r\n\r\n", "HTTP/1.1 404"),
         ("GET /conclave.v1.Kms/Encrypt HTTP/1.1\r\nhost: x\r\n\r\n", "HTTP/1.1 404"),
         ("POST /health HTTP/1.1\r\nhost: x\r\ncontent-length: 0\r\n\r\n", "HTTP/1.1 405"),
         ("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n", ""),
     ] {
-        let got = ask(request);
-        assert!(got.starts_with(answer) && !got.contains("200 OK"), "{request:?}: {got:?}");
+        let got = send(request);
+        assert!(got.starts_with(response) && !got.contains("200 OK"), "{request:?}: {got:?}");
     }
 
     let results = runtime.block_on(encrypt_at_once(&cluster, "key-user", &key));
@@ -159,7 +159,7 @@ fn entries_count(cluster: &Cluster, principal: &str, action: &str) -> u64 {
 async fn plain(address: &str, request: &str) -> String {
     let mut stream = TcpStream::connect(address).await.unwrap();
     stream.write_all(request.as_bytes()).await.unwrap();
-    let mut answer = Vec::new();
-    let _ = stream.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let mut response = Vec::new();
+    let _ = stream.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }

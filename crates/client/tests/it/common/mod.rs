@@ -53,7 +53,7 @@ impl Cluster {
     /// Starts a scripted node. The closure receives the number of each request, counted from 0.
     pub(crate) async fn node(
         &self,
-        answer: impl Fn(usize) -> ScriptedResponse + Send + Sync + 'static,
+        respond: impl Fn(usize) -> ScriptedResponse + Send + Sync + 'static,
     ) -> (Endpoint, Arc<Mutex<Vec<ReceivedRequest>>>) {
         let hosts = ["127.0.0.1".to_owned()];
         let issued = self
@@ -66,15 +66,15 @@ impl Cluster {
         let endpoint = listener.local_addr().unwrap().to_string().parse().unwrap();
         let received = Arc::new(Mutex::new(Vec::<ReceivedRequest>::new()));
         let recorded = received.clone();
-        let answer: ResponseFn = Arc::new(move |call: &Call| {
+        let respond: ResponseFn = Arc::new(move |call: &Call| {
             let mut recorded = recorded.lock().unwrap();
             recorded.push(ReceivedRequest {
                 request_id: call.request_id.clone(),
                 attempt_age_ms: call.attempt_age_ms,
             });
-            answer(recorded.len() - 1)
+            respond(recorded.len() - 1)
         });
-        tokio::spawn(serve(listener, tls, answer));
+        tokio::spawn(serve(listener, tls, respond));
         (endpoint, received)
     }
 

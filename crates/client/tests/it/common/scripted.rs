@@ -54,11 +54,11 @@ pub(crate) type ResponseFn = Arc<dyn Fn(&Call) -> ScriptedResponse + Send + Sync
 type Body = UnsyncBoxBody<Bytes, Infallible>;
 
 /// Serves for as long as the runtime lives.
-pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer: ResponseFn) {
+pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, response_fn: ResponseFn) {
     let tls = TlsAcceptor::from(tls);
     loop {
         let (stream, _) = listener.accept().await.unwrap();
-        let (tls, answer) = (tls.clone(), answer.clone());
+        let (tls, response_fn) = (tls.clone(), response_fn.clone());
         tokio::spawn(async move {
             let Ok(mut stream) = tls.accept(stream).await else { return };
             if stream.get_ref().1.alpn_protocol() == Some(domain::ALPN) {
@@ -66,7 +66,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer:
                 stream.write_all(&[0]).await.unwrap();
             }
             let service =
-                hyper::service::service_fn(move |request| respond(request, answer.clone()));
+                hyper::service::service_fn(move |request| respond(request, response_fn.clone()));
             // Clients may close the connection in any way.
             let _ = hyper_util::server::conn::auto::Builder::new(TokioExecutor::new())
                 .http2_only()
@@ -78,7 +78,7 @@ pub(crate) async fn serve(listener: TcpListener, tls: Arc<ServerConfig>, answer:
 
 async fn respond(
     request: Request<Incoming>,
-    answer: ResponseFn,
+    respond: ResponseFn,
 ) -> Result<Response<Body>, Infallible> {
     if request.uri().path().starts_with("/grpc.health.") {
         return Ok(Response::default());
@@ -96,7 +96,7 @@ async fn respond(
     let mut response = Response::builder().header("content-type", "application/grpc");
     let mut trailers = HeaderMap::new();
     let mut frames = Vec::new();
-    match answer(&call) {
+    match respond(&call) {
         ScriptedResponse::Messages(messages, revision) => {
             response = response.header("conclave-revision", revision);
             frames.extend(messages.iter().map(|message| Ok(Frame::data(framed(message)))));

@@ -153,10 +153,10 @@ fn rfc_8410_keys() {
 }
 
 #[test]
-fn a_made_key_is_fixed_by_its_entropy() {
-    let made = |seed| SigningKey::generate(&mut SeededEntropy::from_number(seed)).unwrap();
-    assert_eq!(made(1).verifying_key(), made(1).verifying_key());
-    assert_ne!(made(1).verifying_key(), made(2).verifying_key());
+fn a_generated_key_is_fixed_by_its_entropy() {
+    let generate = |seed| SigningKey::generate(&mut SeededEntropy::from_number(seed)).unwrap();
+    assert_eq!(generate(1).verifying_key(), generate(1).verifying_key());
+    assert_ne!(generate(1).verifying_key(), generate(2).verifying_key());
 }
 
 #[test]

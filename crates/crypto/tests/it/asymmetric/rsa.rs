@@ -214,19 +214,19 @@ fn what_fits_is_encrypted_and_opens_with_its_own_padding() {
 }
 
 #[test]
-fn made_keys_are_of_their_size_and_come_back_out_of_their_der() {
+fn generated_keys_have_their_size_and_round_trip_through_der() {
     for size in Size::ALL {
-        let made = SigningKey::generate(size).unwrap();
-        let pkcs8 = made.to_pkcs8();
+        let generated = SigningKey::generate(size).unwrap();
+        let pkcs8 = generated.to_pkcs8();
         let signing = SigningKey::from_pkcs8(size, pkcs8.expose()).unwrap();
         let decrypting = DecryptingKey::from_pkcs8(size, pkcs8.expose()).unwrap();
         assert!(signing.to_pkcs8().ct_eq(pkcs8.expose()));
         assert!(decrypting.to_pkcs8().ct_eq(pkcs8.expose()));
-        assert_eq!(signing.public().spki(), made.public().spki());
-        assert_eq!(decrypting.public().spki(), made.public().spki());
+        assert_eq!(signing.public().spki(), generated.public().spki());
+        assert_eq!(decrypting.public().spki(), generated.public().spki());
         assert_eq!(decrypting.check_pair(), Ok(()));
 
-        let public = VerifyingKey::from_spki(made.public().spki()).unwrap();
+        let public = VerifyingKey::from_spki(generated.public().spki()).unwrap();
         let signature = signing.sign(Scheme::ALL[0], SigningInput::Message(b"message")).unwrap();
         assert!(verify(&public, Scheme::ALL[0], b"message", &signature));
         assert_eq!(EncryptingKey::from_spki(public.spki()).unwrap().size(), size);

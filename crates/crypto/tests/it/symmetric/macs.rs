@@ -52,21 +52,21 @@ fn rfc_4231_case_2() {
 }
 
 #[test]
-fn a_made_key_is_as_long_as_the_tag_and_fixed_by_its_entropy() {
+fn a_generated_key_is_as_long_as_the_tag_and_fixed_by_its_entropy() {
     for algorithm in MacAlgorithm::ALL {
-        let made = |seed| algorithm.generate(&mut SeededEntropy::from_number(seed));
-        assert_eq!(made(1).len(), algorithm.tag_len());
-        assert!(made(1).ct_eq(made(1).expose()));
-        assert!(!made(1).ct_eq(made(2).expose()));
+        let generate = |seed| algorithm.generate(&mut SeededEntropy::from_number(seed));
+        assert_eq!(generate(1).len(), algorithm.tag_len());
+        assert!(generate(1).ct_eq(generate(1).expose()));
+        assert!(!generate(1).ct_eq(generate(2).expose()));
 
-        let key = MacKey::new(algorithm, &made(1));
+        let key = MacKey::new(algorithm, &generate(1));
         let tag = key.mac(b"message");
         assert_eq!(tag.len(), algorithm.tag_len());
         assert_eq!(key.verify(b"message", &tag), Ok(()));
         assert_eq!(key.verify(b"massage", &tag), Err(BadMac));
         assert_eq!(key.verify(b"message", &tag[1..]), Err(BadMac));
         assert_eq!(key.verify(b"message", &[]), Err(BadMac));
-        let other = MacKey::new(algorithm, &made(2));
+        let other = MacKey::new(algorithm, &generate(2));
         assert_eq!(other.verify(b"message", &tag), Err(BadMac));
         assert_eq!(format!("{key:?}"), format!("MacKey {{ algorithm: {algorithm:?}, .. }}"));
     }

@@ -61,13 +61,13 @@ pub(crate) fn put_policy(
 ) -> Result<(), Abort> {
     let policy = document.policy();
     policy.check_account(&txn.domain.account).map_err(Refusal::from)?;
-    let question = AccessRequest {
+    let access_request = AccessRequest {
         account: &txn.domain.account,
         principal: &txn.caller.principal,
         action: "kms:PutKeyPolicy",
         resource: &txn.domain.key_arn(key),
     };
-    if !bypass_lockout_check && !policy.allows_unconditionally(&question) {
+    if !bypass_lockout_check && !policy.allows_unconditionally(&access_request) {
         return Err(Refusal::PolicyLockout.into());
     }
     // The read adds a guard, so concurrent changes conflict.

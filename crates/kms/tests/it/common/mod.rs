@@ -58,12 +58,12 @@ impl Service {
             now_ms: NOW_MS,
             creator: "olga".to_owned(),
         };
-        let founding = init_domain(&input, &mut entropy).unwrap();
-        let mut store = MemoryStore::new(founding.keyring.domain().0);
-        store.write(founding.writes);
+        let domain_init = init_domain(&input, &mut entropy).unwrap();
+        let mut store = MemoryStore::new(domain_init.keyring.domain().0);
+        store.write(domain_init.writes);
         let mut service = Self {
             store,
-            keyring: founding.keyring,
+            keyring: domain_init.keyring,
             cache: Cache::new(),
             entropy,
             domain: DomainInfo { name: "eu".to_owned(), account: ACCOUNT.to_owned() },
@@ -138,9 +138,9 @@ impl Service {
                 assert_eq!(self.keyring.decrypt_entry(&step).unwrap().entry, entry);
                 plan.reply
             }
-            Outcome::AlreadyApplied { response: answer, .. } => {
+            Outcome::AlreadyApplied { response, .. } => {
                 let store = self.store.clone();
-                replay(&self.ctx(&store, caller), request, &answer).unwrap()
+                replay(&self.ctx(&store, caller), request, &response).unwrap()
             }
             other => panic!("neither committed nor known: {other:?}"),
         };

@@ -87,7 +87,7 @@ impl Grants for Service {
 }
 
 #[test]
-fn a_grant_is_shown_as_it_was_made() {
+fn a_grant_is_listed_as_it_was_created() {
     let mut service = Service::new();
     let key = service.key("");
     let mut request = create(&key, "uma", &["Encrypt", "Decrypt", "Encrypt"]);

@@ -366,14 +366,14 @@ fn incompatible_parameters_are_refused_as_in_aws() {
         "UnsupportedOperationException: arn:aws:kms:eu:000000000001:key/{generated_key} origin is AWS_KMS \
          which is not valid for this operation."
     );
-    let asked = |service: &mut Service, key: &str, algorithm: &str, spec: &str| {
+    let get_parameters = |service: &mut Service, key: &str, algorithm: &str, spec: &str| {
         let request = v1::GetParametersForImportRequest {
             wrapping_key_spec: spec.to_owned(),
             ..import_helpers::parameters_request(key, algorithm)
         };
         send::<v1::GetParametersForImportResponse>(service, "ada", request).map(|_| ())
     };
-    assert_eq!(asked(&mut service, &generated_key, AES, "RSA_2048"), Err(origin.clone()));
+    assert_eq!(get_parameters(&mut service, &generated_key, AES, "RSA_2048"), Err(origin.clone()));
     assert_eq!(delete(&mut service, &generated_key, "").unwrap_err(), origin);
     let hmac = create_key(&mut service, KeySpec::Hmac256, KeyUsage::GenerateVerifyMac);
     let wrapped = ImportParams::new(&mut service, &hmac, AES);
@@ -383,16 +383,25 @@ fn incompatible_parameters_are_refused_as_in_aws() {
 
     let unsupported = "UnsupportedOperationException";
     for algorithm in ["RSAES_PKCS1_V1_5", "SM2PKE"] {
-        assert_eq!(name(asked(&mut service, &hmac, algorithm, "RSA_2048")), unsupported);
+        assert_eq!(name(get_parameters(&mut service, &hmac, algorithm, "RSA_2048")), unsupported);
     }
-    assert_eq!(name(asked(&mut service, &hmac, AES, "SM2")), unsupported);
+    assert_eq!(name(get_parameters(&mut service, &hmac, AES, "SM2")), unsupported);
     for (algorithm, spec) in [("", "RSA_2048"), (AES, ""), ("AES", "RSA_2048"), (AES, "RSA_1024")] {
-        assert_eq!(name(asked(&mut service, &hmac, algorithm, spec)), "ValidationException");
+        assert_eq!(
+            name(get_parameters(&mut service, &hmac, algorithm, spec)),
+            "ValidationException"
+        );
     }
     let rsa = create_key(&mut service, KeySpec::Rsa2048, KeyUsage::SignVerify);
-    assert_eq!(name(asked(&mut service, &rsa, "RSAES_OAEP_SHA_1", "RSA_4096")), unsupported);
+    assert_eq!(
+        name(get_parameters(&mut service, &rsa, "RSAES_OAEP_SHA_1", "RSA_4096")),
+        unsupported
+    );
     let p521 = create_key(&mut service, KeySpec::EccNistP521, KeyUsage::SignVerify);
-    assert_eq!(name(asked(&mut service, &p521, "RSAES_OAEP_SHA_256", "RSA_2048")), unsupported);
+    assert_eq!(
+        name(get_parameters(&mut service, &p521, "RSAES_OAEP_SHA_256", "RSA_2048")),
+        unsupported
+    );
 
     // Parameters for symmetric encryption keys only.
     let id = "0".repeat(64);

@@ -42,8 +42,8 @@ impl Fixture {
         let caller = service.caller("ada");
         service.now_ms += 100 * 365 * DAY_MS;
         let request = parameters_request(&key, AES).try_into().unwrap();
-        let answer = service.decide(&caller, &request).reply.unwrap();
-        let parameters = v1::GetParametersForImportResponse::try_from(answer).unwrap();
+        let response = service.decide(&caller, &request).reply.unwrap();
+        let parameters = v1::GetParametersForImportResponse::try_from(response).unwrap();
         service.now_ms = NOW_MS;
         let wrapped = ImportParams { key: key.clone(), algorithm: AES, parameters };
         // Material ids depend only on the material and the key, so all test cases share the ids.

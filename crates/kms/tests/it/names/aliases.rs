@@ -228,7 +228,7 @@ fn a_key_has_at_most_fifty_aliases() {
 
 /// Below the quota, concurrent CreateAlias requests for a key all commit.
 #[test]
-fn aliases_made_at_once_do_not_conflict() {
+fn aliases_created_concurrently_do_not_conflict() {
     let mut service = Service::new();
     let key = service.key("");
     let requests: Vec<(_, Request)> = (0..5)
@@ -246,7 +246,7 @@ fn aliases_made_at_once_do_not_conflict() {
 }
 
 #[test]
-fn aliases_are_listed_page_by_page_and_guarded_only_by_who_asks() {
+fn aliases_are_listed_page_by_page_and_guarded_only_by_the_caller() {
     let mut service = Service::new();
     let keys: Vec<_> = (0..3).map(|_| service.key("")).collect();
     let mut output = BTreeSet::new();

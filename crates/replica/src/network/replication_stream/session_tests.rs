@@ -51,8 +51,8 @@ fn idle_after(count: u64) -> (impl Stream<Item = Request> + Send + Unpin + 'stat
 /// its resources.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
-    let folder = tempfile::tempdir().unwrap();
-    let config = ReplicaConfig::new(folder.path().join("member"), "test", [7; 16], 1, "member");
+    let dir = tempfile::tempdir().unwrap();
+    let config = ReplicaConfig::new(dir.path().join("member"), "test", [7; 16], 1, "member");
     let channel = Endpoint::from_static("http://127.0.0.1:1").connect_lazy();
     let member = Replica::start(config, Arc::new(Dialer(channel))).await.unwrap();
     while member.readiness() == Readiness::CheckingDisk {
@@ -64,12 +64,12 @@ async fn a_session_that_ends_while_nothing_is_sent_leaves_nothing_behind() {
     tokio::spawn(server.serve_with_incoming(TcpIncoming::from(listener)));
 
     let channel = Endpoint::from_shared(format!("http://{address}")).unwrap().connect_lazy();
-    let config = ReplicaConfig::new(folder.path().join("leader"), "test", [7; 16], 2, "leader");
+    let config = ReplicaConfig::new(dir.path().join("leader"), "test", [7; 16], 2, "leader");
     let mut network = NetworkFactory {
         peers: Arc::new(Peers::new(&config, Arc::new(Dialer(channel)))),
         clock: Arc::new(ClusterClock::new(Arc::new(SystemClock))),
         rollback: Arc::new(RollbackDetector::open(
-            folder.path(),
+            dir.path(),
             1,
             Arc::default(),
             Arc::new(DiskMac::disabled()),

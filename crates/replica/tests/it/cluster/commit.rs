@@ -99,11 +99,11 @@ async fn a_call_for_another_raft_id_or_domain_is_refused() {
         metadata.insert("conclave-cluster", "test".parse().unwrap());
         metadata.insert("conclave-domain", domain.repeat(16).parse().unwrap());
         metadata.insert("conclave-raft-id", id.parse().unwrap());
-        let answer = client.read_index(request).await;
+        let response = client.read_index(request).await;
         match ok {
-            true => drop(answer.unwrap()),
+            true => drop(response.unwrap()),
             false => {
-                let status = answer.unwrap_err();
+                let status = response.unwrap_err();
                 assert_eq!(status.code(), tonic::Code::FailedPrecondition);
                 assert!(status.message().starts_with("this node is not "), "{status}");
             }
@@ -146,15 +146,15 @@ async fn without_a_majority_nothing_is_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_clock_two_years_ahead_moves_nothing() {
-    struct Ahead;
-    impl conclave_replica::WallClock for Ahead {
+    struct FutureClock;
+    impl conclave_replica::WallClock for FutureClock {
         fn now_ms(&self) -> u64 {
             conclave_replica::SystemClock.now_ms() + 2 * 365 * 86_400_000
         }
     }
     let cluster = Cluster::initialized(3, |config| {
         if config.raft_id == 2 {
-            config.wall_clock = std::sync::Arc::new(Ahead);
+            config.wall_clock = std::sync::Arc::new(FutureClock);
         }
     })
     .await;

@@ -38,12 +38,12 @@ async fn stopped() -> Cluster {
     cluster
 }
 
-/// Starts the replica, calls `question`, and stops the replica.
-async fn inspect<T>(cluster: &mut Cluster, question: impl FnOnce(&Replica) -> T) -> T {
+/// Starts the replica, calls `query`, and stops the replica.
+async fn inspect<T>(cluster: &mut Cluster, query: impl FnOnce(&Replica) -> T) -> T {
     cluster.start(1).await;
-    let answer = question(cluster.node(1));
+    let response = query(cluster.node(1));
     cluster.stop(1).await;
-    answer
+    response
 }
 
 async fn wrote_disk(cluster: &mut Cluster) -> bool {
@@ -141,8 +141,8 @@ async fn a_planted_snapshot_is_recognized() {
     drop(log(&copy).await);
 
     let (own, planted) = (snapshot(&dir), snapshot(&copy));
-    let code = own.split_once('-').unwrap().1;
-    let forged = format!("{}-{code}", planted.strip_suffix(".snap").unwrap());
+    let mac = own.split_once('-').unwrap().1;
+    let forged = format!("{}-{mac}", planted.strip_suffix(".snap").unwrap());
     fs::rename(copy.join("snapshot").join(planted), copy.join("snapshot").join(forged)).unwrap();
     fs::remove_dir_all(copy.join("raft")).unwrap();
     fs::rename(dir.join("raft"), copy.join("raft")).unwrap();

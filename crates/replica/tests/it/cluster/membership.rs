@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{Cluster, all_chain_entries, eventually, sealed, soon};
+use crate::common::{Cluster, all_chain_entries, encrypted_entry, eventually, soon};
 use conclave_proto::store::MemberChange;
 use conclave_replica::{MembershipError, PeerNode};
 use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
@@ -13,7 +13,8 @@ fn members_record() -> RecordId {
 }
 
 fn change(text: &str) -> MemberChange {
-    member_change(&[Write::put(members_record(), text.as_bytes().to_vec())], sealed(0)).unwrap()
+    member_change(&[Write::put(members_record(), text.as_bytes().to_vec())], encrypted_entry(0))
+        .unwrap()
 }
 
 fn record_of(cluster: &Cluster, id: u64) -> Option<String> {
@@ -99,18 +100,18 @@ async fn a_stale_or_invalid_membership_change_is_refused() {
     let mut cluster = Cluster::initialized(1, |_| {}).await;
     add_learners(&mut cluster, 1, &[2]).await;
     let node = cluster.node(1);
-    let asked = async |voters: &[u64], planned_on: Option<GuardDigest>| {
+    let change_voters = async |voters: &[u64], planned_on: Option<GuardDigest>| {
         let epoch = RecordId::singleton(Kind::ShareEpoch);
         let guards = BTreeMap::from([(epoch, planned_on)]);
         node.change_members(voters, change("x"), &guards, soon()).await
     };
     let refused = async |voters: &[u64], planned_on| {
-        let answer = asked(voters, planned_on).await;
-        let Err(MembershipError::Refused(reason)) = answer else { panic!("{answer:?}") };
+        let response = change_voters(voters, planned_on).await;
+        let Err(MembershipError::Refused(reason)) = response else { panic!("{response:?}") };
         reason
     };
-    let overtaken = asked(&[1, 2], Some(GuardDigest([1; 16]))).await;
-    assert!(matches!(overtaken, Err(MembershipError::Conflict)), "{overtaken:?}");
+    let conflict = change_voters(&[1, 2], Some(GuardDigest([1; 16]))).await;
+    assert!(matches!(conflict, Err(MembershipError::Conflict)), "{conflict:?}");
     assert!(refused(&[1, 3], None).await.contains("not a learner"));
     assert!(refused(&[1], None).await.contains("already"));
     assert_eq!(node.status().voters, [1]);
@@ -127,11 +128,11 @@ async fn a_half_done_admission_is_taken_back() {
         cluster.links.isolate(id, true);
     }
     let deadline = std::time::Instant::now() + Duration::from_millis(800);
-    let answer = cluster
+    let response = cluster
         .node(1)
         .change_members(&[1, 2, 3], change("three"), &BTreeMap::new(), deadline)
         .await;
-    assert!(matches!(answer, Err(MembershipError::OutcomeUnknown(_))), "{answer:?}");
+    assert!(matches!(response, Err(MembershipError::OutcomeUnknown(_))), "{response:?}");
     assert!(cluster.node(1).status().is_joint);
     cluster.stop(1).await;
     for id in [2, 3] {

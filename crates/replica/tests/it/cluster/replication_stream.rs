@@ -33,10 +33,10 @@ impl Stream {
         let returned = async || (replica.readiness() != Readiness::CheckingDisk).then_some(());
         eventually("the disk check ends", returned).await;
         let admitted = Arc::new(AtomicBool::new(true));
-        let asked = Arc::clone(&admitted);
+        let is_admitted = Arc::clone(&admitted);
         let guarded = InterceptorLayer::new(move |mut request: Request<()>| {
-            let asked = Arc::clone(&asked);
-            let check = move || match asked.load(Ordering::Relaxed) {
+            let is_admitted = Arc::clone(&is_admitted);
+            let check = move || match is_admitted.load(Ordering::Relaxed) {
                 true => Ok(()),
                 false => Err(Status::permission_denied("removed")),
             };
@@ -67,8 +67,8 @@ impl Stream {
     }
 
     async fn next(&mut self) -> Result<Option<Outcome>, Status> {
-        let answer = self.responses.message().await?;
-        Ok(answer.map(|answer| answer.result.unwrap()))
+        let response = self.responses.message().await?;
+        Ok(response.map(|response| response.result.unwrap()))
     }
 }
 

@@ -42,9 +42,9 @@ async fn commit_from(cluster: &Cluster, via: u64, numbers: std::ops::Range<u64>)
 async fn wait_until_ready(cluster: &Cluster) {
     for (id, node) in &cluster.nodes {
         eventually("every node is ready", async || {
-            let standing = node.replica.readiness();
-            tracing::debug!(id, ?standing);
-            (standing == Readiness::Ready).then_some(())
+            let readiness = node.replica.readiness();
+            tracing::debug!(id, ?readiness);
+            (readiness == Readiness::Ready).then_some(())
         })
         .await;
     }

@@ -180,7 +180,7 @@ pub fn record(number: u64) -> RecordId {
 }
 
 /// An audit entry that names `number`.
-pub fn sealed(number: u64) -> EncryptedEntry {
+pub fn encrypted_entry(number: u64) -> EncryptedEntry {
     let mut commitment = vec![0; 32];
     commitment[..8].copy_from_slice(&number.to_be_bytes());
     EncryptedEntry { key: 1, commitment, ciphertext: vec![0xa5; 100] }
@@ -191,8 +191,8 @@ pub fn body(number: u64, now_ms: u64) -> TxnBody {
     // compare both across the nodes.
     let (record, parent) = (record(number % 500), RecordId::numbered(Kind::Alias, number % 3));
     let write = Write::put(record, number.to_be_bytes().repeat(16)).under(parent);
-    let touches = vec![RecordUse { record, operation: number as u32 }];
-    TxnBody { writes: vec![write], uses: touches, ..TxnBody::new(now_ms, sealed(number)) }
+    let uses = vec![RecordUse { record, operation: number as u32 }];
+    TxnBody { writes: vec![write], uses, ..TxnBody::new(now_ms, encrypted_entry(number)) }
 }
 
 pub async fn commit(node: &Replica, number: u64) -> Revision {

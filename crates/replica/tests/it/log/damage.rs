@@ -212,13 +212,13 @@ fn one_segment_put_back_to_an_older_image_is_refused() {
 #[test]
 fn a_segment_of_another_history_is_refused() {
     let files = image();
-    let other = |first: Entry, ballot: Option<Vote>| {
+    let other = |first: Entry, saved_vote: Option<Vote>| {
         let disk = SimDir::new(0);
         let mut log = open_small(&disk).unwrap();
         runtime().block_on(async {
             append(&mut log, vec![first]).await.unwrap();
-            match ballot {
-                Some(ballot) => log.save_vote(&ballot).await.unwrap(),
+            match saved_vote {
+                Some(saved_vote) => log.save_vote(&saved_vote).await.unwrap(),
                 None => append(&mut log, vec![entry(2)]).await.unwrap(),
             }
         });
@@ -244,7 +244,7 @@ fn the_log_of_another_member_is_refused() {
 }
 
 #[test]
-fn a_folder_that_lost_its_segments_is_not_a_new_log() {
+fn a_directory_that_lost_its_segments_is_not_a_new_log() {
     let dir = tempfile::tempdir().unwrap();
     drop(open(dir.path()));
     let path = dir.path().join("raft");

@@ -27,7 +27,7 @@ async fn fill(log: &mut LogStore) -> u64 {
         let mut space = log.disk_space();
         let full = space.wait_for(|space| *space == DiskSpace::Exhausted).map(drop);
         tokio::select! {
-            answer = &mut flushed => answer.unwrap(),
+            response = &mut flushed => response.unwrap(),
             () = full => return index - 1,
         }
     }

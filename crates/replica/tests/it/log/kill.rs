@@ -69,7 +69,7 @@ fn check(path: &Path, acked: u64, voted: u64) {
 fn child_writes_until_killed() {
     let Some(path) = std::env::var_os(CHILD_LOG) else { return };
     let mut log = open(Path::new(&path));
-    let say = |what: &str, number: u64| {
+    let report = |what: &str, number: u64| {
         writeln!(std::io::stdout().lock(), "{what} {number}.").unwrap();
     };
     runtime().block_on(async {
@@ -84,10 +84,10 @@ fn child_writes_until_killed() {
             }
             for (index, flushed) in waiting {
                 flushed.await.unwrap();
-                say("acked", index);
+                report("acked", index);
             }
             log.save_vote(&vote(term)).await.unwrap();
-            say("voted", term);
+            report("voted", term);
             term += 1;
             log.save_committed(Some(id(next - 1))).await.unwrap();
             if next.is_multiple_of(64) {

@@ -70,9 +70,9 @@ pub(crate) async fn begin_append(
     log: &mut LogStore,
     entries: Vec<Entry>,
 ) -> std::io::Result<impl Future<Output = std::io::Result<()>> + use<>> {
-    let (done, answer) = Types::oneshot();
+    let (done, response) = Types::oneshot();
     log.append(entries, Flushed::signal(done)).await?;
-    Ok(async { answer.await.expect("an answer") })
+    Ok(async { response.await.expect("an answer") })
 }
 
 /// Appends and waits until the entries are durable.

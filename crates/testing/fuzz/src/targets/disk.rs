@@ -206,9 +206,9 @@ fn audit_segments() -> Vec<Vec<u8>> {
 
 /// The input holds the small files of a data directory, with length prefixes.
 fn data_directory(input: &[u8]) -> bool {
-    let dir = tempfile::tempdir_in(temp_dir()).expect("a scratch folder");
+    let dir = tempfile::tempdir_in(temp_dir()).expect("a scratch directory");
     let domain = dir.path().join("domains").join("07".repeat(16));
-    std::fs::create_dir_all(domain.join("shares")).expect("a folder can be made");
+    std::fs::create_dir_all(domain.join("shares")).expect("a directory can be made");
     let files = payloads(input);
     let paths =
         [dir.path().join("enrolment"), domain.join("identity"), domain.join("shares").join("1")];

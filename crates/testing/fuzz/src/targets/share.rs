@@ -78,9 +78,9 @@ pub(super) fn ciphertext_of(pairs: &[(&str, &str)]) -> Vec<u8> {
 /// Only the unmodified ciphertext may decrypt.
 fn ciphertext(input: &[u8]) -> bool {
     let Some(envelope) = Envelope::parse(input) else { return false };
-    let made = ciphertext_of(&[]);
+    let encrypted = ciphertext_of(&[]);
     let opened = envelope.decrypt(&key(), &context(&[]));
-    assert_eq!(opened.is_some(), input == made, "another ciphertext opened");
+    assert_eq!(opened.is_some(), input == encrypted, "another ciphertext opened");
     assert!(envelope.decrypt(&key(), &context(&[("a", "b")])).is_none());
     true
 }

@@ -43,22 +43,22 @@ pub fn restart_with_fake_clocks(cluster: &mut Cluster) -> Vec<Clock> {
         command
     };
     let days = ["--days", "3640"];
-    let mut authority = conclave();
-    authority.args(["pki", "init", "--cluster", "dev", "--days", "3650", "--dir"]).arg(&fresh);
-    run(&mut authority);
+    let mut ca = conclave();
+    ca.args(["pki", "init", "--cluster", "dev", "--days", "3650", "--dir"]).arg(&fresh);
+    run(&mut ca);
     for client in ["dev", "operator", "key-administrator", "key-user", "auditor"] {
         let mut issue = conclave();
         issue.args(["pki", "issue", "client", client, "--dir"]).arg(&fresh).args(days);
         run(&mut issue);
     }
     for id in &ids {
-        let folder = cluster.dir.path().join(id);
+        let dir = cluster.dir.path().join(id);
         let mut issue = conclave();
         issue.args(["pki", "issue", "node", id, "--host", "127.0.0.1", "--dir"]).arg(&fresh);
         run(issue.args(days));
         for (from, to) in [("ca.pem", "ca.pem"), (".pem", "node.pem"), (".key", "node.key")] {
             let from = if from == "ca.pem" { from.to_owned() } else { format!("{id}{from}") };
-            fs::copy(fresh.join(from), folder.join(to)).unwrap();
+            fs::copy(fresh.join(from), dir.join(to)).unwrap();
         }
         let config = &cluster.node(id).config;
         let quiet = fs::read_to_string(config).unwrap();

@@ -20,9 +20,9 @@ impl Cluster {
     }
 
     fn move_to_disk(&mut self, id: &str) -> Disk {
-        let folder = self.dir.path().join(id);
-        let disk = Disk::create(&folder.join("disk")).unwrap();
-        let data = folder.join("disk/data");
+        let dir = self.dir.path().join(id);
+        let disk = Disk::create(&dir.join("disk")).unwrap();
+        let data = dir.join("disk/data");
         tool("cp", &["-a", text(&self.node(id).data_dir), text(&data)]);
         tool("sync", &["--file-system", text(&data)]);
         let config = fs::read_to_string(&self.node(id).config).unwrap();

@@ -31,10 +31,10 @@ pub fn ready() -> bool {
     }
     let root = rustix::process::geteuid().is_root();
     assert!(root, "faults are injected as root; {SKIP_VARIABLE}=1 leaves these tests out");
-    let folders = std::env::var_os("PATH").unwrap_or_default();
-    let folders: Vec<_> = std::env::split_paths(&folders).collect();
+    let dirs = std::env::var_os("PATH").unwrap_or_default();
+    let dirs: Vec<_> = std::env::split_paths(&dirs).collect();
     let missing: Vec<_> =
-        TOOLS.iter().filter(|tool| !folders.iter().any(|dir| dir.join(tool).exists())).collect();
+        TOOLS.iter().filter(|tool| !dirs.iter().any(|dir| dir.join(tool).exists())).collect();
     assert!(
         missing.is_empty(),
         "{missing:?} not on the PATH: run scripts/test, which installs them"
@@ -148,7 +148,7 @@ impl Cluster {
         ids.iter().for_each(|id| self.wait_state(id, "open"));
         self.wait_same_head(&ids);
         // Retry, because nodes occasionally write without a client (an audit key, a checkpoint).
-        let verified = wait_for("every voter to vouch for the log", LONG, || {
+        let verified = wait_for("every voter to confirm the log", LONG, || {
             let verified =
                 super::json(self.cli().args(["--output", "json", "audit", "verify"])).unwrap();
             assert_eq!(verified["verified"], true, "{verified}");
@@ -182,6 +182,6 @@ pub fn thread_states(pid: u32) -> Vec<char> {
 pub fn tool(name: &str, args: &[&str]) {
     let output = Command::new(name).args(args).output();
     let output = output.unwrap_or_else(|error| panic!("{name}: {error}"));
-    let said = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{name} {args:?}: {said}");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{name} {args:?}: {stderr}");
 }

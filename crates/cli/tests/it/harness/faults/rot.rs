@@ -134,14 +134,14 @@ fn find<'a>(text: &'a [u8], bytes: &'a [u8]) -> impl Iterator<Item = usize> + 'a
     starts.filter(move |at| text[*at..].starts_with(bytes))
 }
 
-/// Every file under a folder, sorted.
-fn files_under(folder: &Path) -> Vec<PathBuf> {
+/// Every file under a directory, sorted.
+fn files_under(dir: &Path) -> Vec<PathBuf> {
     let mut files = Vec::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).unwrap() {
+    let mut dirs = vec![dir.to_owned()];
+    while let Some(dir) = dirs.pop() {
+        for entry in fs::read_dir(&dir).unwrap() {
             let path = entry.unwrap().path();
-            if path.is_dir() { &mut folders } else { &mut files }.push(path);
+            if path.is_dir() { &mut dirs } else { &mut files }.push(path);
         }
     }
     files.sort();
