@@ -40,7 +40,7 @@ pub use node::{NodeSeal, SealEffect, SealState};
 pub use operator::share::{OperatorShareText, OperatorSplit};
 pub use operator::{OperatorKey, OperatorKeyRecord};
 pub use shares::delivery::Delivery;
-pub use shares::epoch::{DealtShare, ShareEpoch};
+pub use shares::epoch::{HolderSecrets, ShareEpoch};
 pub use shares::epochs::{DealingState, ShareEpochs};
 pub use shares::seal_kind::SealKind;
 pub use shares::stored::{Plan, StoredShare};

@@ -21,13 +21,13 @@ use super::format::record::{
     encode_tag, framed_len,
 };
 use super::format::sector::{
-    BatchNumber, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset, page_from, sectors_for,
+    BatchNumber, PAYLOAD, SECTOR, Salt, encode_sectors, file_offset, round_up_to_page, sectors_for,
 };
-use super::format::segment::{FIRST_SECTOR, Header};
+use super::format::segment::{FIRST_BATCH_SECTOR, Header};
 use super::memory::{MemoryLog, Slot};
 use super::new_segment::{FILL_BYTES_MAX, create_segment};
 use super::read::OpenFiles;
-use super::replay::{Extent, ReplayError, replay_log};
+use super::replay::{ReplayError, UsedSegment, replay_log};
 use crate::disk::log_mac;
 
 /// Limits the payload of a batch, and thus the duration of a sync. A single entry may be larger.
@@ -39,7 +39,7 @@ pub(super) struct Journal {
     files: Arc<OpenFiles>,
     allocator: Arc<SegmentAllocator>,
     /// Oldest first. The last segment is being written.
-    extents: VecDeque<Extent>,
+    used_segments: VecDeque<UsedSegment>,
     active: ActiveSegment,
     next_batch: BatchNumber,
     history: HistoryDigest,
@@ -69,7 +69,7 @@ struct ActiveSegment {
 
 /// The largest record that fits into a segment of `segment_bytes`.
 pub(super) fn record_bytes_max(segment_bytes: u32) -> usize {
-    let sectors = segment_bytes as usize / SECTOR - FIRST_SECTOR as usize;
+    let sectors = segment_bytes as usize / SECTOR - FIRST_BATCH_SECTOR as usize;
     sectors * PAYLOAD - SMALL_FRAME_MAX - TAG_FRAME
 }
 
@@ -87,7 +87,7 @@ pub(super) fn create_first_segment(
     );
     encode_sectors(
         header.salt(),
-        FIRST_SECTOR,
+        FIRST_BATCH_SECTOR,
         BatchNumber::FIRST,
         [&prologue, &[]],
         &mut sector_buffer,
@@ -128,7 +128,7 @@ impl Journal {
             owner,
             files: Arc::new(OpenFiles::new(owner, replayed.files)),
             allocator: Arc::new(allocator),
-            extents: replayed.extents,
+            used_segments: replayed.used_segments,
             active,
             next_batch: replayed.next_batch,
             history: replayed.history,
@@ -203,13 +203,13 @@ impl Journal {
             written => written?,
         }
 
-        active.next_sector = page_from(first + (self.sector_buffer.len() / SECTOR) as u32);
+        active.next_sector = round_up_to_page(first + (self.sector_buffer.len() / SECTOR) as u32);
         self.next_batch = self.next_batch.next();
         self.durable = self.meta;
-        let extent = self.extents.back_mut();
+        let used_segment = self.used_segments.back_mut();
         let highest = self.marks.iter().map(|(index, ..)| *index).max();
-        if let Some(extent) = extent {
-            extent.last_index = extent.last_index.max(highest);
+        if let Some(used_segment) = used_segment {
+            used_segment.last_index = used_segment.last_index.max(highest);
         }
         for (index, start, bytes) in self.marks.drain(..) {
             let offset = file_offset(first, self.prologue.len() + start);
@@ -233,8 +233,9 @@ impl Journal {
         let sectors = (file.len()? / SECTOR as u64) as u32;
         let salt = Salt::of(&self.owner, number);
         self.files.insert(number, file.clone());
-        self.extents.push_back(Extent { segment: number, last_index: None });
-        self.active = ActiveSegment { number, file, salt, next_sector: FIRST_SECTOR, sectors };
+        self.used_segments.push_back(UsedSegment { segment: number, last_index: None });
+        self.active =
+            ActiveSegment { number, file, salt, next_sector: FIRST_BATCH_SECTOR, sectors };
         let prologue = Prologue { meta: self.durable, history: self.history };
         encode_prologue(&prologue, &mut self.prologue);
         Ok(())
@@ -244,13 +245,13 @@ impl Journal {
     /// segments repeat the other information.
     fn discard_purged_segments(&mut self) {
         let Some(purged) = self.durable.bounds.purged else { return };
-        while self.extents.len() > 1
-            && let Some(oldest) = self.extents.front()
+        while self.used_segments.len() > 1
+            && let Some(oldest) = self.used_segments.front()
             && oldest.last_index.is_none_or(|last| last <= purged.index)
         {
             self.files.remove(oldest.segment);
             self.allocator.discard(oldest.segment);
-            self.extents.pop_front();
+            self.used_segments.pop_front();
         }
     }
 

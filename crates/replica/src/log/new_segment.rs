@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::dir::{LogDir, SegmentFile};
 use super::format::sector::SECTOR;
-use super::format::segment::{FIRST_SECTOR, Header};
+use super::format::segment::{FIRST_BATCH_SECTOR, Header};
 
 /// The size of one write of zeros while the writer waits for the segment.
 pub(super) const FILL_BYTES_MAX: usize = 1 << 20;
@@ -56,7 +56,7 @@ fn fill(
     file.sync()?;
     file.write_at(0, &header.encode())?;
     if !first_batch.is_empty() {
-        file.write_at(u64::from(FIRST_SECTOR) * SECTOR as u64, first_batch)?;
+        file.write_at(u64::from(FIRST_BATCH_SECTOR) * SECTOR as u64, first_batch)?;
     }
     Ok(file)
 }

@@ -23,16 +23,16 @@ use super::format::history::HistoryDigest;
 use super::format::ids::{LogOwner, SegmentNumber};
 use super::format::record::{LogChange, Prologue, Record, RecordError, decode};
 use super::format::sector::{
-    BatchNumber, SECTOR, Salt, Sector, Written, decode_sector, file_offset, page_from,
+    BatchNumber, SECTOR, Salt, Sector, Written, decode_sector, file_offset, round_up_to_page,
 };
-use super::format::segment::{FIRST_SECTOR, Header, HeaderError, SEGMENT_BYTES_MIN};
+use super::format::segment::{FIRST_BATCH_SECTOR, Header, HeaderError, SEGMENT_BYTES_MIN};
 use super::memory::{MemoryLog, Slot};
 use super::new_segment::UNFINISHED;
 use crate::disk::MacTag;
 
 /// A segment that holds batches.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Extent {
+pub(super) struct UsedSegment {
     pub(super) segment: SegmentNumber,
     /// The highest entry index in the segment, including truncated entries.
     pub(super) last_index: Option<u64>,
@@ -61,10 +61,10 @@ impl From<Damage> for ReplayError {
 pub(super) struct ReplayedLog {
     pub(super) files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
     /// The segments that hold batches, oldest first; never empty.
-    pub(super) extents: VecDeque<Extent>,
-    /// The blank segments after `extents`.
+    pub(super) used_segments: VecDeque<UsedSegment>,
+    /// The blank segments after `used_segments`.
     pub(super) ready: VecDeque<BlankSegment>,
-    /// The first free sector in the last segment of `extents`.
+    /// The first free sector in the last segment of `used_segments`.
     pub(super) next_sector: u32,
     /// The number of sectors in the same segment.
     pub(super) sectors: u32,
@@ -103,7 +103,7 @@ pub(super) fn replay_log(
     let mut replay = Replay {
         memory,
         files: BTreeMap::new(),
-        extents: VecDeque::new(),
+        used_segments: VecDeque::new(),
         ready: VecDeque::new(),
         end: None,
         torn: None,
@@ -134,7 +134,7 @@ pub(super) fn replay_log(
     }
     Ok(ReplayedLog {
         files: replay.files,
-        extents: replay.extents,
+        used_segments: replay.used_segments,
         ready: replay.ready,
         next_sector,
         sectors,
@@ -181,7 +181,7 @@ fn read_segment(
 struct Replay<'a> {
     memory: &'a mut MemoryLog,
     files: BTreeMap<SegmentNumber, Arc<dyn SegmentFile>>,
-    extents: VecDeque<Extent>,
+    used_segments: VecDeque<UsedSegment>,
     ready: VecDeque<BlankSegment>,
     /// The end of the last valid batch.
     end: Option<BatchEnd>,
@@ -221,9 +221,9 @@ impl Replay<'_> {
         bytes: &[u8],
     ) -> Result<(), ReplayError> {
         let segment = Segment { number: header.number, salt: header.salt(), bytes };
-        segment.expect_blank(1, FIRST_SECTOR)?;
-        let mut at = FIRST_SECTOR;
-        let mut extent = None;
+        segment.expect_blank(1, FIRST_BATCH_SECTOR)?;
+        let mut at = FIRST_BATCH_SECTOR;
+        let mut used_segment = None;
         while let Some(batch) = segment.next_batch(at, self.end.map(|end| end.batch))? {
             // No batch may follow a torn batch or a blank segment.
             if self.torn.is_some() || !self.ready.is_empty() {
@@ -231,7 +231,7 @@ impl Replay<'_> {
                     .out_of_sequence(batch.first, self.end.map(|end| end.batch))
                     .into());
             }
-            at = page_from(batch.end);
+            at = round_up_to_page(batch.end);
             segment.expect_blank(batch.end, at)?;
             if !batch.is_complete {
                 segment.expect_blank(at, segment.sectors())?;
@@ -239,15 +239,17 @@ impl Replay<'_> {
                     Some(TornBatch { file: file.clone(), first: batch.first, end: batch.end });
                 break;
             }
-            let extent = extent.get_or_insert(Extent { segment: header.number, last_index: None });
-            let (history, tag) = self.replay_batch(&segment, &batch, &mut extent.last_index)?;
+            let used_segment = used_segment
+                .get_or_insert(UsedSegment { segment: header.number, last_index: None });
+            let (history, tag) =
+                self.replay_batch(&segment, &batch, &mut used_segment.last_index)?;
             let sectors = segment.sectors();
             self.end =
                 Some(BatchEnd { batch: batch.number, history, tag, next_sector: at, sectors });
         }
-        match extent {
-            Some(extent) => {
-                self.extents.push_back(extent);
+        match used_segment {
+            Some(used_segment) => {
+                self.used_segments.push_back(used_segment);
                 self.files.insert(header.number, file);
             }
             None => self.ready.push_back((header.number, file)),
@@ -267,7 +269,7 @@ impl Replay<'_> {
         loop {
             let decoded = decode(&batch.payload.slice(offset..));
             let record = decoded.map_err(|error| segment.record_damage(batch, error))?;
-            let expects_prologue = batch.first == FIRST_SECTOR && offset == 0;
+            let expects_prologue = batch.first == FIRST_BATCH_SECTOR && offset == 0;
             let (start, offset_in_file) = (offset, file_offset(batch.first, offset));
             offset += record.as_ref().map_or(0, |(_, bytes)| *bytes);
             match record {

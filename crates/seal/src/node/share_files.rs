@@ -8,7 +8,7 @@ use conclave_planted_bugs::Bug;
 
 use super::{NodeSeal, SealEffect, SealState, Secrets, StoreShareError};
 use crate::ids::EpochNumber;
-use crate::shares::epoch::DealtShare;
+use crate::shares::epoch::HolderSecrets;
 use crate::shares::epochs::{DealingState, ShareEpochs};
 use crate::shares::stored::{Plan, STORED_SHARE_LEN_MAX, StoredShare};
 use crate::shares::wrapped::{UnwrapError, WrappedShare, WrappingKey};
@@ -22,7 +22,7 @@ impl NodeSeal {
     pub fn store_share(
         &mut self,
         stored: StoredShare,
-        own: DealtShare,
+        own: HolderSecrets,
     ) -> Result<Vec<SealEffect>, StoreShareError> {
         let StoredShare { share, plan, .. } = &stored;
         let dealing = &plan.dealing;
@@ -70,7 +70,7 @@ impl NodeSeal {
         if bytes.len() > STORED_SHARE_LEN_MAX {
             return Err(StoreShareError::TooLong { found: bytes.len() });
         }
-        let DealtShare { share: own, disk_secret, .. } = own;
+        let HolderSecrets { share: own, disk_secret, .. } = own;
         dealing.check_share(self.domain, self.me, &own).map_err(UnwrapError::from)?;
         self.secrets.own.insert(number, own);
         self.secrets.disk_secrets.insert(number, disk_secret);

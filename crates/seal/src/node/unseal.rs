@@ -115,7 +115,7 @@ impl NodeSeal {
             return false;
         }
         if let Some(stored) = self.shares.get(&epoch)
-            && let Ok(own) = stored.plan.dealing.derive_dealt_share(self.domain, root, self.me)
+            && let Ok(own) = stored.plan.dealing.derive_holder_secrets(self.domain, root, self.me)
             && stored.is_bound(&own.share, self.me)
         {
             self.secrets.own.insert(epoch, own.share);

@@ -11,7 +11,7 @@ use conclave_proto::peer;
 
 use crate::ids::{DomainId, RaftId};
 use crate::labels;
-use crate::shares::epoch::{DealtShare, ShareError};
+use crate::shares::epoch::{HolderSecrets, ShareError};
 use crate::shares::members::Recipient;
 use crate::shares::stored::{Plan, PlanParseError};
 
@@ -66,7 +66,7 @@ pub fn decrypt_store_request(
     own_key: &HpkePrivateKey,
     domain: DomainId,
     me: RaftId,
-) -> Result<(DealtShare, Plan), DeliveryError> {
+) -> Result<(HolderSecrets, Plan), DeliveryError> {
     let plan = Plan::parse(&request.plan, &request.operator, &request.proof)?;
     let share = decrypt_delivery(own_key, domain, &plan, me, &request.encrypted)?;
     Ok((share, plan))
@@ -82,13 +82,13 @@ pub fn decrypt_delivery(
     plan: &Plan,
     me: RaftId,
     encrypted: &[u8],
-) -> Result<DealtShare, DeliveryError> {
+) -> Result<HolderSecrets, DeliveryError> {
     let info = labels::delivery_info(domain, plan.dealing.number, me);
     let opened = hpke::hpke_open(enrolment, &info, &plan.digest(domain), encrypted)
         .map_err(|_| DeliveryError::WrongRecipient)?;
     match Key::from_slice(opened.expose()) {
         Ok(root) if plan.dealing.is_root(domain, &root) => {
-            Ok(plan.dealing.derive_dealt_share(domain, &root, me)?)
+            Ok(plan.dealing.derive_holder_secrets(domain, &root, me)?)
         }
         _ => Err(DeliveryError::Mismatch),
     }

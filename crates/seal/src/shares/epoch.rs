@@ -17,7 +17,7 @@ use crate::shares::seal_kind::SealKind;
 
 /// The secrets that a holder gets from a dealing.
 #[derive(Debug)]
-pub struct DealtShare {
+pub struct HolderSecrets {
     /// The holder's share of the root key.
     pub share: Share,
     /// The secret that encrypts the holder's disk keys. The secret derives from the root key and is
@@ -141,14 +141,14 @@ impl ShareEpoch {
     ///
     /// # Errors
     /// See [`ShareEpoch::derive_share`].
-    pub fn derive_dealt_share(
+    pub fn derive_holder_secrets(
         &self,
         domain: DomainId,
         root: &Key,
         member: RaftId,
-    ) -> Result<DealtShare, ShareError> {
+    ) -> Result<HolderSecrets, ShareError> {
         let disk_secret = labels::disk_secret(root, domain, self.number, member);
-        Ok(DealtShare {
+        Ok(HolderSecrets {
             share: self.derive_share(domain, root, member)?,
             disk_secret,
             root: root.duplicate(),
@@ -175,15 +175,20 @@ impl ShareEpoch {
 
     /// Signs the statement that the holder has stored `own`, wrapped by `seal`. Signing needs the
     /// share, so the statement cannot be forged.
-    pub fn sign_stored(&self, domain: DomainId, own: &Share, seal: SealKind) -> Option<Vec<u8>> {
+    pub fn sign_acknowledgement(
+        &self,
+        domain: DomainId,
+        own: &Share,
+        seal: SealKind,
+    ) -> Option<Vec<u8>> {
         let holder = self.holders.iter().find(|holder| holder.x == own.x)?.raft_id;
         let message = labels::stored_message(domain, self.number, holder, seal.as_str());
         let key = labels::share_signing_key(&own.y, domain, self.number, own.x);
         Some(key.sign(&message).to_vec())
     }
 
-    /// Whether `signature` is a [`ShareEpoch::sign_stored`] signature of `member`.
-    pub fn verify_stored(
+    /// Whether `signature` is a [`ShareEpoch::sign_acknowledgement`] signature of `member`.
+    pub fn verify_acknowledgement(
         &self,
         domain: DomainId,
         member: RaftId,

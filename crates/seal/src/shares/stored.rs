@@ -16,7 +16,7 @@ use crate::identity_key::IdentityKey;
 use crate::ids::{DomainId, EpochNumber, RaftId};
 use crate::labels;
 use crate::operator::{OperatorKeyRecord, OperatorKeyRecordError};
-use crate::shares::epoch::{DealtShare, ShareEpoch, ShareEpochError};
+use crate::shares::epoch::{HolderSecrets, ShareEpoch, ShareEpochError};
 use crate::shares::wrapped::{WrappedShare, WrappedShareError};
 
 /// The maximum length of a share file, in bytes. A full chain of identity keys takes 24 KiB and
@@ -145,7 +145,7 @@ impl StoredShare {
     /// Every share brings a new disk key, because an attacker with an older root key knows the
     /// current disk key. The disk switches to the new key after the older shares are deleted.
     pub fn new(
-        (wrapped, own): (WrappedShare, &DealtShare),
+        (wrapped, own): (WrappedShare, &HolderSecrets),
         plan: Plan,
         holder: RaftId,
         current_key: &Key,
@@ -278,7 +278,7 @@ mod tests {
         let (domain, epoch, me) = (DomainId([7; 16]), EpochNumber(3), RaftId(2));
         let (root, current_key) = (Key::generate(entropy), Key::generate(entropy));
         let dealing = ShareEpoch::deal(domain, epoch, &root, &[RaftId(1), me]).unwrap();
-        let own = dealing.derive_dealt_share(domain, &root, me).unwrap();
+        let own = dealing.derive_holder_secrets(domain, &root, me).unwrap();
         let operator =
             OperatorKey { generation: OperatorGeneration(1), key: Key::generate(entropy) };
         let identity = IdentityKey::first(operator.identity_seed());

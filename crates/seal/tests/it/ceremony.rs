@@ -9,8 +9,8 @@ use conclave_seal::members::MembersError;
 use conclave_seal::node::{StoreShareError, UnsealError};
 use conclave_seal::shares::wrapped::UnwrapError;
 use conclave_seal::{
-    Dealing, DealtShare, DomainInitInput, EpochNumber, Keyring, NodeSeal, Plan, RaftId, SealEffect,
-    SealKind, SealState, ShareEpochs, StoredShare, dealing, delivery, init_domain,
+    Dealing, DomainInitInput, EpochNumber, HolderSecrets, Keyring, NodeSeal, Plan, RaftId,
+    SealEffect, SealKind, SealState, ShareEpochs, StoredShare, dealing, delivery, init_domain,
 };
 use conclave_store::{Kind, RecordId};
 use prost::Message;
@@ -78,9 +78,9 @@ fn an_open_node_stays_open_through_a_change_of_members_and_a_removed_one_does_no
     let three = deal(&fixture, 2, 1..=3);
     let (own, plan) = open(&three, 1, 1).unwrap();
     // Only the holder can sign the acknowledgement.
-    let signed = plan.dealing.sign_stored(DOMAIN, &own.share, SealKind::Operator).unwrap();
+    let signed = plan.dealing.sign_acknowledgement(DOMAIN, &own.share, SealKind::Operator).unwrap();
     let has_stored =
-        |id| three.epoch.verify_stored(DOMAIN, RaftId(id), SealKind::Operator, &signed);
+        |id| three.epoch.verify_acknowledgement(DOMAIN, RaftId(id), SealKind::Operator, &signed);
     assert!(has_stored(1) && !has_stored(2));
     let effects = store(&mut node, (&name(1), own), plan).unwrap();
     assert!(matches!(effects.as_slice(), [SealEffect::PersistShare { epoch, .. }] if epoch.0 == 2));
@@ -136,7 +136,7 @@ fn deal(fixture: &TestDomain, number: u64, members: impl IntoIterator<Item = u64
     dealing::plan(keyring, &inputs, EpochNumber(number), &members, None, entropy).unwrap()
 }
 
-fn open(dealing: &Dealing, to: u64, opener: u64) -> Result<(DealtShare, Plan), DeliveryError> {
+fn open(dealing: &Dealing, to: u64, opener: u64) -> Result<(HolderSecrets, Plan), DeliveryError> {
     let delivery = dealing.deliveries.iter().find(|delivery| delivery.to == RaftId(to)).unwrap();
     let request = delivery.to_request(&dealing.plan());
     delivery::decrypt_store_request(&request, &enrolment(opener), DOMAIN, RaftId(opener))

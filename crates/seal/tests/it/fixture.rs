@@ -7,9 +7,9 @@ use conclave_proto::record;
 use conclave_seal::members::Recipient;
 use conclave_seal::node::StoreShareError;
 use conclave_seal::{
-    DealingInputs, DealtShare, DomainId, DomainInit, DomainInitInput, NodeSeal, OperatorKeyRecord,
-    OperatorSplit, Plan, RaftId, SealEffect, SealKind, ShareEpochs, StoredShare, WrappedShare,
-    delivery, init_domain,
+    DealingInputs, DomainId, DomainInit, DomainInitInput, HolderSecrets, NodeSeal,
+    OperatorKeyRecord, OperatorSplit, Plan, RaftId, SealEffect, SealKind, ShareEpochs, StoredShare,
+    WrappedShare, delivery, init_domain,
 };
 use conclave_store::{Kind, MemoryStore, RecordId, View};
 use prost::Message;
@@ -53,7 +53,7 @@ pub(crate) fn recipients(ids: impl IntoIterator<Item = u64>) -> Vec<Recipient> {
 /// Stores a delivered share with the operator seal.
 pub(crate) fn store(
     node: &mut NodeSeal,
-    share: (&str, DealtShare),
+    share: (&str, HolderSecrets),
     plan: Plan,
 ) -> Result<Vec<SealEffect>, StoreShareError> {
     store_at(node, share, plan, 0)
@@ -62,7 +62,7 @@ pub(crate) fn store(
 /// Like [`store`], on a node that has applied the log up to `log_index`.
 pub(crate) fn store_at(
     node: &mut NodeSeal,
-    (name, own): (&str, DealtShare),
+    (name, own): (&str, HolderSecrets),
     plan: Plan,
     log_index: u64,
 ) -> Result<Vec<SealEffect>, StoreShareError> {

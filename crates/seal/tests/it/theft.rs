@@ -163,7 +163,7 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
     changed.operator.recovery = HpkePrivateKey::generate(entropy).public();
     let dealt = dealing::plan(&keyring, &changed, EpochNumber(2), &members, None, entropy).unwrap();
-    let share = dealt.epoch.derive_dealt_share(DOMAIN, &dealt.root, RaftId(1)).unwrap();
+    let share = dealt.epoch.derive_holder_secrets(DOMAIN, &dealt.root, RaftId(1)).unwrap();
     let refused = fixture::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
     assert_eq!(refused, StoreShareError::OtherOperators);
 

@@ -266,8 +266,9 @@ impl AdminProcedure<'_> {
             unavailable(format!("{name} did not store its share: {reason}"))
         })?;
         let (domain, dealing) = (self.hosted.domain_id(), &plan.dealing);
-        let has_stored =
-            |seal: &SealKind| dealing.verify_stored(domain, delivery.to, *seal, &stored.signature);
+        let has_stored = |seal: &SealKind| {
+            dealing.verify_acknowledgement(domain, delivery.to, *seal, &stored.signature)
+        };
         SealKind::parse(&stored.seal).filter(has_stored).ok_or_else(|| {
             unavailable(format!("{} does not show that it stored its share", member.name))
         })

@@ -8,7 +8,7 @@ use conclave_seal::keyring::rotation::DomainKeyEpochs;
 use tracing::info;
 
 use crate::error::{ErrorKind, RequestError, unavailable};
-use crate::execute::system_events::{SystemEvent, commit_event_once};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
@@ -65,7 +65,7 @@ pub(crate) async fn rotate_domain_key(hosted: &Arc<HostedDomain>) -> Result<(), 
         resources: vec![domain_key_resource(change.epochs.current)],
         ..SystemEvent::default()
     };
-    commit_event_once(hosted, &event, &change.writes, change.guards).await?;
+    commit_event_without_retry(hosted, &event, &change.writes, change.guards).await?;
     info!(
         epoch = change.epochs.current,
         "domain key rotated: a removed node or former operators may know the old key"

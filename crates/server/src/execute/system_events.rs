@@ -125,7 +125,7 @@ async fn commit_entry(
 
 /// Commits `writes` under fixed guards, without a retry. After a conflict, the caller either starts
 /// over or leaves the work to the faster node.
-pub(crate) async fn commit_event_once(
+pub(crate) async fn commit_event_without_retry(
     hosted: &HostedDomain,
     event: &SystemEvent,
     writes: &[Write],

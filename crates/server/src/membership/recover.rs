@@ -26,7 +26,9 @@ use tracing::{info, warn};
 
 use crate::admin::procedure::AdminProcedure;
 use crate::error::{RequestError, invalid, precondition, unavailable};
-use crate::execute::system_events::{SystemEvent, commit_event_once, record_or_defer_event};
+use crate::execute::system_events::{
+    SystemEvent, commit_event_without_retry, record_or_defer_event,
+};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::unconfirmed_dealing_inputs;
 use crate::hosted::records::read_with_guard;
@@ -168,7 +170,7 @@ pub(crate) async fn become_sole_member(
     reserving.insert(RecordId::singleton(Kind::ShareCounter), counter_guard);
     let parameters = vec![("step", "deal".to_owned()), ("epoch", number.to_string())];
     let event = recovery_event(hosted, caller, parameters);
-    commit_event_once(hosted, &event, &[reserve], reserving).await?;
+    commit_event_without_retry(hosted, &event, &[reserve], reserving).await?;
 
     let member = node.member_record(hosted.raft_id().0);
     let recipients = recipients(std::slice::from_ref(&member))
@@ -179,7 +181,7 @@ pub(crate) async fn become_sole_member(
             .map_err(|error| precondition(error.to_string()))
     })?;
     let me = hosted.raft_id();
-    let share = dealt.epoch.derive_dealt_share(hosted.domain_id(), &dealt.root, me);
+    let share = dealt.epoch.derive_holder_secrets(hosted.domain_id(), &dealt.root, me);
     let share = share.map_err(|error| unavailable(error.to_string()))?;
     let seal = store_own_share(node, hosted, share, dealt.plan(), false, &|| Ok(())).await?;
     let acknowledged = BTreeMap::from([(me, seal)]);
@@ -195,7 +197,7 @@ pub(crate) async fn become_sole_member(
     );
     put(Kind::Admissions, Admissions::default().encode_to_vec());
     let event = recovery_event(hosted, caller, source_parameters(hosted, number));
-    let revision = commit_event_once(hosted, &event, &writes, guards).await?;
+    let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     warn!(epoch = %number, "this node is the only member now, under a new root key");
     procedure.adopt_root(&dealt, revision.log_index.0).await;
     info!("grow the domain again with `conclave node add`");

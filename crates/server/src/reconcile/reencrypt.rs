@@ -33,7 +33,7 @@ use tracing::{debug, error, info};
 
 use crate::admin::domain_key::{domain_key_resource, rotate_domain_key, rotation_due};
 use crate::error::{RequestError, internal, unavailable};
-use crate::execute::system_events::{SystemEvent, commit_event_once};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
@@ -198,7 +198,7 @@ async fn reencrypt_records(
         parameters: vec![("count", stale.len().to_string())],
         ..SystemEvent::default()
     };
-    commit_event_once(hosted, &event, &writes, guards).await.map(drop)
+    commit_event_without_retry(hosted, &event, &writes, guards).await.map(drop)
 }
 
 async fn retire_older_keys(
@@ -229,7 +229,7 @@ async fn retire_older_keys(
             .collect(),
         ..SystemEvent::default()
     };
-    commit_event_once(hosted, &event, &change.writes, change.guards).await?;
+    commit_event_without_retry(hosted, &event, &change.writes, change.guards).await?;
     Ok(NextDelay::Idle)
 }
 

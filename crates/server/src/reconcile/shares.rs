@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::error::RequestError;
-use crate::execute::system_events::{SystemEvent, commit_event_once};
+use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
@@ -128,7 +128,7 @@ async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestErro
             parameters: vec![("epoch", number.to_string()), ("seal", kind.as_str().to_owned())],
             ..SystemEvent::default()
         };
-        return commit_event_once(hosted, &event, &[write], guards).await.map(drop);
+        return commit_event_without_retry(hosted, &event, &[write], guards).await.map(drop);
     }
     Ok(())
 }
@@ -184,7 +184,7 @@ async fn complete_dealing(hosted: &Arc<HostedDomain>) -> Result<(), RequestError
         parameters: vec![("epoch", number.to_string())],
         ..SystemEvent::default()
     };
-    commit_event_once(hosted, &event, &writes, guards).await?;
+    commit_event_without_retry(hosted, &event, &writes, guards).await?;
     info!(epoch = %number, "the pending dealing is complete: older shares and root keys will be deleted");
     Ok(())
 }

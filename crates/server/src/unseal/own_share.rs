@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use conclave_crypto::SystemEntropy;
 use conclave_crypto::sharing::Share;
 use conclave_seal::{
-    DealingState, DealtShare, EpochNumber, Keyring, NodeSeal, OperatorKeyRecord, Plan, SealEffect,
-    SealKind, SealState, StoredShare, WrappedShare,
+    DealingState, EpochNumber, HolderSecrets, Keyring, NodeSeal, OperatorKeyRecord, Plan,
+    SealEffect, SealKind, SealState, StoredShare, WrappedShare,
 };
 use tracing::{debug, error, info, warn};
 
@@ -32,7 +32,7 @@ type DealerCheck<'a> = &'a (dyn Fn() -> Result<(), RequestError> + Send + Sync);
 pub(crate) async fn store_own_share(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
-    own: DealtShare,
+    own: HolderSecrets,
     plan: Plan,
     after_theft: bool,
     dealer: DealerCheck<'_>,

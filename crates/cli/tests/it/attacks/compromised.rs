@@ -298,7 +298,7 @@ fn forge_share_for(
     let shares = cluster.domain_dir(id).join("shares");
     let (root, disk_key) = (Key::generate(entropy), Key::generate(entropy));
     let dealing = ShareEpoch::deal(domain, number, &root, &[RaftId(raft_id)]).unwrap();
-    let own = dealing.derive_dealt_share(domain, &root, RaftId(raft_id)).unwrap();
+    let own = dealing.derive_holder_secrets(domain, &root, RaftId(raft_id)).unwrap();
     let share = (id, &own.share);
     let share =
         WrappedShare::wrap_for_operators(&operator, domain, number, share, entropy).unwrap();

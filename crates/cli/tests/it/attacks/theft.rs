@@ -219,7 +219,7 @@ fn a_node_with_a_forged_share_does_not_start() {
     let entropy = &mut SystemEntropy;
     let (root, identity) = (Key::generate(entropy), Key::generate(entropy));
     let dealing = ShareEpoch::deal(domain, number, &root, &[RaftId(1)]).unwrap();
-    let own = dealing.derive_dealt_share(domain, &root, RaftId(1)).unwrap();
+    let own = dealing.derive_holder_secrets(domain, &root, RaftId(1)).unwrap();
     let share = ("n1", &own.share);
     let share =
         WrappedShare::wrap_for_operators(&operator, domain, number, share, entropy).unwrap();

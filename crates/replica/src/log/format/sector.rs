@@ -52,7 +52,7 @@ pub(crate) fn sectors_for(payload: usize) -> usize {
 }
 
 /// The first sector of the page at or after `sector`.
-pub(crate) fn page_from(sector: u32) -> u32 {
+pub(crate) fn round_up_to_page(sector: u32) -> u32 {
     sector.next_multiple_of(PAGE_SECTORS)
 }
 

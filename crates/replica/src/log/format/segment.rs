@@ -11,7 +11,7 @@ const MAGIC: [u8; 8] = *b"ccl-raft";
 /// The format this version writes and reads.
 pub(crate) const FORMAT: u32 = 2;
 /// The first sector for batches. The header has a whole page.
-pub(crate) const FIRST_SECTOR: u32 = PAGE_SECTORS;
+pub(crate) const FIRST_BATCH_SECTOR: u32 = PAGE_SECTORS;
 
 /// The first sector of every segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use conclave_proto::audit::EncryptedEntry;
 use conclave_proto::{record, v1};
 use conclave_seal::delivery::decrypt_delivery;
 use conclave_seal::{
-    DealtShare, Keyring, OperatorKeyRecord, Plan, ShareEpochs, StoredShare, WrappedShare,
+    HolderSecrets, Keyring, OperatorKeyRecord, Plan, ShareEpochs, StoredShare, WrappedShare,
 };
 use conclave_store::{Kind, MemoryStore, RecordId, View, Write};
 use prost::Message;
@@ -214,7 +214,7 @@ fn delivered() -> Vec<u8> {
     delivery.map(|delivery| delivery.to_request(&init.plan()).encrypted).unwrap_or_default()
 }
 
-fn opened_delivery(bytes: &[u8]) -> Option<DealtShare> {
+fn opened_delivery(bytes: &[u8]) -> Option<HolderSecrets> {
     decrypt_delivery(&enrolment(ME.0), DOMAIN, &FIXTURE.init.plan(), ME, bytes).ok()
 }
 
@@ -224,7 +224,7 @@ pub(super) fn stored_share() -> Option<StoredShare> {
 }
 
 /// Wraps a share under the operator key for storage.
-pub(super) fn stored(own: &DealtShare, plan: Plan) -> Option<StoredShare> {
+pub(super) fn stored(own: &HolderSecrets, plan: Plan) -> Option<StoredShare> {
     let (number, share, entropy) = (plan.dealing.number, ("n1", &own.share), &mut entropy());
     let wrapped =
         WrappedShare::wrap_for_operators(&plan.operator, DOMAIN, number, share, entropy).ok()?;
