@@ -24,6 +24,17 @@ use crate::peer::dialer::RequiredProof;
 
 /// The time limit for each step of a procedure.
 pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long a procedure waits for the previous procedure. An attacker on the network can stall a
+/// procedure for minutes, and a queued command must not start long after its caller has given up.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Takes the lock that serializes the procedures of `node`.
+pub(crate) async fn lock_admin(node: &Node) -> Result<MutexGuard<'_, ()>, RequestError> {
+    tokio::time::timeout(LOCK_TIMEOUT, node.admin_lock.lock()).await.map_err(|_| {
+        let name = &node.name;
+        unavailable(format!("{name} is busy with an earlier command; retry, or use another node"))
+    })
+}
 
 /// A running command of an operator. Each step is authorized and audited.
 pub(crate) struct AdminProcedure<'a> {
@@ -110,7 +121,7 @@ impl<'a> AdminProcedure<'a> {
     /// is refused before waiting for the lock.
     pub(crate) async fn lock_and_refresh(&self) -> Result<MutexGuard<'_, ()>, RequestError> {
         self.authorize().await?;
-        let lock = self.node.admin_lock.lock().await;
+        let lock = lock_admin(self.node).await?;
         self.refresh().await?;
         Ok(lock)
     }

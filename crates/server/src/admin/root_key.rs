@@ -44,11 +44,13 @@ pub(crate) async fn exclude_node(
 ) -> Result<(), RequestError> {
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::ExcludeNode);
     let _admin_lock = procedure.lock_and_refresh().await?;
+    let (inputs, guards) = dealing_inputs(hosted)?;
+    // Bind the request id to this dealing, so a delayed attempt cannot apply to a later dealing.
+    procedure.begin(&[name, &format!("share-epoch/{}", inputs.epochs.newest().number)]).await?;
     let members = procedure.members()?.members;
     let member = members.iter().find(|member| member.name == name);
     let member = member
         .ok_or_else(|| precondition(format!("{name} is not a member; see `conclave node list`")))?;
-    let (inputs, guards) = dealing_inputs(hosted)?;
     let write = dealing::exclude_member(&inputs.epochs, RaftId(member.raft_id))
         .map_err(|error| precondition(error.to_string()))?;
     let epoch = [("epoch", inputs.epochs.newest().number.to_string())];

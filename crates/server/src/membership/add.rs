@@ -22,7 +22,7 @@ use futures::future::try_join_all;
 use tracing::info;
 
 use crate::admin::dealing::DealingChange;
-use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
+use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use crate::execute::request::check_rate;
 use crate::execute::system_events::{SystemEvent, record_or_defer_event};
@@ -108,10 +108,12 @@ pub(crate) async fn add_nodes(
         verified_nodes.push(verified);
     }
     // The new machines have answered and are approved. Only now are the lost members removed.
-    for new in new_nodes {
-        if current.members.iter().any(|member| member.name == new.name) {
-            procedure.remove_member(&new.name, None).await?;
+    for lost in current.members.iter().filter(|member| names.contains(&member.name.as_str())) {
+        // Another command may have replaced the member while this command waited for a node.
+        if !procedure.members()?.members.contains(lost) {
+            return Err(StepError::Conflict.into());
         }
+        procedure.remove_member(&lost.name, None).await?;
     }
     let mut joiners = Vec::new();
     for ((new, verified), approved_by) in new_nodes.iter().zip(verified_nodes).zip(approved_by) {
@@ -188,6 +190,10 @@ async fn promote_to_voters(
     let is_member = |new: &Member| next.members.iter().any(|it| it.raft_id == new.raft_id);
     if joiners.iter().all(is_member) {
         return Ok(()); // Another attempt of this command, at another node, was faster.
+    }
+    if let Some(removed) = joiners.iter().find(|new| next.former_keys.contains(&new.enrolment_key))
+    {
+        return Err(precondition(format!("{} was removed during its catch-up", removed.name)));
     }
     next.former.retain(|name| !joiners.iter().any(|joiner| joiner.name == *name));
     let must_store = joiners.iter().map(|joiner| RaftId(joiner.raft_id)).collect();

@@ -24,7 +24,7 @@ use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
 use tracing::{info, warn};
 
-use crate::admin::procedure::AdminProcedure;
+use crate::admin::procedure::{AdminProcedure, lock_admin};
 use crate::error::{RequestError, invalid, precondition, unavailable};
 use crate::execute::system_events::{
     SystemEvent, commit_event_without_retry, record_or_defer_event,
@@ -148,7 +148,7 @@ pub(crate) async fn become_sole_member(
     operator: &OperatorKey,
     shares: &[OperatorShare],
 ) -> Result<EpochNumber, RequestError> {
-    let _admin_lock = node.admin_lock.lock().await;
+    let _admin_lock = lock_admin(node).await?;
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
     let (before, members_guard) = procedure.members_with_guard()?;
     let (mut inputs, mut guards) = unconfirmed_dealing_inputs(hosted)?;

@@ -31,9 +31,9 @@ pub(crate) async fn remove_node(
     name: &str,
 ) -> Result<(), RequestError> {
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RemoveNode);
-    let _admin_lock = procedure.lock_and_refresh().await?;
-    // The caller is authorized, and an audit entry is written, before anything changes.
+    // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
     let began = procedure.begin(&[name]).await?;
+    let _admin_lock = procedure.lock_and_refresh().await?;
     // A Raft id is the log index of the node's admission.
     if procedure
         .members()?

@@ -2,12 +2,12 @@
 //! later.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
-use crate::harness::{Cluster, json, run};
+use crate::harness::{Cluster, LONG, NodeInfo, json, run, wait_for};
 
 /// Longer than the transit time that a node accepts.
 const DELAY: Duration = Duration::from_secs(4);
@@ -140,6 +140,63 @@ fn a_node_that_is_cut_off_confirms_no_retried_removal() {
     let confirmed = remove.args(["node", "remove", "n3"]).output().unwrap().status.success();
     cluster.continue_process("n2");
     assert!(!confirmed);
+}
+
+/// The attacker stalls `node add`. A `node remove` that queued behind it used to run minutes later,
+/// and removed a new node of the same name.
+#[test]
+fn no_command_stays_queued_behind_a_stalled_command() {
+    let mut cluster = Cluster::start(3);
+    cluster.add_spare_node("n4");
+    cluster.restart("n4");
+    let relay = relay_until_admitted(cluster.node("n4"));
+    let mut add = cluster.cli_at("n1");
+    add.args(["node", "add", &format!("n4={relay}")]);
+    for operator in 1..=3 {
+        add.arg("--share-file").arg(cluster.share_file(operator));
+    }
+    let mut add = add.spawn().unwrap();
+    wait_for("the admission", LONG, || cluster.log_of("n1").contains("admitted").then_some(()));
+    add.kill().unwrap();
+    add.wait().unwrap();
+
+    let mut remove = cluster.cli_at("n1");
+    remove.args(["--request-id", "queued", "--timeout", "14", "node", "remove", "n2"]);
+    let refused = json(&mut remove).unwrap_err();
+    assert!(refused.contains("n1 is busy with an earlier command"), "{refused}");
+    let entries = run(cluster.cli().args(["audit", "list", "--request-id", "queued"]));
+    assert!(String::from_utf8_lossy(&entries).contains("RemoveNode"));
+}
+
+/// Forwards new connections to the peer port of `node` only until the node belongs to a domain, so
+/// replication to the node never begins. Returns the relay's address.
+fn relay_until_admitted(node: &NodeInfo) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    let (peer, domains) = (node.peer.clone(), node.data_dir.join("domains"));
+    let is_admitted = move || domains.read_dir().is_ok_and(|entries| entries.count() > 0);
+    spawn(move || {
+        for client in listener.incoming().flatten().take_while(|_| !is_admitted()) {
+            let server = TcpStream::connect(&peer).unwrap();
+            for ends in [[&client, &server], [&server, &client]] {
+                let [mut from, mut to] = ends.map(|end| end.try_clone().unwrap());
+                spawn(move || std::io::copy(&mut from, &mut to));
+            }
+        }
+    });
+    address
+}
+
+#[test]
+fn a_late_attempt_of_a_refused_exclusion_leaves_a_later_dealing_alone() {
+    let mut cluster = Cluster::start(3);
+    let mut exclude = cluster.cli_at("n1");
+    exclude.args(["--output", "json", "--request-id", "late", "node", "exclude", "n3"]);
+    json(&mut exclude).unwrap_err();
+    cluster.kill("n3");
+    run(cluster.cli_at("n1").args(["operator", "rotate-root"]));
+    let refused = json(&mut exclude).unwrap_err();
+    assert!(refused.contains("already used for another request"), "{refused}");
 }
 
 fn add_again(cluster: &mut Cluster, id: &str) {
