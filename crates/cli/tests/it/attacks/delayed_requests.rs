@@ -148,7 +148,6 @@ fn a_node_that_is_cut_off_confirms_no_retried_removal() {
 fn no_command_stays_queued_behind_a_stalled_command() {
     let mut cluster = Cluster::start(3);
     cluster.add_spare_node("n4");
-    cluster.restart("n4");
     let relay = relay_until_admitted(cluster.node("n4"));
     let mut add = cluster.cli_at("n1");
     add.args(["node", "add", &format!("n4={relay}")]);
