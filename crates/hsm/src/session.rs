@@ -118,7 +118,9 @@ impl TokenSession {
     /// # Errors
     /// [`HsmError::NotDestroyed`] if the token still lists a key, or the error of a failed call.
     pub fn destroy(&self, label: &KeyLabel) -> Result<bool, HsmError> {
-        self.keys().destroy(label)
+        let existed = self.keys().destroy(label)?;
+        self.probe()?; // A removed token also has no keys.
+        Ok(existed)
     }
 
     /// The sorted labels of the token's AES keys that start with `prefix`.
@@ -126,7 +128,9 @@ impl TokenSession {
     /// # Errors
     /// The error of a failed call.
     pub fn list(&self, prefix: &str) -> Result<Vec<KeyLabel>, HsmError> {
-        self.keys().list(prefix)
+        let labels = self.keys().list(prefix)?;
+        self.probe()?; // A removed token also has no keys.
+        Ok(labels)
     }
 
     /// Checks that the session is alive and the token is still in the slot.

@@ -122,6 +122,17 @@ fn a_request_notices_the_token_s_absence_by_itself() {
     });
 }
 
+/// A false success would leave the key of an old share in the token.
+#[test]
+fn a_removed_token_does_not_pass_for_an_empty_token() {
+    isolated("worker::a_removed_token_does_not_pass_for_an_empty_token", |sandbox| {
+        let session = sandbox.connector("n1").connect().unwrap();
+        sandbox.tokens.remove_tokens();
+        session.list("conclave/").unwrap_err();
+        session.destroy(&label("conclave/d/n1/1")).unwrap_err();
+    });
+}
+
 #[test]
 fn a_token_absent_at_the_start_is_waited_for() {
     isolated("worker::a_token_absent_at_the_start_is_waited_for", |sandbox| {
