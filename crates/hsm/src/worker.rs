@@ -1,5 +1,5 @@
-//! The thread that owns the connection: connects, serves requests, probes while idle, and
-//! reconnects.
+//! The HSM worker thread, which owns the PKCS#11 session: connects, serves requests, probes while
+//! idle, and reconnects.
 //!
 //! All calls that may hang run on this thread, so the thread is never joined.
 
@@ -16,7 +16,7 @@ use crate::session::TokenSession;
 use crate::settings::Timing;
 use crate::status::WorkerState;
 
-/// A request with the response type erased.
+/// A type-erased HSM request, so that requests with different response types share one queue.
 pub(crate) trait Job: Send {
     /// Whether the caller still waits for the response.
     fn has_receiver(&self) -> bool;
@@ -97,7 +97,7 @@ pub(crate) fn run(
                     Disconnect::Stopped => return,
                     Disconnect::Lost(error, job) => {
                         retry = job;
-                        report_disconnect(shared, &error, backoff.next);
+                        report_not_ready(shared, &error, backoff.next);
                     }
                 }
             }
@@ -109,7 +109,7 @@ pub(crate) fn run(
                 if backoff.next.is_zero() {
                     backoff.increase();
                 }
-                report_disconnect(shared, &error, backoff.next);
+                report_not_ready(shared, &error, backoff.next);
             }
         }
         if !backoff.wait(requests, shared) {
@@ -170,7 +170,7 @@ fn serve(
     Disconnect::Stopped
 }
 
-fn report_disconnect(shared: &WorkerState, error: &HsmError, backoff: Duration) {
+fn report_not_ready(shared: &WorkerState, error: &HsmError, backoff: Duration) {
     if !shared.set_waiting(error.clone()) {
         return;
     }
@@ -199,8 +199,8 @@ impl Backoff {
         self.next = (self.next * 2).clamp(self.timing.backoff_min, self.timing.backoff_max);
     }
 
-    /// Waits for the delay, and refuses requests that raced with the handle's state check. Returns
-    /// `false` if the last handle is dropped or a stop is requested.
+    /// Waits for the backoff delay, and increases the next delay. Refuses queued requests, because
+    /// no session is open. Returns `false` if the last handle is dropped or a stop is requested.
     fn wait(&mut self, requests: &Receiver<Box<dyn Job>>, shared: &WorkerState) -> bool {
         let until = Instant::now() + self.next;
         self.increase();

@@ -1,8 +1,9 @@
 //! Detects a dead leader process without a timeout.
 //!
 //! Each follower keeps a `WatchLeader` call open. When the leader's process dies, the call breaks,
-//! and the kernel refuses the next connection. A refused connection is evidence instead of a guess
-//! about time, so the follower need not wait.
+//! and the kernel refuses the next connection. `ECONNREFUSED` shows that no process listens, so the
+//! follower starts an election before the election timeout. The call also reports the leader's last
+//! contact with a quorum.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -18,7 +19,7 @@ use crate::types::{RaftId, Vote};
 
 /// The `WatchLeader` call is renewed regularly, to measure the round trip.
 const RENEW_INTERVAL: Duration = Duration::from_secs(5);
-/// A slower leader is left to the election timer.
+/// The timeout for the first response. A timeout starts no election: a slow leader may be alive.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Bounds of the backoff between two calls to an unreachable leader.
 const WATCH_RETRY_MIN: Duration = Duration::from_millis(5);
@@ -34,13 +35,13 @@ const ELECTION_RETRY_MIN: Duration = Duration::from_millis(40);
 const ELECTION_RETRY_MAX: Duration = Duration::from_secs(1);
 
 impl Core {
-    /// The delay of this node's election after the leader `gone` has failed. Among equal logs the
+    /// The delay of this node's election after `failed_leader` has failed. Among equal logs the
     /// highest Raft id wins a term, so the highest id goes first.
-    fn stagger(&self, gone: RaftId) -> Duration {
+    fn election_delay(&self, failed_leader: RaftId) -> Duration {
         let metrics = self.raft.server_metrics();
         let membership = metrics.borrow_watched().membership_config.clone();
         let own = self.own_id();
-        let before = membership.voter_ids().filter(|id| *id != gone && *id > own).count();
+        let before = membership.voter_ids().filter(|id| *id != failed_leader && *id > own).count();
         STAGGER * u32::try_from(before).unwrap_or(u32::MAX)
     }
 
@@ -80,29 +81,29 @@ pub(crate) async fn watch_leaders(core: Arc<Core>) {
 /// Watches one leader. Returns only if Raft has stopped.
 async fn watch_leader(core: &Arc<Core>, vote: Vote, leader: RaftId) {
     let mut pause = Duration::ZERO;
-    let mut connected = false;
+    let mut reuses_connection = false;
     // Logged once: without a quorum, a leader may be gone for hours.
     let mut was_gone = false;
     loop {
         core.readiness.wait_until_participating().await;
-        pause = match watch_once(core, vote, leader, connected).await {
+        pause = match watch_once(core, vote, leader, reuses_connection).await {
             WatchEnd::Renewed => {
-                connected = true;
+                reuses_connection = true;
                 Duration::ZERO
             }
             WatchEnd::Disconnected => {
                 // Retry at once: the next call shows whether the process or only the connection has
                 // ended.
-                connected = false;
+                reuses_connection = false;
                 WATCH_RETRY_MIN
             }
             WatchEnd::Failed(reason) => {
-                connected = false;
+                reuses_connection = false;
                 tracing::debug!(leader, %reason, "cannot watch the leader, trying again");
                 (pause * 2).clamp(WATCH_RETRY_MIN, WATCH_RETRY_MAX)
             }
             WatchEnd::LeaderGone => {
-                connected = false;
+                reuses_connection = false;
                 if !std::mem::replace(&mut was_gone, true) {
                     tracing::info!(
                         leader,
@@ -131,7 +132,12 @@ enum WatchEnd {
     LeaderGone,
 }
 
-async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: bool) -> WatchEnd {
+async fn watch_once(
+    core: &Arc<Core>,
+    vote: Vote,
+    leader: RaftId,
+    reuses_connection: bool,
+) -> WatchEnd {
     let Some(node) = core.node(leader) else {
         return WatchEnd::Failed(Status::not_found("the leader is not a member"));
     };
@@ -158,7 +164,8 @@ async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: boo
         Some(response) if response.term >= vote.leader_id.term => return WatchEnd::LeaderGone,
         _ => return WatchEnd::Failed(Status::unavailable("the leader is stopping")),
     }
-    if connected {
+    // The time of a new connection includes the handshake.
+    if reuses_connection {
         core.leader_monitor.record_round_trip(sent_at.elapsed());
     }
     let reports = async {
@@ -172,8 +179,8 @@ async fn watch_once(core: &Arc<Core>, vote: Vote, leader: RaftId, connected: boo
     }
 }
 
-/// Passes the leader's report to the quorum monitor. A follower needs two connections: its own for
-/// proposals, which carried the report, and the leader's for the log. So the older contact counts.
+/// Passes the leader's report to the quorum monitor. The contact time is the older of the leader's
+/// last quorum acknowledgement and the last heartbeat here, because a follower needs both directions.
 fn record_report(core: &Core, report: &WatchLeaderResponse) {
     let now = Instant::now();
     let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));
@@ -185,12 +192,13 @@ fn record_report(core: &Core, report: &WatchLeaderResponse) {
 async fn start_election(core: &Arc<Core>, vote: Vote, leader: RaftId) -> Result<(), ()> {
     core.leader_monitor.record_leader_gone();
     release_leader_lease(core, vote).await?;
-    tokio::time::sleep(core.stagger(leader) + JITTER_MAX.mul_f64(jitter()) + core.yield_delay())
-        .await;
+    let delay = core.election_delay(leader) + JITTER_MAX.mul_f64(jitter()) + core.yield_delay();
+    tokio::time::sleep(delay).await;
     // A new vote means that another candidate was faster.
     let state = core.election_state();
     if state.vote != vote || !state.is_voter || !core.readiness.may_vote() {
         return Ok(());
     }
-    core.raft.trigger().elect(true).await.map_err(|_| ())
+    let with_pre_vote = true; // A false alarm leaves the term unchanged.
+    core.raft.trigger().elect(with_pre_vote).await.map_err(|_| ())
 }

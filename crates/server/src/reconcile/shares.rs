@@ -1,11 +1,15 @@
-//! Finishes committed dealings. Members reconstruct missing root keys, and store and acknowledge
-//! missed shares. After the last acknowledgement, all nodes try to complete the pending dealing,
-//! and the guards let a single node succeed.
+//! Background tasks that finish a committed dealing (a Shamir sharing of a new root key). A member
+//! that was offline during the dealing still needs a share.
+//!
+//! Members reconstruct missing root keys, and store and acknowledge missed shares. After the last
+//! acknowledgement, all nodes try to complete the pending dealing, and a compare-and-swap on the
+//! records lets a single node succeed.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
+use conclave_proto::record::Member;
 use conclave_seal::members::recipients;
 use conclave_seal::{DealingInputs, RaftId, ShareEpoch, dealing};
 use conclave_transport::{call, shutdown_requested};
@@ -13,7 +17,7 @@ use futures::future::join_all;
 use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
-use crate::error::RequestError;
+use crate::error::{RequestError, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
@@ -79,10 +83,7 @@ async fn reconcile_shares(
             complete_dealing(&hosted).await
         };
         if let Err(error) = done.await {
-            debug!(
-                reason = error.message,
-                "cannot update the share epoch: another node was first, or there is no leader"
-            );
+            debug!(reason = error.message, "cannot update the share epoch, trying again");
         }
         round = round.wrapping_add(1);
     }
@@ -95,7 +96,7 @@ async fn reconcile_hsm(
     hosted: Weak<HostedDomain>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let mut cleaned_up = None;
+    let mut epochs_at_last_cleanup = None;
     loop {
         tokio::select! {
             () = tokio::time::sleep(ROUND_INTERVAL) => {}
@@ -104,10 +105,10 @@ async fn reconcile_hsm(
         let (Some(node), Some(hosted)) = (node.upgrade(), hosted.upgrade()) else { return };
         unwrap_own_share(&hosted).await;
         rewrap_own_share(&node, &hosted).await;
-        let kept = hosted.seal().stored_epochs();
-        let kept = (kept, hosted.seal().newest_epoch());
-        if cleaned_up.as_ref() != Some(&kept) && destroy_unused_hsm_keys(&hosted).await {
-            cleaned_up = Some(kept);
+        let stored_epochs = hosted.seal().stored_epochs();
+        let epochs = Some((stored_epochs, hosted.seal().newest_epoch()));
+        if epochs != epochs_at_last_cleanup && destroy_unused_hsm_keys(&hosted).await {
+            epochs_at_last_cleanup = epochs;
         }
     }
 }
@@ -133,11 +134,14 @@ async fn acknowledge_share(hosted: &Arc<HostedDomain>) -> Result<(), RequestErro
     Ok(())
 }
 
-/// Sends the shares of the pending dealing to all members without an acknowledgement.
+/// Sends the encrypted root key of the pending dealing to each member that has not acknowledged a
+/// share. The member derives its share from the root key.
 async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result<(), RequestError> {
     let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
         return Ok(());
     };
+    // After a theft, only a process with a checked start code gets the new root key. The thief can
+    // pass for any other member.
     if hosted.seal().stored_share(pending.number).is_some_and(|stored| stored.after_theft) {
         return Ok(());
     }
@@ -148,21 +152,26 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     let missing: Vec<RaftId> = pending.unacknowledged().collect();
     let members = hosted.members().unwrap_or_default().members;
     let waiting = members.iter().filter(|member| missing.contains(&RaftId(member.raft_id)));
-    let sent = waiting.map(async |member| {
+    let deliver = async |member: &Member| {
+        // The delivery contains the new root key, so the member must prove to hold the old one.
         let to = Some((hosted.domain_id(), RaftId(member.raft_id)));
-        let (name, addr) = (&member.name, &member.peer);
-        let mut client = node.dialer.client(name, addr, to, RequiredProof::Open).ok()?;
-        let recipient = recipients(std::slice::from_ref(member)).ok()?.pop()?;
+        let mut client = node.dialer.client(&member.name, &member.peer, to, RequiredProof::Open)?;
+        let recipient = recipients(std::slice::from_ref(member)).ok().and_then(|mut all| all.pop());
+        let recipient = recipient.ok_or_else(|| unavailable("the member has no valid key"))?;
         let delivery = hosted
-            .with_keyring(|keyring| keyring?.deliver(&plan, &recipient, &mut SystemEntropy))?;
-        let stored = client.store_share(delivery.to_request(&plan));
-        match call(STORE_TIMEOUT, stored).await {
-            Ok(_) => info!(name = member.name, epoch = %pending.number, "a member has stored its missed share"),
+            .with_keyring(|keyring| keyring?.deliver(&plan, &recipient, &mut SystemEntropy))
+            .ok_or_else(|| unavailable("this node does not hold the new root key"))?;
+        call(STORE_TIMEOUT, client.store_share(delivery.to_request(&plan))).await?;
+        Ok::<_, RequestError>(())
+    };
+    let sent = waiting.map(async |member| {
+        let name = &member.name;
+        match deliver(member).await {
+            Ok(()) => info!(name, epoch = %pending.number, "a member has stored its missed share"),
             Err(error) => {
-                debug!(name = member.name, reason = error.message, "cannot deliver a missed share, trying again");
+                debug!(name, reason = error.message, "cannot deliver a missed share, trying again");
             }
         }
-        Some(())
     });
     join_all(sent).await;
     Ok(())
