@@ -14,20 +14,18 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::{Admissions, Members, ShareCounter};
-use conclave_replica::MembershipError;
 use conclave_seal::dealing::{self, NewOperators, PlanError};
 use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
 use conclave_seal::{Dealing, DealingInputs, EpochNumber, Plan, RaftId, SealKind};
-use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
+use conclave_store::{GuardDigest, Kind, RecordId, View, Write};
 use conclave_transport::call;
 use futures::future::join_all;
 use prost::Message;
 use tracing::{info, warn};
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
-use crate::error::{RequestError, invalid, precondition, unavailable};
-use crate::execute::system_events::SystemEvent;
+use crate::error::{RequestError, precondition, unavailable};
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
 use crate::node::pending::StartKeysByMember;
@@ -174,23 +172,24 @@ impl AdminProcedure<'_> {
             })
         })?;
         let acknowledged = self.deliver_shares(&dealt, change).await?;
-        let writes = dealt
+        let mut writes = dealt
             .writes(&acknowledged, theft.is_some())
             .map_err(|error| unavailable(error.to_string()))?;
         let missing = names.len() - acknowledged.len();
-        let parameters = vec![
+        let parameters = [
             ("step", "commit".to_owned()),
             ("epoch", number.to_string()),
             ("threshold", dealt.epoch.threshold.to_string()),
             ("missing", missing.to_string()),
         ];
-        let index = if change.changes_voters {
-            self.change_voters(change, writes, &guards, parameters, &names).await?
+        let revision = if change.changes_voters {
+            writes.push(self.end_admissions(&names, &mut guards)?);
+            self.commit_members(&change.members, guards, writes, &parameters).await?
         } else {
-            self.commit_step(guards, writes, &parameters, &names).await?.log_index.0
+            self.commit_step(guards, writes, &parameters, &names).await?
         };
         info!(epoch = %number, members = ?names, missing, "a new root key was dealt");
-        self.adopt_root(&dealt, index).await;
+        self.adopt_root(&dealt, revision.log_index.0).await;
         Ok(number)
     }
 
@@ -274,47 +273,17 @@ impl AdminProcedure<'_> {
         })
     }
 
-    async fn change_voters(
-        &self,
-        change: &DealingChange,
-        mut writes: Vec<Write>,
-        guards: &Guards,
-        parameters: Vec<(&'static str, String)>,
-        names: &[&str],
-    ) -> Result<u64, StepError> {
-        let hosted = self.hosted;
-        let now_ms = hosted
-            .replica
-            .now_ms()
-            .ok_or_else(|| unavailable("cluster time is not known yet; retry"))?;
-        let resources = names.iter().map(|&name| name.to_owned()).collect();
-        let event =
-            SystemEvent { parameters, ..SystemEvent::by(self.caller, "ChangeMembers", resources) };
-        let mut guards = guards.clone();
-        let (mut admissions, admissions_guard) = {
-            let view = hosted.replica.view();
-            let id = RecordId::singleton(Kind::Admissions);
-            let blob = view.blob(&id).ok().flatten().unwrap_or_default();
-            let admissions = Admissions::decode(blob.as_ref());
-            (admissions.map_err(|_| unavailable("the admissions cannot be read"))?, view.guard(&id))
-        };
-        guards.insert(RecordId::singleton(Kind::Admissions), admissions_guard);
+    /// Drops the admissions of the nodes `names`, which become members. Adds the guard to `guards`.
+    fn end_admissions(&self, names: &[&str], guards: &mut Guards) -> Result<Write, RequestError> {
+        let (id, view) = (RecordId::singleton(Kind::Admissions), self.hosted.replica.view());
+        let blob = view.blob(&id).ok().flatten().unwrap_or_default();
+        let mut admissions = Admissions::decode(blob.as_ref())
+            .map_err(|_| unavailable("the admissions cannot be read"))?;
+        guards.insert(id, view.guard(&id));
         admissions.admissions.retain(|admission| {
             admission.member.as_ref().is_some_and(|member| !names.contains(&member.name.as_str()))
         });
-        let mut members = change.members.clone();
-        members.members.sort_by_key(|member| member.raft_id);
-        writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
-        writes.push(Write::put(RecordId::singleton(Kind::Admissions), admissions.encode_to_vec()));
-        let entry = event.encrypt(hosted, now_ms)?;
-        let record = member_change(&writes, entry).map_err(|error| invalid(error.to_string()))?;
-        let voters: Vec<u64> = members.members.iter().map(|member| member.raft_id).collect();
-        let deadline = Instant::now() + STEP_TIMEOUT;
-        let changed = hosted.replica.change_members(&voters, record, &guards, deadline).await;
-        changed.map_err(|error| match error {
-            MembershipError::Conflict => StepError::Conflict,
-            error => unavailable(format!("the members did not change: {error}")).into(),
-        })
+        Ok(Write::put(id, admissions.encode_to_vec()))
     }
 
     /// Installs the new root key after the commit at `index`. The dealer generated the key, and

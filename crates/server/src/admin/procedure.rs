@@ -8,7 +8,7 @@ use conclave_proto::record::{Member, Members};
 use conclave_proto::seal::SignedApproval;
 use conclave_seal::RaftId;
 use conclave_seal::approval::{self, APPROVALS_MAX, Action};
-use conclave_store::{GuardDigest, Kind, Revision, Write};
+use conclave_store::{GuardDigest, Kind, RecordId, Revision, Write};
 use prost::Message;
 use tokio::sync::MutexGuard;
 
@@ -68,7 +68,24 @@ impl<'a> AdminProcedure<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> Result<Revision, StepError> {
-        self.commit(&self.request(self.step(guards, writes, parameters, resources))).await
+        self.commit(&self.request(self.step(guards, writes, parameters, resources)), None).await
+    }
+
+    /// Like [`Self::commit_step`], and makes `members` the members record and Raft's voters.
+    pub(crate) async fn commit_members(
+        &self,
+        members: &Members,
+        guards: Guards,
+        mut writes: Vec<Write>,
+        parameters: &[(&'static str, String)],
+    ) -> Result<Revision, StepError> {
+        let mut members = members.clone();
+        members.members.sort_by_key(|member| member.raft_id);
+        writes.push(Write::put(RecordId::singleton(Kind::Members), members.encode_to_vec()));
+        let (voters, names): (Vec<_>, Vec<_>) =
+            members.members.iter().map(|member| (member.raft_id, member.name.as_str())).unzip();
+        let request = self.request(self.step(guards, writes, parameters, &names));
+        self.commit(&request, Some(&voters)).await
     }
 
     fn step(
@@ -97,10 +114,15 @@ impl<'a> AdminProcedure<'a> {
         }
     }
 
-    async fn commit(&self, request: &Request) -> Result<Revision, StepError> {
+    async fn commit(
+        &self,
+        request: &Request,
+        voters: Option<&[u64]>,
+    ) -> Result<Revision, StepError> {
         let counters = &self.node.request_counters;
         let outcome =
-            commit_request(self.hosted, counters, self.caller, Duration::ZERO, request).await?;
+            commit_request(self.hosted, counters, self.caller, Duration::ZERO, request, voters)
+                .await?;
         if matches!(outcome.reply, Err(Refusal::Conflict)) {
             return Err(StepError::Conflict);
         }
@@ -114,7 +136,7 @@ impl<'a> AdminProcedure<'a> {
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
         let request =
             if self.is_approved { Request::approved(step) } else { Request::idempotent(step) };
-        Ok(self.commit(&request).await?.log_index.0)
+        Ok(self.commit(&request, None).await?.log_index.0)
     }
 
     /// Takes the node's admin lock, and brings the local records up to date. An unauthorized caller
@@ -136,7 +158,7 @@ impl<'a> AdminProcedure<'a> {
     async fn authorize(&self) -> Result<(), RequestError> {
         let request = self.request(self.step(Guards::new(), Vec::new(), &[], &[]));
         if !would_succeed(self.hosted, self.caller, &request)? {
-            self.commit(&request).await?;
+            self.commit(&request, None).await?;
         }
         Ok(())
     }

@@ -1,18 +1,17 @@
 //! The single path into the Raft log. A node decides from the applied records, and decides again if
 //! a record changes before the commit.
 //!
-//! Client requests, system events and the first txn of a domain take this path. A change of the
-//! voters is a Raft membership entry, so `admin::dealing` proposes the change directly, with the
-//! same kind of guards.
+//! Client requests, system events, changes of the voters and the first txn of a domain take this
+//! path.
 
 use std::time::{Duration, Instant};
 
 use conclave_kms::Computation;
 use conclave_planted_bugs::Bug;
-use conclave_replica::{ProposeError, TxnOutcome};
-use conclave_store::{Revision, TxnBody};
+use conclave_replica::{MembershipError, ProposeError, TxnOutcome};
+use conclave_store::{LogIndex, Revision, TxnBody, member_change};
 
-use crate::error::{RequestError, outcome_unknown, unavailable};
+use crate::error::{RequestError, invalid, outcome_unknown, unavailable};
 use crate::execute::compute_pool::compute_in_pool;
 use crate::hosted::HostedDomain;
 
@@ -25,10 +24,11 @@ const ATTEMPTS_MAX: u32 = 64;
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The result of a decision.
-#[expect(clippy::large_enum_variant, reason = "the value is matched immediately and never stored")]
 pub(crate) enum NextStep<T> {
     /// The txn to commit, and the value for the caller.
     Commit(TxnBody, T),
+    /// Like `Commit`, in the Raft membership entry that makes these Raft ids the voters.
+    ChangeVoters(Vec<u64>, TxnBody, T),
     /// A long computation for this principal. Decide again after the computation.
     Compute(String, Computation),
 }
@@ -55,6 +55,15 @@ pub(crate) async fn commit_decision<T>(
     for _ in 0..ATTEMPTS_MAX {
         let (body, value) = match decide(wait_for_cluster_time(hosted, deadline).await?)? {
             NextStep::Commit(body, value) => (body, value),
+            NextStep::ChangeVoters(voters, body, value) => {
+                match change_voters(hosted, &voters, body, deadline).await? {
+                    Some(revision) => {
+                        return Ok(Committed { revision, value, first_response: None });
+                    }
+                    None => read_barrier(hosted, deadline).await?,
+                }
+                continue;
+            }
             NextStep::Compute(principal, computation) => {
                 compute_in_pool(&principal, computation).await?;
                 continue;
@@ -80,6 +89,22 @@ pub(crate) async fn commit_decision<T>(
         }
     }
     Err(unavailable("too many conflicts with concurrent requests; retry with the same request id"))
+}
+
+/// Proposes a txn as a Raft membership entry. Returns `None` after a conflict.
+async fn change_voters(
+    hosted: &HostedDomain,
+    voters: &[u64],
+    TxnBody { guards, writes, audit, .. }: TxnBody,
+    deadline: Instant,
+) -> Result<Option<Revision>, RequestError> {
+    let change = member_change(&writes, audit).map_err(|error| invalid(error.to_string()))?;
+    match hosted.replica.change_members(voters, change, &guards, deadline).await {
+        Ok(index) => Ok(Some(Revision { log_index: LogIndex(index), position: 0 })),
+        Err(MembershipError::Conflict) => Ok(None),
+        Err(error @ MembershipError::OutcomeUnknown(_)) => Err(outcome_unknown(error.to_string())),
+        Err(error) => Err(unavailable(format!("the members did not change: {error}"))),
+    }
 }
 
 /// Waits until this node has applied every change acknowledged before the call (Raft's ReadIndex).

@@ -68,7 +68,7 @@ pub(crate) async fn execute_request(
     let counters = &node.request_counters;
     let outcome = tokio::select! {
         biased;
-        outcome = commit_request(&hosted, counters, &caller, meta.age, &request) => outcome?,
+        outcome = commit_request(&hosted, counters, &caller, meta.age, &request, None) => outcome?,
         () = hosted.replica.quorum_lost(), if hosted.is_open() => {
             counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
             return Err(outcome_unknown("this node lost its quorum during the request"));
@@ -128,15 +128,17 @@ pub(crate) fn caller_of(connection: &Connection, meta: &CallMeta) -> Caller {
     }
 }
 
-/// Commits a request together with its audit entry.
+/// Commits a request together with its audit entry. With `voters`, a successful request also
+/// changes Raft's voters to these Raft ids.
 pub(crate) async fn commit_request(
     hosted: &HostedDomain,
     counters: &RequestCounters,
     caller: &Caller,
     age: Duration,
     request: &Request,
+    voters: Option<&[u64]>,
 ) -> Result<CommittedRequest, RequestError> {
-    let outcome = decide_and_commit(hosted, counters, caller, age, request).await;
+    let outcome = decide_and_commit(hosted, counters, caller, age, request, voters).await;
     let count = |counter: &AtomicU64| counter.fetch_add(1, Ordering::Relaxed);
     match &outcome {
         Ok(CommittedRequest { reply: Ok(_), .. }) => count(&counters.committed),
@@ -155,6 +157,7 @@ async fn decide_and_commit(
     caller: &Caller,
     age: Duration,
     request: &Request,
+    voters: Option<&[u64]>,
 ) -> Result<CommittedRequest, RequestError> {
     let deadline = Instant::now() + COMMIT_TIMEOUT;
     let readiness = hosted.replica.readiness();
@@ -173,7 +176,10 @@ async fn decide_and_commit(
         Ok(match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(Plan { body, reply }) => {
                 proposed += 1;
-                NextStep::Commit(body, reply)
+                match voters.filter(|_| reply.is_ok()) {
+                    Some(voters) => NextStep::ChangeVoters(voters.to_vec(), body, reply),
+                    None => NextStep::Commit(body, reply),
+                }
             }
             Decision::Compute(computation) => {
                 NextStep::Compute(caller.principal.clone(), computation)

@@ -48,11 +48,7 @@ impl SystemEvent {
     ///
     /// # Errors
     /// If this node is sealed.
-    pub(crate) fn encrypt(
-        &self,
-        hosted: &HostedDomain,
-        now_ms: u64,
-    ) -> Result<EncryptedEntry, RequestError> {
+    fn encrypt(&self, hosted: &HostedDomain, now_ms: u64) -> Result<EncryptedEntry, RequestError> {
         hosted.with_keyring(|keyring| match keyring {
             Some(keyring) => Ok(self.encrypt_with(keyring, hosted, now_ms)),
             None => Err(unavailable("this node is sealed")),

@@ -81,6 +81,6 @@ async fn run_action(
         return Ok(None);
     };
     let counters = &node.request_counters;
-    let done = commit_request(hosted, counters, &caller, Duration::ZERO, &request).await?;
+    let done = commit_request(hosted, counters, &caller, Duration::ZERO, &request, None).await?;
     Ok(done.reply.is_ok().then(|| request.action().name()))
 }

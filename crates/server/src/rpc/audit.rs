@@ -53,7 +53,8 @@ impl AuditApi {
         let reading = KmsRequest::from(ReadAudit { export, parameters });
         let caller = caller_of(&connection, &meta);
         let outcome =
-            commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading).await?;
+            commit_request(&hosted, &self.0.request_counters, &caller, meta.age, &reading, None)
+                .await?;
         let (_, revision) = outcome.into_response(&hosted.domain_name())?;
         let deadline = std::time::Instant::now() + std::time::Duration::from_secs(8);
         hosted

@@ -153,7 +153,8 @@ pub(crate) async fn seal_node(
         // A denial is audited like every operation. The roles may change before the audit entry is
         // committed.
         let age = std::time::Duration::ZERO;
-        let outcome = commit_request(hosted, &node.request_counters, caller, age, &request).await?;
+        let outcome =
+            commit_request(hosted, &node.request_counters, caller, age, &request, None).await?;
         outcome.into_response(&hosted.domain_name())?;
     }
     record_or_defer_event(hosted, SystemEvent::by(caller, "SealNode", vec![hosted.name.clone()]))
