@@ -162,6 +162,8 @@ unary! { cluster_server::SERVICE_NAME:
     Read Status status(StatusRequest) -> StatusResponse;
     /// Adds nodes to the cluster.
     Procedure AddNodes add_nodes(AddNodesRequest) -> AddNodesResponse;
+    /// Approves another kind of seal for the called node.
+    Procedure ChangeSeal change_seal(ChangeSealRequest) -> ChangeSealResponse;
     /// Removes a node.
     Procedure RemoveNode remove_node(RemoveNodeRequest) -> RemoveNodeResponse;
     /// Deals a new root key.

@@ -33,11 +33,13 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         detail if detail.is_empty() => hosted.seal().wait_reason(),
         detail => detail,
     };
+    let configured_seal = node.config.seal.kind;
+    let seal = hosted.seal().seal_in_use().unwrap_or(configured_seal);
     NodeStatusResponse {
         name: hosted.name.clone(),
         raft_id: hosted.raft_id().0,
         state: state.as_str().to_owned(),
-        seal: node.seal_kind().as_str().to_owned(),
+        seal: seal.as_str().to_owned(),
         applied_index: replica.applied_index,
         audit_size: replica.audit_size,
         audit_head: replica.audit_head.to_vec(),
@@ -60,6 +62,11 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
                 RECOVERY_PENDING.to_owned()
             }
             Readiness::Ready if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
+            Readiness::Ready if node.approved_seal(hosted) != configured_seal => format!(
+                "its configured seal needs an approval: `conclave operator change-seal {} --to {}`",
+                hosted.name,
+                configured_seal.as_str()
+            ),
             Readiness::Ready if hosted.is_open() => String::new(),
             Readiness::Sealed | Readiness::Ready => detail,
             readiness if detail.is_empty() || hosted.is_open() => readiness.to_string(),
@@ -103,7 +110,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
         response.nodes.push(NodeStatus {
             id: node.name.clone(),
             state: "sealed".to_owned(),
-            seal: node.seal_kind().as_str().to_owned(),
+            seal: node.config.seal.kind.as_str().to_owned(),
             api: node.config.api.advertise.clone(),
             peer: node.config.peer.advertise.clone(),
             region: node.config.region.clone(),

@@ -18,6 +18,7 @@ impl Action {
             Self::AddNodes
             | Self::RemoveNode
             | Self::SealNode
+            | Self::ChangeSeal
             | Self::DrainNode
             | Self::UndrainNode
             | Self::RotateRoot

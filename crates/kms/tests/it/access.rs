@@ -19,6 +19,7 @@ const TABLE: &[(&str, &str)] = &[
     ("AddNodes", "o"),
     ("RemoveNode", "o"),
     ("SealNode", "o"),
+    ("ChangeSeal", "o"),
     ("DrainNode", "o"),
     ("UndrainNode", "o"),
     ("RotateRoot", "o"),

@@ -125,6 +125,12 @@ impl NodeSeal {
         self.shares.get(&epoch).map(|stored| stored.share.wrap.kind())
     }
 
+    /// The seal of the newest stored share that this process has unwrapped. Other share files are
+    /// not authenticated.
+    pub fn seal_in_use(&self) -> Option<SealKind> {
+        self.secrets.own.keys().rev().find_map(|epoch| self.seal_kind(*epoch))
+    }
+
     /// The stored share of `epoch`, if any.
     pub fn stored_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
         self.shares.get(&epoch)

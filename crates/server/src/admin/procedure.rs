@@ -15,6 +15,7 @@ use tokio::sync::MutexGuard;
 use crate::error::{RequestError, invalid, precondition, unavailable};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
 use crate::execute::request::{commit_request, would_succeed};
+use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
@@ -186,6 +187,15 @@ impl<'a> AdminProcedure<'a> {
         let operators = approved.map_err(|error| precondition(error.to_string()))?;
         let operators: Vec<String> = operators.iter().map(ToString::to_string).collect();
         Ok(operators.join(","))
+    }
+
+    /// Audits a refusal that concerns the node `name`, and returns `reason`.
+    pub(crate) async fn audit_refusal(&self, name: &str, reason: RequestError) -> RequestError {
+        let action = conclave_kms::Action::from(self.action).name();
+        let event = SystemEvent::by(self.caller, action, vec![name.to_owned()]);
+        let refused = reason.message.clone();
+        record_or_defer_event(self.hosted, SystemEvent { refused, ..event }).await;
+        reason
     }
 
     pub(crate) fn members(&self) -> Result<Members, RequestError> {

@@ -25,7 +25,6 @@ use crate::admin::dealing::DealingChange;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
 use crate::execute::request::check_rate;
-use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::membership::admission::add_node_action;
@@ -70,7 +69,7 @@ pub(crate) async fn add_nodes(
         }
         match procedure.check_approvals(&add_node_action(new), approvals, 0) {
             Ok(operators) => approved_by.push(operators),
-            Err(error) => return Err(audit_refusal(hosted, caller, &new.name, error).await),
+            Err(error) => return Err(procedure.audit_refusal(&new.name, error).await),
         }
         let verified = verify_node(node, new).await?;
         let description = &verified.description;
@@ -92,12 +91,12 @@ pub(crate) async fn add_nodes(
             Some(member) if procedure.is_approved && procedure.is_open(member).await => {
                 let message =
                     format!("{} is open, and a join token replaces only a lost member", new.name);
-                return Err(audit_refusal(hosted, caller, &new.name, precondition(message)).await);
+                return Err(procedure.audit_refusal(&new.name, precondition(message)).await);
             }
             _ => {}
         }
         if let Err(error) = procedure.check_approvals_unused(new, &verified, approvals) {
-            return Err(audit_refusal(hosted, caller, &new.name, error).await);
+            return Err(procedure.audit_refusal(&new.name, error).await);
         }
         if !description.domain_id.is_empty() && description.domain_id != hosted.domain_id().0 {
             return Err(precondition(format!(
@@ -219,7 +218,7 @@ pub(crate) async fn add_node_with_token(
         // Throttle only refusals, so a thief of the TLS key cannot lock out the node with the
         // approvals.
         check_rate(node, &node.unseal_throttle, &format!("node/{name}"))?;
-        let error = audit_refusal(hosted, &caller, name, error).await;
+        let error = procedure.audit_refusal(name, error).await;
         return Err(permission_denied(error.message));
     }
     // An admission blocks all other membership changes, so the new node must respond first. The
@@ -229,19 +228,6 @@ pub(crate) async fn add_node_with_token(
     verify_node(node, &new).await?;
     let request = AddNodesRequest { nodes: vec![new], approvals, replace: true };
     add_nodes(&AdminProcedure { is_approved: true, ..procedure }, &request).await
-}
-
-/// Audits a refused admission, and returns `reason`.
-async fn audit_refusal(
-    hosted: &Arc<HostedDomain>,
-    caller: &Caller,
-    name: &str,
-    reason: RequestError,
-) -> RequestError {
-    let event = SystemEvent::by(caller, "AddNodes", vec![name.to_owned()]);
-    let refused = reason.message.clone();
-    record_or_defer_event(hosted, SystemEvent { refused, ..event }).await;
-    reason
 }
 
 /// A lock on a node name, against concurrent joins under the same name.

@@ -7,6 +7,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use conclave_crypto::SystemEntropy;
@@ -90,6 +91,8 @@ pub(crate) async fn recover_with_shares(
             "the records of this node contain no valid root key. The disk may be forged or damaged: recover from another disk. {detail}"
         )));
     }
+    // The former seal may be lost, so a recovery also approves the configured seal.
+    node.is_seal_approved.store(true, Ordering::Relaxed);
     hosted.shares_changed.notify_one();
     let alone = hosted.is_recovery_pending();
     let is_open = tokio::time::timeout(OPEN_TIMEOUT, hosted.wait_until_open()).await.is_ok();

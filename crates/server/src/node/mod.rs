@@ -8,7 +8,7 @@ pub(crate) mod start_error;
 pub(crate) mod throttle;
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, RwLock, Weak};
 use std::time::Instant;
 
@@ -93,6 +93,8 @@ pub(crate) struct Node {
     /// The highest share epoch of an admission. A replayed admission must not bring an older root
     /// key back.
     pub(crate) last_admitted_epoch: AtomicU64,
+    /// Whether k operators have approved the configured seal for this process.
+    pub(crate) is_seal_approved: AtomicBool,
     /// The names of the nodes with a running admission by join token.
     pub(crate) joining: Mutex<BTreeSet<String>>,
     /// Serializes init, admissions and membership changes.
@@ -177,6 +179,7 @@ impl Node {
             bound_domain: OnceLock::new(),
             last_raft_id: AtomicU64::new(0),
             last_admitted_epoch: AtomicU64::new(0),
+            is_seal_approved: AtomicBool::new(false),
             joining: Mutex::default(),
             admin_lock: tokio::sync::Mutex::default(),
             certificates,
@@ -304,7 +307,7 @@ impl Node {
             (Some(_), None) => {}
             (None, newest) => {
                 let domain = newest.unwrap_or(domain);
-                info!(%domain, "add the domain id that `conclave operator init` printed to the configuration: the node then enters no other domain");
+                warn!(%domain, "add the domain id that `conclave operator init` printed to the configuration: the node then enters no other domain");
             }
         }
         let raft_id = RaftId(dir.raft_id);
@@ -339,9 +342,12 @@ impl Node {
         self.peer_router.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The configured seal for new shares.
-    pub(crate) fn seal_kind(&self) -> SealKind {
-        self.config.seal.kind
+    /// The seal for this node's shares. A member keeps its seal until k operators approve the
+    /// configured seal.
+    pub(crate) fn approved_seal(&self, hosted: &HostedDomain) -> SealKind {
+        let in_use = hosted.seal().seal_in_use();
+        let is_approved = self.is_seal_approved.load(Ordering::Relaxed);
+        in_use.filter(|_| !is_approved).unwrap_or(self.config.seal.kind)
     }
 
     /// Why this node cannot serve clients. `None` if the node is ready.

@@ -89,7 +89,7 @@ async fn reconcile_shares(
     }
 }
 
-/// Decrypts this node's share, encrypts the share again under the configured seal, and destroys
+/// Decrypts this node's share, encrypts the share again under a newly approved seal, and destroys
 /// older keys in the HSM.
 async fn reconcile_hsm(
     node: Weak<Node>,

@@ -7,20 +7,21 @@ use conclave_crypto::{Secret, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::v1::cluster_server::Cluster;
 use conclave_proto::v1::{
-    AddNodesRequest, AddNodesResponse, CommitInitRequest, CommitInitResponse,
-    CommitOperatorSharesRequest, CommitOperatorSharesResponse, DrainNodeRequest, DrainNodeResponse,
-    ExcludeNodeRequest, ExcludeNodeResponse, GetStartKeysRequest, GetStartKeysResponse, InitPlan,
-    OperatorSharesPlan, PrepareInitRequest, PrepareInitResponse, PrepareOperatorSharesRequest,
-    PrepareOperatorSharesResponse, RecoverRequest, RecoverResponse, RemoveNodeRequest,
-    RemoveNodeResponse, RotateDomainKeyRequest, RotateDomainKeyResponse, RotateRootRequest,
-    RotateRootResponse, SealRequest, SealResponse, StatusRequest, StatusResponse, UnsealRequest,
-    UnsealResponse,
+    AddNodesRequest, AddNodesResponse, ChangeSealRequest, ChangeSealResponse, CommitInitRequest,
+    CommitInitResponse, CommitOperatorSharesRequest, CommitOperatorSharesResponse,
+    DrainNodeRequest, DrainNodeResponse, ExcludeNodeRequest, ExcludeNodeResponse,
+    GetStartKeysRequest, GetStartKeysResponse, InitPlan, OperatorSharesPlan, PrepareInitRequest,
+    PrepareInitResponse, PrepareOperatorSharesRequest, PrepareOperatorSharesResponse,
+    RecoverRequest, RecoverResponse, RemoveNodeRequest, RemoveNodeResponse, RotateDomainKeyRequest,
+    RotateDomainKeyResponse, RotateRootRequest, RotateRootResponse, SealRequest, SealResponse,
+    StatusRequest, StatusResponse, UnsealRequest, UnsealResponse,
 };
 use conclave_seal::start_code::{Method, ReplyKey, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
+use crate::admin::change_seal::approve_seal;
 use crate::admin::drain_command::set_drained;
 use crate::admin::procedure::AdminProcedure;
 use crate::admin::root_key::{exclude_node, rotate_root};
@@ -132,6 +133,16 @@ impl Cluster for ClusterApi {
         let hosted = self.0.require_hosted()?;
         seal_node(&self.0, &hosted, &caller).await?;
         Ok(Response::new(SealResponse {}))
+    }
+
+    async fn change_seal(
+        &self,
+        request: Request<ChangeSealRequest>,
+    ) -> Result<Response<ChangeSealResponse>, Status> {
+        let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
+        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ChangeSeal);
+        approve_seal(&procedure, request.get_ref()).await?;
+        Ok(Response::new(ChangeSealResponse {}))
     }
 
     async fn status(

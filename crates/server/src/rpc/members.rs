@@ -109,7 +109,7 @@ impl Members for MembersApi {
             raft_id: hosted.as_ref().map(|h| h.raft_id().0).unwrap_or_default(),
             initialized: hosted.is_some_and(|h| h.is_initialized()),
             feature_level: conclave_store::FEATURE_LEVEL,
-            seal: node.seal_kind().as_str().to_owned(),
+            seal: node.config.seal.kind.as_str().to_owned(),
             admission_key: node.admission_key.public().as_bytes().to_vec(),
         };
         let encrypted = reply_key.encrypt(&description.encode_to_vec(), &mut SystemEntropy);

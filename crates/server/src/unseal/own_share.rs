@@ -1,6 +1,5 @@
-//! This node's own share. The node encrypts a new share with the seal in the configuration, and
-//! encrypts the share again when the configuration names another seal. A node with an HSM decrypts
-//! the share at each start.
+//! This node's own share. The node encrypts a new share with its seal, and encrypts the share again
+//! when k operators approve another seal. A node with an HSM decrypts the share at each start.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -49,7 +48,8 @@ pub(crate) async fn store_own_share(
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
-    let wrapped = wrap_share(hosted, node.seal_kind(), number, &own.share, &plan.operator).await?;
+    let kind = node.approved_seal(hosted);
+    let wrapped = wrap_share(hosted, kind, number, &own.share, &plan.operator).await?;
     let _lock = hosted.changing_disk_key.lock().await;
     let disk_key = hosted.replica.disk_key().ok_or_else(|| precondition("this node is sealed"))?;
     hosted.replica.write_mac().await.map_err(|error| unavailable(error.to_string()))?;
@@ -157,9 +157,9 @@ pub(crate) async fn unwrap_own_share(hosted: &Arc<HostedDomain>) {
     }
 }
 
-/// Encrypts this node's share again if the configuration names another seal.
+/// Encrypts this node's share again after the approval of another seal.
 pub(crate) async fn rewrap_own_share(node: &Arc<Node>, hosted: &Arc<HostedDomain>) {
-    let kind = node.seal_kind();
+    let kind = node.approved_seal(hosted);
     let copy = |(epoch, share): (EpochNumber, &Share)| {
         (epoch, Share { x: share.x, y: share.y.duplicate() })
     };

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use clap::Args;
-use conclave_proto::seal::{AddNode, DealOperatorShares, SignedApproval};
+use clap::{ArgGroup, Args};
+use conclave_proto::seal::{AddNode, ChangeSeal, DealOperatorShares, SignedApproval};
 use conclave_seal::StartCode;
 use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT, VALID_MS_MAX};
 use conclave_seal::operator_share::OperatorShare;
@@ -70,18 +70,28 @@ impl FromStr for Hours {
     }
 }
 
+/// The values of `--to`.
+pub(crate) const SEALS: [&str; 2] = ["operator", "pkcs11"];
+
 #[derive(Debug, Args)]
+#[command(group(ArgGroup::new("action").required(true)))]
 pub(crate) struct ApproveArgs {
     /// Approve adding this node. Read the start code on the machine itself, not from a colleague: a
     /// wrong code admits a wrong machine.
-    #[arg(long, value_name = "NAME", required_unless_present = "deal")]
+    #[arg(long, value_name = "NAME", group = "action")]
     add_node: Option<String>,
     /// Approve replacing the operator shares.
-    #[arg(long, value_name = "K-of-M", conflicts_with = "add_node")]
+    #[arg(long, value_name = "K-of-M", group = "action", requires = "principal")]
     deal: Option<ShareScheme>,
     /// The principal that will run `conclave operator deal`, and gets all new shares.
-    #[arg(long, value_name = "PRINCIPAL", requires = "deal", required_unless_present = "add_node")]
+    #[arg(long, value_name = "PRINCIPAL", requires = "deal")]
     principal: Option<String>,
+    /// Approve another kind of seal for this node.
+    #[arg(long, value_name = "NAME", group = "action", requires = "to")]
+    change_seal: Option<String>,
+    /// The new seal. A node with the seal pkcs11 opens without operators.
+    #[arg(long, value_name = "SEAL", value_parser = SEALS, requires = "change_seal")]
+    to: Option<String>,
     #[command(flatten)]
     start_codes: StartCodes,
     /// The validity period of the approval, 1 to 168 hours.
@@ -94,11 +104,12 @@ pub(crate) struct ApproveArgs {
 
 /// `conclave operator approve`.
 pub(crate) fn approve(app: &App, args: &ApproveArgs) -> Result<(), CliError> {
-    let action = match (&args.add_node, args.deal, &args.principal) {
-        (Some(name), ..) => add_node(name, &args.start_codes)?,
-        (None, Some(shares), Some(principal)) => deal(shares, principal),
+    let action = match args {
+        ApproveArgs { add_node: Some(name), start_codes, .. } => add_node(name, start_codes)?,
+        ApproveArgs { deal: Some(shares), principal: Some(name), .. } => deal(*shares, name),
+        ApproveArgs { change_seal: Some(name), to: Some(seal), .. } => change_seal(name, seal),
         _ => {
-            let problem = "give --add-node, or --deal with --principal";
+            let problem = "give --add-node, --deal with --principal, or --change-seal with --to";
             return Err(CliError::Usage(problem.to_owned()));
         }
     };
@@ -122,6 +133,11 @@ pub(crate) fn deal(shares: ShareScheme, principal: &str) -> Action {
     let ShareScheme { threshold, total } = shares;
     let principal = principal.to_owned();
     Action::DealOperatorShares(DealOperatorShares { threshold, shares: total, principal })
+}
+
+/// The action of moving the share of the node `name` to another kind of seal.
+pub(crate) fn change_seal(name: &str, seal: &str) -> Action {
+    Action::ChangeSeal(ChangeSeal { name: name.to_owned(), seal: seal.to_owned() })
 }
 
 /// Approves an action with the operator share in this file.

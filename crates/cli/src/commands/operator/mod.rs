@@ -1,5 +1,5 @@
 //! `conclave operator`: initializes the cluster, unseals and seals nodes, and replaces keys and
-//! shares. The rotations may use any endpoint; the other commands address the first endpoint.
+//! shares. The rotations and `change-seal` try all endpoints; the other commands address the first endpoint.
 
 pub(crate) mod approvals;
 pub(crate) mod deal;
@@ -11,12 +11,13 @@ use std::path::PathBuf;
 
 use clap::Subcommand;
 use conclave_proto::v1::{
-    RecoveredNode, RotateDomainKeyRequest, RotateRootRequest, RotateRootResponse, SealRequest,
+    ChangeSealRequest, RecoveredNode, RotateDomainKeyRequest, RotateRootRequest,
+    RotateRootResponse, SealRequest,
 };
 use serde_json::json;
 
 use self::{
-    approvals::{ApproveArgs, approve},
+    approvals::{ApprovalArgs, ApproveArgs, SEALS, approve, change_seal},
     deal::DealArgs,
     init::InitArgs,
     shares::read_shares,
@@ -48,6 +49,18 @@ pub(crate) enum OperatorCommand {
     /// The node wipes its keys from memory and stops participating. A node with an HSM also stays
     /// sealed, until a restart or `conclave operator unseal`.
     Seal,
+    /// Move a node's share to another kind of seal. Needs the approval of k operators.
+    ///
+    /// First set the seal in the node's configuration, restart the node, and let the node open.
+    ChangeSeal {
+        /// The name of the node.
+        name: String,
+        /// The new seal. A node with the seal pkcs11 opens without operators.
+        #[arg(long, value_name = "SEAL", value_parser = SEALS)]
+        to: String,
+        #[command(flatten)]
+        approvals: ApprovalArgs,
+    },
     /// Generate a new root key and deal its shares to all nodes.
     RotateRoot,
     /// Replace the operator shares. Needs the approval of k current shares.
@@ -84,6 +97,18 @@ pub(crate) async fn run(app: &App, command: OperatorCommand) -> Result<(), CliEr
             let reply = app.wait("sealing", connect()?.seal(SealRequest {})).await?;
             app.show(&with_meta(json!({ "state": "sealed" }), &reply), |out| {
                 writeln!(out, "{} is sealed; the other nodes continue", reply.endpoint)
+            })
+        }
+        OperatorCommand::ChangeSeal { name, to, approvals } => {
+            let approvals = approvals.collect_for(&[change_seal(&name, &to)])?;
+            let request = ChangeSealRequest { name: name.clone(), seal: to.clone(), approvals };
+            let reply = app.wait("approving", app.client()?.change_seal(request)).await?;
+            app.show(&with_meta(json!({ "node": name, "seal": to }), &reply), |out| {
+                writeln!(
+                    out,
+                    "{name} moves its share to the seal {to}.\n\
+                     Next: check that `conclave status` shows the new seal"
+                )
             })
         }
         OperatorCommand::Deal(args) => deal::run(app, &connect()?, &args, None).await,

@@ -4,6 +4,7 @@
 //! [`NodeInfo::env`], so the token survives [`Cluster::restart`].
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use conclave_hsm_faults::CONTROL_VARIABLE;
 use conclave_hsm_faults::control::Control;
@@ -77,6 +78,12 @@ impl Cluster {
         let (from, to) = (format!("type = {from:?}"), format!("type = {to:?}"));
         assert!(text.contains(&from), "{text}");
         std::fs::write(config, text.replace(&from, &to)).unwrap();
+    }
+
+    /// `operator change-seal`, approved by the numbered operators.
+    pub fn change_seal_command(&self, id: &str, seal: &str, operators: &[usize]) -> Command {
+        let shares: Vec<_> = operators.iter().map(|number| self.share_file(*number)).collect();
+        self.approved(&["operator", "change-seal", id, "--to", seal], &shares)
     }
 
     fn hsm_dir(&self, id: &str) -> PathBuf {

@@ -192,6 +192,7 @@ fn a_node_with_a_slow_hsm_gives_others_their_shares_meanwhile() {
         cluster.enter_shares("n1", &[1, 2, 3]).status.success().then_some(())
     });
     cluster.wait_state("n1", "open");
+    run(&mut cluster.change_seal_command("n1", "pkcs11", &[1, 2, 3]));
     cluster.kill("n3");
     cluster.launch("n2", &[]);
     wait_for("n2 to take the shares", LONG, || {
@@ -233,6 +234,13 @@ fn a_node_stops_though_its_hsm_hangs() {
     cluster.wait_state("n1", "open");
 }
 
+fn change_seal(cluster: &Cluster, id: &str, seal: &str) {
+    run(&mut cluster.change_seal_command(id, seal, &[1, 2, 3]));
+    wait_for(&format!("{id} to have the seal {seal}"), LONG, || {
+        (cluster.own_status(id)?["seal"] == seal).then_some(())
+    });
+}
+
 /// Migrates the nodes in turn from the operator seal to HSMs and back, under load.
 #[test]
 fn nodes_move_from_the_operator_seal_to_hsms_and_back_one_at_a_time() {
@@ -246,9 +254,7 @@ fn nodes_move_from_the_operator_seal_to_hsms_and_back_one_at_a_time() {
         cluster.restart(id);
         // The share still has the operator seal, so operators must unseal once more.
         cluster.unseal(id);
-        wait_for(&format!("{id} to keep its share under its token"), LONG, || {
-            cluster.log_of(id).contains("seal=\"pkcs11\"").then_some(())
-        });
+        change_seal(&cluster, id, "pkcs11");
         cluster.kill(id);
         cluster.launch(id, &[]);
         cluster.wait_state(id, "open");
@@ -260,9 +266,7 @@ fn nodes_move_from_the_operator_seal_to_hsms_and_back_one_at_a_time() {
         cluster.launch(id, &[]);
         // The HSM unwraps the share for the last time.
         cluster.wait_state(id, "open");
-        wait_for(&format!("{id} to keep its share under the operators"), LONG, || {
-            cluster.log_of(id).contains("seal=\"operator\"").then_some(())
-        });
+        change_seal(&cluster, id, "operator");
         cluster.kill(id);
         cluster.restart(id);
         wait_detail(&cluster, id, "operator shares");

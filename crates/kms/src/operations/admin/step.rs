@@ -31,11 +31,28 @@ pub enum AdminAction {
     AddNodes,
     RemoveNode,
     SealNode,
+    ChangeSeal,
     DrainNode,
     UndrainNode,
     RotateRoot,
     ExcludeNode,
     DealOperatorShares,
+}
+
+impl From<AdminAction> for Action {
+    fn from(action: AdminAction) -> Self {
+        match action {
+            AdminAction::AddNodes => Self::AddNodes,
+            AdminAction::RemoveNode => Self::RemoveNode,
+            AdminAction::SealNode => Self::SealNode,
+            AdminAction::ChangeSeal => Self::ChangeSeal,
+            AdminAction::DrainNode => Self::DrainNode,
+            AdminAction::UndrainNode => Self::UndrainNode,
+            AdminAction::RotateRoot => Self::RotateRoot,
+            AdminAction::ExcludeNode => Self::ExcludeNode,
+            AdminAction::DealOperatorShares => Self::DealOperatorShares,
+        }
+    }
 }
 
 impl Request {
@@ -60,16 +77,7 @@ impl From<AdminStep> for Request {
 
 impl Operation for AdminStep {
     fn action(&self) -> Action {
-        match self.action {
-            AdminAction::AddNodes => Action::AddNodes,
-            AdminAction::RemoveNode => Action::RemoveNode,
-            AdminAction::SealNode => Action::SealNode,
-            AdminAction::DrainNode => Action::DrainNode,
-            AdminAction::UndrainNode => Action::UndrainNode,
-            AdminAction::RotateRoot => Action::RotateRoot,
-            AdminAction::ExcludeNode => Action::ExcludeNode,
-            AdminAction::DealOperatorShares => Action::DealOperatorShares,
-        }
+        self.action.into()
     }
 
     fn describe(&self, audit: &mut AuditFields<'_>) {

@@ -273,6 +273,7 @@ pub(crate) fn every_request(key: &str, alias: &str, ciphertext: &[u8]) -> Vec<Re
         AdminAction::AddNodes,
         AdminAction::RemoveNode,
         AdminAction::SealNode,
+        AdminAction::ChangeSeal,
         AdminAction::DrainNode,
         AdminAction::UndrainNode,
         AdminAction::RotateRoot,

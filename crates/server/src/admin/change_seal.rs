@@ -1,0 +1,41 @@
+//! `conclave operator change-seal`. A node with an HSM opens without people, so the configuration
+//! alone must not change the seal of a member.
+
+use std::sync::atomic::Ordering;
+
+use conclave_proto::seal::ChangeSeal;
+use conclave_proto::v1::ChangeSealRequest;
+use conclave_seal::approval::Action;
+
+use crate::admin::procedure::AdminProcedure;
+use crate::error::{RequestError, precondition, unavailable};
+use crate::hosted::records::Guards;
+
+/// Lets this process use the configured seal. A reconciler then moves the share.
+pub(crate) async fn approve_seal(
+    procedure: &AdminProcedure<'_>,
+    ChangeSealRequest { name, seal, approvals }: &ChangeSealRequest,
+) -> Result<(), RequestError> {
+    let node = procedure.node;
+    if *name != node.name {
+        // The client goes on to its next endpoint.
+        return Err(unavailable(format!("this is {}; give the endpoint of {name}", node.name)));
+    }
+    let _admin_lock = procedure.lock_and_refresh().await?;
+    let configured = node.config.seal.kind.as_str();
+    if seal != configured {
+        return Err(precondition(format!(
+            "{name} was started with the seal {configured}; set `type` under [seal], and restart the node"
+        )));
+    }
+    let action = Action::ChangeSeal(ChangeSeal { name: name.clone(), seal: seal.clone() });
+    let approved_by = match procedure.check_approvals(&action, approvals, 0) {
+        Ok(operators) => operators,
+        Err(error) => return Err(procedure.audit_refusal(name, error).await),
+    };
+    let parameters =
+        [("step", "approve".to_owned()), ("seal", seal.clone()), ("approvedBy", approved_by)];
+    procedure.commit_step(Guards::new(), Vec::new(), &parameters, &[name]).await?;
+    node.is_seal_approved.store(true, Ordering::Relaxed);
+    Ok(())
+}
