@@ -234,6 +234,9 @@ pub(crate) async fn fetch_member_status(
         if report.state == "open" {
             report.state = "unproven".to_owned();
             report.detail = "says that it is open, without proof".to_owned();
+            if let Some(serial) = node.credentials.false_proof_serial(&member.name) {
+                report.detail += &format!("; certificate serial {serial}");
+            }
         }
     }
     Some((report, false))

@@ -39,6 +39,9 @@ pub(super) fn collect_metrics(node: &Node) -> Registry {
     ] {
         counter(&mut registry, name, help, value.load(Ordering::Relaxed));
     }
+    let false_proofs = node.credentials.false_proofs.load(Ordering::Relaxed);
+    let help = "Connections on which a peer falsely claimed to be open";
+    counter(&mut registry, "peer_false_proofs", help, false_proofs);
     register_certificates(&mut registry, &node.certificates);
     register_memory(&mut registry);
     let has_quorum = node.hosted().is_some_and(|hosted| hosted.replica.has_quorum());

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use conclave_crypto::Key;
-use conclave_pki::domain;
+use conclave_pki::{domain, peer_identity};
 use conclave_planted_bugs::Bug;
 use conclave_seal::proof::{Binding, EXPORTER_LABEL, FRAME_LEN, HeldRoots, member_proof};
 use conclave_seal::{DomainId, EpochNumber, IdentityKey};
@@ -29,6 +29,10 @@ pub(crate) struct Credentials {
     /// For each former member's name, the oldest share epoch with an acceptable root key. A new
     /// node may reuse the name.
     removed: RwLock<BTreeMap<String, EpochNumber>>,
+    /// The number of connections on which a peer falsely claimed to be open.
+    pub(crate) false_proofs: AtomicU64,
+    /// The certificate serial of the last false proof, by node name.
+    false_proof_serials: Mutex<BTreeMap<String, String>>,
 }
 
 impl Credentials {
@@ -41,6 +45,8 @@ impl Credentials {
             version: AtomicU64::new(1),
             open: Mutex::default(),
             removed: RwLock::default(),
+            false_proofs: AtomicU64::new(0),
+            false_proof_serials: Mutex::default(),
         }
     }
 
@@ -178,7 +184,26 @@ impl Credentials {
         let member_in = Mutex::default();
         let proof =
             PeerProof { frame, domain_proof, exporter, from_client, name, accepted_in, member_in };
+        // Only an open node can judge a proof.
+        let is_open = !self.roots().is_empty();
+        if is_open && !proof.claims_sealed() && !self.accepts(&proof) {
+            self.record_false_proof(stream);
+        }
         Ok((proof, open.cancelled_owned()))
+    }
+
+    fn record_false_proof(&self, stream: &TlsStream<TcpStream>) {
+        self.false_proofs.fetch_add(1, Ordering::Relaxed);
+        if let Some(Ok(peer)) = stream.get_ref().1.peer_certificates().map(peer_identity) {
+            let mut serials =
+                self.false_proof_serials.lock().unwrap_or_else(PoisonError::into_inner);
+            serials.insert(peer.name().to_owned(), peer.serial().to_owned());
+        }
+    }
+
+    /// The serial of the certificate that last came with a false proof under the node name `name`.
+    pub(crate) fn false_proof_serial(&self, name: &str) -> Option<String> {
+        self.false_proof_serials.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()
     }
 }
 

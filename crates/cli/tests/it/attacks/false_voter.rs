@@ -17,8 +17,9 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
+use tokio_rustls::rustls::pki_types::{CertificateDer, pem::PemObject};
 
-use crate::harness::tls::{Certificate, read_proof, stolen_server_config};
+use crate::harness::tls::{Certificate, Metrics, read_proof, stolen_server_config};
 use crate::harness::{Cluster, LONG, json, run, wait_for};
 
 #[test]
@@ -35,9 +36,13 @@ fn a_false_voter_cannot_undo_a_write() {
     cluster.kill(stolen);
     let false_node = FalseNode::start(&cluster.node(stolen).peer, &certificate, OK);
     wait_for("the leader to call the false node", LONG, || (false_node.calls() > 0).then_some(()));
-    wait_for("the status to show the false node", LONG, || {
-        cluster.nodes_at(&leader)?.iter().any(|node| node["state"] == "unproven").then_some(())
+    let shown = wait_for("the status to show the false node", LONG, || {
+        cluster.nodes_at(&leader)?.into_iter().find(|node| node["state"] == "unproven")
     });
+    let leaf = CertificateDer::from_pem_slice(certificate.cert_pem.as_bytes()).unwrap();
+    let serial = conclave_pki::Identity::from_der(&leaf).unwrap().serial().to_owned();
+    assert!(shown["detail"].as_str().unwrap().ends_with(&serial), "{shown}");
+    assert!(Metrics::of(&cluster, &leader).value("conclave_peer_false_proofs_total") > 0);
 
     // Only one honest node gets the write, so the write must not be acknowledged.
     cluster.stop_process(away);

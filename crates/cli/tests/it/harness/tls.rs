@@ -311,6 +311,13 @@ impl Metrics {
         Self(get(address, Some(certificate), ca, "/metrics").await.unwrap())
     }
 
+    /// Scrapes the node `id`. Must not be called inside a runtime.
+    pub fn of(cluster: &super::Cluster, id: &str) -> Self {
+        let (own, ca) = (Certificate::load(&cluster.pki(), "dev"), Ca::of(&cluster.pki()));
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        runtime.block_on(Self::read(&cluster.node(id).api, &own, &ca))
+    }
+
     pub fn value(&self, name: &str) -> u64 {
         let line = self.0.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
         line.unwrap_or_else(|| panic!("no {name} in {}", self.0)).trim().parse().unwrap()

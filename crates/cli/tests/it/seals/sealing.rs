@@ -27,6 +27,9 @@ fn a_sealed_node_is_silent_and_the_others_go_on() {
     wait_for("the status to warn", LONG, || {
         (cluster.status_at(&other)?["spare_voters"] == 0).then_some(())
     });
+    let metrics = crate::harness::tls::Metrics::of(&cluster, &leader);
+    assert_eq!(metrics.value("conclave_spare_voters"), 0);
+    assert_eq!(metrics.value("conclave_peer_false_proofs_total"), 0);
 
     let drained = run(cluster.cli_at(&other).args(["node", "drain", &leader]));
     let drained = String::from_utf8(drained).unwrap();
