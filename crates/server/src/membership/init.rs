@@ -42,6 +42,7 @@ pub(crate) async fn prepare_init(
     caller: &Caller,
     request: &InitPlan,
 ) -> Result<InitShares, RequestError> {
+    let named = check_members(node, &request.members)?;
     let _admin_lock = node.admin_lock.lock().await;
     check_not_initialized(node)?;
     if let Some(reason) = &node.unseal_disabled {
@@ -49,7 +50,6 @@ pub(crate) async fn prepare_init(
     }
     let split = OperatorSplit::new(request.threshold, request.shares)
         .map_err(|error| invalid(error.to_string()))?;
-    let named = check_members(node, &request.members)?;
 
     let mut initial_members = Vec::new();
     let mut members = Vec::new();
@@ -232,9 +232,16 @@ fn check_members<'a>(
     members: &'a [InitMember],
 ) -> Result<&'a [InitMember], RequestError> {
     check_nodes(members, INITIAL_MEMBERS_MAX)?;
-    if !members.iter().any(|member| member.name == node.name) {
+    let Some(own) = members.iter().find(|member| member.name == node.name) else {
         return Err(invalid(format!(
             "this node, {}, must be among the members: call one of them",
+            node.name
+        )));
+    };
+    // The start key is public, and the address of this member may lead to another machine.
+    if !own.start_code.parse().is_ok_and(|code| node.start_keys().code.ct_eq(&code)) {
+        return Err(precondition(format!(
+            "this is not the start code of {}; read the code again on its machine",
             node.name
         )));
     }

@@ -2,10 +2,14 @@
 
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::UNIX_EPOCH;
 
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
+use conclave_proto::seal::AddNode;
 use conclave_proto::v1::cluster_client::ClusterClient;
 use conclave_proto::v1::{GetStartKeysRequest, UnsealRequest};
+use conclave_seal::DomainId;
+use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::operator_share::OperatorShare;
 use conclave_seal::start_code::{Method, SHARE_SEPARATOR, encrypt_request};
 
@@ -18,10 +22,14 @@ fn refused(command: &mut Command, why: &str) {
     assert!(!output.status.success() && stderr.contains(why), "{why}: {stderr}");
 }
 
-/// Writes the approval of one operator to a file.
 fn approve(cluster: &Cluster, node: &str, operator: usize) -> PathBuf {
+    approve_action(cluster, &["--add-node", node], operator)
+}
+
+/// Writes the approval of one operator to a file.
+fn approve_action(cluster: &Cluster, action: &[&str], operator: usize) -> PathBuf {
     let mut command = cluster.cli();
-    command.args(["operator", "approve", "--add-node", node, "--share-file"]);
+    command.args(["operator", "approve"]).args(action).arg("--share-file");
     let approval = run(command.arg(cluster.share_file(operator)));
     let file = cluster.dir.path().join(format!("approval-{}", uuid::Uuid::new_v4()));
     std::fs::write(&file, approval).unwrap();
@@ -52,6 +60,26 @@ fn one_operator_admits_nobody() {
             refused(&mut cluster.add_command_approved_by(&["n2"], &given), &too_few(counted));
         }
 
+        // Approvals that have expired, and approvals for another domain.
+        let code = std::fs::read_to_string(cluster.node("n2").start_code_file()).unwrap();
+        let start_code = code.trim().strip_prefix("n2 ").unwrap().to_owned();
+        let action = Action::AddNode(AddNode { name: "n2".to_owned(), start_code });
+        let now_ms = u64::try_from(UNIX_EPOCH.elapsed().unwrap().as_millis()).unwrap();
+        for (signed_ms, domain, why) in [
+            (now_ms - VALID_MS_DEFAULT - 1, cluster.domain_id("n1"), "has expired"),
+            (now_ms, DomainId([1; 16]), "belongs to another domain"),
+        ] {
+            let approvals = shares.each_ref().map(|file| {
+                let share = OperatorShare::from_text(&std::fs::read_to_string(file).unwrap());
+                let share = OperatorShare { domain, ..share.unwrap() };
+                let signed = approval::sign(&action, &share, signed_ms, VALID_MS_DEFAULT);
+                let file = cluster.dir.path().join(format!("signed-{}", share.share.x));
+                std::fs::write(&file, approval::to_text(&signed)).unwrap();
+                file
+            });
+            refused(&mut add_with(cluster, "n2", &approvals), why);
+        }
+
         // An approval is valid only for the process that was approved.
         let old: Vec<PathBuf> = [1, 2, 3].map(|operator| approve(cluster, "n2", operator)).into();
         cluster.kill("n2");
@@ -72,30 +100,33 @@ fn one_operator_admits_nobody() {
     });
 }
 
-/// A client certificate from the cluster's CA and the node's address are not enough to take over an
-/// empty node.
+/// One person changes the configuration of a node, so that the node would open without operators.
 #[test]
-fn an_empty_node_belongs_to_its_owner() {
-    with_each_seal(1, |cluster| {
-        cluster.add_similar_node("n2");
-        let init = |code: &str| {
-            let mut command = cluster.cli_as("key-user");
-            let out = cluster.dir.path().join(uuid::Uuid::new_v4().to_string());
-            command.env("CONCLAVE_ENDPOINTS", format!("https://{}", cluster.node("n2").api));
-            command.env("CONCLAVE_START_CODES", "/nowhere").args([
-                "--timeout",
-                "3",
-                "operator",
-                "init",
-            ]);
-            command.args(["--member", &format!("n2={}", cluster.node("n2").peer)]);
-            command.args(["--start-code", &format!("n2={code}"), "--shares-out"]).arg(out);
-            command
-        };
-        refused(&mut init("K7QF2-MZD4A-K7QF2-MZD4A-K7QF2"), "this is not the start code of");
-        assert_eq!(cluster.status_at("n2").unwrap()["initialized"], false);
-        let text = std::fs::read_to_string(cluster.node("n2").start_code_file()).unwrap();
-        run(&mut init(text.trim().strip_prefix("n2 ").unwrap()));
+fn the_configuration_alone_changes_no_seal() {
+    let mut cluster = Cluster::start(1);
+    cluster.terminate("n1");
+    cluster.attach_hsm("n1");
+    cluster.restart("n1");
+    cluster.unseal("n1");
+    refused(&mut cluster.change_seal_command("n1", "pkcs11", &[1, 2]), "and 3 must");
+    refused(&mut cluster.change_seal_command("n1", "operator", &[1, 2, 3]), "restart the node");
+    run(cluster.cli().args(["operator", "rotate-root"]));
+    let status = cluster.own_status("n1").unwrap();
+    assert_eq!(status["seal"], "operator");
+    assert!(status["detail"].as_str().unwrap().contains("change-seal n1 --to pkcs11"), "{status}");
+
+    cluster.kill("n1");
+    cluster.restart("n1");
+    assert_eq!(cluster.own_status("n1").unwrap()["detail"], "waiting for operator shares");
+    cluster.unseal("n1");
+    let mut change = cluster.change_seal_command("n1", "pkcs11", &[]);
+    for operator in [2, 3, 5] {
+        let action = ["--change-seal", "n1", "--to", "pkcs11"];
+        change.arg("--approval").arg(approve_action(&cluster, &action, operator));
+    }
+    run(&mut change);
+    wait_for("the new seal", LONG, || {
+        (cluster.own_status("n1")?["seal"] == "pkcs11").then_some(())
     });
 }
 

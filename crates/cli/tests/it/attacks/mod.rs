@@ -5,6 +5,7 @@ mod attacker;
 mod compromised;
 mod delayed_requests;
 mod domain_id;
+mod empty_node;
 mod false_leader;
 mod false_voter;
 mod impostor;
