@@ -9,6 +9,7 @@ use conclave_seal::dealing::NewOperators;
 use conclave_seal::keyring::KeyringError;
 use conclave_seal::node::StoreShareError;
 use conclave_seal::operator_share::OperatorShare;
+use conclave_seal::proof::{Binding, HeldRoots, member_proof};
 use conclave_seal::{
     Dealing, EpochNumber, Keyring, OperatorKey, OperatorSplit, RaftId, SealKind, WrappedShare,
     dealing,
@@ -75,6 +76,38 @@ fn a_removed_nodes_everything_with_all_current_shares_of_the_others_opens_nothin
     assert_eq!(right, 5);
     // The old root key does not decrypt the current records.
     assert!(matches!(Keyring::open(&old_root, &fixture.store), Err(KeyringError::OtherRoot)));
+}
+
+/// The thief has collected a majority of the shares of a replaced dealing.
+#[test]
+fn keys_of_yesterday_open_no_door() {
+    let mut fixture = TestDomain::new(3, 1, 1);
+    let (first, root) = (&fixture.init.epoch, fixture.init.keyring.root());
+    let stolen = [1, 3].map(|id| first.derive_share(DOMAIN, root, RaftId(id)).unwrap());
+    let second = deal(&fixture.store, &fixture.init.keyring, 2, &[1, 2, 3]);
+    commit(&mut fixture.store, &second);
+
+    let old_root = combine(&stolen).unwrap();
+    assert!(old_root.ct_eq(root));
+    assert!(matches!(Keyring::open(&old_root, &fixture.store), Err(KeyringError::OtherRoot)));
+    assert!(second.epoch.check_share(DOMAIN, RaftId(1), &stolen[0]).is_err());
+    let (mut thief, mut member) = (HeldRoots::default(), HeldRoots::default());
+    thief.insert(second.epoch.number, old_root);
+    member.insert(second.epoch.number, second.root.duplicate());
+    let binding = Binding { exporter: &[7; 32], from_client: true, name: "n1" };
+    assert!(!member.proves_open(&thief.frame(&binding), &binding, |_| true));
+}
+
+/// The identity key signs proofs for clients and for peers.
+#[test]
+fn a_proof_for_a_client_is_no_proof_for_a_peer() {
+    let fixture = TestDomain::new(1, 1, 1);
+    let identity = fixture.init.keyring.identity_key();
+    let binding = Binding { exporter: &[7; 32], from_client: false, name: "n1" };
+    let for_client = conclave_pki::domain::proof_message(binding.exporter);
+    let (domain, proof) = (identity.keys().domain(), identity.sign(&for_client));
+    assert!(domain.verify_proof(&proof, &for_client).is_ok());
+    assert!(domain.verify_proof(&proof, &member_proof(&binding)).is_err());
 }
 
 /// A thief read the memory of node 3, which is then removed as compromised, and steals all later disks.

@@ -23,7 +23,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
 use crate::harness::tls::{Ca, Certificate, peer_channel};
-use crate::harness::{Cluster, LONG, wait_for, with_each_seal};
+use crate::harness::{Cluster, LONG, spare_node, wait_for, with_each_seal};
 
 /// A call that is not refused within this time counts as accepted.
 const RESPONSE_MAX: Duration = Duration::from_secs(5);
@@ -41,6 +41,7 @@ fn an_impostor_is_refused_by_all_methods_but_four() {
     with_each_seal(3, |cluster| {
         let impostor = Impostor::with_files_of(cluster, "n3");
         let beside_the_member = impostor.answered_methods(cluster, "n1");
+        let with_the_ca_key = Impostor::with_ca_key(cluster, "n3").answered_methods(cluster, "n1");
         cluster.kill("n3");
         let in_place_of_the_member = impostor.answered_methods(cluster, "n1");
         cluster.kill("n1");
@@ -50,6 +51,7 @@ fn an_impostor_is_refused_by_all_methods_but_four() {
 
         for (when, answered) in [
             ("beside the running member", beside_the_member),
+            ("with a certificate from the stolen CA key", with_the_ca_key),
             ("in place of the dead member", in_place_of_the_member),
             ("during a cold start", during_a_cold_start),
         ] {
@@ -117,6 +119,12 @@ struct Impostor {
 }
 
 impl Impostor {
+    fn with_ca_key(cluster: &Cluster, id: &str) -> Self {
+        let dir = cluster.dir.path().join("issued");
+        spare_node(&cluster.pki(), &dir, id);
+        Self { certificate: Certificate::load(&dir, id), ..Self::with_files_of(cluster, id) }
+    }
+
     fn with_files_of(cluster: &Cluster, id: &str) -> Self {
         let domains = cluster.node(id).data_dir.join("domains");
         let domain = std::fs::read_dir(domains).unwrap().next().unwrap().unwrap().file_name();

@@ -14,6 +14,7 @@ use prost::Message;
 
 use crate::harness::{
     Cluster, LONG, json, run, run_with_input, spare_node, start_code_files, wait_for,
+    with_each_seal,
 };
 
 /// The time to watch a stolen node, enough for many rounds of share requests.
@@ -168,22 +169,23 @@ fn a_compromised_node_goes_and_known_processes_get_the_new_shares() {
 /// The node has the root key and the records, but did not become a member.
 #[test]
 fn a_node_whose_addition_broke_off_can_be_removed() {
-    let mut cluster = Cluster::start(3);
-    let dir = cluster.dir.path().join("n4");
-    let node = spare_node(&cluster.pki(), &dir, "n4");
-    let config = std::fs::read_to_string(&node.config).unwrap();
-    std::fs::write(&node.config, format!("domain = \"{}\"\n{config}", "1".repeat(32))).unwrap();
-    cluster.nodes.push(node);
-    cluster.restart("n4");
-    let refused = cluster.add_command(&["n4"]).output().unwrap();
-    let refused = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.contains("did not confirm its admission"), "{refused}");
+    with_each_seal(3, |cluster| {
+        let dir = cluster.dir.path().join("n4");
+        let node = spare_node(&cluster.pki(), &dir, "n4");
+        let config = std::fs::read_to_string(&node.config).unwrap();
+        std::fs::write(&node.config, format!("domain = \"{}\"\n{config}", "1".repeat(32))).unwrap();
+        cluster.nodes.push(node);
+        cluster.restart("n4");
+        let refused = cluster.add_command(&["n4"]).output().unwrap();
+        let refused = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(refused.contains("did not confirm its admission"), "{refused}");
 
-    assert_eq!(cluster.remove_compromised("n4")["known_keys"], serde_json::json!([]));
-    let refused = cluster.add_command(&["n4"]).output().unwrap();
-    let refused = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(refused.contains("n4 was a member before"), "{refused}");
-    cluster.wait_same_head(&["n1", "n2", "n3"]);
+        assert_eq!(cluster.remove_compromised("n4")["known_keys"], serde_json::json!([]));
+        let refused = cluster.add_command(&["n4"]).output().unwrap();
+        let refused = String::from_utf8_lossy(&refused.stderr).into_owned();
+        assert!(refused.contains("n4 was a member before"), "{refused}");
+        cluster.wait_same_head(&["n1", "n2", "n3"]);
+    });
 }
 
 /// A thief has two HSMs of four, and stops a replacement between the removal and the admission.

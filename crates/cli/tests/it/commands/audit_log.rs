@@ -4,7 +4,10 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use crate::harness::tls::{Ca, Certificate, channel};
 use crate::harness::{Cluster, json, run, run_with_input};
+use conclave_proto::v1::RemoveNodeRequest;
+use conclave_proto::v1::cluster_client::ClusterClient;
 use serde_json::Value;
 
 /// Creates a key and encrypts once.
@@ -36,6 +39,21 @@ fn fails(command: &mut Command, code: i32) -> String {
     let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
     assert_eq!(output.status.code(), Some(code), "{stderr}");
     stderr
+}
+
+#[test]
+fn a_denial_with_a_very_long_name_is_audited() {
+    let cluster = Cluster::start(1);
+    let (own, ca) = (Certificate::load(&cluster.pki(), "key-user"), Ca::of(&cluster.pki()));
+    let refused = tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let mut client = ClusterClient::new(channel(&cluster.node("n1").api, &own, &ca));
+        client.remove_node(RemoveNodeRequest { name: "n".repeat(3_000) }).await.unwrap_err()
+    });
+    assert_eq!(refused.code(), tonic::Code::PermissionDenied, "{refused}");
+    let mut list = cluster.cli();
+    let denied = json(list.args(["--output", "json", "audit", "list", "--outcome", "denied"]));
+    let denied = denied.unwrap().to_string();
+    assert!(denied.contains("(3000 bytes)"), "{denied}");
 }
 
 #[test]

@@ -68,12 +68,21 @@ fn a_restart_ends_a_drain() {
     assert!(encrypt_at(&cluster, &id, &key).is_ok());
 }
 
+/// The election timeout is longer than the test waits, so only an election at once can pass.
 #[test]
-fn a_sealed_leader_transfers_leadership_to_an_open_voter() {
-    let cluster = Cluster::start(3);
+fn a_sealed_leader_is_replaced_at_once() {
+    let mut cluster = Cluster::start(3);
+    for id in ["n1", "n2", "n3"] {
+        let config = &cluster.node(id).config;
+        let timeouts = "\n[raft]\nelection_ms_min = 60000\nelection_ms_max = 61000\n";
+        std::fs::write(config, std::fs::read_to_string(config).unwrap() + timeouts).unwrap();
+        cluster.terminate(id);
+        cluster.restart(id);
+        cluster.unseal(id);
+    }
     let sealed = cluster.leader();
     run(cluster.cli_at(&sealed).args(["operator", "seal"]));
-    wait_for("an open node to lead", LONG, || {
+    wait_for("an open node to lead", LONG / 3, || {
         let status = cluster.status()?;
         let leader = status["leader"].as_str()?.to_owned();
         let nodes = status["nodes"].as_array()?;

@@ -250,6 +250,25 @@ fn a_node_that_lost_its_disk_comes_back_under_a_new_raft_id_with_one_command() {
     assert_logs_agree(&cluster, 3);
 }
 
+/// The command retries until its timeout, and the old member might be healthy.
+#[test]
+fn a_wrong_address_removes_no_member_and_leaves_one_audit_entry() {
+    let cluster = Cluster::start(3);
+    for (commands, (verb, name)) in (1..).zip([("add", "n4"), ("replace", "n3")]) {
+        let mut command = cluster.cli();
+        command.args(["--timeout", "4", "node", verb, &format!("{name}=127.0.0.1:1")]);
+        command.args(["--start-code", &format!("{name}=K7QF2-MZD4A-K7QF2-MZD4A-K7QF2")]);
+        command
+            .args([1, 2, 3].map(|it| format!("--share-file={}", cluster.share_file(it).display())));
+        let stderr = String::from_utf8(command.output().unwrap().stderr).unwrap();
+        assert!(stderr.contains(&format!("{name} at 127.0.0.1:1 does not answer")), "{stderr}");
+        let mut list = cluster.cli();
+        let listed = json(list.args(["--output", "json", "audit", "list", "--action", "AddNodes"]));
+        assert_eq!(listed.unwrap()["entries"].as_array().unwrap().len(), commands);
+    }
+    assert_eq!(wait_voters(&cluster, &["n1", "n2", "n3"], 2, 0), 1);
+}
+
 /// The old machine is paused while a new machine takes its name. The members must refuse the old
 /// machine although the name is valid.
 #[test]

@@ -285,9 +285,14 @@ impl World {
     /// Restarts all nodes. The nodes in the bit mask are unsealed, and exchange shares of all
     /// possibly active dealings. Returns the nodes with an active root key.
     fn cold_start(&mut self, bits: u8) -> BTreeSet<u64> {
-        for id in 1..=NODES {
+        self.cold_start_with_lag(bits, [0; NODES as usize])
+    }
+
+    /// Like [`Self::cold_start`] after a power cut: each node lacks its `lag` newest log entries.
+    fn cold_start_with_lag(&mut self, bits: u8, lag: [usize; NODES as usize]) -> BTreeSet<u64> {
+        for (id, lag) in (1..).zip(lag) {
             self.crash(id);
-            (0..self.log.len()).for_each(|_| self.apply(id));
+            (lag..self.log.len()).for_each(|_| self.apply(id));
         }
         let chosen = (1..=NODES).filter(|id| bits >> (id - 1) & 1 == 1);
         chosen.for_each(|id| self.unseal(id));
@@ -414,6 +419,23 @@ proptest! {
         // Unsealing all nodes always opens the domain for the remaining holders.
         let threshold = usize::from(world.epochs().newest().threshold);
         prop_assert!(world.cold_start(0b11111).len() >= threshold);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 128, failure_persistence: None, ..ProptestConfig::default() })]
+
+    /// The history ends after a random step, and the records on each disk are stale.
+    #[test]
+    fn a_power_cut_leaves_a_domain_that_opens(
+        steps in prop::collection::vec(step(), 0..160),
+        lag in prop::array::uniform5(0..4usize),
+    ) {
+        let mut world = World::new();
+        steps.iter().for_each(|step| world.run(step));
+        let open = world.cold_start_with_lag(0b11111, lag);
+        let threshold = usize::from(world.epochs().newest().threshold);
+        prop_assert!(open.len() >= threshold, "{:?} of {:?}", open, world.epochs());
     }
 }
 
