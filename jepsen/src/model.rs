@@ -24,6 +24,11 @@ pub(crate) enum Op {
         key: usize,
         enabled: bool,
     },
+    /// `ScheduleKeyDeletion` or `CancelKeyDeletion`.
+    SetDeletion {
+        key: usize,
+        pending: bool,
+    },
     Rotate {
         key: usize,
     },
@@ -81,6 +86,7 @@ pub(crate) struct State {
 struct KeyState {
     value: u64,
     disabled: bool,
+    pending_deletion: bool,
     rotations: u32,
 }
 
@@ -103,6 +109,10 @@ impl State {
             }
             Op::Write { key, value } => self.keys[key].value = value,
             Op::SetEnabled { key, enabled } => self.keys[key].disabled = !enabled,
+            Op::SetDeletion { key, pending } => {
+                // A key is still disabled after the cancellation.
+                (self.keys[key].pending_deletion, self.keys[key].disabled) = (pending, true);
+            }
             Op::MoveAlias { key } => self.target = key,
             Op::SetAccess { allowed } => self.revoked = !allowed,
         }
@@ -110,8 +120,21 @@ impl State {
     }
 
     fn refusal(&self, op: Op) -> Option<&'static str> {
+        const INVALID_STATE: &str = "KMSInvalidStateException";
+        let is_pending = |key: usize| self.keys[key].pending_deletion;
         Some(match op {
             Op::Encrypt if self.revoked => "AccessDeniedException",
+            Op::Encrypt if is_pending(self.target) => INVALID_STATE,
+            Op::SetDeletion { key, pending } if pending == is_pending(key) => INVALID_STATE,
+            Op::Write { key, .. }
+            | Op::SetEnabled { key, .. }
+            | Op::Rotate { key }
+            | Op::MoveAlias { key }
+            | Op::Decrypt { key, .. }
+                if is_pending(key) =>
+            {
+                INVALID_STATE
+            }
             Op::Encrypt if self.keys[self.target].disabled => "DisabledException",
             Op::Decrypt { key, .. } | Op::Rotate { key } if self.keys[key].disabled => {
                 "DisabledException"

@@ -114,7 +114,10 @@ impl Fault {
             }
             Self::Combined => {
                 let network = pick(rng, &[Self::Partition, Self::Delay, Self::Loss]);
-                let host = pick(rng, &[Self::Kill, Self::Pause, Self::PowerLoss, Self::FrozenDisk]);
+                let process = pick(rng, &[Self::Kill, Self::Pause, Self::PowerLoss]);
+                let disk =
+                    pick(rng, &[Self::FrozenDisk, Self::FullDisk, Self::FailingDisk, Self::BitRot]);
+                let host = pick(rng, &[process, disk]);
                 let proofs = [Self::Clock, network, host]
                     .into_iter()
                     .map(|fault| fault.inject_with(cluster, leader, rng));

@@ -44,16 +44,25 @@ impl Shape {
 
     /// Cuts the links between the nodes in `order`. Returns after the last change of the links.
     pub(crate) fn apply(self, network: &mut Network, order: &[usize]) -> Result<()> {
+        self.flap(network, order)?;
+        self.cut_links(network, order)
+    }
+
+    /// The short breaks before the last cut. Only [`Self::Flapping`] has breaks.
+    pub(crate) fn flap(self, network: &mut Network, order: &[usize]) -> Result<()> {
+        for _ in 0..if self == Self::Flapping { 12 } else { 0 } {
+            self.cut_links(network, order)?;
+            std::thread::sleep(Duration::from_millis(333));
+            network.heal()?;
+            std::thread::sleep(Duration::from_millis(333));
+        }
+        Ok(())
+    }
+
+    /// The last cut, which stays until the healing.
+    pub(crate) fn cut_links(self, network: &mut Network, order: &[usize]) -> Result<()> {
         let cut: Vec<Link> =
             self.cut(order.len()).iter().map(|&(from, to)| (order[from], order[to])).collect();
-        if self == Self::Flapping {
-            for _ in 0..12 {
-                network.impair(&cut, Impairment::Drop)?;
-                std::thread::sleep(Duration::from_millis(333));
-                network.heal()?;
-                std::thread::sleep(Duration::from_millis(333));
-            }
-        }
         network
             .impair(&cut, if self == Self::Resets { Impairment::Reset } else { Impairment::Drop })
     }

@@ -3,7 +3,7 @@
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Bytes;
 use hyper_util::rt::TokioExecutor;
@@ -11,10 +11,13 @@ use hyper_util::rt::TokioExecutor;
 use super::probe::{Probes, Sample, Table, percentile};
 use crate::cluster::{ADMIN, Cluster, pinned};
 use crate::fault::Shape;
-use crate::system::block_on;
+use crate::system::{block_on, retry};
 use crate::workload::dial;
 
 const OUTAGE_MAX: Duration = Duration::from_secs(3);
+/// How long a node that cannot serve may claim to be ready.
+const ALARM_MAX: Duration = Duration::from_secs(3);
+/// The limit for a success with all endpoints, and for a refusal by one node.
 const CALL_MS_MAX: u128 = 2_000;
 const READY_MS_MAX: u128 = 5_000;
 /// How long a partition lasts at least: beyond the timeouts of connections, and a whole probing cycle of a deposed leader.
@@ -26,7 +29,7 @@ const LINES_MAX: usize = 20;
 
 pub(super) fn measure(clusters: impl Iterator<Item = Result<Cluster>>) -> Result<()> {
     let mut table = Table::new(
-        "nodes | shape | victim | longest outage, ms | slowest call after 3 s, ms | false reports | ready after healing, ms | terms | log lines",
+        "nodes | shape | victim | longest outage, ms | slowest call after 3 s, ms | not ready after, ms | slowest refusal, ms | false reports | ready after healing, ms | terms | log lines",
     );
     for cluster in clusters {
         let mut cluster = cluster?;
@@ -45,23 +48,33 @@ fn measure_one(
     hits_leader: bool,
     table: &mut Table,
 ) -> Result<()> {
-    let (nodes, leader) = (cluster.nodes.len(), cluster.leader()?);
+    let nodes = cluster.nodes.len();
     let has_majority = shape.leaves_majority(nodes);
-    let mut order: Vec<usize> = (0..nodes).collect();
-    order.sort_by_key(|node| (*node == leader) != hits_leader);
+    let victim_first = |cluster: &Cluster| {
+        let (leader, mut order) = (cluster.leader()?, Vec::from_iter(0..nodes));
+        order.sort_by_key(|node| (*node == leader) != hits_leader);
+        anyhow::Ok(order)
+    };
     let client = cluster.client(ADMIN)?;
     let probes = Probes::start((0..nodes).map(|node| pinned(&client, node)));
-    shape.apply(&mut cluster.network, &order)?;
+    let order = victim_first(cluster)?;
+    shape.flap(&mut cluster.network, &order)?;
+    // The breaks may have moved the leadership.
+    let (order, before) = (victim_first(cluster)?, term_and_lines(cluster)?);
+    shape.cut_links(&mut cluster.network, &order)?;
     let cut = Instant::now();
-    let before = term_and_lines(cluster)?;
-    sleep(OUTAGE_MAX.saturating_sub(cut.elapsed()));
+    let alarms = first_alarms(cluster, cut)?;
 
-    let (mut calls, mut false_reports) = (Vec::new(), 0);
+    let (mut calls, mut false_reports, mut alarm, mut refusal) = (Vec::new(), 0, 0, 0);
     while cut.elapsed() < PARTITION {
-        for node in 0..nodes {
+        for (node, first_alarm) in alarms.iter().enumerate() {
             let reports = reports(cluster, node)?;
-            let serves = block_on(Sample::take(pinned(&client, node))).is_ok;
-            false_reports += reports.iter().filter(|report| **report != serves).count();
+            let call = block_on(Sample::take(pinned(&client, node)));
+            false_reports += reports.iter().filter(|report| **report != call.is_ok).count();
+            if !call.is_ok {
+                alarm = alarm.max(first_alarm.unwrap_or(PARTITION).as_millis());
+                refusal = refusal.max(call.ms());
+            }
         }
         if has_majority {
             // A new client knows no good endpoint, like the command line.
@@ -75,6 +88,12 @@ fn measure_one(
 
     let healed = Instant::now();
     cluster.heal()?;
+    for node in 0..nodes {
+        retry(|| {
+            ensure!(reports(cluster, node)? == [true; 4], "a node is not ready");
+            Ok(())
+        })?;
+    }
     let ready = healed.elapsed().as_millis();
     // Nodes that come back must not disturb the others.
     sleep(OUTAGE_MAX);
@@ -85,15 +104,34 @@ fn measure_one(
     let slowest = slowest.map_or("no majority".to_owned(), |ms| ms.to_string());
     let victim = if hits_leader { "leader" } else { "follower" };
     table.row(
-        &format!("{nodes} | {shape:?} | {victim} | {outage} | {slowest} | {false_reports} | {ready} | {terms} | {lines}"),
+        &format!("{nodes} | {shape:?} | {victim} | {outage} | {slowest} | {alarm} | {refusal} | {false_reports} | {ready} | {terms} | {lines}"),
         outage <= OUTAGE_MAX.as_millis()
             && calls.iter().all(|call| call.is_ok && call.ms() <= CALL_MS_MAX)
+            && alarm <= ALARM_MAX.as_millis()
+            && refusal <= CALL_MS_MAX
             && false_reports == 0
             && ready <= READY_MS_MAX
             && terms <= TERMS_MAX
             && lines <= LINES_MAX * nodes,
     );
     Ok(())
+}
+
+/// For each node, the time after `cut` at which all four reports first said "not ready". Watches for [`ALARM_MAX`].
+fn first_alarms(cluster: &Cluster, cut: Instant) -> Result<Vec<Option<Duration>>> {
+    let mut alarms = vec![None; cluster.nodes.len()];
+    while cut.elapsed() < ALARM_MAX {
+        for (node, alarm) in alarms.iter_mut().enumerate() {
+            if alarm.is_none()
+                && !cluster.nodes[node].is_ready()
+                && reports(cluster, node)? == [false; 4]
+            {
+                *alarm = Some(cut.elapsed());
+            }
+        }
+        sleep(Duration::from_millis(100));
+    }
+    Ok(alarms)
 }
 
 /// The longest time without a success at any node, in milliseconds.

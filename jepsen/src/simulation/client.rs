@@ -115,6 +115,12 @@ impl Clients {
             Op::SetEnabled { key, enabled: false } => {
                 v1::DisableKeyRequest { key_id: id(key) }.try_into()
             }
+            Op::SetDeletion { key, pending: true } => {
+                v1::ScheduleKeyDeletionRequest { key_id: id(key), ..Default::default() }.try_into()
+            }
+            Op::SetDeletion { key, pending: false } => {
+                v1::CancelKeyDeletionRequest { key_id: id(key) }.try_into()
+            }
             Op::Rotate { key } => v1::RotateKeyOnDemandRequest { key_id: id(key) }.try_into(),
             Op::MoveAlias { key } => {
                 v1::UpdateAliasRequest { alias_name: ALIAS.into(), target_key_id: id(key) }

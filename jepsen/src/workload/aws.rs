@@ -107,6 +107,12 @@ fn encode(object: &Object, op: Op, payload: &[u8]) -> Option<(&'static str, Valu
         ),
         Op::SetEnabled { key, enabled: true } => ("EnableKey", json!({ "KeyId": keys[key] })),
         Op::SetEnabled { key, enabled: false } => ("DisableKey", json!({ "KeyId": keys[key] })),
+        Op::SetDeletion { key, pending: true } => {
+            ("ScheduleKeyDeletion", json!({ "KeyId": keys[key] }))
+        }
+        Op::SetDeletion { key, pending: false } => {
+            ("CancelKeyDeletion", json!({ "KeyId": keys[key] }))
+        }
         Op::MoveAlias { key } => {
             ("UpdateAlias", json!({ "AliasName": alias, "TargetKeyId": keys[key] }))
         }

@@ -12,7 +12,7 @@ pub(crate) enum Workload {
     Register,
     /// Key rotation against encryption and decryption.
     Rotation,
-    /// Disabled keys and deleted principals against use.
+    /// Disabled keys, scheduled deletions and deleted principals against use.
     Revocation,
     /// Moving aliases and disabled keys against use and listings.
     Aliases,
@@ -32,6 +32,7 @@ impl Workload {
             (Self::Rotation, ..2) => Op::Rotate { key },
             (Self::Revocation | Self::Aliases, ..15) => Op::SetEnabled { key, enabled: permits },
             (Self::Revocation, 15..30) => Op::SetAccess { allowed: permits },
+            (Self::Revocation, 30..38) => Op::SetDeletion { key, pending: rng.u8(..5) == 0 },
             (Self::Rotation, 2..4) | (Self::Aliases, 15..40) => Op::MoveAlias { key },
             (Self::Aliases, 40..60) => Op::List,
             (Self::Rotation | Self::Revocation | Self::Aliases, _) => Op::Encrypt,

@@ -93,6 +93,16 @@ impl Object {
             Op::SetEnabled { key, enabled: false } => {
                 done(client.disable_key(v1::DisableKeyRequest { key_id: id(key) }).await?)
             }
+            Op::SetDeletion { key, pending: true } => {
+                let request =
+                    v1::ScheduleKeyDeletionRequest { key_id: id(key), ..Default::default() };
+                done(client.schedule_key_deletion(request).await?)
+            }
+            Op::SetDeletion { key, pending: false } => done(
+                client
+                    .cancel_key_deletion(v1::CancelKeyDeletionRequest { key_id: id(key) })
+                    .await?,
+            ),
             Op::Rotate { key } => {
                 let request = v1::RotateKeyOnDemandRequest { key_id: id(key) };
                 let reply = client.rotate_key_on_demand(request).await?;
