@@ -11,7 +11,7 @@ fn aws_clients_find_what_they_know() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/aws-clients");
     let with_rust = if is_soak_run() { "yes" } else { "no" };
     let output = Command::new(script)
-        .env("CONCLAVE_BIN", env!("CARGO_BIN_EXE_conclave"))
+        .env("CONCLAVE_BIN", crate::harness::binary())
         .env("CONCLAVE_AWS_RUST", with_rust)
         .output()
         .unwrap();

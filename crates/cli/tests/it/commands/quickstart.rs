@@ -7,7 +7,7 @@ use std::process::Command;
 fn the_quickstart_runs_to_its_end() {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../scripts/quickstart");
     let output =
-        Command::new(script).env("CONCLAVE_BIN", env!("CARGO_BIN_EXE_conclave")).output().unwrap();
+        Command::new(script).env("CONCLAVE_BIN", crate::harness::binary()).output().unwrap();
     let stdout = String::from_utf8_lossy(&output.stdout);
     println!("{stdout}");
     let complained = String::from_utf8_lossy(&output.stderr);

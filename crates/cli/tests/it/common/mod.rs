@@ -72,7 +72,7 @@ impl CliFixture {
     }
 
     pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_conclave"));
+        let mut command = Command::new(crate::harness::binary());
         command
             .args(args)
             .current_dir(self.dir.path())

@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 pub use process::{
-    conclave, count_from, is_soak_run, json, run, run_with_input, status_by, wait_for,
+    binary, conclave, count_from, is_soak_run, json, run, run_with_input, status_by, wait_for,
 };
 
 /// A generous timeout. Tests wait for conditions, so only a stuck test reaches the timeout.

@@ -1,13 +1,19 @@
 //! Runs commands, waits for conditions, and reads test settings from the environment.
 
+use std::ffi::OsString;
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
+/// The binary under test. `scripts/soak` names a release build in `CONCLAVE_BIN`.
+pub fn binary() -> OsString {
+    std::env::var_os("CONCLAVE_BIN").unwrap_or_else(|| env!("CARGO_BIN_EXE_conclave").into())
+}
+
 pub fn conclave() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_conclave"))
+    Command::new(binary())
 }
 
 /// Runs a command that must succeed, and returns stdout.
