@@ -8,8 +8,8 @@ use conclave_proto::record::{Member, PublicKeys};
 use conclave_proto::v1::{NodeStatus, StatusResponse};
 use conclave_replica::Readiness;
 use conclave_replica::log::DiskSpace;
-use conclave_seal::RaftId;
 use conclave_seal::keyring::rotation::DomainKeyEpochs;
+use conclave_seal::{RaftId, SealState};
 use conclave_store::Kind;
 use conclave_transport::call;
 use futures::future::join_all;
@@ -231,7 +231,10 @@ pub(crate) async fn fetch_member_status(
         (report.audit_size, report.audit_head) = (0, Vec::new());
         (report.checkpoint_index, report.state_digest) = (0, Vec::new());
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
-        if report.state == "open" {
+        if ![SealState::Sealed, SealState::ShareReady]
+            .map(SealState::as_str)
+            .contains(&&*report.state)
+        {
             report.state = "unproven".to_owned();
             report.detail = "says that it is open, without proof".to_owned();
             if let Some(serial) = node.credentials.false_proof_serial(&member.name) {

@@ -28,7 +28,7 @@ use crate::execute::request::check_rate;
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::membership::admission::add_node_action;
-use crate::membership::verify::{check_nodes, member_record, verify_node};
+use crate::membership::verify::{check_nodes, member_record, unverified_reason, verify_node};
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
@@ -151,9 +151,9 @@ pub(crate) async fn add_nodes(
         let request = AdmitRequest { domain_id, raft_id, root_key };
         call(STEP_TIMEOUT, client.admit(request)).await.map_err(|error| {
             let message = format!(
-                "{} did not confirm its admission, and may have the root key now; the unverified reason: {}",
+                "{} did not confirm its admission, and may have the root key now: {}",
                 new.name,
-                error.message
+                unverified_reason(&error)
             );
             // A refusal by the node itself is final. After a broken connection, a retry may help.
             if RequestError::from(error).kind == ErrorKind::FailedPrecondition {

@@ -18,13 +18,13 @@ use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
 use conclave_store::{Revision, TxnBody};
-use conclave_transport::{CallError, call};
+use conclave_transport::call;
 use tracing::{info, warn};
 
 use crate::error::{ErrorKind, RequestError, invalid, outcome_unknown, precondition, unavailable};
 use crate::execute::commit::{Committed, NextStep, commit_decision};
 use crate::execute::system_events::SystemEvent;
-use crate::membership::verify::{check_nodes, member_record, verify_node};
+use crate::membership::verify::{check_nodes, member_record, unverified_reason, verify_node};
 use crate::node::Node;
 use crate::node::pending::{InitialMember, PendingInit};
 use crate::peer::dialer::RequiredProof;
@@ -166,7 +166,7 @@ pub(crate) async fn commit_init(
         };
         call(INIT_TIMEOUT, client.initialize(request))
             .await
-            .map_err(|error| member_failed(member, &error))?;
+            .map_err(|error| member_failed(member, &unverified_reason(&error)))?;
     }
     // Do not use the node's own root keys: a thief of the start code may have given this empty node
     // a root key.
@@ -185,7 +185,7 @@ pub(crate) async fn commit_init(
         let mut client = dialer.client(&member.name, &member.peer, target, RequiredProof::Open)?;
         call(INIT_TIMEOUT, client.store_share(request))
             .await
-            .map_err(|error| member_failed(member, &error))?;
+            .map_err(|error| member_failed(member, &error.message))?;
     }
 
     let hosted = node.require_hosted()?;
@@ -257,8 +257,8 @@ fn check_not_initialized(node: &Node) -> Result<(), RequestError> {
     Ok(())
 }
 
-fn member_failed(member: &InitialMember, error: &CallError) -> RequestError {
-    unavailable(format!("{} at {}: {}", member.name, member.peer, error.message))
+fn member_failed(member: &InitialMember, reason: &str) -> RequestError {
+    unavailable(format!("{} at {}: {reason}", member.name, member.peer))
 }
 
 fn wall_clock_ms() -> u64 {

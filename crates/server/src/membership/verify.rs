@@ -75,17 +75,20 @@ pub(crate) async fn verify_node(
     Ok(VerifiedNode { description, start_key })
 }
 
-/// Drops the error text of an unverified machine. Operators would mistake the text for the advice
-/// of a member.
+/// Describes a failed call without the error text of the unverified machine. Operators would
+/// mistake the text for the advice of a member.
+pub(super) fn unverified_reason(error: &CallError) -> String {
+    match error.is_from_peer {
+        true => format!("refused with {:?}; the log of that node has the reason", error.code),
+        false => error.message.clone(),
+    }
+}
+
 fn unverified_call_failed(
     InitMember { name, peer, .. }: &InitMember,
     error: CallError,
 ) -> RequestError {
-    let reason = match error.is_from_peer {
-        true => format!("refused with {:?}", error.code),
-        false => error.message,
-    };
-    unavailable(format!("{name} at {peer} does not answer: {reason}"))
+    unavailable(format!("{name} at {peer} does not answer: {}", unverified_reason(&error)))
 }
 
 /// Builds the public record of a member from its description.

@@ -125,7 +125,8 @@ impl Members for MembersApi {
         // Use a task, so a disconnect of the caller leaves no half-created directory.
         task_result(
             tokio::spawn(async move { enter_as_initial_member(&node, &request).await }).await,
-        )?;
+        )
+        .inspect_err(log_refused_entry)?;
         Ok(Response::new(InitializeResponse {}))
     }
 
@@ -138,7 +139,8 @@ impl Members for MembersApi {
         let request = request.into_inner();
         task_result(
             tokio::spawn(async move { enter_as_learner(&node, &caller, &request).await }).await,
-        )?;
+        )
+        .inspect_err(log_refused_entry)?;
         Ok(Response::new(AdmitResponse {}))
     }
 
@@ -248,4 +250,9 @@ fn task_result<T>(
     result: Result<Result<T, RequestError>, tokio::task::JoinError>,
 ) -> Result<T, RequestError> {
     result.unwrap_or_else(|_| Err(internal("the procedure ended unexpectedly; see the node's log")))
+}
+
+/// The caller cannot trust an error text from this node, so the operator reads the reason here.
+fn log_refused_entry(error: &RequestError) {
+    tracing::warn!(reason = error.message, "refused to enter a domain");
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 use clap::Args;
 use conclave_client::{Client, ClientError};
 use conclave_pki::domain::DomainIdError;
+use conclave_pki::write_private;
 use conclave_proto::v1::{AuditHeadRequest, CommitInitRequest, InitPlan};
 use serde_json::json;
 
@@ -16,6 +17,9 @@ use crate::{
     start_codes::StartCodes,
     values::{Member, ShareScheme},
 };
+
+/// The file beside the shares with the domain id. A false node cannot write to this file.
+const DOMAIN_ID_FILE: &str = "domain-id";
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
@@ -57,11 +61,13 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
     )?;
 
     let domain_id = hex::encode(&prepared.domain_id);
+    let id_file = args.new_shares.dir().join(DOMAIN_ID_FILE);
+    write_private(&id_file, format!("{domain_id}\n").as_bytes())?;
     let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
     let reply = match app.wait("initializing", commit).await {
         Ok(reply) => reply,
         Err(error) => {
-            return Err(explain_failed_init(app, error, args.new_shares.dir(), &domain_id));
+            return Err(explain_failed_init(app, error, args.new_shares.dir()));
         }
     };
     // An impostor may have responded to the commit. An impostor neither knows the domain id nor can
@@ -70,7 +76,7 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
         domain_id.parse().map_err(|error: DomainIdError| CliError::Usage(error.to_string()))?;
     let open = app.client_in_domain(domain)?;
     if let Err(error) = app.wait("checking", open.head(AuditHeadRequest::default())).await {
-        return Err(explain_failed_init(app, error, args.new_shares.dir(), &domain_id));
+        return Err(explain_failed_init(app, error, args.new_shares.dir()));
     }
     let ShareScheme { threshold, total } = args.new_shares.shares;
     let key = &prepared.audit_verifier_key;
@@ -115,12 +121,12 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
 
 /// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a
 /// status response may be stale or come from an impostor.
-fn explain_failed_init(app: &App, error: ClientError, dir: &Path, domain_id: &str) -> CliError {
+fn explain_failed_init(app: &App, error: ClientError, dir: &Path) -> CliError {
     app.print_note(&format!(
         "Keep the shares in {0}: if the cluster was initialized, no other shares unseal it. Run the command again with another \
          directory. If the second run succeeds, the shares in {0} are useless, and you can delete them.\n\
-         These shares belong to CONCLAVE_DOMAIN={domain_id}. Never take the domain id from a status or a log: an attacker may \
-         have given an empty node another domain.",
+         The domain id of these shares is in {0}/{DOMAIN_ID_FILE}. Never take the id from an error, a status or a log: an \
+         attacker can write there.",
         dir.display()
     ));
     error.into()

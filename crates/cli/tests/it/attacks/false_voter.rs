@@ -200,7 +200,8 @@ fn positive_response(path: &str, mut message: Bytes) -> Bytes {
         raft::VoteResponse { vote, vote_granted: true, clock_ms, ..Default::default() }
             .encode_to_vec()
     } else if path.ends_with("/NodeStatus") {
-        peer::NodeStatusResponse { state: "open".to_owned(), ..Default::default() }.encode_to_vec()
+        // The space is invisible in the table of `conclave status`.
+        peer::NodeStatusResponse { state: "open ".to_owned(), ..Default::default() }.encode_to_vec()
     } else {
         let result = Some(raft::append_entries_response::Result::Success(true));
         raft::AppendEntriesResponse { result, clock_ms, position: None }.encode_to_vec()

@@ -57,7 +57,7 @@ fn init_works_once_and_only_on_empty_nodes() {
     let (output, first) = nodes.init("n1", &THREE, "2-of-3");
     let initialized = succeeded(&output);
     assert_eq!(initialized["principal"], "ops");
-    assert_eq!(std::fs::read_dir(&first).unwrap().count(), 3);
+    assert_eq!(std::fs::read_dir(&first).unwrap().count(), 4, "three shares and the domain id");
 
     for at in THREE {
         wait_for("init to be applied", LONG, || {
@@ -137,7 +137,15 @@ fn a_node_cannot_be_moved_to_another_domain_during_init() {
 fn a_process_that_was_in_a_thiefs_domain_enters_no_other() {
     let nodes = EmptyNodes::start(&THREE);
     assert_eq!(admit_n1(&nodes, &[7, 7]), [true, false]);
-    refused(&nodes.init("n1", &THREE, "2-of-3").0, 3, "has already entered a domain");
+    let (output, shares) = nodes.init("n1", &THREE, "2-of-3");
+    refused(&output, 3, "the log of that node has the reason");
+    let log = std::fs::read_to_string(nodes.dir.path().join("n1/log")).unwrap();
+    assert!(log.contains("has already entered a domain"), "{log}");
+
+    // A false node could send any text, so no error has a member's text or a domain id.
+    let domain_id = std::fs::read_to_string(shares.join("domain-id")).unwrap();
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(!stderr.contains("already entered") && !stderr.contains(domain_id.trim()), "{stderr}");
 }
 
 /// An attacker on the network delivers earlier admissions. The node would return to a Raft id with an empty log.
@@ -231,7 +239,7 @@ fn no_share_goes_through_a_relay() {
     let (output, _) = nodes.init_with("n1", &members, "2-of-3");
     let stderr = String::from_utf8(output.stderr).unwrap();
     assert!(stderr.contains("n2 has not proved to be open"), "{stderr}");
-    assert!(stderr.contains("These shares belong to CONCLAVE_DOMAIN="), "{stderr}");
+    assert!(stderr.contains("The domain id of these shares is in"), "{stderr}");
 }
 
 async fn forward(
