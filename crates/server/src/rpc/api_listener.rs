@@ -14,7 +14,6 @@ use tonic::{Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
 
-use crate::error::unavailable;
 use crate::execute::request::check_rate;
 use crate::monitoring::routes::monitoring_router;
 use crate::node::Node;
@@ -71,7 +70,7 @@ fn api_router(node: &Arc<Node>) -> Router {
         .merge(monitoring_router(Arc::clone(node)))
 }
 
-/// Rejects delayed requests and applies the rate limit, in front of the gRPC services.
+/// Applies the rate limit in front of the gRPC services.
 fn client_interceptor(
     node: &Arc<Node>,
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync + 'static + use<> {
@@ -81,10 +80,6 @@ fn client_interceptor(
         let connection = connection_of(&request)?;
         // Nodes are not principals, and may only read the status here.
         if connection.identity.kind() == IdentityKind::Client {
-            if connection.close_if_delayed(request.metadata()) {
-                let message = "this request was under way for too long; nothing was done, retry";
-                return Err(unavailable(message).into());
-            }
             check_rate(&node, &node.throttle, connection.identity.name())?;
         }
         Ok(request)

@@ -27,7 +27,7 @@ use crate::execute::request::{CallMeta, caller_of, commit_request};
 use crate::hosted::HostedDomain;
 use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 use crate::node::Node;
-use crate::rpc::metadata::{connection_of, put_revision, require_client};
+use crate::rpc::metadata::{client_of, put_revision};
 
 /// The number of chain entries per disk read.
 const PAGE_ENTRIES: u64 = 256;
@@ -47,7 +47,7 @@ impl AuditApi {
         parameters: Vec<(String, String)>,
     ) -> Result<(Arc<HostedDomain>, conclave_store::Revision), Status> {
         let meta = CallMeta::parse(request.metadata())?;
-        let connection = require_client(connection_of(request)?)?;
+        let connection = client_of(request)?;
         let hosted = self.0.require_quorum()?;
         let _request_guard = self.0.gate.enter()?;
         let reading = KmsRequest::from(ReadAudit { export, parameters });

@@ -34,7 +34,7 @@ use crate::membership::recover::recover_with_shares;
 use crate::membership::remove::remove_node;
 use crate::node::Node;
 use crate::rpc::codec::{from_message, into_message};
-use crate::rpc::metadata::{connection_of, put_revision, require_client};
+use crate::rpc::metadata::{client_of, put_revision};
 use crate::status::cluster_status;
 use crate::unseal::operator::{seal_node, unseal_node};
 
@@ -57,7 +57,7 @@ impl ClusterApi {
 /// status.
 fn client_caller<T>(request: &Request<T>) -> Result<Caller, Status> {
     let meta = CallMeta::of_any_age(request.metadata())?;
-    Ok(caller_of(&require_client(connection_of(request)?)?, &meta))
+    Ok(caller_of(&client_of(request)?, &meta))
 }
 
 #[tonic::async_trait]
@@ -272,7 +272,7 @@ impl Cluster for ClusterApi {
         request: Request<RotateDomainKeyRequest>,
     ) -> Result<Response<RotateDomainKeyResponse>, Status> {
         let meta = CallMeta::parse(request.metadata())?;
-        let connection = require_client(connection_of(&request)?)?;
+        let connection = client_of(&request)?;
         let request = from_message(request.into_inner())?;
         let executed = execute_request(&self.0, &connection, &meta, request).await?;
         let mut response = Response::new(into_message(executed.response)?);

@@ -17,7 +17,7 @@ use tower::{Service, service_fn};
 use crate::execute::request::{CallMeta, execute_request};
 use crate::node::Node;
 use crate::rpc::codec::{Codec, Codecs, REQUEST_BYTES_MAX, find_codecs};
-use crate::rpc::metadata::{connection_of, put_revision, require_client};
+use crate::rpc::metadata::{client_of, put_revision};
 
 const PATH_PREFIX: &str = "/conclave.v1.Kms/";
 
@@ -57,7 +57,7 @@ async fn handle_request(
         return Err(Status::unimplemented("the service conclave.v1.Kms has no such method"));
     };
     let meta = CallMeta::parse(request.metadata())?;
-    let connection = require_client(connection_of(&request)?)?;
+    let connection = client_of(&request)?;
     let request = decode(request.into_inner())?;
     let executed = execute_request(&node, &connection, &meta, request).await?;
     let mut response = tonic::Response::new(encode(executed.response)?.into());

@@ -11,6 +11,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::error::{
     ErrorKind, RequestError, invalid, outcome_unknown, permission_denied, revision_text,
+    unavailable,
 };
 use crate::execute::request::CallMeta;
 
@@ -58,6 +59,18 @@ impl CallMeta {
 pub(crate) fn connection_of<T>(request: &Request<T>) -> Result<Connection, RequestError> {
     let connection = request.extensions().get::<Connection>().cloned();
     connection.ok_or_else(|| RequestError::new(ErrorKind::Unauthenticated, "no certificate"))
+}
+
+/// The connection of a client's gRPC request. Refuses a request that was held back in the network.
+/// Call after the body has arrived: an attacker can deliver the headers in time, and hold the body.
+pub(crate) fn client_of<T>(request: &Request<T>) -> Result<Connection, RequestError> {
+    let connection = require_client(connection_of(request)?)?;
+    if connection.close_if_delayed(request.metadata()) {
+        return Err(unavailable(
+            "this request was under way for too long; nothing was done, retry",
+        ));
+    }
+    Ok(connection)
 }
 
 /// Refuses a node's certificate. The API listener accepts nodes for status and metrics, but a node

@@ -7,6 +7,12 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
+use conclave_pki::domain;
+use conclave_proto::v1::EnableKeyRequest;
+use prost::Message;
+use tokio::io::AsyncReadExt;
+
+use crate::harness::tls::{Ca, Certificate, connect};
 use crate::harness::{Cluster, LONG, NodeInfo, json, run, wait_for};
 
 /// Longer than the transit time that a node accepts.
@@ -93,6 +99,35 @@ fn a_request_that_was_held_back_undoes_nothing() {
     relay.release.send(()).unwrap();
     relay.answered.recv().unwrap();
     let shown = json(cluster.cli_at("n1").args(["--output", "json", "key", "describe", key]));
+    assert_eq!(shown.unwrap()["state"], "Disabled");
+}
+
+/// Headers and body travel in separate TLS records, so the attacker can deliver the headers in time.
+#[test]
+fn a_body_that_was_held_back_undoes_nothing() {
+    let cluster = Cluster::start(1);
+    let created = json(cluster.cli().args(["--output", "json", "key", "create"])).unwrap();
+    let key = created["key_id"].as_str().unwrap();
+    let (own, ca) = (Certificate::load(&cluster.pki(), "dev"), Ca::of(&cluster.pki()));
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let api = &cluster.node("n1").api;
+        let mut stream = connect(api, Some(&own), &ca, domain::ALPN).await.unwrap();
+        let keys = usize::from(stream.read_u8().await.unwrap());
+        stream.read_exact(&mut vec![0; keys * domain::SIGNED_KEY_LEN]).await.unwrap();
+        let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();
+        tokio::spawn(connection);
+        let head = http::Request::post(format!("https://{api}/conclave.v1.Kms/EnableKey"));
+        let head = head.header("content-type", "application/grpc").body(()).unwrap();
+        let (response, mut body) = sender.send_request(head, false).unwrap();
+
+        run(cluster.cli().args(["key", "disable", key]));
+        tokio::time::sleep(DELAY).await;
+        let message = EnableKeyRequest { key_id: key.to_owned() }.encode_to_vec();
+        let length = u32::try_from(message.len()).unwrap().to_be_bytes();
+        body.send_data([&[0], &length[..], &message].concat().into(), true).unwrap();
+        assert_eq!(response.await.unwrap().headers()["grpc-status"], "14");
+    });
+    let shown = json(cluster.cli().args(["--output", "json", "key", "describe", key]));
     assert_eq!(shown.unwrap()["state"], "Disabled");
 }
 
