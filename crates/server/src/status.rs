@@ -16,7 +16,7 @@ use futures::future::join_all;
 
 use crate::hosted::HostedDomain;
 use crate::hosted::hsm_token::HsmToken;
-use crate::hosted::status_texts::{NO_QUORUM, RECOVERY_PENDING};
+use crate::hosted::status_texts::{LOWER_THRESHOLD, NO_QUORUM, RECOVERY_PENDING};
 use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
@@ -33,6 +33,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
         detail if detail.is_empty() => hosted.seal().wait_reason(),
         detail => detail,
     };
+    let has_lower_threshold = hosted.seal().uncommitted_threshold().is_some();
     let configured_seal = node.config.seal.kind;
     let seal = hosted.seal().seal_in_use().unwrap_or(configured_seal);
     NodeStatusResponse {
@@ -62,6 +63,9 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
                 RECOVERY_PENDING.to_owned()
             }
             Readiness::Ready if hosted.is_open() && !has_quorum => NO_QUORUM.to_owned(),
+            Readiness::Ready if hosted.is_open() && has_lower_threshold => {
+                LOWER_THRESHOLD.to_owned()
+            }
             Readiness::Ready if node.approved_seal(hosted) != configured_seal => format!(
                 "its configured seal needs an approval: `conclave operator change-seal {} --to {}`",
                 hosted.name,

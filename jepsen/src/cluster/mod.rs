@@ -108,12 +108,9 @@ impl Cluster {
     }
 
     /// [`Cluster::command`] with enough operator shares.
-    pub(crate) fn approved_command(&self, words: &str) -> Result<Command> {
-        let mut command = self.command(words);
-        for share in std::fs::read_dir(self.root.path().join("shares"))?.take(2) {
-            command.arg("--share-file").arg(share?.path());
-        }
-        Ok(command)
+    pub(crate) fn approved_command(&self, words: &str) -> Command {
+        let shares = "--share-file shares/operator-share-1 --share-file shares/operator-share-2";
+        self.command(&format!("{words} {shares}"))
     }
 
     /// The status as `node` reports it: of the node alone, or of all members.
@@ -137,7 +134,7 @@ impl Cluster {
         for index in 0..self.nodes.len() {
             if std::mem::take(&mut self.nodes[index].is_damaged) {
                 let Node { name, peer, .. } = &self.nodes[index];
-                let mut replace = self.approved_command(&format!("node replace {name}={peer}"))?;
+                let mut replace = self.approved_command(&format!("node replace {name}={peer}"));
                 retry(|| output(&mut replace))?;
             }
         }
@@ -166,7 +163,7 @@ impl Cluster {
             };
             if self.seal == Seal::Operator && status.state == "sealed" {
                 let unseal = format!("operator unseal --endpoints {}", node.api);
-                output(&mut self.approved_command(&unseal)?)?;
+                output(&mut self.approved_command(&unseal))?;
             }
             waiting.push(format!("{} is {} ({})", node.name, status.state, status.detail));
         }

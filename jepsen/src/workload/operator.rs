@@ -30,7 +30,7 @@ impl Procedure {
             Workload::Rekeying if rng.bool() => (cluster.command("operator rotate-root"), None),
             Workload::Rekeying => (cluster.command("operator rotate-domain-key"), None),
             Workload::Membership if cluster.members == last => {
-                (cluster.approved_command(&format!("node add {name}={peer}"))?, Some(last + 1))
+                (cluster.approved_command(&format!("node add {name}={peer}")), Some(last + 1))
             }
             Workload::Membership => {
                 cluster.members = last;

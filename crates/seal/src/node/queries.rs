@@ -131,6 +131,15 @@ impl NodeSeal {
         self.secrets.own.keys().rev().find_map(|epoch| self.seal_kind(*epoch))
     }
 
+    /// The threshold of an uncommitted dealing with a stored share, if lower than the committed
+    /// threshold. Such shares open the domain's identity key until the next dealing.
+    pub fn uncommitted_threshold(&self) -> Option<u8> {
+        let newest = self.epochs.as_ref()?.newest();
+        let uncommitted = self.shares.iter().filter(|(number, _)| **number > newest.number);
+        let lowest = uncommitted.map(|(_, stored)| stored.plan.dealing.threshold).min();
+        lowest.filter(|threshold| *threshold < newest.threshold)
+    }
+
     /// The stored share of `epoch`, if any.
     pub fn stored_share(&self, epoch: EpochNumber) -> Option<&StoredShare> {
         self.shares.get(&epoch)

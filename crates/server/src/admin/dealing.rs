@@ -25,7 +25,7 @@ use prost::Message;
 use tracing::{info, warn};
 
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
-use crate::error::{RequestError, precondition, unavailable};
+use crate::error::{RequestError, outcome_unknown, precondition, unavailable};
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::hosted::records::{Guards, read_with_guard};
 use crate::node::pending::StartKeysByMember;
@@ -189,7 +189,7 @@ impl AdminProcedure<'_> {
             self.commit_step(guards, writes, &parameters, &names).await?
         };
         info!(epoch = %number, members = ?names, missing, "a new root key was dealt");
-        self.adopt_root(&dealt, revision.log_index.0).await;
+        self.adopt_root(&dealt, revision.log_index.0).await?;
         Ok(number)
     }
 
@@ -288,11 +288,21 @@ impl AdminProcedure<'_> {
 
     /// Installs the new root key after the commit at `index`. The dealer generated the key, and
     /// needs no shares from other nodes.
-    pub(crate) async fn adopt_root(&self, dealt: &Dealing, index: u64) {
+    ///
+    /// # Errors
+    /// If this node stays a member and has not applied the commit. The caller would report success
+    /// from stale records.
+    pub(crate) async fn adopt_root(&self, dealt: &Dealing, index: u64) -> Result<(), RequestError> {
         let hosted = self.hosted;
         let deadline = Instant::now() + STEP_TIMEOUT;
         if hosted.replica.wait_applied(index, deadline).await.is_err() {
-            return;
+            // A node that removes itself may never get the entry.
+            return match dealt.epoch.holder(hosted.raft_id()) {
+                None => Ok(()),
+                Some(_) => Err(outcome_unknown(
+                    "the new root key is committed, but this node lags; check `conclave status`",
+                )),
+            };
         }
         let is_member = hosted.share_epochs().is_some_and(|epochs| {
             epochs.get(dealt.epoch.number).is_some_and(|e| e.holder(hosted.raft_id()).is_some())
@@ -307,5 +317,6 @@ impl AdminProcedure<'_> {
                 "the new root key is committed, but a majority may not know this after a loss of power"
             );
         }
+        Ok(())
     }
 }

@@ -16,3 +16,6 @@ pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave nod
 /// The status of a recovered node before `conclave operator recover`.
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave operator recover` with k operator shares \
      opens it and makes it the only member";
+
+/// The node stores a share of an unfinished removal.
+pub(crate) const LOWER_THRESHOLD: &str = "an unfinished removal has lowered the share threshold; repeat `conclave node remove`, or run `conclave operator rotate-root`";

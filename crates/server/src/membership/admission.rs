@@ -43,7 +43,7 @@ impl AdminProcedure<'_> {
         let guards = ids.map(|id| (id, self.hosted.replica.view().guard(&id)));
         let members = self.members()?;
         check_join_token(&members, new, &verified.description, self.is_approved)?;
-        let mut since_ms = last_added_ms(&members, &new.name);
+        let mut since_ms = approvals_since_ms(&members, &new.name);
         for admission in self.hosted.admissions().admissions {
             let Some(member) = admission.member.filter(|it| it.name == new.name) else { continue };
             if admission.start_key != verified.start_key.as_bytes() {
@@ -166,20 +166,30 @@ fn used_before(name: &str) -> RequestError {
     ))
 }
 
-/// When a node of this name last became a member, in Unix milliseconds. 0 for initial members and
-/// new names.
-fn last_added_ms(members: &Members, name: &str) -> u64 {
+/// The Unix time in milliseconds from which approvals for this name count: the last addition or
+/// removal. 0 for initial members and new names.
+fn approvals_since_ms(members: &Members, name: &str) -> u64 {
     let present = members.members.iter().map(|it| (&it.name, it.added_ms));
-    let former = members.former_members.iter().map(|it| (&it.name, it.added_ms));
+    let former = members.former_members.iter().map(|it| (&it.name, it.approvals_since_ms));
     present.chain(former).filter(|(known, _)| *known == name).map(|(_, ms)| ms).max().unwrap_or(0)
 }
 
-/// Keeps the name, the enrolment key and the date of a removed member.
-pub(crate) fn add_former_member(members: &mut Members, leaving: Member) {
-    let (added_ms, name) =
-        (last_added_ms(members, &leaving.name).max(leaving.added_ms), leaving.name);
+/// Keeps the name and the enrolment key of a removed member. Approvals for the name count only from
+/// `since_ms` on. `known_epoch` is 0 if the same txn replaces the root key.
+pub(crate) fn add_former_member(
+    members: &mut Members,
+    leaving: Member,
+    since_ms: u64,
+    known_epoch: u64,
+) {
+    let approvals_since_ms =
+        approvals_since_ms(members, &leaving.name).max(leaving.added_ms).max(since_ms);
+    let name = leaving.name;
     members.former_members.retain(|former| former.name != name);
-    push_former(&mut members.former_members, FormerMember { name: name.clone(), added_ms });
+    push_former(
+        &mut members.former_members,
+        FormerMember { name: name.clone(), approvals_since_ms, known_epoch },
+    );
     push_former(&mut members.former, name);
     push_former(&mut members.former_keys, leaving.enrolment_key);
 }
@@ -204,7 +214,7 @@ mod tests {
         };
         let members = Members { members: vec![member(4)], ..Default::default() };
         let mut removed = Members::default();
-        add_former_member(&mut removed, member(4));
+        add_former_member(&mut removed, member(4), 0, 0);
         let new = InitMember { peer: "n4:7401".to_owned(), ..Default::default() };
         let description = |key: u8, raft_id: u64| NodeDescription {
             raft_id,

@@ -202,7 +202,7 @@ pub(crate) async fn become_sole_member(
     let event = recovery_event(hosted, caller, source_parameters(hosted, number));
     let revision = commit_event_without_retry(hosted, &event, &writes, guards).await?;
     warn!(epoch = %number, "this node is the only member now, under a new root key");
-    procedure.adopt_root(&dealt, revision.log_index.0).await;
+    procedure.adopt_root(&dealt, revision.log_index.0).await?;
     info!("grow the domain again with `conclave node add`");
     Ok(number)
 }
@@ -217,7 +217,7 @@ fn sign_recovery(hosted: &HostedDomain, shares: &[OperatorShare]) -> Vec<SignedA
 /// The members after the recovery: this node alone. All others become former members.
 fn with_sole_member(before: Members, member: Member) -> Members {
     let mut next = Members { members: vec![member], recovery: Vec::new(), ..before.clone() };
-    before.members.into_iter().for_each(|former| add_former_member(&mut next, former));
+    before.members.into_iter().for_each(|former| add_former_member(&mut next, former, 0, 0));
     next.former.retain(|name| *name != next.members[0].name);
     next
 }

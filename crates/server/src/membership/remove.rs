@@ -46,7 +46,7 @@ pub(crate) async fn remove_node(
         )));
     }
     let was_removed = || hosted.has_removed(name) && !hosted.is_member_or_admitted(name);
-    if caller.retry_of.is_some() && was_removed() {
+    if caller.retry_of.is_some() && was_removed() && !procedure.may_know_root_key(name)? {
         return Ok(());
     }
     procedure.remove_member(name, None).await.map(drop)
@@ -63,7 +63,8 @@ impl AdminProcedure<'_> {
         let Some(at) = next.members.iter().position(|member| member.name == name) else {
             let was_admitted = self.revoke_admission(name).await?;
             // An earlier removal may have stopped half-way.
-            let is_repeated = theft.is_some() && self.hosted.has_removed(name);
+            let is_repeated =
+                theft.is_some() && self.hosted.has_removed(name) || self.may_know_root_key(name)?;
             if !was_admitted && !is_repeated {
                 let message = format!("{name} is not a member; see `conclave node list`");
                 return Err(precondition(message));
@@ -76,13 +77,17 @@ impl AdminProcedure<'_> {
             return Err(precondition("the last member cannot be removed"));
         }
         let leaving = next.members.remove(at);
-        add_former_member(&mut next, leaving.clone());
+        // A removal ends all approvals and join tokens for the name, but a replacement still needs
+        // its approvals.
+        let is_replacement = self.action == AdminAction::AddNodes;
+        let since_ms = if is_replacement { 0 } else { self.hosted.replica.own_clock_ms() };
+        add_former_member(&mut next, leaving.clone(), since_ms, 0);
         self.transfer_leadership_from(&leaving, &next.members).await?;
         let change = DealingChange::members_change(next, members_guard, Vec::new());
         // An attacker can stop a replacement after this step, and no operator has asked for a lower
         // threshold.
-        let keeps_threshold = self.action == AdminAction::AddNodes;
-        let epoch = self.deal(DealingChange { theft, keeps_threshold, ..change }).await?;
+        let change = DealingChange { theft, keeps_threshold: is_replacement, ..change };
+        let epoch = self.deal(change).await?;
         if leaving.raft_id == self.hosted.raft_id().0 {
             // Replication to a removed node stops, so the node may never get the log entry of its
             // own removal.
@@ -90,6 +95,15 @@ impl AdminProcedure<'_> {
             self.hosted.set_detail(REMOVED);
         }
         Ok(epoch)
+    }
+
+    /// Whether the admission of `name` was revoked, and no new root key has followed.
+    fn may_know_root_key(&self, name: &str) -> Result<bool, RequestError> {
+        let epochs =
+            self.hosted.share_epochs().ok_or_else(|| unavailable("no share epoch known here"))?;
+        let newest = epochs.newest().number;
+        let former = self.members()?.former_members;
+        Ok(former.iter().any(|former| former.name == name && former.known_epoch >= newest.0))
     }
 
     /// Removes a node after an interrupted admission. Such a node already has the root key and the
@@ -105,14 +119,12 @@ impl AdminProcedure<'_> {
             return Ok(false);
         }
         let (mut members, members_guard) = self.members_with_guard()?;
-        // This admission may have displaced an admission with another join token, so all approvals
-        // for the name end now.
-        let added_ms = replica.own_clock_ms();
-        for member in removed.into_iter().filter_map(|it| it.member) {
-            add_former_member(&mut members, Member { added_ms, ..member });
-        }
         let (epochs, epochs_guard) = read_with_guard(&replica.view(), Kind::ShareEpoch)?;
         let epochs = ShareEpochs::parse(&epochs).map_err(|error| unavailable(error.to_string()))?;
+        for member in removed.into_iter().filter_map(|it| it.member) {
+            let known_epoch = epochs.newest().number.0;
+            add_former_member(&mut members, member, replica.own_clock_ms(), known_epoch);
+        }
         // The node may know the domain key too.
         let epochs = ShareEpochs { rotation_due: true, ..epochs };
         let (members_id, epochs_id) =

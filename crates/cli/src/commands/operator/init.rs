@@ -5,7 +5,6 @@ use std::path::Path;
 use clap::Args;
 use conclave_client::{Client, ClientError};
 use conclave_pki::domain::DomainIdError;
-use conclave_pki::write_private;
 use conclave_proto::v1::{AuditHeadRequest, CommitInitRequest, InitPlan};
 use serde_json::json;
 
@@ -61,8 +60,12 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
     )?;
 
     let domain_id = hex::encode(&prepared.domain_id);
-    let id_file = args.new_shares.dir().join(DOMAIN_ID_FILE);
-    write_private(&id_file, format!("{domain_id}\n").as_bytes())?;
+    let path = args.new_shares.dir().join(DOMAIN_ID_FILE);
+    std::fs::write(&path, format!("{domain_id}\n")).map_err(|source| CliError::File {
+        verb: "write",
+        path,
+        source,
+    })?;
     let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
     let reply = match app.wait("initializing", commit).await {
         Ok(reply) => reply,

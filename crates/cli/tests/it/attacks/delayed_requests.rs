@@ -12,7 +12,7 @@ use conclave_proto::v1::EnableKeyRequest;
 use prost::Message;
 use tokio::io::AsyncReadExt;
 
-use crate::harness::tls::{Ca, Certificate, connect};
+use crate::harness::tls::{Ca, Certificate, handshake, tls};
 use crate::harness::{Cluster, LONG, NodeInfo, json, run, wait_for};
 
 /// Longer than the transit time that a node accepts.
@@ -111,7 +111,8 @@ fn a_body_that_was_held_back_undoes_nothing() {
     let (own, ca) = (Certificate::load(&cluster.pki(), "dev"), Ca::of(&cluster.pki()));
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let api = &cluster.node("n1").api;
-        let mut stream = connect(api, Some(&own), &ca, domain::ALPN).await.unwrap();
+        let stream = tokio::net::TcpStream::connect(api).await.unwrap();
+        let mut stream = handshake(stream, tls(Some(&own), &ca, domain::ALPN)).await.unwrap();
         let keys = usize::from(stream.read_u8().await.unwrap());
         stream.read_exact(&mut vec![0; keys * domain::SIGNED_KEY_LEN]).await.unwrap();
         let (mut sender, connection) = h2::client::handshake(stream).await.unwrap();

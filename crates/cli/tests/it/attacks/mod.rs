@@ -9,5 +9,6 @@ mod empty_node;
 mod false_leader;
 mod false_voter;
 mod impostor;
+mod stopped_removal;
 mod takeover;
 mod theft;

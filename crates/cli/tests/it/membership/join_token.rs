@@ -88,6 +88,18 @@ fn a_thief_of_the_tls_key_does_not_keep_a_new_node_out() {
     cluster.wait_state("n4", "open");
 }
 
+/// An attacker on the network holds the join back until an operator has removed the lost node.
+#[test]
+fn a_removal_ends_the_join_tokens_of_its_node() {
+    let mut cluster = Cluster::start(3);
+    cluster.kill("n3");
+    fs::remove_dir_all(&cluster.node("n3").data_dir).unwrap();
+    give_join_token(&cluster, "n3", &[1, 2, 3]);
+    run(cluster.cli().args(["node", "remove", "n3"]));
+    cluster.restart("n3");
+    is_refused(&cluster, "n3", OUTDATED);
+}
+
 #[test]
 fn a_join_token_is_good_for_one_membership() {
     let mut cluster = Cluster::start(3);

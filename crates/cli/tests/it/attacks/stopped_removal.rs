@@ -1,0 +1,44 @@
+//! An attacker stops a removal before the new root key is committed. Here, missing HSM tokens stop
+//! the dealing.
+
+use crate::harness::{Cluster, LONG, json, run, spare_node, wait_for};
+
+fn try_remove(cluster: &Cluster, name: &str) -> Result<(), String> {
+    json(cluster.cli_at("n1").args(["--output", "json", "--timeout", "6", "node", "remove", name]))
+        .map(drop)
+}
+
+/// The admission of n2 broke off, so n2 may have the root key.
+#[test]
+fn a_retried_removal_succeeds_only_with_a_new_root_key() {
+    let mut cluster = Cluster::start_with_hsms(1);
+    let node = spare_node(&cluster.pki(), &cluster.dir.path().join("n2"), "n2");
+    let config = std::fs::read_to_string(&node.config).unwrap();
+    std::fs::write(&node.config, format!("domain = \"{}\"\n{config}", "1".repeat(32))).unwrap();
+    cluster.nodes.push(node);
+    cluster.restart("n2");
+    assert!(!cluster.add_command(&["n2"]).output().unwrap().status.success());
+
+    cluster.tokens("n1").remove_tokens();
+    let refused = try_remove(&cluster, "n2").unwrap_err();
+    assert!(refused.contains("have stored their new shares"), "{refused}");
+    cluster.tokens("n1").restore_tokens();
+    wait_for("the removal", LONG, || try_remove(&cluster, "n2").ok());
+    assert_ne!(cluster.status_at("n1").unwrap()["share_epoch"], 1);
+    assert!(try_remove(&cluster, "n2").unwrap_err().contains("n2 is not a member"));
+}
+
+/// Four nodes have the threshold 3, and three nodes the threshold 2. Only n1 stores a new share.
+#[test]
+fn the_status_shows_the_lower_threshold_of_a_failed_removal() {
+    let cluster = Cluster::start_with_hsms(4);
+    let detail = || Some(cluster.own_status("n1")?["detail"].as_str().unwrap_or("").to_owned());
+    let is_lower = || detail().is_some_and(|it| it.contains("lowered the share threshold"));
+    ["n2", "n3"].iter().for_each(|id| cluster.tokens(id).remove_tokens());
+    try_remove(&cluster, "n4").unwrap_err();
+    wait_for("the warning", LONG, || is_lower().then_some(()));
+
+    ["n2", "n3"].iter().for_each(|id| cluster.tokens(id).restore_tokens());
+    run(cluster.cli().args(["operator", "rotate-root"]));
+    wait_for("the end of the warning", LONG, || detail()?.is_empty().then_some(()));
+}
