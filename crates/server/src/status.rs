@@ -21,6 +21,9 @@ use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
+/// Enough for a seal or a version, and too short for a start code or a domain id.
+const UNVERIFIED_WORD_BYTES_MAX: usize = 12;
+
 /// The status of this node, as reported to other nodes.
 pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResponse {
     let replica = hosted.replica.status();
@@ -35,7 +38,7 @@ pub(crate) fn local_status(node: &Node, hosted: &HostedDomain) -> NodeStatusResp
     };
     let has_lower_threshold = hosted.seal().uncommitted_threshold().is_some();
     let configured_seal = node.config.seal.kind;
-    let seal = hosted.seal().seal_in_use().unwrap_or(configured_seal);
+    let seal = hosted.seal().stored_epochs().pop().map_or(configured_seal, |(_, kind)| kind);
     NodeStatusResponse {
         name: hosted.name.clone(),
         raft_id: hosted.raft_id().0,
@@ -235,6 +238,15 @@ pub(crate) async fn fetch_member_status(
         (report.audit_size, report.audit_head) = (0, Vec::new());
         (report.checkpoint_index, report.state_digest) = (0, Vec::new());
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
+        // A thief of the member's TLS key can write these texts.
+        for text in [&mut report.detail, &mut report.hsm_status] {
+            if !text.is_empty() {
+                text.insert_str(0, "unverified: ");
+            }
+        }
+        for word in [&mut report.seal, &mut report.version] {
+            word.truncate(word.floor_char_boundary(UNVERIFIED_WORD_BYTES_MAX));
+        }
         if ![SealState::Sealed, SealState::ShareReady]
             .map(SealState::as_str)
             .contains(&&*report.state)

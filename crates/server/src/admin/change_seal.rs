@@ -29,7 +29,10 @@ pub(crate) async fn approve_seal(
         )));
     }
     let action = Action::ChangeSeal(ChangeSeal { name: name.clone(), seal: seal.clone() });
-    let approved_by = match procedure.check_approvals(&action, approvals, 0) {
+    // Each change needs a restart, so an approval from before the start could undo a later change.
+    let uptime_ms = u64::try_from(node.started.elapsed().as_millis()).unwrap_or(u64::MAX);
+    let started_ms = procedure.hosted.replica.own_clock_ms().saturating_sub(uptime_ms);
+    let approved_by = match procedure.check_approvals(&action, approvals, started_ms) {
         Ok(operators) => operators,
         Err(error) => return Err(procedure.audit_refusal(name, error).await),
     };

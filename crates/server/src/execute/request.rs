@@ -26,6 +26,8 @@ use crate::node::throttle::Throttle;
 
 /// A generous limit on keyring reloads for a decision. Domain keys change only a few times a year.
 const REFRESHES_MAX: u32 = 8;
+/// A change of the voters waits for the whole log to be applied, and then needs two commits.
+const VOTER_CHANGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The identity and the age of a call, as sent by the client.
 #[derive(Clone, Debug)]
@@ -159,7 +161,7 @@ async fn decide_and_commit(
     request: &Request,
     voters: Option<&[u64]>,
 ) -> Result<CommittedRequest, RequestError> {
-    let deadline = Instant::now() + COMMIT_TIMEOUT;
+    let deadline = Instant::now() + voters.map_or(COMMIT_TIMEOUT, |_| VOTER_CHANGE_TIMEOUT);
     let readiness = hosted.replica.readiness();
     // A sealed node is silent, and gives a more helpful error below.
     if !matches!(readiness, Readiness::Ready | Readiness::Sealed) {

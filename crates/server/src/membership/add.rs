@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_kms::{AdminAction, Caller};
 use conclave_proto::peer::{AdmitRequest, JoinRequest};
-use conclave_proto::record::Member;
+use conclave_proto::record::{Admission, Member, Members};
 use conclave_proto::v1::{AddNodesRequest, InitMember};
 use conclave_replica::PeerNode;
 use conclave_seal::RaftId;
@@ -55,9 +55,7 @@ pub(crate) async fn add_nodes(
         procedure.begin(&names).await?;
     }
     let current = procedure.members()?;
-    let is_member =
-        |new: &InitMember| current.members.iter().any(|m| m.name == new.name && m.peer == new.peer);
-    if caller.retry_of.is_some() && !replace && new_nodes.iter().all(is_member) {
+    if caller.retry_of.is_some() && !replace && are_members(node, new_nodes, &current).await? {
         return Ok(());
     }
     let identity = dealing_inputs(hosted)?.0.operator.identity;
@@ -148,6 +146,11 @@ pub(crate) async fn add_nodes(
             encrypt_root_key(root, to, process, identity, &mut SystemEntropy)
                 .map_err(|error| unavailable(error.to_string()))
         })?;
+        // Check after the encryption: a removal may have come first, and brought this root key.
+        let is_this = |it: &Admission| it.admission_key == description.admission_key;
+        if !hosted.admissions().admissions.iter().any(is_this) {
+            return Err(precondition(format!("{} was removed during its admission", new.name)));
+        }
         let request = AdmitRequest { domain_id, raft_id, root_key };
         call(STEP_TIMEOUT, client.admit(request)).await.map_err(|error| {
             let message = format!(
@@ -167,6 +170,23 @@ pub(crate) async fn add_nodes(
         joiners.push(Member { added_ms, ..member_record(&new.peer, raft_id, description) });
     }
     promote_to_voters(procedure, joiners).await
+}
+
+/// Whether the processes with these start codes are members. An older machine may have the same
+/// name and address.
+async fn are_members(
+    node: &Arc<Node>,
+    new_nodes: &[InitMember],
+    current: &Members,
+) -> Result<bool, RequestError> {
+    for new in new_nodes {
+        let member = current.members.iter().find(|it| it.name == new.name && it.peer == new.peer);
+        let Some(member) = member else { return Ok(false) };
+        if verify_node(node, new).await?.description.enrolment_key != member.enrolment_key {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Replicates to the admitted nodes as learners, then deals a root key to the enlarged group.

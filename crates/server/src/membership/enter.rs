@@ -58,10 +58,9 @@ fn receive_root_key(
     let known = node.config.domain.unwrap_or(DomainId(domain_id));
     let root = decrypt_root_key(signed, place, (own_key, &start_keys.code), known);
     root.map_err(|error| match error {
-        RootKeyError::Domain(ProofError::OtherDomain { found, expected })
-            if node.config.domain.is_some() =>
-        {
-            precondition(StartError::OtherDomain { found, expected }.to_string())
+        // The log gets this text, and any node certificate can offer a domain. So name no id.
+        RootKeyError::Domain(ProofError::OtherDomain { .. }) if node.config.domain.is_some() => {
+            precondition("the offered domain differs from the `domain` line in the configuration")
         }
         _ => permission_denied(
             "the root key is not for this process, or does not come from an open node of the domain",

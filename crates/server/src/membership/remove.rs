@@ -16,6 +16,7 @@ use prost::Message;
 use crate::admin::dealing::{DealingChange, TheftDealing};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::error::{RequestError, precondition, unavailable};
+use crate::execute::commit::wait_applied;
 use crate::hosted::HostedDomain;
 use crate::hosted::records::read_with_guard;
 use crate::hosted::status_texts::REMOVED;
@@ -23,7 +24,7 @@ use crate::membership::admission::add_former_member;
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
 
-/// Removes a member, or revokes an unfinished admission.
+/// Removes a member, or revokes an unfinished admission. Succeeds again for a removed node.
 pub(crate) async fn remove_node(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
@@ -45,9 +46,12 @@ pub(crate) async fn remove_node(
             "{name} was added after this request began, and stays; to remove the new {name}, use a new request id"
         )));
     }
-    let was_removed = || hosted.has_removed(name) && !hosted.is_member_or_admitted(name);
-    if caller.retry_of.is_some() && was_removed() && !procedure.may_know_root_key(name)? {
-        return Ok(());
+    if hosted.has_removed(name) && !hosted.is_member_or_admitted(name) {
+        // An earlier removal or replacement may have stopped half-way.
+        procedure.end_approvals(name).await?;
+        if !procedure.may_know_root_key(name)? {
+            return Ok(());
+        }
     }
     procedure.remove_member(name, None).await.map(drop)
 }
@@ -97,6 +101,20 @@ impl AdminProcedure<'_> {
         Ok(epoch)
     }
 
+    /// Ends all approvals and join tokens for the removed node `name`.
+    async fn end_approvals(&self, name: &str) -> Result<(), RequestError> {
+        let (replica, id) = (&self.hosted.replica, RecordId::singleton(Kind::Members));
+        let (mut members, guard) = self.members_with_guard()?;
+        for former in members.former_members.iter_mut().filter(|former| former.name == name) {
+            former.approvals_since_ms = former.approvals_since_ms.max(replica.own_clock_ms());
+        }
+        let (guards, write) =
+            (BTreeMap::from([(id, guard)]), Write::put(id, members.encode_to_vec()));
+        let parameters = [("step", "end approvals".to_owned())];
+        let revision = self.commit_step(guards, vec![write], &parameters, &[name]).await?;
+        wait_applied(self.hosted, revision.log_index.0, Instant::now() + STEP_TIMEOUT).await
+    }
+
     /// Whether the admission of `name` was revoked, and no new root key has followed.
     fn may_know_root_key(&self, name: &str) -> Result<bool, RequestError> {
         let epochs =
@@ -141,8 +159,7 @@ impl AdminProcedure<'_> {
         ];
         let parameters = [("step", "forget admission".to_owned())];
         let written = self.commit_step(guards, writes, &parameters, &[name]).await?.log_index.0;
-        let applied = replica.wait_applied(written, Instant::now() + STEP_TIMEOUT).await;
-        applied.map_err(|error| unavailable(error.to_string()))?;
+        wait_applied(self.hosted, written, Instant::now() + STEP_TIMEOUT).await?;
         Ok(true)
     }
 

@@ -93,6 +93,8 @@ pub(crate) struct Node {
     /// The highest share epoch of an admission. A replayed admission must not bring an older root
     /// key back.
     pub(crate) last_admitted_epoch: AtomicU64,
+    /// The start of this process.
+    pub(crate) started: Instant,
     /// Whether k operators have approved the configured seal for this process.
     pub(crate) is_seal_approved: AtomicBool,
     /// The names of the nodes with a running admission by join token.
@@ -179,6 +181,7 @@ impl Node {
             bound_domain: OnceLock::new(),
             last_raft_id: AtomicU64::new(0),
             last_admitted_epoch: AtomicU64::new(0),
+            started: Instant::now(),
             is_seal_approved: AtomicBool::new(false),
             joining: Mutex::default(),
             admin_lock: tokio::sync::Mutex::default(),

@@ -9,7 +9,7 @@ use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, OperatorSharesPla
 use serde_json::json;
 
 use super::approvals::{self, ApprovalArgs};
-use super::shares::{NewSharesArgs, share_paths, write_shares};
+use super::shares::{NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{app::App, error::CliError, start_codes::StartCodes, values::ShareScheme};
 
 #[derive(Debug, Args)]
@@ -54,6 +54,8 @@ pub(crate) async fn run(
         std::mem::take(&mut prepared.operator_shares),
         &args.new_shares.recipients,
     )?;
+    let domain_id = hex::encode(&prepared.domain_id);
+    write_domain_id(&args.new_shares, &domain_id)?;
 
     let dir = args.new_shares.dir().display();
     let commit = start_key.commit_operator_shares(client, &prepared.id);
@@ -68,7 +70,6 @@ pub(crate) async fn run(
         }
     };
     let ShareScheme { threshold, total } = args.new_shares.shares;
-    let domain_id = hex::encode(&prepared.domain_id);
     let mut json = json!({
         "operator_generation": prepared.generation,
         "domain_id": domain_id,

@@ -8,7 +8,7 @@ use conclave_pki::domain::DomainIdError;
 use conclave_proto::v1::{AuditHeadRequest, CommitInitRequest, InitPlan};
 use serde_json::json;
 
-use super::shares::{NewSharesArgs, share_paths, write_shares};
+use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{
     app::App,
     error::CliError,
@@ -16,9 +16,6 @@ use crate::{
     start_codes::StartCodes,
     values::{Member, ShareScheme},
 };
-
-/// The file beside the shares with the domain id. A false node cannot write to this file.
-const DOMAIN_ID_FILE: &str = "domain-id";
 
 #[derive(Debug, Args)]
 pub(crate) struct InitArgs {
@@ -60,12 +57,7 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
     )?;
 
     let domain_id = hex::encode(&prepared.domain_id);
-    let path = args.new_shares.dir().join(DOMAIN_ID_FILE);
-    std::fs::write(&path, format!("{domain_id}\n")).map_err(|source| CliError::File {
-        verb: "write",
-        path,
-        source,
-    })?;
+    write_domain_id(&args.new_shares, &domain_id)?;
     let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
     let reply = match app.wait("initializing", commit).await {
         Ok(reply) => reply,

@@ -15,6 +15,9 @@ use crate::{
 /// A share is one line of text.
 const SHARE_BYTES_MAX: usize = 4096;
 
+/// The file beside new shares with their domain id.
+pub(super) const DOMAIN_ID_FILE: &str = "domain-id";
+
 const SHARE_HINT: &str = "give a file that `conclave operator init` wrote";
 
 /// The number and the destination of new operator shares.
@@ -84,6 +87,14 @@ pub(super) fn write_shares(
         }
     }
     Ok(())
+}
+
+/// Saves the domain id of new shares. After a failed commit, only this file is a safe source of the
+/// id, because a false node can write error messages.
+pub(super) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Result<(), CliError> {
+    let path = new_shares.dir().join(DOMAIN_ID_FILE);
+    let written = std::fs::write(&path, format!("{domain_id}\n"));
+    written.map_err(|source| CliError::File { verb: "write", path, source })
 }
 
 pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, CliError> {

@@ -115,16 +115,21 @@ fn the_configuration_alone_changes_no_seal() {
     assert_eq!(status["seal"], "operator");
     assert!(status["detail"].as_str().unwrap().contains("change-seal n1 --to pkcs11"), "{status}");
 
+    let approved_change = |cluster: &Cluster| {
+        let mut change = cluster.change_seal_command("n1", "pkcs11", &[]);
+        for operator in [2, 3, 5] {
+            let action = ["--change-seal", "n1", "--to", "pkcs11"];
+            change.arg("--approval").arg(approve_action(cluster, &action, operator));
+        }
+        change
+    };
+    let mut before_the_restart = approved_change(&cluster);
     cluster.kill("n1");
     cluster.restart("n1");
     assert_eq!(cluster.own_status("n1").unwrap()["detail"], "waiting for operator shares");
     cluster.unseal("n1");
-    let mut change = cluster.change_seal_command("n1", "pkcs11", &[]);
-    for operator in [2, 3, 5] {
-        let action = ["--change-seal", "n1", "--to", "pkcs11"];
-        change.arg("--approval").arg(approve_action(&cluster, &action, operator));
-    }
-    run(&mut change);
+    refused(&mut before_the_restart, "approve again");
+    run(&mut approved_change(&cluster));
     wait_for("the new seal", LONG, || {
         (cluster.own_status("n1")?["seal"] == "pkcs11").then_some(())
     });

@@ -178,6 +178,19 @@ fn a_node_that_is_cut_off_confirms_no_retried_removal() {
     assert!(!confirmed);
 }
 
+/// The new machine has the name and the address of a lost member. The attacker forces a retry.
+#[test]
+fn a_retried_addition_takes_no_old_member_for_the_new_machine() {
+    let mut cluster = Cluster::start(3);
+    cluster.kill("n3");
+    std::fs::remove_dir_all(&cluster.node("n3").data_dir).unwrap();
+    cluster.restart("n3");
+    // A drained node refuses the first attempt.
+    run(cluster.cli().args(["node", "drain", "n1"]));
+    let refused = json(&mut cluster.add_command(&["n3"])).unwrap_err();
+    assert!(refused.contains("n3 is a member already"), "{refused}");
+}
+
 /// The attacker stalls `node add`. A `node remove` that queued behind it used to run minutes later,
 /// and removed a new node of the same name.
 #[test]

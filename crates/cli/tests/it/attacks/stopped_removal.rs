@@ -25,7 +25,6 @@ fn a_retried_removal_succeeds_only_with_a_new_root_key() {
     cluster.tokens("n1").restore_tokens();
     wait_for("the removal", LONG, || try_remove(&cluster, "n2").ok());
     assert_ne!(cluster.status_at("n1").unwrap()["share_epoch"], 1);
-    assert!(try_remove(&cluster, "n2").unwrap_err().contains("n2 is not a member"));
 }
 
 /// Four nodes have the threshold 3, and three nodes the threshold 2. Only n1 stores a new share.

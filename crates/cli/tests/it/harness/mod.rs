@@ -259,6 +259,7 @@ impl Cluster {
         let mut files: Vec<PathBuf> = std::fs::read_dir(&self.operator_shares)
             .unwrap()
             .map(|entry| entry.unwrap().path())
+            .filter(|file| !file.ends_with("domain-id"))
             .collect();
         files.sort();
         files[number - 1].clone()

@@ -98,6 +98,14 @@ fn a_removal_ends_the_join_tokens_of_its_node() {
     run(cluster.cli().args(["node", "remove", "n3"]));
     cluster.restart("n3");
     is_refused(&cluster, "n3", OUTDATED);
+
+    // The name is no member now, as after a replacement that broke off.
+    cluster.kill("n3");
+    give_join_token(&cluster, "n3", &[1, 2, 3]);
+    run(cluster.cli().args(["node", "remove", "n3"]));
+    fs::write(cluster.dir.path().join("n3/log"), "").unwrap();
+    cluster.restart("n3");
+    is_refused(&cluster, "n3", OUTDATED);
 }
 
 #[test]
