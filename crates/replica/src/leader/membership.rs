@@ -38,6 +38,7 @@ const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
 /// Why the leader did not change the membership.
+#[derive(Debug)]
 enum MembershipChangeError {
     NotLeader(RaftId),
     Refused(String),
@@ -102,10 +103,9 @@ impl Core {
             None => {
                 if !former.is_empty() {
                     tracing::info!(raft_ids = ?former, node = node.name, "removing an earlier membership before the node joins again");
-                    let removal = ChangeMembers::RemoveNodes(former);
-                    self.raft.change_membership(removal, true).await.map_err(from_raft_error)?;
+                    self.change_learners(ChangeMembers::RemoveNodes(former)).await?;
                 }
-                self.raft.add_learner(id, node, false).await.map_err(from_raft_error)?;
+                self.change_learners(ChangeMembers::AddNodes(BTreeMap::from([(id, node)]))).await?;
             }
         }
         drop(one_at_a_time);
@@ -155,7 +155,10 @@ impl Core {
         self.check_voters(&self.leader_metrics()?, &change)?;
         // From here on, no other command enters the log.
         let gate = self.gate.clone().write_owned().await;
-        let metrics = self.wait_until_applied().await?;
+        let is_applied = |metrics: &RaftMetrics| {
+            self.applied.read(|content| content.last_applied.index()) >= metrics.last_log_index
+        };
+        let (metrics, preconditions) = self.wait_until_stable(is_applied).await?;
         check(caller.as_ref()).map_err(caller_removed)?;
         self.check_voters(&metrics, &change)?;
         if !self.guards_hold(&change.guards) {
@@ -173,9 +176,7 @@ impl Core {
         let (joint, last) = if removes { (with_records, blank) } else { (blank, with_records) };
         let request = ChangeMembershipRequest::new(change.voters, false)
             .with_payload(joint, last)
-            .with_preconditions([Precondition::LastMembershipLogId {
-                last_membership_log_id: *metrics.membership_config.log_id(),
-            }]);
+            .with_preconditions(preconditions);
         let outcome = self.commit_change(request, exclusive, gate).await?;
         if removes {
             self.drop_learners().await;
@@ -193,11 +194,20 @@ impl Core {
             return;
         }
         let _one_at_a_time = self.membership_lock.lock().await;
-        if let Err(error) =
-            self.raft.change_membership(ChangeMembers::RemoveNodes(learners), true).await
-        {
-            tracing::warn!(%error, "cannot remove the learners after the removal of a member");
+        if let Err(error) = self.change_learners(ChangeMembers::RemoveNodes(learners)).await {
+            tracing::warn!(?error, "cannot remove the learners after the removal of a member");
         }
+    }
+
+    /// Adds or removes learners. Waits for the end of a joint configuration, because openraft would
+    /// otherwise complete the change of voters without its records.
+    async fn change_learners(
+        &self,
+        change: ChangeMembers<RaftId, PeerNode>,
+    ) -> Result<(), MembershipChangeError> {
+        let (_, preconditions) = self.wait_until_stable(|_| true).await?;
+        let request = ChangeMembershipRequest::new(change, true).with_preconditions(preconditions);
+        self.raft.change_membership_with_payload(request).await.map(drop).map_err(from_raft_error)
     }
 
     fn guards_hold(&self, guards: &[(RecordId, Option<GuardDigest>)]) -> bool {
@@ -258,14 +268,19 @@ impl Core {
         Ok(())
     }
 
-    /// Waits until the whole log is applied, including the last membership change.
-    async fn wait_until_applied(&self) -> Result<RaftMetrics, MembershipChangeError> {
+    /// Waits until this leader may change the membership, no change is under way, and `is_ready` holds.
+    async fn wait_until_stable(
+        &self,
+        is_ready: impl Fn(&RaftMetrics) -> bool,
+    ) -> Result<(RaftMetrics, Preconditions), MembershipChangeError> {
         let deadline = Instant::now() + APPLY_TIMEOUT;
         loop {
             let metrics = self.leader_metrics()?;
-            let applied = self.applied.read(|content| content.last_applied.index());
-            if is_membership_stable(&metrics) && applied >= metrics.last_log_index {
-                return Ok(metrics);
+            if let Some(preconditions) = change_preconditions(&metrics)
+                && is_membership_stable(&metrics)
+                && is_ready(&metrics)
+            {
+                return Ok((metrics, preconditions));
             }
             if Instant::now() >= deadline {
                 return refused("the log could not be applied in time; try again");
@@ -289,7 +304,9 @@ impl Core {
     /// learners, and the change can be requested again.
     pub(crate) async fn finish_joint(&self) {
         let Ok(_exclusive) = self.membership_lock.try_lock() else { return };
-        let membership = self.metrics().membership_config;
+        let metrics = self.metrics();
+        let Some(preconditions) = change_preconditions(&metrics) else { return };
+        let membership = metrics.membership_config;
         let (Some(old), Some(new)) =
             (membership.get_joint_config().first(), membership.get_joint_config().get(1))
         else {
@@ -302,11 +319,29 @@ impl Core {
             roll_back,
             "resolving a membership change that an earlier leader left unfinished"
         );
-        let change = ChangeMembers::ReplaceAllVoters(voters);
-        if let Err(error) = self.raft.change_membership(change, roll_back).await {
+        let request =
+            ChangeMembershipRequest::new(voters, roll_back).with_preconditions(preconditions);
+        if let Err(error) = self.raft.change_membership_with_payload(request).await {
             tracing::warn!(%error, "cannot leave the joint configuration yet, trying again");
         }
     }
+}
+
+type Preconditions = [Precondition<Types>; 2];
+
+/// Binds a membership change to the term and the membership in `metrics`. `None` until the leader
+/// has committed an entry of its own term.
+///
+/// An earlier leader may hold an uncommitted configuration whose majority does not overlap with the
+/// majority of the next configuration. Only a committed entry of a later term keeps such a leader
+/// from winning again (Ongaro, "bug in single-server membership changes", raft-dev, 2015).
+fn change_preconditions(metrics: &RaftMetrics) -> Option<Preconditions> {
+    let committed_leader_id = metrics.local_committed?.leader_id;
+    let last_membership_log_id = *metrics.membership_config.log_id();
+    (metrics.state.is_leader() && committed_leader_id == metrics.vote.leader_id).then_some([
+        Precondition::CommittedLeaderId { committed_leader_id },
+        Precondition::LastMembershipLogId { last_membership_log_id },
+    ])
 }
 
 /// Whether the request passes the parser. For fuzzing.

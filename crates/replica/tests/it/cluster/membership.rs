@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{Cluster, all_chain_entries, encrypted_entry, eventually, soon};
+use crate::common::{Cluster, all_chain_entries, body, encrypted_entry, eventually, record, soon};
 use conclave_proto::store::MemberChange;
 use conclave_replica::{MembershipError, PeerNode};
-use conclave_store::{GuardDigest, Kind, RecordId, View, Write, member_change};
+use conclave_store::{GuardDigest, Kind, RecordId, TxnBody, View, Write, member_change};
 
 fn members_record() -> RecordId {
     RecordId::singleton(Kind::Members)
@@ -148,6 +148,60 @@ async fn a_half_done_admission_is_taken_back() {
     change_voters(&cluster, 1, &[1, 2, 3], "three").await;
     cluster.converge().await;
     assert_eq!(record_of(&cluster, 2).as_deref(), Some("three"));
+}
+
+/// The old leader keeps the final entry of an admission, and could win with the two new nodes. So
+/// the two other old voters must not return to the old configuration by themselves.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_admission_is_taken_back_only_with_a_majority_of_the_new_voters() {
+    let mut cluster = Cluster::initialized(3, |_| {}).await;
+    add_learners(&mut cluster, 1, &[4, 5]).await;
+    let old = cluster.leader().await;
+    let others: Vec<u64> = (1..=3).filter(|id| *id != old).collect();
+    let large = "x".repeat(12_000);
+
+    // Node 4 lacks a large entry, so the node can vote but never store a later entry.
+    (1..=3).for_each(|from| cluster.links.drop_large_writes(from, 4, true));
+    let writes = vec![Write::put(record(0), large.clone().into_bytes())];
+    let txn =
+        TxnBody { writes, ..TxnBody::new(cluster.node(old).own_clock_ms(), encrypted_entry(0)) };
+    cluster.node(old).propose(txn, soon()).await.unwrap();
+    let before = cluster.node(old).status().last_log_index.unwrap();
+    eventually("the old voters have the large entry", async || {
+        others.iter().all(|id| cluster.node(*id).status().applied_index >= before).then_some(())
+    })
+    .await;
+
+    // The joint entry commits, and the large final entry stays on the old leader.
+    (1..=5).for_each(|to| cluster.links.drop_large_writes(old, to, true));
+    let (voters, guards) = ([1, 2, 3, 4, 5], BTreeMap::new());
+    let deadline = std::time::Instant::now() + Duration::from_secs(2);
+    cluster.node(old).change_members(&voters, change(&large), &guards, deadline).await.unwrap_err();
+    eventually("the joint entry is applied", async || {
+        let status = cluster.node(others[0]).status();
+        (status.is_joint && status.applied_index > before).then_some(())
+    })
+    .await;
+    cluster.links.isolate(old, true);
+    cluster.links.isolate(5, true);
+    let leads = |id: &&u64| cluster.node(**id).status().leader == Some(**id);
+    let new = *eventually("there is a new leader", async || others.iter().find(leads)).await;
+
+    let deadline = std::time::Instant::now() + Duration::from_secs(3);
+    let txn = body(1, cluster.node(new).own_clock_ms());
+    let outcome = cluster.node(new).propose(txn, deadline).await;
+    assert!(outcome.is_err(), "two of five voters committed: {outcome:?}");
+    assert!(others.iter().all(|id| cluster.node(*id).status().is_joint));
+
+    for from in 1..=5 {
+        cluster.links.isolate(from, false);
+        (1..=5).for_each(|to| cluster.links.drop_large_writes(from, to, false));
+    }
+    eventually("the joint configuration is ended", async || {
+        others.iter().all(|id| !cluster.node(*id).status().is_joint).then_some(())
+    })
+    .await;
+    cluster.converge().await;
 }
 
 /// A removed node gets no entries, heartbeats or other calls, whether or not the node still runs.

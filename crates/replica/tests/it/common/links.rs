@@ -21,6 +21,8 @@ use tonic::transport::{Channel, Endpoint, Uri};
 pub struct Links {
     isolated: Mutex<BTreeSet<u64>>,
     cut: Mutex<BTreeSet<(u64, u64)>>,
+    /// The links that break at a write of more than [`SMALL_WRITE_BYTES_MAX`].
+    small_only: Mutex<BTreeSet<(u64, u64)>>,
     /// The one-way latency of new connections.
     delay: Mutex<Duration>,
     /// Written bytes plus connection attempts, by sender and receiver.
@@ -34,6 +36,11 @@ impl Links {
 
     pub fn cut(&self, from: u64, to: u64, cut: bool) {
         set(&self.cut, (from, to), cut);
+    }
+
+    /// Lets votes and heartbeats pass, but no large log entry. An attacker tells both apart by size.
+    pub fn drop_large_writes(&self, from: u64, to: u64, drops: bool) {
+        set(&self.small_only, (from, to), drops);
     }
 
     /// Sets the one-way latency of all links, and breaks the open connections.
@@ -110,6 +117,7 @@ impl PeerDialer for Dialer {
 }
 
 const POLL: Duration = Duration::from_millis(20);
+const SMALL_WRITE_BYTES_MAX: usize = 4_000;
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
@@ -183,7 +191,9 @@ impl AsyncWrite for Link {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
-        if self.links.is_cut(self.from, self.to) {
+        let is_too_large = buf.len() > SMALL_WRITE_BYTES_MAX
+            && self.links.small_only.lock().unwrap().contains(&(self.from, self.to));
+        if is_too_large || self.links.is_cut(self.from, self.to) {
             return Poll::Ready(Err(io::Error::from(io::ErrorKind::ConnectionReset)));
         }
         let written = Pin::new(&mut self.tcp).poll_write(cx, buf);
