@@ -134,7 +134,9 @@ impl CliError {
             Self::Client(ClientError::Unreachable { .. }) => Some(UNREACHABLE_HINT.to_owned()),
             Self::Client(ClientError::OutcomeUnknown { request_id, .. }) => Some(format!(
                 "Encrypting, decrypting and signing are safe to repeat. After a command that changes \
-                 state, check the state, or repeat the command with --request-id {request_id}"
+                 state, check the state, or repeat the command with --request-id {request_id}. \
+                 A late request takes effect within a minute, but `conclave node` and `conclave operator` \
+                 commands can go on for a quarter of an hour; `conclave node remove` ends an addition"
             )),
             _ => None,
         }

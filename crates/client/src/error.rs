@@ -18,7 +18,7 @@ pub enum ClientError {
     Refused(Box<ServiceError>),
     /// The request was sent, but no node reported the outcome.
     #[error(
-        "the outcome of request {request_id} is unknown after {:.1} s ({}); the request may still be applied within the next minute",
+        "the outcome of request {request_id} is unknown after {:.1} s ({}); the request may still be applied",
         after.as_secs_f64(), list(failures)
     )]
     OutcomeUnknown {

@@ -149,6 +149,15 @@ impl RetryState {
                     permanent: false,
                 });
             }
+            // An earlier attempt of a procedure may still be running at another node.
+            Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
+                if is_outcome_unknown && self.kind == CallKind::Procedure =>
+            {
+                let mut failures = std::mem::take(&mut self.failures);
+                failures.push(EndpointFailure { endpoint, name: Some(name), message });
+                let (request_id, after) = (self.request_id.clone(), self.started.elapsed());
+                return Some(Err(ClientError::OutcomeUnknown { request_id, after, failures }));
+            }
             Err(AttemptError::Final(refusal)) => {
                 return Some(Err(ClientError::Refused(refusal.into())));
             }

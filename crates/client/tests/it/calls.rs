@@ -107,6 +107,19 @@ async fn a_slow_procedure_does_not_start_again_at_another_node() {
     assert!(received.lock().unwrap().is_empty());
 }
 
+#[tokio::test]
+async fn a_refused_retry_does_not_hide_a_procedure_that_may_still_run() {
+    let cluster = Cluster::new("c1");
+    let response = |number| match number {
+        0 => ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
+        _ => ScriptedResponse::Error(Code::FailedPrecondition, "KMSInvalidStateException", ""),
+    };
+    let (endpoint, _) = cluster.node(response).await;
+    let error =
+        cluster.client(&[&endpoint], 5_000).add_nodes(Default::default()).await.unwrap_err();
+    assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
+}
+
 /// A machine whose kernel accepts connections, and whose node never answers.
 fn frozen_node() -> (TcpListener, Endpoint) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -11,7 +11,7 @@ use conclave_transport::call;
 
 use crate::admin::drain::{FINISH_TIMEOUT, drain_this_node, find_transfer_targets};
 use crate::admin::procedure::AdminProcedure;
-use crate::error::{ErrorKind, RequestError, precondition, unavailable};
+use crate::error::{ErrorKind, RequestError, outcome_unknown, precondition};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 use crate::peer::dialer::RequiredProof;
@@ -49,7 +49,8 @@ pub(crate) async fn set_drained(
     let message = format!("{name}: {error}");
     match error.kind {
         ErrorKind::FailedPrecondition => Err(precondition(message)),
-        _ => Err(unavailable(message)),
+        // The response may be lost.
+        _ => Err(outcome_unknown(message)),
     }
 }
 

@@ -122,16 +122,18 @@ impl Cluster for ClusterApi {
         let caller = client_caller(&request)?;
         let hosted = self.0.require_hosted()?;
         check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
-        let encrypted =
-            unseal_node(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
-        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
+        let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
+        let shares = request.into_inner().encrypted;
+        let unsealed = async move { unseal_node(&node, &hosted, &caller, &shares).await };
+        let encrypted = run_to_completion(unsealed).await?;
+        self.0.unseal_throttle.put_back(&principal, Instant::now());
         Ok(Response::new(UnsealResponse { encrypted }))
     }
 
     async fn seal(&self, request: Request<SealRequest>) -> Result<Response<SealResponse>, Status> {
         let caller = client_caller(&request)?;
-        let hosted = self.0.require_hosted()?;
-        seal_node(&self.0, &hosted, &caller).await?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
+        run_to_completion(async move { seal_node(&node, &hosted, &caller).await }).await?;
         Ok(Response::new(SealResponse {}))
     }
 
@@ -139,9 +141,14 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<ChangeSealRequest>,
     ) -> Result<Response<ChangeSealResponse>, Status> {
-        let (caller, hosted) = (client_caller(&request)?, self.0.require_quorum()?);
-        let procedure = AdminProcedure::new(&self.0, &hosted, &caller, AdminAction::ChangeSeal);
-        approve_seal(&procedure, request.get_ref()).await?;
+        let caller = client_caller(&request)?;
+        let (node, hosted) = (Arc::clone(&self.0), self.0.require_quorum()?);
+        let request = request.into_inner();
+        let approved = async move {
+            let procedure = AdminProcedure::new(&node, &hosted, &caller, AdminAction::ChangeSeal);
+            approve_seal(&procedure, &request).await
+        };
+        run_to_completion(approved).await?;
         Ok(Response::new(ChangeSealResponse {}))
     }
 
@@ -235,9 +242,11 @@ impl Cluster for ClusterApi {
         let caller = client_caller(&request)?;
         let hosted = self.0.require_hosted()?;
         check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
-        let encrypted =
-            recover_with_shares(&self.0, &hosted, &caller, &request.get_ref().encrypted).await?;
-        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
+        let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
+        let shares = request.into_inner().encrypted;
+        let recovered = async move { recover_with_shares(&node, &hosted, &caller, &shares).await };
+        let encrypted = run_to_completion(recovered).await?;
+        self.0.unseal_throttle.put_back(&principal, Instant::now());
         Ok(Response::new(RecoverResponse { encrypted }))
     }
 

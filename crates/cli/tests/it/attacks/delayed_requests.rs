@@ -8,7 +8,8 @@ use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
 use conclave_pki::domain;
-use conclave_proto::v1::EnableKeyRequest;
+use conclave_proto::v1::cluster_client::ClusterClient;
+use conclave_proto::v1::{EnableKeyRequest, SealRequest, StatusRequest};
 use prost::Message;
 use tokio::io::AsyncReadExt;
 
@@ -189,6 +190,25 @@ fn a_retried_addition_takes_no_old_member_for_the_new_machine() {
     run(cluster.cli().args(["node", "drain", "n1"]));
     let refused = json(&mut cluster.add_command(&["n3"])).unwrap_err();
     assert!(refused.contains("n3 is a member already"), "{refused}");
+}
+
+/// The attacker cuts the operator's connection while the audit entry waits for the quorum.
+#[test]
+fn a_seal_goes_on_after_its_caller_is_cut_off() {
+    let cluster = Cluster::start(3);
+    let leader = cluster.leader();
+    let followers = || ["n1", "n2", "n3"].into_iter().filter(|id| *id != leader);
+    let (own, ca) = (Certificate::load(&cluster.pki(), "dev"), Ca::of(&cluster.pki()));
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let channel = crate::harness::tls::channel(&cluster.node(&leader).api, &own, &ca);
+        let mut client = ClusterClient::new(channel);
+        client.status(StatusRequest { local_only: true }).await.unwrap();
+        followers().for_each(|id| cluster.stop_process(id));
+        // The node waits a second for the commit.
+        let _ = tokio::time::timeout(REQUEST_SPAN, client.seal(SealRequest {})).await;
+    });
+    followers().for_each(|id| cluster.continue_process(id));
+    cluster.wait_state(&leader, "sealed");
 }
 
 /// The attacker stalls `node add`. A `node remove` that queued behind it used to run minutes later,
