@@ -16,7 +16,7 @@ use conclave_proto::peer::{
 use conclave_proto::store::{MemberChange, command};
 use conclave_store::{GuardDigest, MAX_GUARDS_PER_TXN, RecordId, View};
 use openraft::entry::RaftPayload;
-use openraft::errors::{ClientWriteError, Fatal, RaftError};
+use openraft::errors::{ClientWriteError, Fatal, PreconditionFailed, RaftError};
 use openraft::raft::{ChangeMembershipOutcome, ChangeMembershipRequest, Precondition};
 use openraft::{ChangeMembers, LogIdOptionExt};
 use tokio::sync::{OwnedMutexGuard, OwnedRwLockWriteGuard};
@@ -42,7 +42,7 @@ const POLL: Duration = Duration::from_millis(20);
 enum MembershipChangeError {
     NotLeader(RaftId),
     Refused(String),
-    /// A guarded record has changed.
+    /// A guarded record or the log has changed. The request had no effect.
     Conflict,
 }
 
@@ -161,6 +161,10 @@ impl Core {
         let (metrics, preconditions) = self.wait_until_stable(is_applied).await?;
         check(caller.as_ref()).map_err(caller_removed)?;
         self.check_voters(&metrics, &change)?;
+        // A cancelled write has left the gate, but may still be in openraft's queue.
+        let last_log_id = self.applied.read(|content| content.last_applied);
+        let preconditions =
+            preconditions.into_iter().chain([Precondition::LastLogId { last_log_id }]);
         if !self.guards_hold(&change.guards) {
             return Err(MembershipChangeError::Conflict);
         }
@@ -188,26 +192,40 @@ impl Core {
     /// Removes all learners. A removed member may have added learners without approval, which would
     /// block new nodes. A node that is joining at the same time must be added again.
     async fn drop_learners(&self) {
-        let membership = self.metrics().membership_config;
-        let learners: BTreeSet<RaftId> = membership.membership().learner_ids().collect();
-        if learners.is_empty() {
-            return;
-        }
-        let _one_at_a_time = self.membership_lock.lock().await;
-        if let Err(error) = self.change_learners(ChangeMembers::RemoveNodes(learners)).await {
+        let dropped = async {
+            let (metrics, _) = self.wait_until_stable(|_| true).await?;
+            let learners: BTreeSet<_> =
+                metrics.membership_config.membership().learner_ids().collect();
+            if learners.is_empty() {
+                return Ok(());
+            }
+            let _one_at_a_time = self.membership_lock.lock().await;
+            self.change_learners(ChangeMembers::RemoveNodes(learners)).await
+        };
+        if let Err(error) = dropped.await {
             tracing::warn!(?error, "cannot remove the learners after the removal of a member");
         }
     }
 
-    /// Adds or removes learners. Waits for the end of a joint configuration, because openraft would
-    /// otherwise complete the change of voters without its records.
+    /// Adds or removes learners. In a joint configuration, openraft would also complete the change
+    /// of voters, without its records.
     async fn change_learners(
         &self,
         change: ChangeMembers<RaftId, PeerNode>,
     ) -> Result<(), MembershipChangeError> {
-        let (_, preconditions) = self.wait_until_stable(|_| true).await?;
-        let request = ChangeMembershipRequest::new(change, true).with_preconditions(preconditions);
-        self.raft.change_membership_with_payload(request).await.map(drop).map_err(from_raft_error)
+        // The requester retries. A wait here would hold the lock that `finish_joint` needs.
+        let retry = || MembershipChangeError::NotLeader(self.own_id());
+        while self.metrics().membership_config.get_joint_config().len() == 1 {
+            let (_, preconditions) = self.wait_until_stable(|_| true).await.map_err(|_| retry())?;
+            let request = ChangeMembershipRequest::new(change.clone(), true)
+                .with_preconditions(preconditions);
+            match self.raft.change_membership_with_payload(request).await.map_err(from_raft_error) {
+                // The metrics lag behind the previous change.
+                Err(MembershipChangeError::Conflict) => tokio::time::sleep(POLL).await,
+                outcome => return outcome.map(drop),
+            }
+        }
+        Err(retry())
     }
 
     fn guards_hold(&self, guards: &[(RecordId, Option<GuardDigest>)]) -> bool {
@@ -303,7 +321,7 @@ impl Core {
     /// rolled back, because its records were lost with the final entry. The new nodes then stay
     /// learners, and the change can be requested again.
     pub(crate) async fn finish_joint(&self) {
-        let Ok(_exclusive) = self.membership_lock.try_lock() else { return };
+        let Ok(exclusive) = self.membership_lock.try_lock() else { return };
         let metrics = self.metrics();
         let Some(preconditions) = change_preconditions(&metrics) else { return };
         let membership = metrics.membership_config;
@@ -323,6 +341,9 @@ impl Core {
             ChangeMembershipRequest::new(voters, roll_back).with_preconditions(preconditions);
         if let Err(error) = self.raft.change_membership_with_payload(request).await {
             tracing::warn!(%error, "cannot leave the joint configuration yet, trying again");
+        } else if !roll_back {
+            drop(exclusive);
+            self.drop_learners().await;
         }
     }
 }
@@ -414,6 +435,10 @@ fn from_raft_error(error: RaftError<Types, ClientWriteError<Types>>) -> Membersh
         RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => {
             MembershipChangeError::NotLeader(forward.leader_id.unwrap_or(0))
         }
+        RaftError::APIError(ClientWriteError::PreconditionFailed(
+            PreconditionFailed::LastLogIdMismatch { .. }
+            | PreconditionFailed::LastMembershipLogIdMismatch { .. },
+        )) => MembershipChangeError::Conflict,
         RaftError::Fatal(Fatal::Stopped) => {
             MembershipChangeError::Refused("this node is stopping".into())
         }

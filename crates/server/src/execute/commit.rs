@@ -103,7 +103,9 @@ async fn change_voters(
         Ok(index) => Ok(Some(Revision { log_index: LogIndex(index), position: 0 })),
         Err(MembershipError::Conflict) => Ok(None),
         Err(error @ MembershipError::OutcomeUnknown(_)) => Err(outcome_unknown(error.to_string())),
-        Err(error) => Err(unavailable(format!("the members did not change: {error}"))),
+        Err(error) => {
+            Err(unavailable(format!("the change of the members is not confirmed: {error}")))
+        }
     }
 }
 
