@@ -178,6 +178,8 @@ async fn decide_and_commit(
         Ok(match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(Plan { body, reply }) => {
                 proposed += 1;
+                // The future of each request would hold four copies of a reply without a box.
+                let reply = Box::new(reply);
                 match voters.filter(|_| reply.is_ok()) {
                     Some(voters) => NextStep::ChangeVoters(voters.to_vec(), body, reply),
                     None => NextStep::Commit(body, reply),
@@ -193,7 +195,7 @@ async fn decide_and_commit(
     let Committed { revision, value, first_response } = committed?;
     let reply = match first_response {
         Some(encrypted) => replay_first_response(hosted, caller, request, &encrypted)?,
-        None => value,
+        None => *value,
     };
     Ok(CommittedRequest { reply, revision })
 }
