@@ -29,7 +29,7 @@ use crate::certificates::ActiveTls;
 use crate::connection::Connection;
 use crate::counters::ListenerCounters;
 use crate::permits::{ConnectionPermit, Permits};
-use crate::profile::{HEAD_TIMEOUT, Profile};
+use crate::profile::{CONNECTIONS_PER_NODE_MAX, HEAD_TIMEOUT, Profile};
 use crate::shutdown::shutdown_requested;
 use crate::timeouts::{DeadlineTracker, TrackedResponse, TrackedStream};
 use crate::write_coalescer::coalesce_writes;
@@ -68,7 +68,8 @@ impl<A: App> ConnectionTask<A> {
     ) {
         let Some(stream) = self.handshake(stream).await else { return };
         let Some((chain, identity)) = self.peer_certificate(&stream) else { return };
-        let is_accepted = permit.accept(identity.name(), self.profile.per_name);
+        let per_name = identity.node().map_or(usize::MAX, |_| CONNECTIONS_PER_NODE_MAX);
+        let is_accepted = permit.accept(identity.name(), per_name);
         self.counters.open.store(permits.accepted() as u64, Ordering::Relaxed);
         if is_accepted {
             tokio::select! {
@@ -160,6 +161,7 @@ impl<A: App> ConnectionTask<A> {
         let (stream, flusher) = coalesce_writes(TrackedStream::new(stream, &tracker));
         let stream = TokioIo::new(stream);
         let late = Arc::new(Notify::new());
+        let builder = self.http_builder(is_http_2, &identity);
         let service = ConnectionService {
             connection: Connection { identity, remote, clock, late: Arc::clone(&late) },
             proof,
@@ -167,7 +169,6 @@ impl<A: App> ConnectionTask<A> {
             counters: Arc::clone(&self.counters),
             tracker: Arc::clone(&tracker),
         };
-        let builder = self.http_builder(is_http_2);
         let connection = builder.serve_connection(stream, service);
         tokio::pin!(connection);
 
@@ -243,12 +244,13 @@ impl<A: App> ConnectionTask<A> {
         trusted.is_err()
     }
 
-    fn http_builder(&self, is_http_2: bool) -> auto::Builder<TokioExecutor> {
+    fn http_builder(&self, is_http_2: bool, peer: &Identity) -> auto::Builder<TokioExecutor> {
+        let Profile { streams_max, node_streams_max, .. } = self.profile;
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
             .http2()
             .timer(TokioTimer::new())
-            .max_concurrent_streams(self.profile.streams_max)
+            .max_concurrent_streams(peer.node().map_or(streams_max, |_| node_streams_max))
             .max_header_list_size(HEADERS_MAX)
             .max_pending_accept_reset_streams(PENDING_RESETS_MAX)
             .max_local_error_reset_streams(LOCAL_RESETS_MAX)

@@ -26,10 +26,13 @@ pub struct Profile {
     pub(crate) connection_window: u32,
     /// Bytes of a stream that may wait until the peer reads them.
     pub(crate) send_buffer: usize,
-    /// Concurrent connections per certificate name.
-    pub(crate) per_name: usize,
+    /// Like `streams_max`, for a connection with a node's certificate.
+    pub(crate) node_streams_max: u32,
     pub(crate) timeouts: Timeouts,
 }
+
+/// A thief with the key of one node and many addresses must leave room for the other nodes.
+pub(crate) const CONNECTIONS_PER_NODE_MAX: usize = 64;
 
 /// For clients: many connections, small messages.
 pub const API_PROFILE: Profile = Profile {
@@ -38,7 +41,8 @@ pub const API_PROFILE: Profile = Profile {
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
     send_buffer: 128 * 1024,
-    per_name: usize::MAX,
+    // Nodes only read the status here, and a thief of their key must not fill the memory.
+    node_streams_max: 4,
     timeouts: Timeouts { preface: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
 };
 
@@ -49,7 +53,6 @@ pub const PEER_PROFILE: Profile = Profile {
     stream_window: 1024 * 1024,
     connection_window: 4 * 1024 * 1024,
     send_buffer: 1024 * 1024,
-    // A thief with the key of one node and many addresses must leave room for the other nodes.
-    per_name: 64,
+    node_streams_max: 1_024,
     timeouts: Timeouts { preface: HEAD_TIMEOUT, body: None, stall: STALL_TIMEOUT },
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use conclave_crypto::Key;
 use conclave_pki::{domain, peer_identity};
@@ -13,8 +13,13 @@ use conclave_seal::{DomainId, EpochNumber, IdentityKey};
 use conclave_store::BlobDigest;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
+
+/// Each unfinished call holds memory, and any node certificate can call. Honest nodes make one such
+/// call at a time on a connection.
+const CALLS_WITHOUT_PROOF_MAX: usize = 4;
 
 /// The root keys of this node, with which it proves to be open, and checks the proofs of others.
 pub(crate) struct Credentials {
@@ -182,8 +187,17 @@ impl Credentials {
         let (name, accepted_in) = (peer.to_owned(), AtomicU64::new(0));
         let from_client = !dialled;
         let member_in = Mutex::default();
-        let proof =
-            PeerProof { frame, domain_proof, exporter, from_client, name, accepted_in, member_in };
+        let calls_without_proof = Arc::new(Semaphore::new(CALLS_WITHOUT_PROOF_MAX));
+        let proof = PeerProof {
+            frame,
+            domain_proof,
+            exporter,
+            from_client,
+            name,
+            accepted_in,
+            member_in,
+            calls_without_proof,
+        };
         // Only an open node can judge a proof.
         let is_open = !self.roots().is_empty();
         if is_open && !proof.claims_sealed() && !self.accepts(&proof) {
@@ -219,6 +233,8 @@ pub(crate) struct PeerProof {
     /// The version of the credentials that accepted this proof last.
     accepted_in: AtomicU64,
     member_in: Mutex<Option<MembershipVersion>>,
+    /// The permits for calls of this connection that need no proof.
+    pub(crate) calls_without_proof: Arc<Semaphore>,
 }
 
 /// The version of the credentials, and the digests of the records that name the members.

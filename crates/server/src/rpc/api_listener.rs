@@ -64,7 +64,7 @@ fn api_router(node: &Arc<Node>) -> Router {
     Routes::new(gate.layer(kms))
         .add_service(gate.layer(cluster.max_decoding_message_size(REQUEST_BYTES_MAX)))
         .add_service(gate.layer(audit.max_decoding_message_size(REQUEST_BYTES_MAX)))
-        .add_service(health)
+        .add_service(health.max_decoding_message_size(REQUEST_BYTES_MAX))
         .into_axum_router()
         .merge(aws_router(Arc::clone(node)))
         .merge(monitoring_router(Arc::clone(node)))

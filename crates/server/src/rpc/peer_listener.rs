@@ -14,6 +14,7 @@ use conclave_proto::peer::members_server::MembersServer;
 use conclave_replica::PeerCaller;
 use conclave_transport::{App, Connection};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::Status;
@@ -46,6 +47,9 @@ const FOR_MEMBERS: [&str; 4] = [
     "/conclave.peer.v1.Replication/ChangeMembers",
 ];
 
+/// The largest request is a share with its signed dealing.
+const MEMBERS_REQUEST_BYTES_MAX: usize = 128 << 10;
+
 /// The application behind the peer listener.
 pub(crate) struct PeerApp(pub(crate) Arc<Node>);
 
@@ -71,7 +75,8 @@ impl App for PeerApp {
 
 /// Builds the routes. The replication service exists only while the node hosts a domain.
 pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) -> Router {
-    let mut routes = Routes::new(MembersServer::new(MembersApi::new(node)));
+    let members = MembersServer::new(MembersApi::new(node));
+    let mut routes = Routes::new(members.max_decoding_message_size(MEMBERS_REQUEST_BYTES_MAX));
     if let Some(hosted) = hosted {
         routes = routes.add_service(hosted.replica.services());
     }
@@ -80,7 +85,7 @@ pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) 
         let checked = check_proof(&mut request, &credentials, hosted.as_ref());
         async move {
             match checked {
-                Ok(()) => next.run(request).await,
+                Ok(_permit) => next.run(request).await,
                 Err(status) => status.into_http(),
             }
         }
@@ -88,19 +93,24 @@ pub(crate) fn peer_router(node: &Arc<Node>, hosted: Option<&Arc<HostedDomain>>) 
     routes.into_axum_router().layer(from_fn(check))
 }
 
+/// Returns a permit for a call without a proof. Hold the permit until the call ends.
 fn check_proof(
     request: &mut HttpRequest,
     credentials: &Arc<Credentials>,
     hosted: Option<&Weak<HostedDomain>>,
-) -> Result<(), Status> {
+) -> Result<Option<OwnedSemaphorePermit>, Status> {
     let path = request.uri().path();
+    let proof = request.extensions().get::<Arc<PeerProof>>().cloned();
     if WITHOUT_PROOF.contains(&path) {
-        return Ok(());
+        let permit =
+            proof.and_then(|it| Arc::clone(&it.calls_without_proof).try_acquire_owned().ok());
+        return permit
+            .map(Some)
+            .ok_or_else(|| Status::resource_exhausted("too many calls at once"));
     }
     let needs_membership = FOR_MEMBERS.contains(&path);
     let connection = request.extensions().get::<Connection>().cloned();
     let connection = connection.ok_or_else(|| Status::unauthenticated("no node certificate"))?;
-    let proof = request.extensions().get::<Arc<PeerProof>>().cloned();
     let name = connection.identity.name().to_owned();
     let (credentials, hosted) = (Arc::clone(credentials), hosted.cloned().unwrap_or_default());
     let check = move |as_member: bool| {
@@ -125,5 +135,5 @@ fn check_proof(
     // a waiting request may be removed.
     let caller = PeerCaller::new(name, move || check(needs_membership));
     request.extensions_mut().insert(caller);
-    Ok(())
+    Ok(None)
 }

@@ -110,6 +110,33 @@ fn a_root_key_from_an_impostor_is_refused() {
     assert_eq!(cluster.own_status(&leader.id).unwrap()["state"], "open");
 }
 
+/// Unfinished calls once filled the memory of a node. After the crash, the HSM opened a node that an
+/// operator had sealed.
+#[test]
+fn an_impostor_cannot_fill_the_memory_of_a_node() {
+    let cluster = Cluster::start(3);
+    let impostor = Impostor::with_files_of(&cluster, "n3");
+    Runtime::new().unwrap().block_on(async {
+        let channel =
+            peer_channel(&cluster.node("n1").peer, &impostor.certificate, &impostor.authority);
+        let large = peer::DescribeRequest { encrypted: vec![0; 1 << 20] };
+        let refused = MembersClient::new(channel.clone()).describe(large).await.unwrap_err();
+        assert_eq!(refused.code(), Code::OutOfRange, "{refused}");
+
+        let unfinished = (0..5).map(|_| {
+            let mut grpc = tonic::client::Grpc::new(channel.clone());
+            let path = PathAndQuery::from_static("/conclave.peer.v1.Members/Describe");
+            Box::pin(async move {
+                grpc.ready().await.unwrap();
+                let body = Request::new(futures::stream::pending::<Bytes>());
+                grpc.client_streaming(body, path, BytesCodec).await
+            })
+        });
+        let first = tokio::time::timeout(LONG, futures::future::select_all(unfinished)).await;
+        assert_eq!(first.unwrap().0.unwrap_err().code(), Code::ResourceExhausted);
+    });
+}
+
 /// The credentials and ids on a stolen disk.
 struct Impostor {
     certificate: Certificate,
