@@ -149,10 +149,10 @@ impl RetryState {
                     permanent: false,
                 });
             }
-            // An earlier attempt of a procedure may still be running at another node.
-            Err(AttemptError::Final(ServiceError { name, message, endpoint, .. }))
-                if is_outcome_unknown && self.kind == CallKind::Procedure =>
+            Err(AttemptError::Final(refusal))
+                if is_outcome_unknown && !self.settles_earlier_attempts(&refusal) =>
             {
+                let ServiceError { name, message, endpoint, .. } = refusal;
                 let mut failures = std::mem::take(&mut self.failures);
                 failures.push(EndpointFailure { endpoint, name: Some(name), message });
                 let (request_id, after) = (self.request_id.clone(), self.started.elapsed());
@@ -164,6 +164,19 @@ impl RetryState {
             Err(AttemptError::Retry(failed)) => self.record_failure(failed),
         }
         None
+    }
+
+    /// Whether no earlier attempt can take effect after `refusal`.
+    fn settles_earlier_attempts(&self, refusal: &ServiceError) -> bool {
+        match self.kind {
+            CallKind::Read => true,
+            // Without a revision, the node has not remembered the denial.
+            CallKind::Write => {
+                refusal.revision.is_some() || refusal.name != "AccessDeniedException"
+            }
+            // An earlier attempt may still be running at another node.
+            CallKind::Procedure => false,
+        }
     }
 
     fn record_failure(&mut self, failed: FailedAttempt) {

@@ -120,6 +120,18 @@ async fn a_refused_retry_does_not_hide_a_procedure_that_may_still_run() {
     assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
 }
 
+#[tokio::test]
+async fn a_denial_without_a_revision_does_not_hide_an_unknown_outcome() {
+    let cluster = Cluster::new("c1");
+    let response = |number| match number {
+        0 => ScriptedResponse::Error(Code::DeadlineExceeded, "OutcomeUnknownException", ""),
+        _ => ScriptedResponse::Error(Code::PermissionDenied, "AccessDeniedException", ""),
+    };
+    let (endpoint, _) = cluster.node(response).await;
+    let error = cluster.client(&[&endpoint], 5_000).enable_key(enable()).await.unwrap_err();
+    assert!(matches!(error, ClientError::OutcomeUnknown { .. }), "{error}");
+}
+
 /// A machine whose kernel accepts connections, and whose node never answers.
 fn frozen_node() -> (TcpListener, Endpoint) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -100,13 +100,17 @@ impl DealingChange {
 
 impl AdminProcedure<'_> {
     /// Deals a new root key, delivers the shares, and commits the change. Starts over after a
-    /// conflict, but fails if the members have changed.
+    /// conflict, but fails if the members have changed or another dealing has begun. The other
+    /// dealing may be a retry of this command, and the operator may have gone on since.
     pub(crate) async fn deal(&self, change: DealingChange) -> Result<EpochNumber, RequestError> {
-        let mut attempt = 1;
+        let last_dealt = || self.hosted.dealings().map(|dealings| dealings.last_dealt);
+        let (mut attempt, mut expected) = (1, last_dealt());
         loop {
-            match self.deal_once(&change).await {
+            match self.deal_once(&change, &mut expected).await {
                 Err(StepError::Conflict)
-                    if attempt < DEALINGS_MAX && self.has_same_members(&change) =>
+                    if attempt < DEALINGS_MAX
+                        && self.has_same_members(&change)
+                        && last_dealt() == expected =>
                 {
                     info!(attempt, "the dealing conflicts with a concurrent change, starting over");
                     attempt += 1;
@@ -125,7 +129,12 @@ impl AdminProcedure<'_> {
         self.hosted.replica.view().guard(&members) == change.members_guard
     }
 
-    async fn deal_once(&self, change: &DealingChange) -> Result<EpochNumber, StepError> {
+    /// Sets `last_dealt` to the epoch that this attempt reserves.
+    async fn deal_once(
+        &self,
+        change: &DealingChange,
+        last_dealt: &mut Option<EpochNumber>,
+    ) -> Result<EpochNumber, StepError> {
         let (hosted, theft) = (self.hosted, change.theft.as_ref());
         let names: Vec<&str> =
             change.members.members.iter().map(|member| member.name.as_str()).collect();
@@ -134,6 +143,7 @@ impl AdminProcedure<'_> {
         guards.insert(RecordId::singleton(Kind::Members), change.members_guard);
         let (number, reserved) = self.reserve_epoch(&inputs, &guards, &names).await?;
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);
+        *last_dealt = Some(number);
         // The root key of an abandoned dealing must not prove that a recipient is open.
         if let Some(dealings) = hosted.dealings() {
             let effects = hosted.seal().drop_abandoned_shares(&dealings);

@@ -22,9 +22,15 @@ pub(crate) async fn rotate_root(
 ) -> Result<RotateRootResponse, RequestError> {
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RotateRoot);
     let _admin_lock = procedure.lock_and_refresh().await?;
-    procedure.begin(&[]).await?;
+    let began = procedure.begin(&[]).await?;
+    let newest = dealing_inputs(hosted)?.0.epochs.newest().number;
+    // Another attempt of this command has succeeded. A second dealing would undo an exclusion.
+    let is_done = hosted.seal().stored_share(newest).is_some_and(|share| share.log_index > began);
     let (members, members_guard) = procedure.members_with_guard()?;
-    let epoch = procedure.deal(DealingChange::deal_to(members, members_guard)).await?;
+    let epoch = match is_done {
+        true => newest,
+        false => procedure.deal(DealingChange::deal_to(members, members_guard)).await?,
+    };
     Ok(RotateRootResponse { share_epoch: epoch.0, missing: members_without_share(hosted) })
 }
 

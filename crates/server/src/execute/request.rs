@@ -85,15 +85,19 @@ pub(crate) async fn execute_request(
 pub(crate) struct CommittedRequest {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) revision: Revision,
+    /// Whether another attempt of this refused mutation may still take effect. Denials of unknown
+    /// principals are not remembered.
+    is_unsettled: bool,
 }
 
 impl CommittedRequest {
-    /// The response with its revision, or the refusal with its revision.
+    /// The response with its revision, or the refusal. Only a refusal that settles the request
+    /// has a revision.
     pub(crate) fn into_response(self, domain: &str) -> Result<(Response, Revision), RequestError> {
         match self.reply {
             Ok(response) => Ok((response, self.revision)),
             Err(refusal) => {
-                let revision = Some(revision_text(domain, self.revision));
+                let revision = (!self.is_unsettled).then(|| revision_text(domain, self.revision));
                 Err(RequestError { revision, ..refusal.into() })
             }
         }
@@ -173,11 +177,12 @@ async fn decide_and_commit(
     if hosted.replica.now_ms().is_none() {
         return Err(unavailable("cluster time is not known yet; retry"));
     }
-    let mut proposed = 0_u64;
+    let (mut proposed, mut is_unsettled) = (0_u64, false);
     let committed = commit_decision(hosted, deadline, |now_ms| {
         Ok(match decide_request(hosted, caller, age, request, now_ms)? {
             Decision::Plan(Plan { body, reply }) => {
                 proposed += 1;
+                is_unsettled = body.idempotency_key.is_some() && body.response.is_empty();
                 // The future of each request would hold four copies of a reply without a box.
                 let reply = Box::new(reply);
                 match voters.filter(|_| reply.is_ok()) {
@@ -193,11 +198,12 @@ async fn decide_and_commit(
     .await;
     counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
     let Committed { revision, value, first_response } = committed?;
+    is_unsettled &= first_response.is_none();
     let reply = match first_response {
         Some(encrypted) => replay_first_response(hosted, caller, request, &encrypted)?,
         None => *value,
     };
-    Ok(CommittedRequest { reply, revision })
+    Ok(CommittedRequest { reply, revision, is_unsettled })
 }
 
 /// Whether the request would succeed against the locally applied records. Commits nothing.

@@ -9,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use conclave_pki::domain;
 use conclave_proto::v1::cluster_client::ClusterClient;
-use conclave_proto::v1::{EnableKeyRequest, SealRequest, StatusRequest};
+use conclave_proto::v1::kms_client::KmsClient;
+use conclave_proto::v1::{CreateKeyRequest, EnableKeyRequest, SealRequest, StatusRequest};
 use prost::Message;
 use tokio::io::AsyncReadExt;
 
@@ -265,6 +266,32 @@ fn a_late_attempt_of_a_refused_exclusion_leaves_a_later_dealing_alone() {
     run(cluster.cli_at("n1").args(["operator", "rotate-root"]));
     let refused = json(&mut exclude).unwrap_err();
     assert!(refused.contains("already used for another request"), "{refused}");
+}
+
+#[test]
+fn a_late_attempt_of_a_root_key_rotation_undoes_no_exclusion() {
+    let mut cluster = Cluster::start(3);
+    cluster.kill("n3");
+    let rotate = ["--output", "json", "--request-id", "late", "operator", "rotate-root"];
+    let epoch = json(cluster.cli_at("n1").args(rotate)).unwrap()["share_epoch"].clone();
+    run(cluster.cli_at("n1").args(["node", "exclude", "n3"]));
+    let late = json(cluster.cli_at("n2").args(rotate)).unwrap();
+    assert_eq!((&late["share_epoch"], &late["missing"]), (&epoch, &serde_json::json!([])));
+}
+
+/// The client takes a refusal with a revision as final for all attempts.
+#[test]
+fn a_denial_that_is_not_remembered_has_no_revision() {
+    let cluster = Cluster::start(1);
+    run(cluster.cli().args(["principal", "remove", "key-user"]));
+    for (principal, is_remembered) in [("auditor", true), ("key-user", false)] {
+        let (own, ca) = (Certificate::load(&cluster.pki(), principal), Ca::of(&cluster.pki()));
+        let denied = tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let channel = crate::harness::tls::channel(&cluster.node("n1").api, &own, &ca);
+            KmsClient::new(channel).create_key(CreateKeyRequest::default()).await.unwrap_err()
+        });
+        assert_eq!(denied.metadata().contains_key("conclave-revision"), is_remembered, "{denied}");
+    }
 }
 
 fn add_again(cluster: &mut Cluster, id: &str) {
