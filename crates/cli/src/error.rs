@@ -136,7 +136,7 @@ impl CliError {
                 "Encrypting, decrypting and signing are safe to repeat. After a command that changes \
                  state, check the state, or repeat the command with --request-id {request_id}. \
                  A late request takes effect within a minute, but `conclave node` and `conclave operator` \
-                 commands can go on for a quarter of an hour; `conclave node remove` ends an addition"
+                 commands can go on for a quarter of an hour"
             )),
             _ => None,
         }

@@ -35,6 +35,8 @@ const VOTER_LAG_MAX: u64 = 64;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a membership change waits until the whole log is applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
+/// The age at which a change of voters is refused. Covers the network and [`APPLY_TIMEOUT`].
+const REQUEST_AGE_MS_MAX: u64 = 15_000;
 const POLL: Duration = Duration::from_millis(20);
 
 /// Why the leader did not change the membership.
@@ -42,7 +44,7 @@ const POLL: Duration = Duration::from_millis(20);
 enum MembershipChangeError {
     NotLeader(RaftId),
     Refused(String),
-    /// A guarded record or the log has changed. The request had no effect.
+    /// A guarded record or the log has changed, or the request is too old. The request had no effect.
     Conflict,
 }
 
@@ -165,7 +167,9 @@ impl Core {
         let last_log_id = self.applied.read(|content| content.last_applied);
         let preconditions =
             preconditions.into_iter().chain([Precondition::LastLogId { last_log_id }]);
-        if !self.guards_hold(&change.guards) {
+        let now_ms = self.clock.now_ms().unwrap_or_else(|| self.clock.own_ms());
+        let is_late = now_ms.saturating_sub(change.sent_ms) > REQUEST_AGE_MS_MAX;
+        if is_late || !self.guards_hold(&change.guards) {
             return Err(MembershipChangeError::Conflict);
         }
         let removes = metrics.membership_config.voter_ids().any(|id| !change.voters.contains(&id));
@@ -374,6 +378,7 @@ struct VoterChange {
     voters: BTreeSet<RaftId>,
     change: MemberChange,
     guards: Vec<(RecordId, Option<GuardDigest>)>,
+    sent_ms: u64,
 }
 
 impl VoterChange {
@@ -399,7 +404,7 @@ impl VoterChange {
             };
             guards.push((record, digest));
         }
-        Ok(Self { voters, change, guards })
+        Ok(Self { voters, change, guards, sent_ms: request.sent_ms })
     }
 }
 

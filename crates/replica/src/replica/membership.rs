@@ -91,6 +91,7 @@ impl Replica {
                     voters: voters.iter().copied().collect(),
                     change: Some(change.clone()),
                     guards: guards.clone(),
+                    sent_ms: self.now_ms().unwrap_or_else(|| self.own_clock_ms()),
                 };
                 match self.core.call_leader(request, remaining(deadline)?).await {
                     Ok(response) => match response.result {

@@ -14,9 +14,10 @@ use conclave_proto::peer::{
 use conclave_replica::PeerNode;
 use conclave_seal::exchange::{Participants, ReleaseError, request_share};
 use conclave_seal::{RaftId, SealState, ShareEpoch};
-use conclave_transport::call;
+use conclave_transport::{CallError, call};
 use futures::stream::{FuturesUnordered, StreamExt};
 use tokio::time::timeout;
+use tonic::Code;
 use tracing::debug;
 
 use crate::error::{RequestError, permission_denied, precondition, unavailable};
@@ -104,7 +105,8 @@ async fn fetch_share(
         RELEASE_TIMEOUT,
         client.share_challenge(ShareChallengeRequest { requester: requester.0 }),
     )
-    .await?;
+    .await
+    .map_err(no_share)?;
     let nonce = challenge
         .nonce
         .as_slice()
@@ -125,8 +127,17 @@ async fn fetch_share(
             &mut SystemEntropy,
         )
     };
-    let response = call(RELEASE_TIMEOUT, client.release_share(request)).await?;
+    let response = call(RELEASE_TIMEOUT, client.release_share(request)).await.map_err(no_share)?;
     pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
+}
+
+/// Drops the error text of the unverified holder, because the status of this node shows the error.
+fn no_share(error: CallError) -> RequestError {
+    match (error.is_from_peer, error.code) {
+        (false, _) => unavailable(error.message),
+        (true, Code::Unavailable) => unavailable("says that it is sealed itself"),
+        (true, code) => unavailable(format!("refused its share with {code:?}")),
+    }
 }
 
 /// Issues a nonce for a share request.

@@ -141,6 +141,7 @@ async fn write_records(mut raft: ReplicationClient<Connection>, stolen_log: &[En
         Some(store::MemberChange { writes: vec![forged(Kind::Members)], audit: last.audit });
     denied(
         raft.change_members(peer::ChangeMembersRequest {
+            sent_ms: u64::MAX,
             voters: vec![1, 3],
             change,
             guards: Vec::new(),

@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{Cluster, all_chain_entries, body, encrypted_entry, eventually, record, soon};
+use crate::common::{
+    Cluster, DOMAIN, all_chain_entries, body, encrypted_entry, eventually, record, soon,
+};
+use conclave_proto::peer::ChangeMembersRequest;
+use conclave_proto::peer::replication_client::ReplicationClient;
 use conclave_proto::store::MemberChange;
-use conclave_replica::{MembershipError, PeerNode};
+use conclave_replica::{DomainIdentity, MembershipError, PeerNode};
 use conclave_store::{GuardDigest, Kind, RecordId, TxnBody, View, Write, member_change};
 
 fn members_record() -> RecordId {
@@ -116,6 +120,26 @@ async fn a_stale_or_invalid_membership_change_is_refused() {
     assert!(refused(&[1], None).await.contains("already"));
     assert_eq!(node.status().voters, [1]);
     assert!(record_of(&cluster, 1).is_none());
+}
+
+/// An attacker on the network delivers a change a minute after the requester has sent it.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_membership_change_that_was_held_back_is_refused() {
+    let mut cluster = Cluster::initialized(1, |_| {}).await;
+    cluster.commit(1, 1).await;
+    add_learners(&mut cluster, 1, &[2]).await;
+    let channel = cluster.links.dialer(2).dial("node-1", &cluster.peer(1).peer);
+    let to_leader = DomainIdentity::new("test", DOMAIN).addressed_to(1).unwrap();
+    let mut client = ReplicationClient::with_interceptor(channel, to_leader);
+    let sent_ms = cluster.node(1).own_clock_ms() - 60_000;
+    let request = ChangeMembersRequest {
+        voters: vec![1, 2],
+        change: Some(change("late")),
+        guards: Vec::new(),
+        sent_ms,
+    };
+    assert!(client.change_members(request).await.unwrap().get_ref().conflict);
+    assert_eq!(cluster.node(1).status().voters, [1]);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -372,6 +372,7 @@ fn peer_requests() -> Vec<Vec<u8>> {
         op: Some(peer::propose_request::Op::Batch(batch)),
     };
     let change = peer::ChangeMembersRequest {
+        sent_ms: 1,
         voters: vec![1, 2, 3],
         change: Some(store::MemberChange::default()),
         guards: vec![store::Guard {
