@@ -105,7 +105,8 @@ impl StartCodes {
         // another node whose start key was stolen.
         let name = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
         let code = self.get(&name)?;
-        let keys = client.get_start_keys(GetStartKeysRequest {}).await?.value;
+        let keys =
+            client.get_start_keys(GetStartKeysRequest {}).await.map_err(mark_unverified)?.value;
         let [start_key, enrolment_key] =
             [&keys.start_key, &keys.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
         match (start_key, enrolment_key) {
@@ -202,13 +203,28 @@ impl StartKey {
             |_| CliError::NotDone("another machine answers in place of the node".to_owned());
         let (encrypted, reply_key) =
             encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(impostor)?;
-        let reply = call(encrypted).await?;
+        let reply = call(encrypted).await.map_err(mark_unverified)?;
         let response = A::decode(reply_key.decrypt(&reply.value).map_err(impostor)?.expose())
             .map_err(|error| {
                 CliError::NotDone(format!("cannot decode the response of the node: {error}"))
             })?;
         Ok(reply.map(|_| response))
     }
+}
+
+/// Marks the node's text in an error. The start key authenticates only a successful response, so a
+/// thief of the node's TLS key can send any error.
+fn mark_unverified(mut error: ClientError) -> ClientError {
+    const MARK: &str = "(unverified: a false node can send any text) ";
+    match &mut error {
+        ClientError::Refused(refusal) => refusal.message.insert_str(0, MARK),
+        ClientError::OutcomeUnknown { failures, .. }
+        | ClientError::Unreachable { failures, .. } => {
+            failures.iter_mut().for_each(|failure| failure.message.insert_str(0, MARK));
+        }
+        _ => {}
+    }
+    error
 }
 
 fn join(shares: &[Zeroizing<String>]) -> Zeroizing<String> {

@@ -239,10 +239,9 @@ pub(crate) async fn fetch_member_status(
         (report.checkpoint_index, report.state_digest) = (0, Vec::new());
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);
         // A thief of the member's TLS key can write these texts.
-        for text in [&mut report.detail, &mut report.hsm_status] {
-            if !text.is_empty() {
-                text.insert_str(0, "unverified: ");
-            }
+        report.detail.insert_str(0, "unverified: ");
+        if !report.hsm_status.is_empty() {
+            report.hsm_status.insert_str(0, "unverified: ");
         }
         for word in [&mut report.seal, &mut report.version] {
             word.truncate(word.floor_char_boundary(UNVERIFIED_WORD_BYTES_MAX));

@@ -9,7 +9,7 @@ use conclave_proto::v1::{CompromisedNode, DealtOperatorShares, OperatorSharesPla
 use serde_json::json;
 
 use super::approvals::{self, ApprovalArgs};
-use super::shares::{NewSharesArgs, share_paths, write_domain_id, write_shares};
+use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
 use crate::{app::App, error::CliError, start_codes::StartCodes, values::ShareScheme};
 
 #[derive(Debug, Args)]
@@ -63,8 +63,10 @@ pub(crate) async fn run(
         Ok(dealt) => dealt,
         Err(error) => {
             app.print_note(&format!(
-                "Either the old operator shares or the shares in {dir} are valid now. Keep both. Run the command again with the old \
-                 shares and another directory. If the old shares are refused, use the shares in {dir}."
+                "Keep the old operator shares and the shares in {dir}: either set may be valid. A new set is valid only if \
+                 `conclave status` succeeds with CONCLAVE_DOMAIN set to the id in the file {DOMAIN_ID_FILE} beside this set. \
+                 Otherwise run the command again with the old shares and another directory. Destroy no set until a new set \
+                 passes this check; an error message proves nothing."
             ));
             return Err(error);
         }
