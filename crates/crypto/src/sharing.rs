@@ -16,7 +16,8 @@
 //! Shares are not authenticated. Too few shares, or a wrong share, combine to a wrong key *without
 //! an error*. Callers must verify the shares and the result against public check values.
 //!
-//! vsss-rs leaves the polynomial of the last of the 32 bytes in freed memory.
+//! vsss-rs frees the polynomial of the last byte without wiping, so one of the 32 bytes may stay in
+//! freed memory unless the allocator wipes.
 
 use std::convert::Infallible;
 

@@ -74,7 +74,7 @@ impl Job for WakeUp {
 enum Disconnect {
     /// The last handle was dropped, or a stop was requested.
     Stopped,
-    /// The connection failed. An interrupted job gets a second attempt.
+    /// The connection failed. Holds the interrupted job, which the next connection retries.
     Lost(HsmError, Option<Box<dyn Job>>),
 }
 
@@ -171,6 +171,7 @@ fn serve(
 }
 
 fn report_not_ready(shared: &WorkerState, error: &HsmError, backoff: Duration) {
+    // Log only when the state or its cause changes.
     if !shared.set_waiting(error.clone()) {
         return;
     }

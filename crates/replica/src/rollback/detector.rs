@@ -1,9 +1,11 @@
-//! Remembers the disk positions of the other members.
+//! Detects a member whose disk was rolled back. A disk position is the durable vote and the end of
+//! the log, which together never decrease.
 //!
 //! Raft messages carry the sender's disk position. The detector keeps the highest position of each
 //! member, also in a small file, because all nodes may lose power together. A starting node asks
-//! for its recorded position. Messages with a lower position are refused even if the sender has not
-//! asked.
+//! for its recorded position. Even without this question, a message is refused if its position is
+//! below a position from an earlier run of the sender. Positions within one run are not compared,
+//! because messages can overtake each other.
 //!
 //! The file is written at most once per second. So a rollback by less than a second goes undetected
 //! if all other nodes lose their memory at the same time.
@@ -75,8 +77,8 @@ pub(crate) struct DiskRolledBack {
 }
 
 impl RollbackDetector {
-    /// Loads the file of an earlier run. An unreadable file counts as missing: the positions are
-    /// known to other nodes too, or were lost in the power failure.
+    /// Loads the file of an earlier run. If the file is missing or unreadable, the detector starts
+    /// empty, and [`Self::is_authentic`] returns `false`.
     pub(crate) fn open(
         dir: &Path,
         boot_id: u64,
