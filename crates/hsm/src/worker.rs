@@ -152,7 +152,7 @@ fn serve(
             }
             Err(error) => error,
         };
-        // A removed token also lists no keys, so check that the token is still present.
+        // A removed token looks like a missing key. The probe tells the two apart.
         if matches!(error, HsmError::KeyAbsent { .. })
             && let Err(gone) = session.probe()
         {

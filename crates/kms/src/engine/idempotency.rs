@@ -162,7 +162,7 @@ fn truncate_message(mut message: String) -> String {
         while !message.is_char_boundary(end) {
             end -= 1;
         }
-        // Never keep a part of a suggested command: a shorter list of roles would remove roles.
+        // Drop a suggested command entirely: a truncated `principal set-roles` would remove roles.
         message.truncate(message[..end].find("`conclave ").unwrap_or(end));
         message += MARK;
     }

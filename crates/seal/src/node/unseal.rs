@@ -14,7 +14,8 @@ use crate::shares::stored::StoredShare;
 use crate::shares::wrapped::{UnwrapError, WrappingKey};
 
 impl NodeSeal {
-    /// Adds an operator share, and unseals the node at the threshold. Also ends an `operator seal`.
+    /// Adds an operator share. At the operators' threshold, ends an `operator seal` and unwraps this
+    /// node's share of the root key, unless the HSM must do so. Opening may still need peer shares.
     ///
     /// # Errors
     /// [`UnsealError`]. A refused share does not discard the shares entered before.
@@ -73,8 +74,8 @@ impl NodeSeal {
             return Ok(Vec::new());
         };
         let own = stored.share.verify_unwrapped(y, &stored.plan.dealing, self.me)?;
-        // An attacker may have replaced the plan in the file, with the attacker's keys for the
-        // peers.
+        // The plan in the file lists the peers' keys, which an attacker could replace. Verify the
+        // plan's MAC, whose key derives from this share.
         if !stored.is_bound(&own, self.me) {
             return Err(UnwrapError::NotAuthentic);
         }
@@ -106,8 +107,9 @@ impl NodeSeal {
         self.try_open(number)
     }
 
-    /// Accepts a root key from the operators or from the node's own dealing, and derives the node's
-    /// share. Returns `false` if `root` is not the root key of `epoch`.
+    /// Opens `epoch` with a root key from elsewhere, and derives this node's share if one is stored.
+    /// Returns `false` if `root` contradicts the known dealing. Without a known dealing of `epoch`,
+    /// accepts any key, so the caller must authenticate `root`.
     pub fn adopt_root(&mut self, epoch: EpochNumber, root: &Key) -> bool {
         let records = self.epochs.as_ref().and_then(|epochs| epochs.get(epoch));
         let dealing = self.dealing(epoch).or(records);

@@ -136,10 +136,9 @@ fn no_share(error: CallError) -> RequestError {
     match (error.is_from_peer, error.code) {
         (false, _) => unavailable(error.message),
         (true, Code::Unavailable) => unavailable("says that it is sealed itself"),
-        (true, Code::PermissionDenied) => {
-            unavailable("refuses this node, which may have been removed")
-        }
-        (true, code) => unavailable(format!("refused its share with {code:?}")),
+        (true, code) => unavailable(format!(
+            "refuses this node with {code:?}; if an open node confirms an exclusion, use `conclave node replace`"
+        )),
     }
 }
 

@@ -112,7 +112,7 @@ fn a_removed_node_gets_no_share() {
             assert_eq!(status["state"], "share-ready", "{status}");
             let detail = status["detail"].as_str()?.to_owned();
             assert!(detail.contains("has 1 of 3 shares"), "{detail}");
-            detail.contains(&format!("{id}: refuses this node")).then_some(())
+            detail.contains(&format!("{id}: refuses this node with PermissionDenied")).then_some(())
         });
         cluster.kill(id);
     }
