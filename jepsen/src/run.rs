@@ -106,7 +106,8 @@ fn check_convergence(cluster: &mut Cluster) -> Result<()> {
         Ok(())
     })?;
     let verify = format!("audit verify --client-cert {ADMIN}.pem --client-key {ADMIN}.key");
-    output(&mut cluster.command(&verify)).map(drop)
+    // The restarted node refuses until it has checked its older audit files.
+    retry(|| output(&mut cluster.command(&verify))).map(drop)
 }
 
 async fn read_audit_log(cluster: &Cluster) -> Result<Vec<AuditEntry>> {
