@@ -1,8 +1,12 @@
 //! The hash chain of the audit log. A *chain entry* wraps an encrypted audit entry, and its hash
 //! covers the hash of the previous chain entry.
 //!
-//! The hash needs only a commitment and the digest of the ciphertext, so sealed replicas can extend
-//! the chain too.
+//! Every replica calls `Head::append` when a transaction (txn) commits. A replica checks entries
+//! from disk or from another node with `check_chain_entry`.
+//!
+//! The hash covers the digest of the ciphertext and a *commitment*, a salted hash of the plaintext.
+//! So a *sealed* replica, which has no decryption keys, can extend the chain too, and an auditor
+//! can check a decrypted entry against the chain.
 
 use conclave_crypto::sha256;
 use conclave_proto::audit::{ChainEntry, EncryptedEntry};
@@ -25,7 +29,7 @@ const ENTRY_TAG: &[u8] = b"conclave/audit/step/v1";
 pub struct ChainFields {
     /// Cluster time of the batch, milliseconds since the Unix epoch.
     pub time_ms: u64,
-    /// First half of the txn id: the proposer's client session.
+    /// First half of the txn id: the Raft client session of the proposing node.
     pub session: u64,
     /// Second half of the txn id: the sequence number in the session.
     pub sequence: u64,
@@ -33,7 +37,7 @@ pub struct ChainFields {
     pub log_index: u64,
     /// Second half of the revision: the offset in the batch.
     pub position: u32,
-    /// The number of the audit key that encrypts the entry; 0 is the intake key.
+    /// The number of the audit key that encrypts the entry, from 1.
     pub key: u32,
     /// `SHA-256(salt ‖ entry)`.
     pub commitment: Hash,
@@ -112,7 +116,8 @@ pub fn check_chain_entry(
     }
 }
 
-/// The end of a chain: the size, the last hash, and the Merkle frontier over all entries.
+/// The end of a chain: the size, the last hash, and the frontier (the roots of the perfect
+/// subtrees) of the Merkle tree over all entries.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Head {
     /// The number of entries, and so the index of the next entry.

@@ -1,4 +1,9 @@
-//! A signed summary of the log: a C2SP `tlog-checkpoint` with two extension lines.
+//! A checkpoint is a signed summary of the audit log. A node signs a checkpoint at the end of an
+//! export, and the auditor compares the checkpoint with the hashes computed from the exported
+//! entries.
+//!
+//! The format is a C2SP `tlog-checkpoint` with two extension lines. The first line, the *origin*,
+//! names the log by its cluster and its *domain* (one Raft group with its keys).
 //!
 //! ```text
 //! conclave/<cluster>/<domain>
@@ -21,7 +26,8 @@ use crate::{Hash, Head};
 /// Maximum length of the cluster name and of the domain name in an origin, in bytes.
 pub const MAX_LABEL: usize = 63;
 
-/// The unique name of a log and of its audit key: `conclave/<cluster>/<domain>`.
+/// The unique name of a log and of the key that signs its checkpoints:
+/// `conclave/<cluster>/<domain>`.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub struct Origin(String);
 

@@ -1,4 +1,8 @@
-//! The canonical encoding of an audit entry, and the commitment that goes into the chain.
+//! The canonical encoding of an audit entry (the report of one operation), and the entry's
+//! *commitment*: a salted hash that represents the entry in the audit log's hash chain.
+//!
+//! An auditor recomputes the commitment from the exported fields, so an entry must have exactly one
+//! encoding.
 //!
 //! The encoding is prost's: fields in numerical order, defaults omitted, no maps. Writing is
 //! therefore canonical. A reader enforces the canonical form by encoding again and comparing.
@@ -24,7 +28,8 @@ pub const MAX_ITEMS: usize = 256;
 pub const SALT_LEN: usize = 32;
 
 /// Normalizes and checks a new entry: truncates strings to [`MAX_TEXT`] and sorts the pairs.
-/// Clients choose some of the strings, and must not evade the audit log with a long string.
+/// Clients choose some of the strings. If a long string were an error, a client could keep a
+/// request out of the audit log.
 ///
 /// # Errors
 /// See [`check_entry`].

@@ -1,12 +1,17 @@
 //! The audit log: entries, the hash chain, signed checkpoints, exports and their verification.
 //!
+//! Every audited operation yields an *entry*, which a node encrypts and replicates through Raft.
+//! Every replica appends the entry's *commitment* (a salted hash) to a hash chain. For an auditor,
+//! a node decrypts the log into an *export* and signs a *checkpoint*: the log's size and hashes.
+//! Each *domain* (one Raft group with its keys) has its own log.
+//!
 //! The crate is pure: no decryption, no files, no clock. `conclave-replica` stores the segment
 //! files, `conclave-seal` decrypts the entries, and the command line reads exports.
 //!
 //! From the bottom up:
 //!
 //! - [`entry`]: the encoding of an audit entry, and the commitment.
-//! - [`chain`] and [`tree`]: the hash chain and the Merkle tree over all commitments.
+//! - [`chain`] and [`tree`]: the hash chain, and the Merkle tree over the chain's hashes.
 //! - [`segment`]: the format on disk.
 //! - [`note`] and [`checkpoint`]: the domain's signature over the log.
 //! - [`export`]: the format for auditors.
@@ -33,5 +38,5 @@ pub use verify::{Expectation, Finding, Report, Verifier};
 /// A SHA-256 digest of a chain entry, a tree node or a ciphertext.
 pub type Hash = [u8; 32];
 
-/// The unique id of a domain: 16 random bytes, independent of the domain's name.
+/// The unique id of a domain, fixed at the domain's creation and independent of the domain's name.
 pub type DomainId = [u8; 16];

@@ -1,5 +1,9 @@
 //! Signed notes and verifier keys (C2SP `signed-note`, v1.0.0), for Ed25519 only.
 //!
+//! A *note* is a text, a blank line and a signature line. The audit log publishes its checkpoints
+//! (size and hashes) as notes. A *verifier key* is the public key with which an auditor checks a
+//! note.
+//!
 //! Unlike the specification, this module requires exactly one signature line, so no byte of a note
 //! can change undetected. Witness cosignatures would add lines, and a tool that collects
 //! cosignatures needs its own parser.
@@ -41,7 +45,8 @@ impl VerifierKey {
         Ok(Self { name: name.to_owned(), key })
     }
 
-    /// The name of the signer. For an audit key, the name is the log's origin.
+    /// The name of the signer. For an audit log's key, the name is the log's origin:
+    /// `conclave/<cluster>/<domain>`.
     pub fn name(&self) -> &str {
         &self.name
     }

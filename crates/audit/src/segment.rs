@@ -1,4 +1,6 @@
-//! The format of a segment file: a header, then a frame per chain entry.
+//! The format of a segment file. A replica stores the audit log as a series of segment files. Each
+//! file has a header, then a frame per *chain entry* (an encrypted audit entry with its hash in the
+//! log's hash chain).
 //!
 //! ```text
 //! header  "CONCLAVA" ‖ format u8 ‖ number u64 ‖ first index u64 ‖ domain id [16] ‖ crc32c u32
@@ -69,6 +71,7 @@ pub fn encode_header(header: &Header) -> [u8; HEADER_LEN] {
 /// Fails if the header is torn or damaged, or has an unknown format.
 pub fn parse_header(file: &[u8]) -> Result<Header, HeaderError> {
     let Some(bytes) = file.first_chunk::<HEADER_LEN>() else { return Err(HeaderError::Torn) };
+    // A crash can leave a file that has its length but not yet its content.
     if file.iter().all(|byte| *byte == 0) {
         return Err(HeaderError::Torn);
     }

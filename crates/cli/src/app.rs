@@ -53,11 +53,6 @@ impl App {
         self.client_for(self.endpoints()?)
     }
 
-    /// A client that calls only nodes that are open in this domain.
-    pub(crate) fn client_in_domain(&self, domain: DomainId) -> Result<Client, CliError> {
-        self.connect(self.endpoints()?, Some(domain))
-    }
-
     fn endpoints(&self) -> Result<Vec<Endpoint>, CliError> {
         let text = self.global.endpoints.as_deref().unwrap_or_default();
         let endpoints = text
@@ -70,14 +65,7 @@ impl App {
 
     /// A client of other endpoints, with the configured certificate.
     pub(crate) fn client_for(&self, endpoints: Vec<Endpoint>) -> Result<Client, CliError> {
-        self.connect(endpoints, self.global.domain_id)
-    }
-
-    fn connect(
-        &self,
-        endpoints: Vec<Endpoint>,
-        domain: Option<DomainId>,
-    ) -> Result<Client, CliError> {
+        let domain = self.global.domain_id;
         let timeout = Duration::from_secs(self.global.timeout);
         let client = Client::new(ClientConfig { endpoints, domain, tls: self.tls()?, timeout })?;
         if self.output() == Format::Json {
@@ -88,12 +76,14 @@ impl App {
         Ok(client.on_retryable_failure(move |failure| warn_once(&spinners, failure, timeout)))
     }
 
-    /// The domain id from `--domain-id`. If set, only open nodes of the domain get requests.
+    /// The id of the *domain* (one Raft group with its keys) from `--domain-id`. If the id is set,
+    /// a node must prove to be unsealed and in the domain. Some calls, such as `status` and
+    /// `unseal`, also accept a sealed node.
     pub(crate) fn domain(&self) -> Option<DomainId> {
         self.global.domain_id
     }
 
-    /// The audit verifier key from `--audit-key`.
+    /// The public key that verifies the signature of the audit log, from `--audit-key`.
     pub(crate) fn audit_key(&self) -> Result<VerifierKey, CliError> {
         let text = self.global.audit_key.as_deref().unwrap_or_default().trim();
         if text.is_empty() {

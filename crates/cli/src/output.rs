@@ -20,7 +20,7 @@ pub(crate) fn with_meta<T>(mut json: Value, reply: &Reply<T>) -> Value {
     json
 }
 
-/// The reply's revision as text.
+/// The reply's *revision* as text: the place in the Raft log at which the operation took effect.
 pub(crate) fn revision<T>(reply: &Reply<T>) -> Option<String> {
     reply.revision.as_ref().map(ToString::to_string)
 }

@@ -1,7 +1,16 @@
 //! Start codes prove that a command reaches the intended node process.
 //!
-//! On the machine of a node, the command reads the code from the node's file. For a remote node,
-//! the operator reads the file there and passes `--start-code`.
+//! Some commands send or receive *operator shares*, the Shamir shares with which people unseal
+//! nodes. TLS alone is not enough, because an attacker with a node's TLS key could pose as the
+//! node. So each node process generates a *start key* (X25519) in memory, and writes a *start code*
+//! to a file on its machine. The code is a salted hash of the public start key and the public
+//! *enrolment key* (the node's X25519 key on disk).
+//!
+//! 1. On the machine of a node, the command reads the code from the node's file. For a remote node,
+//!    the operator reads the file there and passes `--start-code`.
+//! 2. `StartCodes::check` fetches the node's public keys and compares the keys with the code.
+//! 3. The resulting `StartKey` encrypts each request to the process, and authenticates the
+//!    response.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -13,9 +22,9 @@ use conclave_client::{Client, ClientError, Reply};
 use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_pki::NodeName;
 use conclave_proto::v1::{
-    CommitOperatorSharesRequest, DealtOperatorShares, GetStartKeysRequest, InitPlan, InitShares,
-    NewOperatorShares, OperatorSharesPlan, PrepareInitRequest, PrepareOperatorSharesRequest,
-    RecoverRequest, RecoveredNode, UnsealProgress, UnsealRequest,
+    CommitInitRequest, CommitOperatorSharesRequest, DealtOperatorShares, GetStartKeysRequest,
+    InitPlan, InitShares, NewOperatorShares, OperatorSharesPlan, PrepareInitRequest,
+    PrepareOperatorSharesRequest, RecoverRequest, RecoveredNode, UnsealProgress, UnsealRequest,
 };
 use conclave_seal::StartCode;
 use conclave_seal::start_code::{Method, SHARE_SEPARATOR, encrypt_request};
@@ -23,6 +32,11 @@ use prost::Message;
 use zeroize::Zeroizing;
 
 use crate::error::CliError;
+
+const NO_START_KEYS: &str = "the node does not send its start keys. Use a client certificate. If the node waits with a join \
+    token, take `join_token` out of its configuration and start it again. Otherwise another machine may answer in its place";
+const NOT_AUTHENTIC: &str = "the process with this start code has not confirmed the error. Read the start code again, and \
+    repeat the command. If the code is the same, another machine may answer in place of the node: delete nothing";
 
 /// The options that supply start codes.
 #[derive(Clone, Debug, Args)]
@@ -105,8 +119,8 @@ impl StartCodes {
         // another node whose start key was stolen.
         let name = client.node_name().await.map_err(|error| CliError::Server(error.to_string()))?;
         let code = self.get(&name)?;
-        let keys =
-            client.get_start_keys(GetStartKeysRequest {}).await.map_err(mark_unverified)?.value;
+        let keys = client.get_start_keys(GetStartKeysRequest {}).await;
+        let keys = keys.map_err(|error| error.keep_verified(|_, _| None, NO_START_KEYS))?.value;
         let [start_key, enrolment_key] =
             [&keys.start_key, &keys.enrolment_key].map(|key| HpkePublicKey::from_bytes(key));
         match (start_key, enrolment_key) {
@@ -126,7 +140,7 @@ impl StartCodes {
 pub(crate) struct StartKey(HpkePublicKey);
 
 impl StartKey {
-    /// Prepares a new domain and returns its operator shares.
+    /// Prepares a new *domain* (one Raft group with its keys), and returns the operator shares.
     pub(crate) async fn prepare_init(
         &self,
         client: &Client,
@@ -136,6 +150,18 @@ impl StartKey {
             Ok(client.prepare_init(PrepareInitRequest { encrypted }).await?.map(|it| it.encrypted))
         };
         Ok(self.call_encrypted(Method::PrepareInit, &plan.encode_to_vec(), call).await?.value)
+    }
+
+    /// Creates the prepared domain `id`. The caller must have saved the operator shares.
+    pub(crate) async fn commit_init(
+        &self,
+        client: &Client,
+        id: &[u8],
+    ) -> Result<Reply<()>, CliError> {
+        let call = async |encrypted| {
+            Ok(client.commit_init(CommitInitRequest { encrypted }).await?.map(|it| it.encrypted))
+        };
+        self.call_encrypted(Method::CommitInit, id, call).await
     }
 
     /// Generates new operator shares, which are not valid until the commit.
@@ -167,7 +193,7 @@ impl StartKey {
         Ok(self.call_encrypted(Method::CommitOperatorShares, id, call).await?.value)
     }
 
-    /// Submits operator shares, so that the node can decrypt its own share.
+    /// Submits operator shares, so that the node can decrypt its own share of the root key.
     pub(crate) async fn unseal(
         &self,
         client: &Client,
@@ -179,7 +205,8 @@ impl StartKey {
         self.call_encrypted(Method::Unseal, join(shares).as_bytes(), call).await
     }
 
-    /// Opens the node with operator shares alone.
+    /// Restores the root key on the node from operator shares alone, without the shares of other
+    /// nodes.
     pub(crate) async fn recover(
         &self,
         client: &Client,
@@ -192,7 +219,7 @@ impl StartKey {
     }
 
     /// Encrypts a request and decrypts the response. Only the owner of the start key can read the
-    /// request or produce a valid response.
+    /// request, or produce a valid response or error.
     async fn call_encrypted<A: Message + Default>(
         &self,
         method: Method,
@@ -203,28 +230,15 @@ impl StartKey {
             |_| CliError::NotDone("another machine answers in place of the node".to_owned());
         let (encrypted, reply_key) =
             encrypt_request(method, request, &self.0, &mut SystemEntropy).map_err(impostor)?;
-        let reply = call(encrypted).await.map_err(mark_unverified)?;
+        let reply = call(encrypted).await.map_err(|error| {
+            error.keep_verified(|name, tagged| reply_key.verify_error(name, tagged), NOT_AUTHENTIC)
+        })?;
         let response = A::decode(reply_key.decrypt(&reply.value).map_err(impostor)?.expose())
             .map_err(|error| {
                 CliError::NotDone(format!("cannot decode the response of the node: {error}"))
             })?;
         Ok(reply.map(|_| response))
     }
-}
-
-/// Marks the node's text in an error. The start key authenticates only a successful response, so a
-/// thief of the node's TLS key can send any error.
-fn mark_unverified(mut error: ClientError) -> ClientError {
-    const MARK: &str = "(unverified: a false node can send any text) ";
-    match &mut error {
-        ClientError::Refused(refusal) => refusal.message.insert_str(0, MARK),
-        ClientError::OutcomeUnknown { failures, .. }
-        | ClientError::Unreachable { failures, .. } => {
-            failures.iter_mut().for_each(|failure| failure.message.insert_str(0, MARK));
-        }
-        _ => {}
-    }
-    error
 }
 
 fn join(shares: &[Zeroizing<String>]) -> Zeroizing<String> {

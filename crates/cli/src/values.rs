@@ -46,7 +46,7 @@ pub(crate) fn tags(pairs: Vec<Pair>) -> Vec<Tag> {
     pairs.into_iter().map(|Pair { name, value }| Tag { tag_key: name, tag_value: value }).collect()
 }
 
-/// `NAME=HOST:PORT`: a node and its peer listener.
+/// `NAME=HOST:PORT`: a node and its *peer listener*, the address that other nodes connect to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Member {
     name: NodeName,
@@ -93,7 +93,7 @@ pub(crate) enum MemberError {
 /// The same limit as in the service.
 const OPERATOR_SHARES_MAX: u32 = 16;
 
-/// `K-of-M` operator shares.
+/// `K-of-M`: M operators each get a Shamir share, and any K of the shares unseal a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct ShareScheme {
     pub(crate) threshold: u32,

@@ -1,4 +1,8 @@
-//! Runs one attempt and classifies its failure: final or retryable, possibly applied or not.
+//! Runs one attempt (one request to one node) for the retry loop, and classifies a failure.
+//!
+//! A refusal by the service is *final*. Other failures are retryable. For a retryable failure, the
+//! retry loop must also know whether the request was *possibly applied*: a failed connect certainly
+//! had no effect, but a request with a lost response may have been executed.
 
 use std::{error::Error, time::Duration};
 
@@ -8,7 +12,7 @@ use crate::{
     channel::SendGate,
     connect::ConnectError,
     endpoint::Endpoint,
-    error::{EndpointFailure, ServiceError},
+    error::{CONNECTION_FAILED, EndpointFailure, ServiceError},
     request_id::RequestId,
     revision::Revision,
 };
@@ -16,6 +20,7 @@ use crate::{
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";
 pub(crate) const ATTEMPT_AGE_MS: &str = "conclave-attempt-age-ms";
 pub(crate) const REVISION: &str = "conclave-revision";
+/// The response header with the name of an error, such as `NotFoundException`.
 pub(crate) const ERROR: &str = "conclave-error";
 
 /// The error name from a node that cannot tell whether its proposal will be committed.
@@ -39,8 +44,8 @@ pub(crate) struct FailedAttempt {
     pub(crate) permanent: bool,
 }
 
-/// Waits up to `limit` for the response. A request that never passed `gate` is certainly not
-/// applied.
+/// Waits up to `limit` for the response. `gate` records whether the request has left the client.
+/// After a failure, an unsent request is withdrawn, and so is certainly not applied.
 pub(crate) async fn attempt<T>(
     response: impl Future<Output = Result<T, Status>>,
     gate: &SendGate,
@@ -81,12 +86,13 @@ pub(crate) fn classify_status(
     match header_value(status.metadata(), ERROR) {
         // A retry with the same request id is applied at most once, and reveals the outcome.
         Some(name) if name == OUTCOME_UNKNOWN => failed(printable_message(status), true, false),
+        // A named `Unavailable` error comes from a node that declined to execute the request.
         Some(_) if status.code() == Code::Unavailable => {
             failed(printable_message(status), false, false)
         }
         Some(name) => AttemptError::Final(service_error(status, name, endpoint, request_id)),
         None if status.source().is_some() || is_transport_error(status.code()) => {
-            failed(format!("the connection failed: {}", root_cause(status)), true, false)
+            failed(format!("{CONNECTION_FAILED}: {}", root_cause(status)), true, false)
         }
         None => {
             let name = format!("{:?}", status.code());

@@ -7,6 +7,10 @@
 //!
 //! If a node stops responding, the next attempt begins while the earlier attempt stays open, and
 //! the first response wins (hedged requests: Dean and Barroso, "The Tail at Scale", 2013).
+//!
+//! A *domain* is one Raft group with its keys. An *open* node holds the domain's keys, and proves
+//! so with a signature at the start of each connection. A *sealed* node does not hold the keys and
+//! cannot send a proof, so only a few calls, such as Unseal and Status, accept a sealed node.
 
 use std::{
     future::Future,
@@ -40,7 +44,8 @@ pub const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);
 pub struct ClientConfig {
     /// The API addresses of the nodes, at least one.
     pub endpoints: Vec<Endpoint>,
-    /// The domain that the nodes must prove to belong to. Without it, a thief with the TLS key of any node can answer.
+    /// The domain that the nodes must prove to belong to. With `None`, a thief with the TLS key of
+    /// any node can answer.
     pub domain: Option<DomainId>,
     /// The cluster's CA and the client certificate.
     pub tls: TlsMaterial,
@@ -52,6 +57,7 @@ pub struct ClientConfig {
 #[derive(Clone)]
 pub struct Client {
     nodes: Arc<Nodes>,
+    /// The index of the only node to call, if any.
     pinned: Option<usize>,
     request_id: Option<RequestId>,
     timeout: Duration,
@@ -64,6 +70,7 @@ type FailureObserver = Arc<dyn Fn(&EndpointFailure) + Send + Sync>;
 
 struct Node {
     endpoint: Endpoint,
+    /// The link for calls that require an open node.
     link: Link,
     /// The link for calls that sealed nodes also serve.
     link_allowing_sealed: Link,
@@ -211,6 +218,7 @@ impl Client {
         let mut open = FuturesUnordered::new();
         loop {
             let node = retries.node();
+            // Skip a node whose attempt from an earlier round is still running.
             if !retries.open.contains(&node) {
                 let Node { endpoint, link, link_allowing_sealed } = &self.nodes.list[node];
                 let link = if self.allow_sealed { link_allowing_sealed } else { link };
@@ -221,6 +229,8 @@ impl Client {
                 open.push(
                     async move { (node, attempt(response, &gate, timeout, endpoint, &id).await) },
                 );
+                // Wait for this attempt to end. If the node stops answering health checks, go on to
+                // the next node and leave the attempt running.
                 let may_hedge = kind != CallKind::Procedure && retries.order.len() > 1;
                 tokio::select! {
                     biased;
@@ -239,6 +249,7 @@ impl Client {
                 () = tokio::time::sleep(pause) => {}
             }
         }
+        // No further attempt may begin, but a running attempt can still decide the call.
         let decided = self.await_decision(&mut retries, &mut open, None).await;
         decided.unwrap_or_else(|| Err(retries.give_up()))
     }
@@ -253,7 +264,8 @@ impl Client {
         }
     }
 
-    /// Waits until an open attempt decides the call. `None`: the attempt at node `until` has failed, or all attempts have.
+    /// Waits until a running attempt decides the call. Returns `None` when the attempt at node
+    /// `until` has failed, or when no attempt is left.
     async fn await_decision<Res>(
         &self,
         retries: &mut RetryState,
@@ -269,7 +281,12 @@ impl Client {
                 && self.pinned.is_none()
                 && !failed.permanent
             {
-                observer(&failed.failure);
+                let mut failure = failed.failure.clone();
+                if self.allow_sealed {
+                    // A sealed node proves nothing, so the text may be from an impostor.
+                    failure.keep_verified(|_, _| None, "the node answers with an error");
+                }
+                observer(&failure);
             }
             if let Some(decided) = retries.decide(&self.nodes.list[node].endpoint, result) {
                 self.nodes.preferred.store(node, Ordering::Relaxed);

@@ -1,8 +1,12 @@
-//! The channel of one attempt: withdraws unsent requests, and ends each request with its last data
-//! frame.
+//! The gRPC channel of one attempt (one request to one node). The wrapper has two jobs.
 //!
-//! By default, tonic detects the end of a body only on the next poll, and sends END_STREAM in a
-//! separate frame. The extra frame costs a TLS record, a system call and a wake-up on both sides.
+//! First, the wrapper records whether the request has left the client. If an attempt times out
+//! while the request still waits for a connection, the request is withdrawn. The client can then
+//! report "not applied" instead of "outcome unknown".
+//!
+//! Second, the wrapper ends each request with its last data frame. By default, tonic detects the
+//! end of a body only on the next poll, and sends END_STREAM in a separate frame. The extra frame
+//! costs a TLS record, a system call and a wake-up on both sides.
 
 use std::pin::Pin;
 use std::sync::{Arc, OnceLock};
@@ -21,8 +25,8 @@ use crate::limits::MESSAGE_BYTES_MAX;
 #[derive(Clone)]
 pub(crate) struct AttemptChannel(pub(crate) Channel, pub(crate) SendGate);
 
-/// Decides once whether a request is sent or withdrawn. A request that still waits for a connection can be withdrawn, and
-/// then certainly has no effect.
+/// Decides once whether a request is sent (`true`) or withdrawn (`false`). A request that still
+/// waits for a connection can be withdrawn, and then certainly has no effect.
 #[derive(Clone, Default)]
 pub(crate) struct SendGate(Arc<OnceLock<bool>>);
 

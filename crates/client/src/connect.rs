@@ -1,5 +1,12 @@
 //! Connects to one node: TCP, mutual TLS and the domain proof, within a single timeout.
 //!
+//! A *domain* is one Raft group with its keys. The *domain proof* is a node's signature over the
+//! TLS exporter, with a key that only *open* (unsealed) nodes of the domain hold. The proof exposes
+//! an impostor with a stolen TLS key. A *sealed* node sends an empty proof.
+//!
+//! The proof also starts the *connection clock*. Requests carry their send time on the clock, so a
+//! node can refuse a request that was held back in the network.
+//!
 //! A [`ConnectError`] means that no byte of a request was sent. The retry loop relies on this type
 //! to rule out an unknown outcome.
 
@@ -94,7 +101,8 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// A request with the header that says when the request was sent. Before the first connection, the header is absent.
+    /// Creates a request with the header for the send time. Before the first connection, the header
+    /// is absent.
     pub(crate) fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let clock = *self.clock.read().unwrap_or_else(PoisonError::into_inner);
@@ -105,7 +113,8 @@ impl Link {
         request
     }
 
-    /// Waits until the node leaves a health check unanswered. A node that is only busy with a slow request answers the checks.
+    /// Waits until the node leaves a health check unanswered. A node that is only busy with a slow
+    /// request answers the checks.
     pub(crate) async fn until_unresponsive(&self) {
         loop {
             tokio::time::sleep(HEALTH_CHECK_AFTER).await;
@@ -214,7 +223,9 @@ async fn check_domain(
     let exporter = session.export_keying_material([0; 32], domain::EXPORTER_LABEL, None);
     let exporter = exporter.map_err(|error| ConnectError::Tls(error.to_string()))?;
     if session.alpn_protocol() == Some(domain::ALPN) {
-        // With TLS 1.3, a node looks at the client's certificate after the client's handshake is over.
+        // The first byte is the number of keys in the proof. With TLS 1.3, a node checks the
+        // client's certificate after the client has finished the handshake, so a refusal arrives at
+        // this first read.
         let keys = stream.read_u8().await.map_err(|error| match tls_error(error) {
             ConnectError::Tls(alert) => ConnectError::Refused(alert),
             error => error,

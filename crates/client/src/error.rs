@@ -10,6 +10,11 @@ use crate::{
     endpoint::Endpoint, limits::PLAINTEXT_BYTES_MAX, request_id::RequestId, revision::Revision,
 };
 
+/// Begins the message of a broken connection. The rest of the message can quote the other side.
+pub(crate) const CONNECTION_FAILED: &str = "the connection failed";
+/// The name of an error response that may be from an impostor.
+const UNVERIFIED: &str = "Unverified";
+
 /// The reason why a call failed.
 #[derive(Debug, Error)]
 pub enum ClientError {
@@ -76,6 +81,30 @@ impl ClientError {
         }
     }
 
+    /// Removes all text that an impostor may have written. Use this method after a call to a node
+    /// that did not have to prove the domain, because operators act on error messages.
+    ///
+    /// `verify` gets the name and the message of each error response, and returns the message to
+    /// show if the response is authentic. `otherwise` replaces all other responses.
+    #[must_use]
+    pub fn keep_verified(
+        mut self,
+        verify: impl Fn(&str, &str) -> Option<String>,
+        otherwise: &str,
+    ) -> Self {
+        match &mut self {
+            Self::Refused(refusal) => match verify(&refusal.name, &refusal.message) {
+                Some(message) => refusal.message = message,
+                None => (refusal.name, refusal.message) = (UNVERIFIED.into(), otherwise.into()),
+            },
+            Self::OutcomeUnknown { failures, .. } | Self::Unreachable { failures, .. } => {
+                failures.iter_mut().for_each(|failure| failure.keep_verified(&verify, otherwise));
+            }
+            _ => {}
+        }
+        self
+    }
+
     /// The id of the failed request, if a request was attempted.
     pub fn request_id(&self) -> Option<&RequestId> {
         match self {
@@ -122,6 +151,24 @@ pub struct EndpointFailure {
     pub name: Option<String>,
     /// A description for people.
     pub message: String,
+}
+
+impl EndpointFailure {
+    /// See [`ClientError::keep_verified`].
+    pub(crate) fn keep_verified(
+        &mut self,
+        verify: impl Fn(&str, &str) -> Option<String>,
+        otherwise: &str,
+    ) {
+        match self.name.as_deref().map(|name| verify(name, &self.message)) {
+            Some(Some(message)) => self.message = message,
+            Some(None) => (self.name, self.message) = (Some(UNVERIFIED.into()), otherwise.into()),
+            None if self.message.starts_with(CONNECTION_FAILED) => {
+                self.message = CONNECTION_FAILED.into()
+            }
+            None => {}
+        }
+    }
 }
 
 impl fmt::Display for EndpointFailure {

@@ -1,4 +1,13 @@
 //! The calls of the gRPC API, one method each.
+//!
+//! A line of the `unary!` tables has the `CallKind`, the gRPC method name and the Rust signature.
+//! The kind selects the retry policy: `Read` for a call that only reads, `Write` for a call that
+//! changes state or uses a key, and `Procedure` for an administrative call of many steps.
+//!
+//! The cluster calls refer to these keys. The *root key* is Shamir-shared among the nodes, and
+//! wraps the *domain keys*, which encrypt the stored data. A *dealing* creates and distributes the
+//! shares of a new root key. A node is *open* while the node has the root key, and *sealed*
+//! otherwise. *Operator shares* are Shamir shares of a separate key, held by people.
 
 use bytes::Bytes;
 use conclave_proto::v1::{
@@ -19,7 +28,10 @@ use crate::{
     stream::ItemStream,
 };
 
-/// The methods that a sealed node answers. Operator shares go to the process with the right start code only.
+/// The methods that a sealed node answers. A sealed node cannot prove that it belongs to the
+/// cluster's domain, so these methods accept a node without a proof. Operator shares are protected
+/// separately: the caller authenticates the node by its *start code*, which a person reads on the
+/// node's machine.
 const FOR_SEALED_NODES: [&str; 6] =
     ["PrepareInit", "CommitInit", "GetStartKeys", "Unseal", "Recover", "Status"];
 
@@ -221,6 +233,8 @@ impl Client {
                 let Reply { request_id, endpoint, .. } = reply;
                 let (after, failures) =
                     (started.elapsed(), vec![EndpointFailure { endpoint, name: None, message }]);
+                // The node has executed the request, so a change must not be reported as "not
+                // applied".
                 Err(match kind {
                     CallKind::Read => ClientError::Unreachable { request_id, after, failures },
                     CallKind::Write | CallKind::Procedure => {
@@ -231,8 +245,9 @@ impl Client {
         }
     }
 
-    /// Calls a unary method with an encoded message. All methods share this code, because the compiler
-    /// would otherwise build the retries, the connection and the codec once for each method.
+    /// Calls a unary method with an encoded message. All methods share this code, because the
+    /// compiler would otherwise build the retries, the connection and the codec once for each
+    /// method.
     fn call_encoded<'a>(
         &'a self,
         kind: CallKind,

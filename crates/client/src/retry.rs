@@ -1,4 +1,13 @@
 //! The retry policy: the order of the endpoints, timeouts, backoff, and the final error of a call.
+//!
+//! A *round* is one attempt at each node. For each attempt, `Client::call` uses `node`,
+//! `begin_attempt` and `attempt_timeout`, passes the result to `decide`, and asks `next_delay`
+//! whether to go on. Attempts can overlap: if a node hangs, the client *hedges* by starting the
+//! next attempt while the earlier attempt still runs.
+//!
+//! The policy must not report a failure for a request that may have taken effect. For example, node
+//! A commits CreateKey but the response is lost, and node B then throttles the retry. The client
+//! goes on retrying, and reports `OutcomeUnknown` if no node gives the outcome in time.
 
 use std::time::Duration;
 
@@ -33,7 +42,8 @@ pub(crate) enum CallKind {
     Read,
     /// The request changes state or uses a key.
     Write,
-    /// The request starts a procedure of many steps. Two nodes would both run the procedure, so the request is never hedged.
+    /// The request starts an administrative procedure of many steps. The request is never hedged,
+    /// because two nodes would both run the procedure.
     Procedure,
 }
 
@@ -49,10 +59,15 @@ pub(crate) struct RetryState {
     /// The endpoints whose attempts have not ended yet.
     pub(crate) open: Vec<usize>,
     backoff: Duration,
-    /// The start of the first attempt that may have reached a node.
+    /// The start of the first attempt that may have reached a node. Later attempts report the time
+    /// since then, so a node can tell whether the cluster may have forgotten the request id.
     first_sent: Option<Instant>,
+    /// The start of the newest attempt.
     attempt_began: Instant,
+    /// Whether a node may have executed one of the failed attempts.
     possibly_applied: bool,
+    /// The attempts of this round that failed on a certificate. If all attempts of a round did, the
+    /// call gives up.
     permanent_in_round: usize,
     is_pinned: bool,
     /// The last failure at each endpoint.
@@ -92,6 +107,7 @@ impl RetryState {
 
     /// Records the start of an attempt, and adds the headers of the call.
     pub(crate) fn begin_attempt<T>(&mut self, mut request: Request<T>) -> Request<T> {
+        // An earlier attempt is still running, and may have reached its node.
         if !self.open.is_empty() {
             self.first_sent.get_or_insert(self.attempt_began);
         }
@@ -113,7 +129,8 @@ impl RetryState {
 
     pub(crate) fn attempt_timeout(&self) -> Duration {
         let left = self.timeout.saturating_sub(self.started.elapsed());
-        // A slow procedure must not start again at the next node. Pings end an attempt at a dead node.
+        // A slow procedure must not start again at the next node, so a procedure gets all the
+        // remaining time. HTTP/2 pings still end an attempt at a dead node.
         if self.order.len() == 1 || self.kind == CallKind::Procedure {
             return left;
         }
@@ -166,11 +183,14 @@ impl RetryState {
         None
     }
 
-    /// Whether no earlier attempt can take effect after `refusal`.
+    /// Whether `refusal` is the outcome of the whole call, although an earlier attempt is
+    /// unanswered. The refusal settles the call only if the earlier attempt cannot take effect.
     fn settles_earlier_attempts(&self, refusal: &ServiceError) -> bool {
         match self.kind {
             CallKind::Read => true,
-            // Without a revision, the node has not remembered the denial.
+            // The cluster stores the outcome of a change under the request id, even a refusal, so
+            // all attempts get the same outcome. The exception is the denial of an unknown
+            // principal, which is not stored and has no revision (log position).
             CallKind::Write => {
                 refusal.revision.is_some() || refusal.name != "AccessDeniedException"
             }
@@ -195,6 +215,7 @@ impl RetryState {
         if self.is_pinned || self.started.elapsed() >= latest {
             return None;
         }
+        // Pause only between rounds.
         if !self.attempts.is_multiple_of(self.order.len()) {
             return Some(Duration::ZERO);
         }

@@ -1,4 +1,5 @@
-//! Revisions: positions in a domain's log, by which clients can order responses.
+//! Revisions: positions in the Raft log of a *domain* (one Raft group with its keys), by which
+//! clients can order responses.
 
 use std::{fmt, str::FromStr};
 
@@ -11,7 +12,7 @@ pub struct Revision {
     pub domain: String,
     /// Index of the Raft log entry.
     pub log_index: u64,
-    /// Position within that entry.
+    /// Position within the log entry, which holds a batch of requests.
     pub position: u32,
 }
 

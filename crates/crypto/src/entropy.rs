@@ -1,8 +1,8 @@
-//! Sources of randomness. The core takes randomness as an argument, so a run can be replayed from a
-//! seed.
+//! Sources of randomness. Code without I/O takes randomness as an argument, so a test can replay a
+//! run from a seed.
 //!
-//! [`SystemEntropy`] is the only code in the pure crates that calls the operating system. The shell
-//! creates the source and passes it to the core.
+//! The server and the CLI pass [`SystemEntropy`], which calls the operating system. Tests and
+//! simulations pass `SeededEntropy`.
 
 use std::convert::Infallible;
 use std::fmt;

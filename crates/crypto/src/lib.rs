@@ -8,14 +8,14 @@
 //!
 //! # Randomness
 //!
-//! The crate is pure: no I/O and no clock. Callers pass randomness as an [`Entropy`], and only the
-//! shell chooses [`SystemEntropy`]. Seed-based keys ([`ed25519`], [`ml_dsa`], [`ml_kem`], [`hmac`])
+//! The crate has no I/O and no clock. Callers pass randomness as an [`Entropy`]; in production, the
+//! source is [`SystemEntropy`]. Seed-based keys ([`ed25519`], [`ml_dsa`], [`ml_kem`], [`hmac`])
 //! come from an [`Entropy`].
 //!
 //! The exception is aws-lc, which accepts no outside randomness. aws-lc asks the operating system
 //! for new [`rsa`], [`ecdsa`] and [`ecdh`] keys, and for salts, padding, nonces and blinding. The
-//! state machine stays deterministic, because the proposer creates a record once and sends the
-//! finished record in the proposal.
+//! replicated state machine stays deterministic, because only the node that handles a request
+//! generates the key. The Raft log carries the finished key, encrypted.
 //!
 //! # Key pairs
 //!

@@ -1,7 +1,8 @@
 //! Shamir secret sharing of a 256-bit key over GF(256), by vsss-rs.
 //!
-//! Dealing is deterministic. The caller supplies the polynomial's coefficients, so any share can be
-//! recomputed exactly from the secret and the coefficients.
+//! To *deal* is to split a secret into shares. Dealing is deterministic: the caller supplies the
+//! polynomial's coefficients, so any share can be recomputed exactly from the secret and the
+//! coefficients.
 //!
 //! The field is the AES field (polynomial 0x11b). Byte i of the share at x is
 //!

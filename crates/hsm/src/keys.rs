@@ -1,4 +1,8 @@
 //! The wrapping keys in the token: found by label, generated on demand, and validated before use.
+//!
+//! The keys are AES-256 keys that encrypt a node's shares. Wrapping uses `C_Encrypt` and not
+//! `C_WrapKey`, so the keys have `CKA_ENCRYPT` and lack `CKA_WRAP`. Each key gets a random
+//! `CKA_ID`, which is stored with the ciphertext and selects the key for decryption.
 
 use conclave_crypto::{Entropy, SystemEntropy};
 use cryptoki::mechanism::Mechanism;

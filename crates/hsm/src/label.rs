@@ -8,8 +8,8 @@ pub const KEY_LABEL_LEN_MAX: usize = 100;
 
 /// A key's label (`CKA_LABEL`): 1 to 100 printable ASCII characters without spaces.
 ///
-/// Several nodes may share a token, so the caller includes the domain, the node and the share epoch
-/// in the label.
+/// Several nodes may share a token, and each root key's share gets its own key. So the caller
+/// includes the domain, the node and the number of the root key (the share epoch) in the label.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyLabel(String);
 

@@ -1,4 +1,5 @@
-//! A PKCS#11 client that wraps a node's shares with non-extractable AES-256 keys in an HSM token.
+//! A PKCS#11 client that wraps a node's Shamir shares of the root key with non-extractable AES-256
+//! keys in an HSM token. A node can then unwrap its share after a start, without operators.
 //!
 //! [`Connector`] and [`TokenSession`] are the blocking core. Every failure is an [`HsmError`] with
 //! a [`Remedy`].

@@ -1,7 +1,10 @@
 //! The operations of a logged-in session: wrap, unwrap, destroy and list.
 //!
-//! All calls block. The only retry is in `unwrap`, for tokens that do not distinguish a device
-//! failure from a wrong ciphertext.
+//! To *wrap* is to encrypt a small secret, such as a node's share of the root key, with AES-GCM in
+//! the token (`C_Encrypt`, not `C_WrapKey`).
+//!
+//! All calls block, so a node makes the calls on its HSM worker thread. The only retry is in
+//! `unwrap`, for tokens that do not distinguish a device failure from a wrong ciphertext.
 
 use std::sync::Arc;
 
@@ -219,6 +222,7 @@ impl Drop for TokenSession {
 /// `CKR_AEAD_DECRYPT_FAILED` of PKCS#11 3.0. `cryptoki` has no name for the code.
 const AEAD_DECRYPT_FAILED: u64 = 0x35;
 
+/// Whether the code says that the ciphertext is wrong.
 fn means_not_authentic(error: &Error) -> bool {
     matches!(
         error,
@@ -231,6 +235,7 @@ fn means_not_authentic(error: &Error) -> bool {
     )
 }
 
+/// Like `means_not_authentic`, but includes the generic codes that may also mean a device failure.
 fn may_mean_not_authentic(error: &Error) -> bool {
     means_not_authentic(error)
         || matches!(

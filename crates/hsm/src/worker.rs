@@ -1,6 +1,11 @@
 //! The HSM worker thread, which owns the PKCS#11 session: connects, serves requests, probes while
 //! idle, and reconnects.
 //!
+//! `Hsm::start` spawns the thread, and the `Hsm` handles queue the requests. The thread loops:
+//! 1. Connect and log in.
+//! 2. Serve requests until the connection fails. Keep an interrupted request for a single retry.
+//! 3. Wait for the backoff delay, and refuse the requests that arrive meanwhile.
+//!
 //! All calls that may hang run on this thread, so the thread is never joined.
 
 use std::sync::Arc;
@@ -106,6 +111,7 @@ pub(crate) fn run(
                     job.refuse(error.clone());
                 }
                 retry = None;
+                // Only a lost connection is retried at once. A failed attempt always waits.
                 if backoff.next.is_zero() {
                     backoff.increase();
                 }

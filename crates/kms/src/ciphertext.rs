@@ -40,7 +40,7 @@ impl Header {
     }
 }
 
-/// Encrypts a plaintext. `key` must be the backing key named in `header`.
+/// Encrypts a plaintext. `key` must be the material of the key version named in `header`.
 pub fn encrypt(
     header: Header,
     key: &Key,

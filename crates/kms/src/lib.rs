@@ -1,13 +1,21 @@
 //! The KMS operations, as pure decisions over records and keys.
 //!
-//! [`decide()`] takes a validated [`Request`] and a [`RequestContext`], and returns a [`Plan`]: a
-//! transaction, and the reply to send after the commit. Refusals are audited, and therefore have
-//! plans too. [`replay()`] gives a retry the reply of the committed first attempt.
+//! The state of the service is a set of *records* (keys, aliases, grants, ...), replicated by a
+//! Raft group, the *domain*. The server runs every request, even an Encrypt, in three steps:
+//!
+//! 1. [`decide()`] takes a validated [`Request`] and a [`RequestContext`], reads the node's
+//!    possibly stale records, and returns a [`Plan`]: a transaction and a reply. A *refusal*, such
+//!    as "the key is disabled", is audited and therefore has a plan too.
+//! 2. The server commits the transaction through Raft. The transaction holds the writes, the audit
+//!    entry, and *guards*: conditions that the records read are unchanged. If a guard fails, the
+//!    transaction has no effect, and the server decides again.
+//! 3. The server sends the reply. If an earlier attempt of a mutation has already committed,
+//!    [`replay()`] rebuilds the reply of that attempt instead.
 //!
 //! The crate never touches disk, network or clock, and never proposes or waits: the server does.
-//! The keyring encrypts and decrypts records without exposing the domain keys. Randomness comes
-//! from the context, except that aws-lc also uses its own generator for key pairs, asymmetric
-//! signatures and encapsulations.
+//! The *keyring* holds the *domain keys*, and encrypts and decrypts records without exposing these
+//! keys. Randomness comes from the context, except that aws-lc also uses its own generator for key
+//! pairs, asymmetric signatures and encapsulations.
 //!
 //! A module imports only the modules above it in this table:
 //!

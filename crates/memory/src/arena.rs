@@ -4,8 +4,11 @@
 //! size *class*, a power of two from 32 bytes to a whole block. An empty block can be reused for a
 //! different class. A secret longer than a block gets a dedicated mapping.
 //!
-//! Chunks are never unmapped. Peak demand tends to return, and the allowance of locked memory might
-//! be used up by then.
+//! Chunks are never unmapped. The system limits locked memory (`RLIMIT_MEMLOCK`), so mapping a
+//! chunk again at the next peak might fail.
+//!
+//! `SecretBytes` calls `allocate` and `deallocate`. If the system refuses more protected pages,
+//! `allocate` falls back to the ordinary heap.
 //!
 //! Invariant: all free memory is zero. New pages are zero, and a slot is wiped before release.
 
@@ -134,7 +137,9 @@ fn slot_len(class: usize) -> usize {
 }
 
 struct Arena {
+    /// The strongest kind of page to try; see `prepare`.
     best: PageKind,
+    /// The kind of the most recently mapped pages. `None` before the first attempt.
     newest: Option<PageKind>,
     blocks: Vec<Block>,
     /// The blocks with a free slot, by class.
@@ -242,6 +247,7 @@ impl Arena {
     fn map_pages(&mut self, len: usize) -> Option<NonNull<u8>> {
         let len = len.next_multiple_of(page_len());
         for kind in [PageKind::Secret, PageKind::Locked] {
+            // `PageKind` sorts from strongest to weakest, so `<` means stronger than allowed.
             if kind < self.best {
                 continue;
             }

@@ -1,4 +1,5 @@
-//! The four TLS configurations: server and client, for the API and for peers.
+//! The four TLS configurations: server and client, for the API (client to node) and for peers (node
+//! to node).
 //!
 //! All use TLS 1.3 only, with aws-lc-rs, prefer the post-quantum hybrid X25519MLKEM768, and allow
 //! no early data. Session resumption is off, because a resumed session would skip the certificate

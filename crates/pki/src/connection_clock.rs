@@ -1,9 +1,15 @@
 //! Detection of requests that were delayed in the network.
 //!
-//! An attacker on the network can deliver a request after the client has given up, and so undo
-//! later changes. Every request therefore carries its send time, measured from the start of the
-//! connection. A connection starts with the node's [domain proof](crate::domain), so the wall
-//! clocks need not agree.
+//! An attacker on the network can deliver a request after the client has given up. For example, a
+//! held-back EnableKey could undo a later DisableKey. Every request therefore carries its send
+//! time, measured from the start of the connection, so the wall clocks need not agree.
+//!
+//! 1. The node starts its clock, and sends its [domain proof](crate::domain), the first bytes after
+//!    the TLS handshake.
+//! 2. The client starts its clock when the proof arrives, and adds a `stamp` to each request.
+//! 3. The node computes the `delay` of each request, and refuses a request that is too late.
+//!
+//! The node's clock starts first, so an attacker can only increase the measured delay.
 
 use std::time::{Duration, Instant};
 

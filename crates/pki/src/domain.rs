@@ -1,8 +1,13 @@
 //! Domain proofs, by which clients and nodes recognize an open node of their domain.
 //!
+//! A *domain* is one Raft group with its keys. An *open* node holds the domain's keys in memory,
+//! and a *sealed* node does not. A certificate cannot show the difference, and a thief can copy a
+//! TLS key from a node's disk.
+//!
 //! All open nodes of a domain hold the *identity key* (Ed25519), and the domain id is a hash of the
-//! public key. New operator shares bring a new identity key, and so a new domain id. The old key
-//! signs the new key, so an older domain id keeps working.
+//! public key. When the operators (the people who unseal nodes) replace their Shamir shares, the
+//! domain gets a new identity key, and so a new domain id. The old key signs the new key, so an
+//! older domain id keeps working.
 //!
 //! A *proof* is a chain of public keys with signatures: each key signs the next key, and the newest
 //! key signs the message. After the TLS handshake, a node sends a proof to clients that request the
@@ -20,8 +25,8 @@ use thiserror::Error;
 pub const ALPN: &[u8] = b"conclave/1";
 /// The label of the TLS exporter; there is no context.
 pub const EXPORTER_LABEL: &[u8] = b"EXPORTER-conclave-domain";
-/// Length of a public key with its signature, in bytes. On a connection, one byte with the number of keys comes before a
-/// proof. A sealed node sends 0.
+/// Length of a public key with its signature, in bytes. On a connection, one byte with the number
+/// of keys comes before a proof. A sealed node sends 0.
 pub const SIGNED_KEY_LEN: usize = KEY_LEN + SIGNATURE_LEN;
 
 /// The maximum number of identity keys over the lifetime of a domain.
@@ -57,7 +62,8 @@ impl DomainId {
             return Err(ProofError::Signature);
         };
         let newest = keys.last().filter(|_| keys.len() <= KEYS_MAX).ok_or(ProofError::Signature)?;
-        // Ignore keys older than this domain id, because old keys may have been stolen.
+        // Verify the chain from the key that this domain id names. Ignore older keys, because older
+        // keys may have been stolen.
         let Some(known) =
             keys.iter().rposition(|key| Self::from_public_key(public_key(key)) == *self)
         else {
@@ -85,7 +91,8 @@ fn public_key(signed: &[u8; SIGNED_KEY_LEN]) -> &[u8; KEY_LEN] {
     signed.first_chunk().expect("a signed key begins with the key")
 }
 
-/// The public identity keys of a domain, the oldest first. Each key but the newest has a signature, over the next key.
+/// The public identity keys of a domain, the oldest first. Each key but the newest is followed by
+/// its signature over the next key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IdentityKeys(Vec<u8>);
 

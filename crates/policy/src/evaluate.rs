@@ -1,5 +1,6 @@
-//! The beginnings of policy evaluation. Conditions are not evaluated yet, so the result errs on the
-//! side of denial.
+//! Partial policy evaluation, for the lockout check of PutKeyPolicy: does the new policy still
+//! allow the caller to replace the policy? Conditions are not evaluated yet, so the result errs on
+//! the side of denial.
 
 use crate::document::{Policy, Statement, StatementEffect};
 

@@ -30,6 +30,7 @@ impl Pattern {
     /// The running time is therefore at most the product of the two lengths.
     fn matches_by(&self, text: &str, same: impl Fn(char, char) -> bool) -> bool {
         let (mut pattern, mut remaining) = (self.0.chars(), text.chars());
+        // The pattern after the most recent `*`, and the text that this `*` has not absorbed yet.
         let mut star: Option<(Chars<'_>, Chars<'_>)> = None;
         loop {
             let fits = match pattern.next() {
@@ -46,6 +47,7 @@ impl Pattern {
             if fits {
                 continue;
             }
+            // After a mismatch, the `*` absorbs one more character, and matching resumes.
             let Some((after, tried)) = &mut star else { return false };
             if tried.next().is_none() {
                 return false;

@@ -1,9 +1,10 @@
 //! Cluster time: the lower median of the voters' wall clocks, which no single clock can move.
 //!
-//! Every AppendEntries response carries the voter's wall clock, and the leader timestamps each
-//! batch with the median. Other nodes extrapolate from the last applied timestamp. Only
-//! [`WallClock`] reads a wall clock; all intervals use the monotonic clock. A wrong clock never
-//! causes a leader change.
+//! Replicas must agree on the time, and one clock that is two years ahead must not trigger a
+//! scheduled key deletion. So every AppendEntries response carries the voter's wall clock, and the
+//! leader timestamps each command with the median. Other nodes extrapolate from the last applied
+//! timestamp. Only [`WallClock`] reads a wall clock; all intervals use the monotonic clock. A wrong
+//! clock never causes a leader change.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -118,8 +119,9 @@ impl ClusterClock {
     /// The minimum of `passed` over all calls during at least the last [`SAMPLE_AGE_MAX`]. `None`
     /// resets the history.
     ///
-    /// Two clocks that are wrong one after the other can appear wrong together while the first
-    /// sample is valid. The minimum hides the overlap.
+    /// Example with three voters: a follower's clock is far ahead and is corrected, and then the
+    /// leader's clock jumps ahead. While the follower's old sample is valid, both clocks appear to
+    /// be ahead, and form a majority. The minimum ignores this short overlap.
     pub(crate) fn steady(&self, passed: Option<u64>, now: Instant) -> Option<u64> {
         lock(&self.steady).update(passed, now)
     }
@@ -139,7 +141,9 @@ impl ClusterClock {
 /// The minimum of a value over the current and the previous time window.
 #[derive(Default)]
 struct WindowedMin {
+    /// The minimum of the previous window.
     before: Option<u64>,
+    /// The start and the minimum of the current window.
     window: Option<(Instant, u64)>,
 }
 

@@ -28,7 +28,7 @@ pub(crate) const DISK_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 /// install, a follower must find the next entries in the log, or the follower would receive
 /// snapshots forever.
 const KEPT_BEHIND_SNAPSHOT_MAX: u64 = 10_000;
-/// The same limit for frequent snapshots, in snapshot intervals.
+/// With frequent snapshots, the log keeps only this many snapshot intervals behind a snapshot.
 const SNAPSHOTS_KEPT: u64 = 2;
 /// The limit for entries in one AppendEntries request. The sender also limits the bytes.
 const ENTRIES_PER_APPEND: u64 = 64;
@@ -38,11 +38,12 @@ const INSTALL_SNAPSHOT_MS: u64 = 600_000;
 /// The settings of one replica. [`ReplicaConfig::new`] supplies the defaults.
 #[derive(Clone)]
 pub struct ReplicaConfig {
-    /// The domain's directory on this node; created if missing. Only the replica may write here.
+    /// The directory of the domain (the Raft group) on this node; created if missing. Only the
+    /// replica may write here.
     pub data_dir: PathBuf,
-    /// The directory of the blob index, which each start empties and rebuilds. sled follows links
-    /// and trusts its own files, so an attacker must not be able to write here. The default, inside
-    /// `data_dir`, is for tests.
+    /// The directory of the blob index, a sled database with the contents of the records. Each
+    /// start empties and rebuilds the index. sled follows links and trusts its own files, so an
+    /// attacker must not be able to write here. The default, inside `data_dir`, is for tests.
     pub index_dir: PathBuf,
     /// The cluster name in the certificates.
     pub cluster: String,
@@ -60,9 +61,10 @@ pub struct ReplicaConfig {
     pub election_min_ms: u64,
     /// Longest election timeout, milliseconds.
     pub election_max_ms: u64,
-    /// The size of an audit segment. Must be equal on all replicas, and must never change.
+    /// The size of one file of the audit log. Must be equal on all replicas, and must never change.
     pub segment_bytes: u64,
-    /// How long the disk check at the start waits for silent voters.
+    /// How long a starting node waits for silent voters, when the node asks the voters whether its
+    /// disk was rolled back.
     pub disk_check_timeout: Duration,
     /// Whether the replica stays out of Raft until
     /// [`Replica::set_participating`](crate::Replica::set_participating) is called.

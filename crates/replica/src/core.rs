@@ -1,4 +1,7 @@
 //! The state that the tasks and services of one running replica share.
+//!
+//! `Replica::start` creates one `Core`. The modules `leader`, `election` and `service` add methods
+//! to `Core` in their own files.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -34,21 +37,27 @@ pub(crate) struct Core {
     pub(crate) snapshots: Arc<SnapshotStore>,
     /// Whether the Raft log has space to grow.
     pub(crate) disk_space: watch::Receiver<DiskSpace>,
+    /// Appends a MAC to the Raft log on request.
     pub(crate) mac_writer: MacWriter,
+    /// The key of the MACs with which this node authenticates its own files.
     pub(crate) mac: Arc<DiskMac>,
     /// The end of the Raft log at the start of the process.
     pub(crate) log_end: LogEnd,
     pub(crate) clock: Arc<ClusterClock>,
     pub(crate) leader_monitor: LeaderMonitor,
     pub(crate) quorum: QuorumMonitor,
-    /// Whether other nodes should lead, because this node is sealed or drained.
+    /// Whether other nodes should lead, for example because this node is sealed (lacks the root
+    /// key) or is about to stop.
     pub(crate) yield_leadership: AtomicBool,
     pub(crate) peers: Arc<Peers>,
     pub(crate) counters: Arc<Counters>,
+    /// Detects members whose disks were rolled back to an older state.
     pub(crate) rollback: Arc<RollbackDetector>,
+    /// Whether this replica may already vote and serve.
     pub(crate) readiness: Arc<ReadinessTracker>,
-    /// Each command holds a read lock on its way through Raft. A membership change holds the write
-    /// lock, because its checks must stay true until its entry is in the log.
+    /// Keeps other commands out of the log during a change of voters. Each command holds a read
+    /// lock on its way through Raft. The change holds the write lock, because its checks must stay
+    /// true until its entry is in the log.
     pub(crate) gate: Arc<RwLock<()>>,
     /// Allows one membership change at a time.
     pub(crate) membership_lock: Arc<Mutex<()>>,
@@ -79,6 +88,7 @@ impl Core {
         if !metrics.state.is_leader() {
             return None;
         }
+        // A single voter is a majority by itself.
         match metrics.membership_config.voter_ids().eq([self.own_id()]) {
             true => Some(Instant::now()),
             false => metrics.last_quorum_acked.map(|at| Instant::now() - at.elapsed()),

@@ -1,5 +1,10 @@
 //! One domain's replica on one node, built on openraft. The server uses [`Replica`].
 //!
+//! A *domain* is one Raft group with its records and its audit log. A *record* is one replicated
+//! object, such as a key. A *txn* is a transaction that changes records and adds one entry to the
+//! audit log, which is a hash chain. The *store* (`conclave_store`) is the deterministic state
+//! machine that applies txns.
+//!
 //! The main modules, from the bottom up:
 //!
 //! | module | job |

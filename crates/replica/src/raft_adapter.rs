@@ -13,7 +13,8 @@ use crate::snapshot::{Snapshot, SnapshotBuilder, SnapshotData, SnapshotStore};
 use crate::state_machine::AppliedState;
 use crate::types::{LogId, SnapshotMeta, StoredMembership, Types};
 
-/// The limit for entries in one round. Each round is one write to the blob index.
+/// The limit for entries in one round. A round is a group of entries that is applied under one
+/// lock, with one write to the database of record contents.
 const ROUND_ENTRIES_MAX: usize = 64;
 /// A round ends once its commands have this many bytes.
 const ROUND_BYTES_MAX: usize = 4 << 20;

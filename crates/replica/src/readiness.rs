@@ -1,8 +1,15 @@
 //! The progress of a replica from its start until it serves.
 //!
-//! The replica of a sealed node does not vote, acknowledge or propose. An open node passes the two
-//! checks of [`crate::startup_check`]. After the disk check, the replica votes and acknowledges.
-//! After the state check, the replica also proposes txns and sends snapshots.
+//! A node is *sealed* while it lacks the root key, and *open* once it has the key. The phases are:
+//!
+//! 1. `Sealed`: the replica does not vote, acknowledge or propose.
+//! 2. `CheckingDisk`: the node is open, and asks the other voters whether its disk was rolled back.
+//! 3. `CheckingState`: the replica votes and acknowledges, and compares a digest of its state with
+//!    the other voters.
+//! 4. `Ready`: the replica also proposes transactions and sends snapshots.
+//!
+//! [`crate::startup_check`] runs both checks. The server can seal the node in any phase. A ready
+//! replica returns to `CheckingState` if states differ and no majority agrees.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -82,6 +89,7 @@ impl ReadinessTracker {
     /// Leaves or enters [`Readiness::Sealed`]. The disk check runs only once per process.
     pub(crate) fn set_participating(&self, participates: bool) {
         self.current.send_if_modified(|current| {
+            // The replica is in the requested mode already.
             if participates != (*current == Readiness::Sealed) {
                 return false;
             }

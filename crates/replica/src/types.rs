@@ -1,8 +1,9 @@
 //! Conclave's type configuration for openraft.
 //!
 //! openraft's default payload carries either a command or a membership. A membership change must
-//! write its public records in the same log entry, so Conclave has its own [`Payload`]. `codec`
-//! encodes the types, and the store interprets the commands.
+//! also write the records that describe the members, in the same log entry. So Conclave has its own
+//! [`Payload`]. `codec` encodes the types, and the store (`conclave_store`, the state machine)
+//! interprets the commands.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};

@@ -1,6 +1,11 @@
 //! The share exchange between members. A request is signed, and the response is encrypted to an
 //! ephemeral key.
 //!
+//! After a start, a node (the *requester*) has only its own Shamir share of the root key, and asks
+//! other members (the *releasers*) for their shares. Both sides store the *dealing*: the public
+//! list of the members with a share (*holders*), numbered by an epoch. The dealing has a
+//! *verification key* for each holder, an Ed25519 public key derived from the holder's share.
+//!
 //! 1. The requester gets a nonce from the releaser ([`ShareReleaser::challenge`]).
 //! 2. The requester signs the request with a key derived from the requester's own share
 //!    ([`request_share`]). The signature proves that the requester has unwrapped the share.
@@ -27,6 +32,8 @@ use crate::shares::epoch::ShareEpoch;
 /// The validity of a nonce, in milliseconds.
 pub const NONCE_VALID_MS: u64 = 60 * 1000;
 
+/// The first field of the signed request: names the requester's side of the exchange. The bytes are
+/// part of the wire format.
 const ROLE: &[u8] = b"asker";
 
 /// A timestamp, followed by the releaser's MAC.
@@ -102,8 +109,10 @@ impl ShareRequest {
 
 /// The releasing side of the exchange.
 ///
-/// The releaser stores no nonces: a nonce contains a timestamp and a MAC. A thief of the
-/// requester's TLS key could overwrite a stored nonce again and again.
+/// The releaser stores no nonces: a nonce contains a timestamp and a MAC. With one stored nonce per
+/// requester, a thief of the requester's TLS key could block the exchange by requesting new nonces
+/// again and again. A replayed request is harmless, because the response is encrypted to a key that
+/// only the first sender has.
 #[derive(Debug)]
 pub struct ShareReleaser {
     domain: DomainId,
@@ -155,6 +164,7 @@ impl ShareReleaser {
         let requester = RaftId(request.requester);
         let nonce = self.check_nonce(requester, &request.nonce, now_ms)?;
         let requested = EpochNumber(request.epoch);
+        // A removed node is still a holder in older dealings, but must get no share of them.
         if seal.is_excluded(requester, requested) {
             return Err(ReleaseError::NotAHolder { raft_id: requester });
         }
@@ -213,7 +223,7 @@ pub struct Release {
 }
 
 impl Release {
-    /// The requester and the releaser, for the audit entry.
+    /// The requester and the releaser.
     pub fn participants(&self) -> Participants {
         self.participants
     }

@@ -1,9 +1,10 @@
-//! The identity key of a domain. Open nodes sign with the key to prove membership: see
-//! [`conclave_pki::domain`].
+//! The identity key (Ed25519) of a domain. *Open* nodes, which have the root key, sign with the
+//! identity key to prove membership: see [`conclave_pki::domain`].
 //!
-//! The key derives from the operator key. So operators can verify the signatures of open nodes, and
-//! new operator shares bring a new identity key. Open nodes read the key from the operator key
-//! record, where the key is encrypted under the root key.
+//! The key derives from the operator key, whose Shamir shares people hold. So operators can verify
+//! the signatures of open nodes, and new operator shares bring a new identity key. Each key signs
+//! its successor, so a verifier that knows an older key can follow the chain. Open nodes read the
+//! key from the operator key record, where the key is encrypted under the root key.
 
 use conclave_crypto::Key;
 use conclave_crypto::ed25519::SigningKey;

@@ -33,10 +33,11 @@ number! {
     RaftId
 }
 number! {
-    /// The number of a share epoch, starting at 1. A number is never dealt twice.
+    /// The number of a share epoch: of one root key and its split into shares. Starts at 1, and is
+    /// never reused.
     EpochNumber
 }
 number! {
-    /// The version of the operator key, starting at 1.
+    /// The version of the operator key, whose shares people hold. Starts at 1.
     OperatorGeneration
 }

@@ -1,9 +1,14 @@
 //! Initializes a domain: generates all keys, and deals the root key to all initial members at once,
 //! so no disk ever holds the whole root key.
 //!
-//! The caller sends every member a delivery, waits until all shares are durable, and shows the
-//! operators their shares. Only then does the caller commit [`DomainInit::writes`], in a single txn
-//! guarded on the absence of all the records. Before the commit, the domain does not exist: the
+//! A *domain* is one Raft group with its keys and records. `conclave operator init` makes the
+//! server call `init_domain`, which only computes. To *deal* is to split the root key into a Shamir
+//! share per member. Operators get shares of a separate *operator key*.
+//!
+//! The caller shows the operators their shares, sends every member a *delivery* (the encrypted root
+//! key, from which the member derives its share), and waits until all shares are durable. Only then
+//! does the caller commit [`DomainInit::writes`], in a single txn (one atomic Raft write) that
+//! requires the absence of all the records. Before the commit, the domain does not exist: the
 //! deliveries and operator shares of an abandoned attempt are useless.
 
 use std::collections::BTreeMap;
@@ -33,6 +38,7 @@ use crate::shares::stored::Plan;
 /// The maximum length of a domain name, in bytes. The name takes the place of the region in ARNs.
 pub const DOMAIN_NAME_LEN_MAX: usize = 32;
 
+/// The number of the first dealing, and of the first operator key.
 const FIRST: u64 = 1;
 
 /// The parameters of a new domain.
@@ -44,7 +50,8 @@ pub struct DomainInitInput {
     pub account: String,
     /// The SPIFFE trust domain.
     pub cluster: String,
-    /// The initial members, including their enrolment keys, with the seal of each member.
+    /// The initial members, each with the public key that receives its delivery (the enrolment key)
+    /// and with the seal that wraps its share on disk.
     pub members: Vec<(record::Member, SealKind)>,
     /// The threshold and the number of operator shares.
     pub split: OperatorSplit,
@@ -101,8 +108,8 @@ pub fn init_domain(
     let operator =
         OperatorKey { generation: OperatorGeneration(FIRST), key: Key::generate(entropy) };
     let identity = IdentityKey::first(operator.identity_seed());
-    // The id differs for every attempt, because the shares of an abandoned attempt have the same
-    // epoch number.
+    // The domain id is a hash of the identity key, so every attempt gets a new id. Every attempt
+    // uses epoch number 1, so the id tells the shares of an abandoned attempt apart.
     let domain = identity.keys().domain();
     let number = EpochNumber(FIRST);
 
@@ -127,7 +134,7 @@ pub fn init_domain(
     for (member, seal) in &input.members {
         complete.acknowledge(RaftId(member.raft_id), *seal);
     }
-    let epochs = ShareEpochs { complete, pending: None, rotation_due: false };
+    let epochs = ShareEpochs { complete, pending: None, domain_key_due: false };
     let mut records = public_records(input, domain, &epochs, &operator_record, &verifier_key);
     let keys = keyring.records(entropy);
     keyring.set_source_records(&keys);

@@ -1,7 +1,10 @@
 //! Join tokens: files that let a new node join a domain without a person reading the start code.
 //!
-//! The keys of the node's process derive from the token, so operators can approve the start code
-//! before the machine exists. The file has a line for the token, and a line per approval:
+//! A new node normally generates its keys at random, and shows a hash of the keys: the *start
+//! code*. Operators read the code on the machine and sign an *approval* to add the process with
+//! that code. With a token, the keys derive from the token's seed, so operators can approve the
+//! start code before the machine exists. The file has a line for the token, and a line per
+//! approval:
 //!
 //! ```text
 //! conclave-join-1:<base64url, unpadded, of conclave.seal.v1.JoinToken>
@@ -49,7 +52,8 @@ impl JoinToken {
         Self { name, domain, peers, seed: Key::generate(entropy) }
     }
 
-    /// Derives the node's enrolment key and start keys.
+    /// Derives the node's enrolment key, which receives new root keys, and the start key with the
+    /// start code. The same token always yields the same keys.
     pub fn keys(&self) -> (HpkePrivateKey, StartKeys) {
         let mut derived = SeededEntropy::new(*self.seed.expose());
         let enrolment = HpkePrivateKey::generate(&mut derived);

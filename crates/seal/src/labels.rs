@@ -1,6 +1,12 @@
 //! All key derivations, and all contexts that ciphertexts and signatures are bound to.
 //! `docs/formats.md` quotes the tables below. No other module of the crate defines a label.
 //!
+//! The *root key* wraps the *domain keys*, which encrypt the records. A *dealing* splits one root
+//! key into Shamir shares (x, y) for the nodes (*holders*), and `epoch` numbers the dealings. A
+//! *plan* is a signed dealing. People hold shares of the *operator key*, and `generation` numbers
+//! its versions. `domain` is the id of the Raft group. The module that uses a label explains its
+//! purpose.
+//!
 //! Keys are derived with HKDF-Expand (RFC 5869, SHA-256) from uniformly random keys. The info is the
 //! label, followed by big-endian fields of fixed length: 16 bytes for `domain`, 8 bytes for `epoch`,
 //! `generation` and Raft ids, 4 bytes for key numbers, and 1 byte for `x` and `kind`. A field of
@@ -93,8 +99,9 @@ pub(crate) fn share_signing_key(
     SigningKey::from_seed(&hkdf::derive(y, &info))
 }
 
-/// The secret that protects a holder's disk keys. The share is not enough, because a thief with
-/// access to the holder's HSM has the share.
+/// The secret that protects a holder's disk keys: the MAC keys of its Raft log and snapshot. The
+/// secret derives from the root key and not from the share, because a thief with access to the
+/// holder's HSM has the share.
 pub(crate) fn disk_secret(root: &Key, domain: DomainId, epoch: EpochNumber, holder: RaftId) -> Key {
     let label: &[u8] = b"conclave/disk-secret/v1";
     hkdf::derive(root, &[label, &domain.0, &epoch.bytes(), &holder.bytes()])
@@ -133,7 +140,8 @@ pub struct Binding<'a> {
     pub name: &'a str,
 }
 
-/// The MAC input of a proof of being open. The name comes last, so no length prefix is needed.
+/// The MAC input of a proof of being open, with which a peer shows that it has the root key. The
+/// name comes last, so no length prefix is needed.
 pub(crate) fn open_proof<'a>(binding: &'a Binding<'a>) -> [&'a [u8]; 3] {
     let from_client: &[u8] = if binding.from_client { &[1] } else { &[0] };
     let exporter = if Bug::ProofReplayed.is_active() { &[0; 32] } else { binding.exporter };
@@ -257,6 +265,11 @@ pub(crate) fn audit_aad(domain: DomainId, key_number: u32) -> Vec<u8> {
 /// The context of a request to a start key, and of the response.
 pub(crate) const REQUEST_INFO: &[u8] = b"conclave/start-request/v1";
 
+/// The associated data of the tag on an error response to a request to a start key.
+pub(crate) fn error_aad(name: &str, message: &str) -> Vec<u8> {
+    format!("conclave/start-error/v1\0{name}\0{message}").into_bytes()
+}
+
 /// The message that a holder signs after storing a share.
 pub(crate) fn stored_message(
     domain: DomainId,
@@ -314,6 +327,7 @@ pub(crate) fn key_id(domain: DomainId, idempotency_key: &[u8; 32]) -> [u8; 16] {
     let digest = conclave_crypto::sha256(&[b"conclave/key-id/v1", &domain.0, idempotency_key]);
     let mut id = [0; 16];
     id.copy_from_slice(&digest[..16]);
+    // Set the version and variant bits of a version 4 UUID.
     id[6] = (id[6] & 0x0f) | 0x40;
     id[8] = (id[8] & 0x3f) | 0x80;
     id

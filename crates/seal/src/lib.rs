@@ -1,9 +1,14 @@
 //! The life cycle of a domain's root key: generation, Shamir sharing, share storage, share exchange
 //! and reconstruction. With the root key, a node loads the [`Keyring`].
 //!
+//! A *domain* is one Raft group with its replicated records. The root key protects all other keys
+//! of the domain, and each member stores only a Shamir share of the root key. A *dealing* generates
+//! a root key and splits the key among the members. A node starts *sealed*, without keys, and is
+//! *open* once the node has the root key.
+//!
 //! The crate is pure: no disk, no network, no clock and no randomness of its own. The server stores
-//! files, sends messages and proposes txns. The crate computes the contents and verifies the
-//! responses.
+//! files, sends messages and proposes txns (atomic changes of records, through Raft). The crate
+//! computes the contents and verifies the responses.
 //!
 //! Suggested reading order:
 //! 1. [`labels`]: the list of all key derivations.

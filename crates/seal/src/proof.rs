@@ -1,5 +1,10 @@
 //! Proof of being open: two nodes prove possession of a common root key.
 //!
+//! A node is *open* while it has a root key in memory, and *sealed* otherwise. Only open nodes take
+//! part in Raft, so a stolen TLS key alone is not enough to act as a member. Each *dealing* (a
+//! split among the members) has a new root key and a new epoch number. The replicated records list
+//! the *active* epochs. Two epochs are active while a member still lacks its newest share.
+//!
 //! After the TLS handshake, both ends of a peer connection send a frame, and then prove membership
 //! in the domain ([`member_proof`]). The frame has a MAC over the TLS exporter (RFC 8446, section
 //! 7.5) for every root key of the sender. The exporter is unique to the connection. A frame cannot
@@ -105,8 +110,8 @@ impl HeldRoots {
     }
 }
 
-/// The message to sign with the domain's identity key. The signature authenticates nodes without a
-/// common root key.
+/// The message to sign with the domain's identity key, an Ed25519 key that all open nodes hold. The
+/// signature authenticates nodes without a common root key.
 pub fn member_proof(binding: &Binding<'_>) -> Vec<u8> {
     labels::member_proof(binding)
 }

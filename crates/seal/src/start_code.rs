@@ -1,12 +1,19 @@
 //! The start code, which lets a person authenticate a specific process on a specific machine.
 //!
-//! A node generates a *start key* (X25519) in memory at every start. The start code is a hash of
-//! the public start key, the enrolment key and a secret salt, and only the machine itself shows the
-//! code. So data encrypted to a start key with the right code reaches only that process, even if an
-//! attacker has the node's TLS key and disk.
+//! Before sending operator shares or a root key to a node, an operator reads the code on the node's
+//! machine and gives the code to the CLI.
+//!
+//! A node generates a *start key* (X25519) in memory at every start. The node also has an
+//! *enrolment key* (X25519) on disk, to which new root keys are encrypted. The start code is a hash
+//! of both public keys and a secret salt, and only the machine itself shows the code. So data
+//! encrypted to a start key with the right code reaches only that process, even if an attacker has
+//! the node's TLS key and disk.
 //!
 //! The code is never sent in the clear. The node publishes the salt, encrypted with the code. A
 //! person with the code can then verify the node's keys, but the keys do not reveal the code.
+//!
+//! The module also encrypts the messages to a verified process: the root key for a joining node
+//! (`encrypt_root_key`), and the operators' requests (`encrypt_request`).
 
 use std::fmt;
 use std::str::FromStr;
@@ -32,8 +39,8 @@ pub struct StartKeys {
     pub code: StartCode,
     /// The public value that, with the start code, verifies the keys of the process.
     pub encrypted_salt: Vec<u8>,
-    /// Whether the keys derive from a join token. The token may have been copied, so the start code
-    /// must not be shown to people.
+    /// Whether the keys derive from a join token, a file that lets a node join unattended. The
+    /// token may have been copied, so the start code must not be shown to people.
     pub is_from_join_token: bool,
 }
 
@@ -87,6 +94,7 @@ impl StartCode {
     fn compute((start_key, enrolment_key): (&HpkePublicKey, &HpkePublicKey), salt: &[u8]) -> Self {
         let keys = [start_key, enrolment_key].map(HpkePublicKey::as_bytes);
         let digest = labels::start_code_digest(keys, salt);
+        // Character `at` encodes the 5 bits from bit `5 * at`, which may span two bytes.
         let character = |at: usize| {
             let (byte, shift) = (at * 5 / 8, at * 5 % 8);
             let bits = u16::from_be_bytes([digest[byte], digest[byte + 1]]);
@@ -163,7 +171,8 @@ pub fn encrypt_root_key(
     Ok(SignedRootKey { encrypted, proof }.encode_to_vec())
 }
 
-/// Verifies and decrypts the output of [`encrypt_root_key`]. `known` is any id of the domain.
+/// Verifies and decrypts the output of [`encrypt_root_key`]. `known` is a trusted domain id: the
+/// hash of an identity key of the domain. The sender must have signed with that key or a successor.
 ///
 /// # Errors
 /// [`RootKeyError`].
@@ -211,6 +220,7 @@ pub enum Method {
     CommitOperatorShares = 4,
     Unseal = 5,
     Recover = 6,
+    CommitInit = 7,
 }
 
 /// Separates the operator shares in a request for [`Method::Unseal`] or [`Method::Recover`].
@@ -266,6 +276,20 @@ impl ReplyKey {
     pub fn decrypt(&self, response: &[u8]) -> Result<Secret, HpkeError> {
         aead::decrypt(&self.0, labels::REQUEST_INFO, response).map_err(|_| HpkeError::NotAuthentic)
     }
+
+    /// Appends an authentication tag to the message of the error `name`. Operators act on error
+    /// messages, and a thief of the node's TLS key can send any error.
+    pub fn tag_error(&self, name: &str, message: &str, entropy: &mut dyn Entropy) -> String {
+        let tag = aead::encrypt(&self.0, entropy, &labels::error_aad(name, message), &[]);
+        format!("{message} {}", hex::encode(tag))
+    }
+
+    /// Returns the message without its tag, if the addressed process has sent the error.
+    pub fn verify_error(&self, name: &str, tagged: &str) -> Option<String> {
+        let (message, tag) = tagged.rsplit_once(' ')?;
+        aead::decrypt(&self.0, &labels::error_aad(name, message), &hex::decode(tag).ok()?).ok()?;
+        Some(message.to_owned())
+    }
 }
 
 #[cfg(test)]
@@ -281,5 +305,15 @@ mod tests {
             encrypt_request(Method::Recover, b"share", &key.public(), &mut SystemEntropy).unwrap();
         assert!(decrypt_request(Method::Unseal, &request, &key).is_err());
         assert!(decrypt_request(Method::Recover, &request, &key).is_ok());
+    }
+
+    #[test]
+    fn a_tag_is_good_for_one_error_of_one_request() {
+        let [key, other] = [(); 2].map(|()| ReplyKey(Key::generate(&mut SystemEntropy)));
+        let tagged = key.tag_error("Name", "share 2 is wrong", &mut SystemEntropy);
+        assert_eq!(key.verify_error("Name", &tagged).unwrap(), "share 2 is wrong");
+        assert_eq!(key.verify_error("Other", &tagged), None);
+        assert_eq!(key.verify_error("Name", &tagged.replacen('2', "3", 1)), None);
+        assert_eq!(other.verify_error("Name", &tagged), None);
     }
 }

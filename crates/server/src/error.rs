@@ -84,6 +84,12 @@ pub(crate) fn outcome_unknown(message: impl std::fmt::Display) -> RequestError {
     )
 }
 
+/// Converts an error after the commit of a procedure, so that the caller does not conclude that
+/// nothing has changed.
+pub(crate) fn unfinished(error: RequestError) -> RequestError {
+    RequestError::named(ErrorKind::OutcomeUnknown, "OutcomeUnknownException", error.message)
+}
+
 /// The operation is impossible in the current state.
 pub(crate) fn precondition(message: impl Into<String>) -> RequestError {
     RequestError::named(ErrorKind::FailedPrecondition, "KMSInvalidStateException", message)

@@ -1,7 +1,12 @@
 //! A Conclave node: the I/O shell around the pure crates `kms`, `seal` and `store`.
 //!
-//! To follow a request such as Encrypt, read `rpc/kms.rs`, `execute/request.rs` and
-//! `execute/commit.rs`.
+//! A node hosts one *domain*: a Raft group with its replicated records and its audit log. The
+//! domain's *root key* protects all other keys, and each member stores only a Shamir share of the
+//! root key. A node starts *sealed*, without keys. The node is *open* once it has reconstructed the
+//! root key and decrypted the *keyring*, the other keys of the domain. Only an open node serves.
+//!
+//! `conclave server` calls [`run`]. To follow a request such as Encrypt, read `rpc/kms.rs`,
+//! `execute/request.rs` and `execute/commit.rs`.
 //!
 //! Each module imports only modules further down in this table:
 //!

@@ -1,4 +1,12 @@
 //! The data for `conclave status`: the status of this node and of all reachable members.
+//!
+//! The called node runs `cluster_status`, and asks each member for its `local_status`. A node is
+//! *open* if it holds the root key and serves, and *sealed* or *share-ready* before. A thief of a
+//! member's TLS key could respond in the member's place. So an open node trusts a report only if
+//! the sender proves possession of the root key on the same connection.
+//!
+//! The report also shows the *share epochs*, the numbered Shamir sharings of a root key. An epoch
+//! is *pending* while a member has yet to store its share.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -21,7 +29,8 @@ use crate::node::Node;
 use crate::peer::client::STATUS_TIMEOUT;
 use crate::peer::dialer::RequiredProof;
 
-/// Enough for a seal or a version, and too short for a start code or a domain id.
+/// The limit on the `seal` and `version` fields of an unverified report. Real values fit, but an
+/// impostor cannot use the fields to show operators a false start code or domain id.
 const UNVERIFIED_WORD_BYTES_MAX: usize = 12;
 
 /// The status of this node, as reported to other nodes.
@@ -98,6 +107,7 @@ pub(crate) async fn cluster_status(node: &Arc<Node>, local_only: bool) -> Status
     }
     let called = Instant::now();
     let mut last = node.status_cache.lock().await;
+    // Reuse a report only if its collection began after this call, so no report is stale.
     if let Some((_, report)) = last.as_ref().filter(|(began, _)| *began >= called) {
         return report.clone();
     }
@@ -195,6 +205,7 @@ async fn collect_status(node: &Arc<Node>, local_only: bool) -> StatusResponse {
     }
     let received = reports.iter().filter_map(|(_, _, report)| report.as_ref());
     let received = received.filter(|report| report.leader != 0).max_by_key(|report| report.term);
+    // Among the reports that name a leader, the report with the highest term counts.
     let leader = received.map(|report| report.leader);
     for (member, role, report) in reports {
         if leader == Some(member.raft_id) {
@@ -234,7 +245,8 @@ pub(crate) async fn fetch_member_status(
     // Only an open node can verify proofs, so only an open node distrusts a response without a
     // proof.
     if hosted.is_open() {
-        // Operators compare the audit heads after a theft.
+        // After a theft, operators compare the audit heads of the members. Hide the values that an
+        // impostor could forge.
         (report.audit_size, report.audit_head) = (0, Vec::new());
         (report.checkpoint_index, report.state_digest) = (0, Vec::new());
         (report.leader, report.has_quorum, report.spare_voters) = (0, false, None);

@@ -1,4 +1,13 @@
-//! Parses a replicated command into checked types before the state changes.
+//! Parses a command (the payload of a Raft log entry) into checked types. `State::apply` parses the
+//! whole command before the state changes.
+//!
+//! A command is one of:
+//!
+//! - A batch of transactions (*txns*). Each txn has *guards* (preconditions), writes, *record uses*
+//!   (updates of a record's last-use time) and an audit entry.
+//! - The registration of a client session (Raft dissertation, section 6.3).
+//! - A checkpoint, at which every replica notes digests of its state for comparison.
+//! - The writes and the audit entry that accompany a Raft membership change.
 //!
 //! Invalid input is handled in three ways:
 //!
@@ -7,7 +16,8 @@
 //! - An unknown operation or record kind is [`Fatal`]. A newer version may understand the command,
 //!   so skipping it would make the replicas diverge permanently.
 //!
-//! The leader calls [`check_command`] before appending, so fatal commands stay out of the log.
+//! Leader and followers call [`check_command`] before appending, so fatal commands stay out of the
+//! log.
 
 use conclave_proto::store as proto;
 use prost::Message;
@@ -18,7 +28,8 @@ use crate::txn::guard::Guard;
 use crate::txn::write::{RecordUse, WriteOpRef, WriteRef};
 use crate::{BodyError, ChildSet, GuardDigest, RecordId, RecordIdError, TxnId};
 
-/// The highest feature level of commands that this version can apply.
+/// The highest feature level that this version can apply. A command's *feature level* is the
+/// version of the state machine that the command requires.
 pub const FEATURE_LEVEL: u32 = 1;
 
 /// An error that stops the node, because applying the log entry would make the replica diverge.
@@ -143,7 +154,8 @@ fn parse_guard(guard: &proto::Guard) -> Result<Option<Guard>, Fatal> {
     })
 }
 
-/// Returns `Some(None)` for an empty field, and `None` if the length is otherwise not 16 bytes.
+/// Returns `Some(None)` for an empty field, which means an absent record or an empty child set.
+/// Returns `None` if the length is neither 0 nor 16 bytes.
 fn parse_digest(bytes: &[u8]) -> Option<Option<GuardDigest>> {
     match bytes {
         [] => Some(None),
@@ -178,6 +190,7 @@ fn parse_txn<'a>(
         response_bytes: txn.response.len(),
     })?;
     check_writes(writes.iter().copied())?;
+    // The txns of a batch share one list of guards, and refer to a guard by its position.
     let mut txn_guards = Vec::with_capacity(txn.guards.len());
     for &number in &txn.guards {
         let Some(Some(guard)) = guards.get(number as usize) else {

@@ -1,4 +1,8 @@
 //! Blob digests: the full digest for integrity checks, and the truncated digest for guards.
+//!
+//! A *blob* is the stored content of a record. A *guard* is a precondition of a transaction, such
+//! as "this record still has the digest that I read". A guard can also cover a *child set*: all
+//! records of a kind under a parent.
 
 use std::fmt;
 

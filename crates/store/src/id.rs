@@ -1,10 +1,21 @@
 //! Identifiers of records, child sets and txns, and newtypes for time and log positions.
+//!
+//! A *record* is one replicated object: an id and a *blob*, the stored content. A *txn* is a
+//! transaction on records. A *domain* is one Raft group with its records. The kinds below refer to
+//! these keys:
+//!
+//! - The *root key* is split among the nodes by Shamir sharing. A *share epoch* is one numbered
+//!   split.
+//! - The *domain keys* encrypt the blobs, and are wrapped under the root key. A *sealed* node does
+//!   not have the root key, so a sealed node cannot decrypt.
+//! - The *operator key* is split among people, the operators.
 
 use std::fmt;
 use std::ops::Bound;
 
 /// The type of a record. Kinds below 32 are public: stored unencrypted under fixed ids, so that
-/// sealed nodes can read them. The proposer encrypts the blobs of the remaining kinds.
+/// sealed nodes can read them. For the remaining kinds, the node that proposes a write encrypts the
+/// blob.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum Kind {
@@ -22,7 +33,7 @@ pub enum Kind {
     OperatorKey = 6,
     /// The domain keys, wrapped under the root key.
     DomainKeys = 7,
-    /// Public halves of the root, intake and audit keys.
+    /// The public key that verifies audit checkpoints.
     PublicKeys = 8,
     /// The key for deriving record ids from names.
     IndexKey = 32,
@@ -30,7 +41,7 @@ pub enum Kind {
     AuditKey = 34,
     /// The private key that signs audit checkpoints.
     AuditSigningKey = 35,
-    /// A KMS key with its backing keys.
+    /// A KMS key with all its versions (backing keys).
     Key = 64,
     /// An alias of a key.
     Alias = 65,
@@ -257,7 +268,8 @@ impl fmt::Display for Revision {
     }
 }
 
-/// The unique id of a txn. A session never reuses a sequence number.
+/// The unique id of a txn. Each node sends its txns in a client session (Raft dissertation, section
+/// 6.3), and a session never reuses a sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct TxnId {
     /// The session id: the index of the log entry that registered the session.

@@ -1,6 +1,19 @@
 //! The replicated state machine: records, child sets, guarded transactions (txns), client sessions
 //! and the head of the audit chain.
 //!
+//! A *domain* is one Raft group with its data. A *record* is one replicated object, such as a KMS
+//! key: an id and an opaque *blob*, usually encrypted. A *child set* is all records of a kind under
+//! a parent, such as the aliases of a key. The *audit chain* is a hash chain with an entry per
+//! committed txn. A request takes these steps:
+//!
+//! 1. An *open* node (a node that has the decryption keys, unlike a *sealed* node) reads a [`View`]
+//!    and decides the request.
+//! 2. The decision becomes a txn: the writes, an audit entry, and *guards* that state what the
+//!    decision read.
+//! 3. The node's *proposer* task sends txns in batches, one batch per Raft entry.
+//! 4. Every replica applies the batch. A txn commits if its guards still hold. Otherwise the txn
+//!    *conflicts*, and the node decides again.
+//!
 //! Every replica computes the same [`State`] from the Raft log. [`State::apply`] is deterministic:
 //! no clock, no disk, no randomness, and no iteration in unspecified order. The state holds only
 //! the digest of a record; the replica stores the opaque blob. A sealed node can therefore apply

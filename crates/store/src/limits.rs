@@ -1,7 +1,11 @@
 //! The limits of the replicated state.
 //!
+//! A *txn* is a transaction: *guards* (preconditions), writes and *record uses* (updates of a
+//! record's last-use time). Each node's *proposer* task sends txns in batches, one batch per Raft
+//! entry.
+//!
 //! The limits are part of the state machine. Replicas with different limits would diverge, so
-//! changing a limit requires a new feature level.
+//! changing a limit requires a new feature level (version of the state machine).
 
 /// Txns per batch. A batch must fit in a Raft entry, and the outcomes in a single response to the
 /// proposer.
@@ -27,7 +31,8 @@ pub const MAX_WRITES_PER_TXN: usize = 64;
 /// Record uses per txn. ReEncrypt uses two keys.
 pub const MAX_USES_PER_TXN: usize = 8;
 
-/// Difference between a txn's decision time and the timestamp of the batch, in milliseconds.
+/// Difference between the time at which a node decided a txn and the cluster time at which the txn
+/// is applied, in milliseconds. Beyond the limit, the txn conflicts and must be decided again.
 pub const MAX_DECISION_SKEW_MS: u64 = 5_000;
 
 /// Outcomes retained per client session. No proposer has more txns in flight.
@@ -41,7 +46,7 @@ pub const MAX_IDEMPOTENCY_KEYS: usize = 131_072;
 /// session.
 pub const MAX_SESSIONS: usize = 256;
 
-/// Size at which the audit log rolls over to a new segment, in bytes.
+/// Size at which the audit log rolls over to a new segment file, in bytes.
 pub const SEGMENT_BYTES: u64 = 16 << 20;
 
 /// Outcomes per snapshot item. A larger session spans several items, so no item exceeds 2 MiB.

@@ -1,7 +1,8 @@
 //! An in-memory store for testing and simulating the layers above.
 //!
-//! The store applies commands like a replica, but without a cluster or a disk. All chain entries
-//! are kept, so tests can inspect the audit log.
+//! The store applies commands like a replica, but without a cluster or a disk. `State` holds only
+//! digests, so the store adds the parts that a replica keeps on disk: the *blobs* (the contents of
+//! the records) and the *chain entries* (the audit log, an entry per committed transaction).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

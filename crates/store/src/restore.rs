@@ -1,8 +1,20 @@
-//! Restores a state from untrusted snapshot items.
+//! Restores a state from untrusted snapshot items. When a replica loads a snapshot, the replica
+//! passes each item to `Restorer::push`, stores the returned *blobs* (the contents of the records),
+//! and calls `Restorer::finish`.
 //!
-//! Order, counts and limits are checked item by item. At the end, the state digest is computed from
-//! the blobs and compared with the header. Two checks happen elsewhere: Raft checks the log
-//! position, and the next checkpoint checks the audit head.
+//! The items come in this order:
+//!
+//! 1. The header.
+//! 2. The records.
+//! 3. The digests of the *child sets* (all records of a kind under a parent).
+//! 4. The client sessions, with the outcomes of their recent transactions (txns).
+//! 5. The idempotency keys, with the responses for retries.
+//! 6. The trailer.
+//!
+//! Order, counts and limits are checked item by item. At the end, the *state digest* (a Merkle hash
+//! over all records) is computed from the blobs and compared with the header. Two checks happen
+//! elsewhere: Raft checks the log position, and replicas compare the *audit head* (the end of the
+//! audit log's hash chain) at the next checkpoint command.
 
 use conclave_audit::segment::{FRAME_OVERHEAD, MAX_PAYLOAD};
 use conclave_audit::{Head, HeadError};
@@ -160,11 +172,14 @@ impl Restorer {
         require(header.sessions <= MAX_SESSIONS as u64, "session count")?;
         let key_capacity = self.state.idempotency_keys.capacity() as u64;
         require(header.idempotency_keys <= key_capacity, "idempotency key count")?;
-        // Only a full table evicts keys, and a full table stays full.
+        // The horizon is the commit time of the newest evicted key. Only a full table evicts keys,
+        // and a full table stays full.
         let has_evicted = header.idempotency_horizon_ms.is_some();
         require(!has_evicted || header.idempotency_keys == key_capacity, "idempotency horizon")?;
         require(header.raft.len() <= MAX_RAFT_BYTES, "raft")?;
         let bytes_max = self.state.segment.bytes_max;
+        // An audit segment file exceeds its size limit only if a single frame is larger than the
+        // limit.
         let segment_bytes_max = bytes_max.max((FRAME_OVERHEAD + MAX_PAYLOAD) as u64);
         let empty = header.segment_first == header.audit_size;
         require(header.segment >= 1, "segment")?;
@@ -238,6 +253,7 @@ impl Restorer {
     fn restore_session(&mut self, item: &proto::SnapshotSession) -> Result<(), RestoreError> {
         let invalid = |field| RestoreError::Session { session: item.session, field };
         let nonce = item.nonce.as_slice().try_into().map_err(|_| invalid("nonce"))?;
+        // A session with many outcomes spans consecutive items with the same session id.
         let continued = self.state.sessions.last_id() == Some(item.session);
         if continued {
             if item.outcomes.is_empty() {
@@ -330,6 +346,7 @@ fn is_possible_outcome(outcome: &Outcome, applied: LogIndex) -> bool {
             revision.log_index <= applied
         }
         Outcome::Conflict { log_index, .. } => *log_index <= applied,
+        // The other rejections (unknown session, sequence number too old) are never recorded.
         Outcome::Rejected(rejection) => *rejection == Rejection::Malformed,
     }
 }

@@ -1,5 +1,8 @@
-//! The write position in the segment files of the audit log. The state machine counts the bytes, so
-//! all replicas roll over at the same chain entry.
+//! The write position in the audit log's files.
+//!
+//! On disk, the audit log is a series of *segment* files, with a *frame* (length, checksum and
+//! content) for each entry of the log's hash chain. The state machine counts the bytes, so all
+//! replicas start a new segment at the same chain entry.
 
 use crate::limits::SEGMENT_BYTES;
 

@@ -1,9 +1,16 @@
-//! Serializes the state as a stream of items. All replicas produce identical bytes.
+//! Serializes the state as a stream of items. All replicas produce identical bytes. The replica
+//! frames and stores the items, and [`crate::restore`] reads them back.
 //!
-//! The order is: header, records by id (with parent and last use), set digests, sessions by id,
-//! idempotency keys in commit order, trailer. A session with many outcomes spans consecutive items,
-//! which repeat the session id, Raft id, nonce and floor. The trailer counts the preceding items.
-//! The replica frames and stores the items, and [`crate::restore`] reads them back.
+//! The order is:
+//!
+//! 1. The header.
+//! 2. The records by id, each with its *blob* (content), parent and last use.
+//! 3. The digests of the *child sets* (all records of a kind under a parent).
+//! 4. The client sessions by id, with the outcomes of their recent transactions. A session with
+//!    many outcomes spans consecutive items, which repeat the session id, Raft id, nonce and
+//!    *floor* (the highest sequence number whose outcome was evicted).
+//! 5. The idempotency keys in commit order.
+//! 6. The trailer, which counts the preceding items.
 
 use conclave_proto::store as proto;
 use conclave_proto::store::SnapshotItem;

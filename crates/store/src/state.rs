@@ -1,18 +1,29 @@
-//! The replicated state, and [`State::apply`], which computes the state from the log.
+//! The replicated state, and [`State::apply`], which every replica calls for each committed command
+//! of the Raft log.
+//!
+//! The state consists of *records* (objects such as KMS keys) and the head of the *audit chain*
+//! (the audit log's hash chain). The state holds only the digest of a record's *blob* (content).
+//!
+//! A node decides a request against its local, possibly stale state, and proposes a transaction
+//! (*txn*). The txn's *guards* state what the decision read. For example, if DisableKey commits
+//! between the decision and the commit of an Encrypt, the guard on the key fails. The txn then
+//! *conflicts*: the txn has no effect, and the node decides again.
 //!
 //! A command is parsed completely before the first change ([`crate::command`]), so a [`Fatal`]
 //! error leaves the state intact. A txn must pass these checks, in order:
 //!
-//! 1. The client session exists.
-//! 2. The txn is not a duplicate.
+//! 1. The proposing node's client session exists (Raft dissertation, section 6.3).
+//! 2. The session has not seen the txn before. A resent txn gets its original outcome.
 //! 3. The txn is well-formed.
-//! 4. The idempotency key is new.
-//! 5. The decision time is close to cluster time.
+//! 4. The idempotency key is new. A known key means that a client has retried a request.
+//! 5. The decision time is close to *cluster time*, the highest timestamp of the applied commands.
 //! 6. All guards hold. Guards see the writes of all earlier txns, but not the txn's own writes.
 //!
-//! Then the txn commits: the writes and record uses are applied, the audit chain grows by an entry,
-//! and the idempotency key is stored. The session records the outcome of every new txn, committed
-//! or not.
+//! Then the txn commits: the writes and *record uses* (last-use times) are applied, the audit chain
+//! grows by an entry, and the idempotency key is stored. The session records the outcome of every
+//! new txn, committed or not.
+//!
+//! The `Bug::…` branches are deliberate faults that check the tests. Release builds exclude them.
 
 use std::sync::Arc;
 
@@ -51,8 +62,8 @@ pub struct State {
     pub(crate) idempotency_keys: IdempotencyTable,
 }
 
-/// The effects of a command. The replica stores the blobs, appends the chain entries and responds
-/// to the proposers.
+/// The work that remains for the replica after a command: store the blobs, append the chain entries
+/// to the audit log's segment files, and send the outcomes to the proposing nodes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct ApplyEffects {
     /// The outcome of every txn of a batch, in order.
@@ -155,6 +166,7 @@ impl State {
             }
             ParsedCommand::MemberChange { writes, audit } => {
                 let revision = Revision { log_index: self.applied, position: 0 };
+                // A membership change has no session, so its audit entry gets session 0.
                 let id = TxnId { session: 0, sequence: log_index };
                 self.apply_update(
                     revision,
@@ -176,9 +188,9 @@ impl State {
         self.advance(log_index)
     }
 
-    /// Jumps ahead to `log_index` without applying any entries. Detaches a recovered state from a
-    /// log that other nodes may have continued, so `log_index` must be beyond the end of every log
-    /// of the domain.
+    /// Jumps ahead to `log_index` without applying any entries. Disaster recovery uses the jump to
+    /// continue a recovered state as a new Raft group. Other nodes may have continued the old log,
+    /// so `log_index` must be beyond the end of every log of the domain.
     ///
     /// # Errors
     /// [`Fatal::OutOfOrder`] unless `log_index` is greater than the applied index.
@@ -286,7 +298,8 @@ impl State {
         update: &StateUpdate<'_>,
         applied: &mut ApplyEffects,
     ) {
-        // The domain record is write-once: changing the account would lock out every principal.
+        // The domain record holds the account number of all ARNs. The record is write-once, because
+        // changing the account would lock out every principal.
         let is_write_once = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
         for &WriteRef { record, op } in update.writes {
             if is_write_once(&record) && self.records.get(&record).is_some() {
@@ -413,7 +426,8 @@ impl State {
         self.records.child_sets().summary(set).map_or(0, |summary| summary.count)
     }
 
-    /// The digest of a child set. `None` if the set is empty.
+    /// The digest of a child set (all records of a kind under a parent). `None` if the set is
+    /// empty.
     pub fn set_digest(&self, set: &ChildSet) -> Option<GuardDigest> {
         self.records.child_sets().summary(set).map(|summary| summary.digest)
     }

@@ -1,4 +1,7 @@
 //! Read access to the applied state, for the layers that decide requests.
+//!
+//! A *record* is one replicated object, and its *blob* is the stored content. A *child set* is all
+//! records of a kind under a parent, such as the aliases of a key.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -7,8 +10,9 @@ use crate::{BlobDigest, ChildSet, GuardDigest, Kind, LastUse, LogIndex, RecordId
 
 /// A consistent view of the applied state.
 ///
-/// A view may be stale. A decision must add a guard to its txn for every read, so a stale read
-/// causes a conflict.
+/// A view may be stale. For every read, a decision must therefore add a *guard* to its transaction:
+/// the precondition that the digest is unchanged. After a stale read, the transaction has no
+/// effect, and the request is decided again.
 pub trait View {
     /// The digest of the record's blob. `None` if the record does not exist.
     fn digest(&self, id: &RecordId) -> Option<BlobDigest>;

@@ -1,4 +1,11 @@
-//! The interface between a listener and its application.
+//! The interface between a listener and its application. A node has two applications: the API for
+//! clients, and the peer service for other nodes.
+//!
+//! A certificate shows only that the sender has a TLS key, which a thief can copy from a disk. A
+//! *proof* shows that a node is *open*: the node holds the secret keys of its *domain* (Raft group)
+//! in memory. The transport treats proofs as opaque. After the TLS handshake, a connection calls
+//! `domain_proof` if the client asks for a proof, then `exchange_proofs` and `accepts`, and then
+//! `router` for each request.
 
 use std::io;
 
@@ -33,8 +40,9 @@ pub trait App: Send + Sync + 'static {
         async { Ok(None) }
     }
 
-    /// Whether a proof is currently valid. A proven connection is safe from eviction, and closes
-    /// when its proof becomes invalid.
+    /// Whether a proof is currently valid. When a node name has too many connections, the listener
+    /// evicts only connections without a valid proof. A proven connection closes when its proof
+    /// becomes invalid.
     fn accepts(&self, _proof: &Self::Proof) -> bool {
         false
     }

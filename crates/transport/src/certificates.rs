@@ -182,13 +182,17 @@ struct ReloadSchedule {
     /// A digest from a single poll. The next poll must confirm the digest, because operators
     /// replace the files one by one.
     settling: Option<FilesDigest>,
+    /// The files that were refused last, and the time of the refusal.
     refused: Option<(FilesDigest, Instant)>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
 enum ReloadAction {
     Skip,
-    Try { report: bool },
+    /// Load the files. `report` is false for a periodic retry, so a refusal is logged only once.
+    Try {
+        report: bool,
+    },
 }
 
 impl ReloadSchedule {

@@ -25,11 +25,13 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Whether a request was held back in the network. The handler must refuse such a request,
-    /// because the client has given up or has retried.
+    /// Whether a request was held back in the network. The handler must refuse such a request: the
+    /// client has given up or has retried, and a late execution could undo the client's later
+    /// changes.
     ///
-    /// A delayed request also closes the connection: if the cause is a slow clock at the client,
-    /// a new connection resets the measurement.
+    /// The client stamps each request with the time since the start of the connection, so a slow
+    /// clock at the client also looks like a delay. A delayed request therefore closes the
+    /// connection, and a new connection resets the measurement.
     #[must_use]
     pub fn close_if_delayed(&self, metadata: &MetadataMap) -> bool {
         let Some(clock) = &self.clock else { return false };

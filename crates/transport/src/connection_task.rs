@@ -1,4 +1,18 @@
-//! The task of an incoming connection: the TLS handshake, the proofs, and then HTTP/1.1 or HTTP/2.
+//! The task of an incoming connection. The accept loop spawns a task per TCP connection, with a
+//! *permit*: the connection's share of the listener's quotas.
+//!
+//! 1. The task runs the TLS handshake, and reads the peer's identity from the certificate.
+//! 2. The permit moves from the quota for handshakes to the quota for authenticated connections.
+//! 3. If the client asks through ALPN, the node sends a *domain proof*: a signature that shows that
+//!    the node holds the secret keys of its Raft group, and not only a TLS key.
+//! 4. The application may exchange proofs with the peer. Nodes use the exchange to show each other
+//!    that they are unsealed.
+//! 5. hyper serves HTTP/1.1 or HTTP/2.
+//!
+//! The connection closes at once after a missed deadline, an eviction by a newer connection of the
+//! same node, or a revocation by the application. Running requests get `DRAIN_TIMEOUT` to finish
+//! after a shutdown, a request that was delayed in the network, or when the peer's proof or
+//! certificate is no longer valid.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -154,7 +168,9 @@ impl<A: App> ConnectionTask<A> {
             }
         };
         tokio::pin!(revoked);
-        // A removed node must not keep the permits from its time as a member.
+        // A proof can become invalid, for example when the peer is removed from the cluster. The
+        // connection must then close, because a proven connection is never evicted and would keep
+        // its permit.
         let app = Arc::clone(&self.app);
         let is_outdated = || proven.as_ref().is_some_and(|proof| !app.accepts(proof));
         let tracker = DeadlineTracker::new(self.profile.timeouts, is_http_2);
@@ -188,6 +204,7 @@ impl<A: App> ConnectionTask<A> {
             });
             let event = tokio::select! {
                 biased;
+                // The stream ignores hyper's flushes, so flush here when hyper has no more work.
                 ended = poll_fn(|cx| match connection.as_mut().poll(cx) {
                     Poll::Pending => match flusher.poll_send(cx) {
                         Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
@@ -271,8 +288,12 @@ impl<A: App> ConnectionTask<A> {
 
 /// The rare events that may end a connection.
 enum ConnectionEvent {
+    /// The future from `App::exchange_proofs` has completed, because this node was sealed. The
+    /// connection closes at once.
     Revoked,
+    /// A shutdown or a delayed request. The connection closes gracefully.
     Close,
+    /// The periodic check of the deadlines, the peer's proof and the peer's certificate.
     Tick,
 }
 
@@ -282,6 +303,8 @@ async fn poll_when_woken<T>(future: impl Future<Output = T>) -> T {
     FuturesUnordered::from_iter([future]).next().await.expect("the set has one future")
 }
 
+/// Sends the domain proof, bound to this connection by the TLS exporter. Returns the clock that
+/// measures the transit time of the client's requests.
 async fn prove_domain(
     app: &impl App,
     stream: &mut TlsStream<TcpStream>,

@@ -4,6 +4,11 @@
 //! host without a certificate can neither fill the listener nor block other handshakes. A
 //! connection above a quota is closed immediately, so the client tries the next node instead of
 //! waiting.
+//!
+//! The accept loop calls `try_acquire` for each TCP connection. The connection's task calls
+//! `accept` after the TLS handshake, and `mark_proven` if the peer sends a valid *proof*: evidence
+//! that the peer is an unsealed node, which a stolen TLS key cannot give. A third quota limits the
+//! connections per node name. There, a new connection evicts the oldest unproven connection.
 
 use std::collections::hash_map::Entry;
 use std::collections::{BTreeMap, HashMap};
@@ -39,6 +44,7 @@ struct Counts {
     by_source: HashMap<IpAddr, Count>,
     /// Authenticated connections, by the name in the certificate.
     by_name: HashMap<String, NameCount>,
+    /// The number of the newest permit. The numbers order the connections by age.
     last_number: u64,
 }
 
@@ -168,6 +174,7 @@ impl Drop for ConnectionPermit {
             && let Entry::Occupied(mut of_name) = counts.by_name.entry(name)
         {
             let named = of_name.get_mut();
+            // A connection that is not in `unproven` was either evicted or proven.
             if named.unproven.remove(&self.number).is_none() && !self.evicted.is_cancelled() {
                 named.proven -= 1;
             }

@@ -1,4 +1,5 @@
-//! The limits of the two kinds of listener.
+//! The limits of the two kinds of listener: the API listener for clients, and the peer listener for
+//! the other nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +19,7 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// The limits of a listener.
 #[derive(Clone, Copy)]
 pub struct Profile {
+    /// Selects the listener's TLS configuration.
     pub(crate) tls: fn(&ActiveTls) -> &Arc<ServerConfig>,
     /// Concurrent requests per HTTP/2 connection.
     pub(crate) streams_max: u32,
@@ -31,7 +33,8 @@ pub struct Profile {
     pub(crate) timeouts: Timeouts,
 }
 
-/// A thief with the key of one node and many addresses must leave room for the other nodes.
+/// Connections per node name. Without the limit, a thief with one node's TLS key and many addresses
+/// could fill the listener and lock out the other nodes.
 pub(crate) const CONNECTIONS_PER_NODE_MAX: usize = 64;
 
 /// For clients: many connections, small messages.
@@ -41,7 +44,8 @@ pub const API_PROFILE: Profile = Profile {
     stream_window: 128 * 1024,
     connection_window: 512 * 1024,
     send_buffer: 128 * 1024,
-    // Nodes only read the status here, and a thief of their key must not fill the memory.
+    // Nodes call the API only to read the status. The low limit keeps a thief with a node's TLS key
+    // from filling the memory with requests.
     node_streams_max: 4,
     timeouts: Timeouts { preface: HEAD_TIMEOUT, body: Some(BODY_TIMEOUT), stall: STALL_TIMEOUT },
 };

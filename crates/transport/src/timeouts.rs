@@ -44,15 +44,18 @@ pub(crate) struct DeadlineTracker {
     requests: Mutex<Slab<Arc<Deadline>>>,
 }
 
-/// Milliseconds since the connection began; 0: not waiting.
+/// The end of a wait, in milliseconds since the connection began. 0 means that nothing is awaited.
 #[derive(Debug, Default)]
 struct Deadline(AtomicU64);
 
 /// The deadline missed by the peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum TimeoutKind {
+    /// The peer did not send the HTTP/2 preface.
     Preface,
+    /// The peer stopped reading from the socket, so a write is blocked.
     Reading,
+    /// The peer did not finish a request body, or did not accept the next part of a response.
     Request,
 }
 
@@ -244,7 +247,8 @@ impl HttpBody for TrackedResponse {
     }
 }
 
-/// The connection's bytes, after TLS.
+/// The connection's bytes, after TLS. Reads clear the preface deadline, and a blocked write sets
+/// the `writing` deadline.
 pub(crate) struct TrackedStream<S> {
     inner: S,
     tracker: Arc<DeadlineTracker>,

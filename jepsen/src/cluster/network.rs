@@ -22,6 +22,10 @@ pub(crate) type Link = (usize, usize);
 pub(crate) enum Impairment {
     Drop,
     Reset,
+    /// Drops only the packets that are longer than `bytes_max`.
+    DropLarge {
+        bytes_max: u16,
+    },
     Loss {
         percent: u8,
     },
@@ -75,6 +79,9 @@ impl Network {
         let action = match impairment {
             Impairment::Drop => "-j DROP".to_owned(),
             Impairment::Reset => "-j REJECT --reject-with tcp-reset".to_owned(),
+            Impairment::DropLarge { bytes_max } => {
+                format!("-m length ! --length 0:{bytes_max} -j DROP")
+            }
             Impairment::Loss { percent } => {
                 format!("-m statistic --mode random --probability 0.{percent:02} -j DROP")
             }

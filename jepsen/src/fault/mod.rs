@@ -31,6 +31,8 @@ pub(crate) enum Fault {
     Delay,
     /// 5 to 40 % of the packets get lost.
     Loss,
+    /// The large packets of one node get lost, so heartbeats and votes pass, but log entries do not.
+    BlackHole,
     /// One node, a majority or all nodes lose their processes and their unsynced data.
     PowerLoss,
     /// Writes to one disk block.
@@ -92,6 +94,14 @@ impl Fault {
                 )
             }
             Self::Loss => impair_all(cluster, Impairment::Loss { percent: rng.u8(5..=40) }),
+            Self::BlackHole => {
+                let (victim, bytes_max) = (order[0], rng.u16(300..=500));
+                let links = links(cluster.nodes.len(), |from, to| victim == from || victim == to);
+                cluster.network.impair(&links, Impairment::DropLarge { bytes_max })?;
+                let (name, packets) =
+                    (&cluster.nodes[victim].name, cluster.network.wait_for_effect()?);
+                Ok(format!("{name}: dropped {packets} packets above {bytes_max} bytes"))
+            }
             Self::PowerLoss => {
                 // All nodes stop first, so that no node syncs in reaction to the failure of another node.
                 some.iter().try_for_each(|node| cluster.nodes[*node].pause())?;

@@ -93,7 +93,13 @@ pub(super) async fn rotate_root(process: Arc<Process>, caller: Caller) -> Option
 
     let recipients = recipients(&members).ok()?;
     let dealt = process.with_state(|keys, store| {
-        dealing::plan(keys.keyring(store)?, &inputs, number, &recipients, None, &mut entropy()).ok()
+        dealing::prepare(
+            keys.keyring(store)?,
+            &inputs,
+            &dealing::DealingParams::new(number, &recipients),
+            &mut entropy(),
+        )
+        .ok()
     })?;
     let mut deliveries = Vec::new();
     for delivery in &dealt.deliveries {

@@ -1,4 +1,9 @@
-//! The export format: JSON lines that an auditor can read, archive and verify offline.
+//! The export format: the decrypted audit log as JSON lines that an auditor can read, archive and
+//! verify offline.
+//!
+//! The log is a hash chain over *commitments* (salted hashes of the entries). A *checkpoint* is a
+//! signed statement of the log's size and hashes. The *origin* is the name of the log, and each
+//! *domain* (one Raft group with its keys) has one log.
 //!
 //! An export has a header that identifies the log, a line per entry with all hashed fields, and
 //! finally the signed checkpoint. Lines are canonical: `serde_json`'s compact output, with the
@@ -39,9 +44,9 @@ pub enum Line {
 /// that the auditor obtained earlier.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Header {
-    /// The log's audit key. The key name is the log's origin.
+    /// The public key that verifies the log's checkpoints. The key name is the log's origin.
     pub audit_key: VerifierKey,
-    /// The domain id, which determines the genesis hash.
+    /// The domain id, which determines the hash at the start of the chain.
     pub domain: DomainId,
 }
 
@@ -146,6 +151,7 @@ struct HeaderLine {
     conclave_export: u32,
     origin: String,
     domain_id: Bytes<16>,
+    /// The index of the first exported entry. Only 0 is supported.
     first: u64,
     audit_key: Text<VerifierKey>,
 }

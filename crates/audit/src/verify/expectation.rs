@@ -1,5 +1,8 @@
-//! Earlier states of a log that an export must contain. Expectations reveal a truncated or
-//! rewritten log even if the checkpoint is valid.
+//! Earlier states of an audit log that an export must contain.
+//!
+//! A valid signature does not show that an export is complete: the export could be an old copy, or
+//! a rewritten log that was signed again. An auditor therefore notes the log's size and hash, and
+//! passes both to a later verification as an *expectation*.
 
 use std::fmt;
 use std::str::FromStr;

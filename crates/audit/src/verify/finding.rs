@@ -1,4 +1,8 @@
-//! Verification failures.
+//! The ways in which the verification of an *export* (the decrypted audit log) can fail.
+//!
+//! An export is a header, the entries, and a signed *checkpoint* with the log's size and hashes.
+//! Each entry has a *commitment* (salted hash), a hash in the log's hash chain, and a *revision*
+//! (position in the Raft log). An *expectation* is a size and hash that the auditor noted earlier.
 
 use super::expectation::Expectation;
 use crate::Hash;

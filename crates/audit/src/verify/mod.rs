@@ -1,8 +1,15 @@
-//! Verifies an export, given as a file or as a stream of messages. The auditor needs only the audit
-//! key, obtained in advance, and preferably sizes and hashes recorded earlier.
+//! Verifies an *export* (the decrypted audit log), given as a file or as a stream of messages.
+//! `conclave audit verify` is the caller. The auditor needs only the log's public key (the *audit
+//! key*), obtained in advance, and preferably *expectations*: sizes and hashes noted earlier.
+//!
+//! 1. The header must name the auditor's key.
+//! 2. Each entry must match its *commitment* (salted hash) and extend the hash chain. Times must
+//!    not decrease, and *revisions* (positions in the Raft log) must increase.
+//! 3. At the size of each expectation, the computed hash must equal the expected hash.
+//! 4. The final *checkpoint* must have a valid signature, and the computed size and hashes.
 //!
 //! A successful verification proves that the export contains all entries up to the checkpoint, as
-//! signed by the domain. The log may still have later entries. An [`Expectation`] from an
+//! signed by the cluster. The log may still have later entries. An [`Expectation`] from an
 //! independent source, such as another export or a client's log, can reveal the truncation.
 
 use conclave_proto::v1::ExportedEntry;

@@ -1,4 +1,5 @@
-//! The report on a verified export. The wording must not promise more than the verification proves.
+//! The report on a verified export of the audit log. The wording must not promise more than the
+//! verification proves: the log may have entries after the export's signed checkpoint.
 
 use std::fmt;
 
@@ -18,7 +19,8 @@ pub struct Report {
     pub last_ms: Option<u64>,
     /// The auditor's key, which verified the checkpoint.
     pub signed_by: VerifierKey,
-    /// The number of expectations given, all of them met.
+    /// The number of expectations (sizes and hashes that the auditor noted earlier), all of them
+    /// met.
     pub expectations_met: usize,
 }
 

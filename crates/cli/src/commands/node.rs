@@ -1,4 +1,12 @@
 //! `conclave node`: manages the members of the cluster.
+//!
+//! Each member holds a Shamir share of the *root key*, which protects all other keys. A change of
+//! members therefore creates a new *share epoch*, a numbered set of shares. The epoch is *pending*
+//! until all members have stored their shares.
+//!
+//! A new node needs *approvals*: signatures of k operators, made with the operators' own Shamir
+//! shares. An approval names the node's *start code*, which identifies a single process and is read
+//! on the node's machine.
 
 use std::path::{Path, PathBuf};
 
@@ -207,6 +215,8 @@ async fn pin_to_other_node(client: &Client, name: &NodeName) -> Result<Client, C
     )))
 }
 
+/// Writes a *join token* file: a seed, the addresses of the voters, and the approvals. The new node
+/// derives its keys from the seed, so operators can approve the start code before the node exists.
 async fn create_join_token(
     app: &App,
     client: &Client,

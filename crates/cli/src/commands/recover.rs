@@ -1,6 +1,12 @@
 //! `conclave recover`: builds a data directory from one disk or a snapshot, after the permanent
 //! loss of a majority. The commands work offline; `conclave operator recover` then opens the new
 //! node.
+//!
+//! 1. `inspect` shows the state in the source and the losses of a recovery.
+//! 2. `begin` writes a data directory in which a single node is the whole *domain* (the Raft group
+//!    with its keys). The directory holds no share of the root key.
+//! 3. The operator starts the node and runs `conclave operator recover` with *operator shares*, the
+//!    Shamir shares that people hold. The node then decrypts and replaces the root key.
 
 use std::{
     io::{self, BufRead, IsTerminal, Write},

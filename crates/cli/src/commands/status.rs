@@ -1,4 +1,12 @@
 //! `conclave status`: the health of the cluster, as seen by the responding node.
+//!
+//! An *open* node has the root key and serves; a *sealed* node has no keys. If the user gives the
+//! id of the *domain* (the Raft group with its keys), an open node proves that it belongs to the
+//! domain. A sealed node can prove nothing, so an impostor may pose as a sealed node. The command
+//! therefore asks open nodes first, and marks any other response as not proven. A member in the
+//! state `unproven` claims to be open, but has given no proof to the responding node.
+//!
+//! `operator status`, `node list` and `node add` reuse functions of this module.
 
 use std::time::Duration;
 
@@ -20,11 +28,14 @@ use crate::{
 const OPEN_NODE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The delay before the next endpoint is tried. A healthy cluster usually responds sooner.
 const NEXT_ENDPOINT_AFTER: Duration = Duration::from_millis(150);
+/// Replaces the error text of a node that has proved nothing, and may be an impostor.
+const NO_STATUS: &str = "the node answers with an error; see the log on its machine";
 
 /// Prints the status of all nodes.
 ///
 /// # Errors
-/// [`CliError::NoQuorum`], after the status, if no node can commit, or no node proves that it belongs to the domain.
+/// [`CliError::NoQuorum`], after printing the status, if no node can commit, or if a domain id is
+/// given and no node proves the id.
 pub(crate) async fn run(app: &App) -> Result<(), CliError> {
     let (status, is_proven) = fetch_and_show(app, &app.client()?, false).await?;
     if status.initialized && !has_quorum(&status) {
@@ -37,21 +48,23 @@ pub(crate) async fn run(app: &App) -> Result<(), CliError> {
     Ok(())
 }
 
-/// Prints the status of all nodes, or of the first endpoint. With a domain id, sealed nodes are the last resort.
-/// Also returns whether the answering node proved the domain id.
+/// Prints the status of all nodes, or with `local_only` of the first endpoint. With a domain id, a
+/// sealed node is asked only if no open node responds. Also returns whether the responding node
+/// proved the domain id.
 pub(crate) async fn fetch_and_show(
     app: &App,
     client: &Client,
     local_only: bool,
 ) -> Result<(StatusResponse, bool), CliError> {
     let request = StatusRequest { local_only };
-    let (status, is_proven) = match app
-        .wait("waiting for the cluster", query_open_nodes(client, request))
-        .await
-    {
-        Some(status) => (status, app.domain().is_some()),
-        None => (app.wait("waiting for the cluster", client.status(request)).await?.value, false),
-    };
+    let (status, is_proven) =
+        match app.wait("waiting for the cluster", query_open_nodes(client, request)).await {
+            Some(status) => (status, app.domain().is_some()),
+            None => {
+                let reply = app.wait("waiting for the cluster", client.status(request)).await;
+                (reply.map_err(|error| error.keep_verified(|_, _| None, NO_STATUS))?.value, false)
+            }
+        };
     show(app, &status, is_proven)?;
     Ok((status, is_proven))
 }
@@ -177,7 +190,8 @@ fn spare_voters(status: &StatusResponse) -> String {
     }
 }
 
-/// Describes the current share epoch, and the nodes that a pending epoch waits for.
+/// Describes the current *share epoch* (a numbered set of Shamir shares of the root key), and the
+/// nodes that have yet to store their shares of a pending epoch.
 fn share_epoch(status: &StatusResponse) -> String {
     match status.pending_epoch {
         0 => status.share_epoch.to_string(),
@@ -189,7 +203,8 @@ fn share_epoch(status: &StatusResponse) -> String {
     }
 }
 
-/// Describes the current domain key and the progress of re-encryption.
+/// Describes the current *domain key*, which encrypts the records, and the progress of
+/// re-encrypting the records under older domain keys.
 fn domain_key(status: &StatusResponse) -> String {
     let StatusResponse { domain_key, domain_key_since_ms, older_domain_keys, .. } = status;
     let since = match domain_key_since_ms {
@@ -309,6 +324,7 @@ fn to_json(status: &StatusResponse) -> Value {
     })
 }
 
+/// The command that unseals `node`. `None` unless the node is sealed.
 fn hint(node: &NodeStatus) -> Option<String> {
     let NodeStatus { id, api, state, unseal_progress, .. } = node;
     // An impostor must not inject arguments into the suggested command.

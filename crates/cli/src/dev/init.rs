@@ -1,4 +1,12 @@
 //! Initializes a development cluster with the same calls as an operator.
+//!
+//! `conclave dev` calls `initialize_cluster` after starting the node processes. The steps:
+//!
+//! 1. Wait until every node answers.
+//! 2. Read each node's *start code*, which authenticates the node's process.
+//! 3. Prepare the init, save the operators' Shamir shares, and commit the init.
+//! 4. Wait until a leader exists and every node is *open* (has the root key and serves).
+//! 5. Create a principal for each role, and a principal with all roles.
 
 use std::path::Path;
 use std::time::{Duration, Instant, SystemTime};
@@ -46,12 +54,13 @@ pub(super) async fn initialize_cluster(layout: &Layout, nodes: &mut Nodes) -> Re
         threshold: OPERATOR_THRESHOLD,
         principal: "operator".to_owned(),
     };
-    let prepared = start_codes.check(&first).await?.prepare_init(&first, &plan).await?;
+    let start_key = start_codes.check(&first).await?;
+    let prepared = start_key.prepare_init(&first, &plan).await?;
     let shares: Vec<Zeroizing<String>> =
         prepared.operator_shares.into_iter().map(Zeroizing::new).collect();
     layout.write_shares(&shares)?;
     layout.set_identity(&prepared.domain_id, prepared.audit_verifier_key);
-    first.commit_init(v1::CommitInitRequest { init_id: prepared.init_id }).await?;
+    start_key.commit_init(&first, &prepared.init_id).await?;
 
     loop {
         let status = operator.status(v1::StatusRequest { local_only: false }).await?.value;

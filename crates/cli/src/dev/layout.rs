@@ -142,7 +142,8 @@ impl Layout {
         })
     }
 
-    /// The files to which the nodes write their start codes.
+    /// The files to which the nodes write their *start codes*. A start code authenticates a node's
+    /// process during init and unseal.
     pub(super) fn start_code_files(&self) -> Vec<PathBuf> {
         self.nodes.iter().map(|node| node.data_dir.with_file_name("start-code")).collect()
     }

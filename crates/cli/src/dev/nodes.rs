@@ -20,7 +20,8 @@ pub(super) struct Nodes {
 }
 
 impl Nodes {
-    /// Starts every node. The calling thread must live as long as the process.
+    /// Starts every node. The calling thread must live as long as the process, because Linux kills
+    /// the nodes when the spawning thread exits (`--die-with-parent`).
     pub(super) fn start(layout: &Layout) -> Result<Self, CliError> {
         let binary = std::env::current_exe().map_err(CliError::Runtime)?;
         let mut running = BTreeMap::new();

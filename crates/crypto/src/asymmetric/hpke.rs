@@ -1,4 +1,5 @@
-//! HPKE (RFC 9180): public-key encryption for shares in transit and for the intake key.
+//! HPKE (RFC 9180): public-key encryption. `conclave-seal` uses HPKE for Shamir shares and root
+//! keys, in transit and at rest, and for the requests that operators send to a node.
 //!
 //! The only suite is DHKEM(X25519, HKDF-SHA256), HKDF-SHA256, AES-256-GCM, in single-shot base
 //! mode. *Seal* and *open* are the RFC's terms for encrypt and decrypt. An encrypted message is the

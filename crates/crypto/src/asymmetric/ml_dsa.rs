@@ -2,6 +2,9 @@
 //!
 //! A private key is a 32-byte seed. Memory also holds the expanded key, but PKCS#8 holds only the
 //! seed (the seed form of RFC 9881). aws-lc supplies the randomness for hedging.
+//!
+//! µ is the 64-byte hash of the public key and the message that ML-DSA signs internally. A caller
+//! may compute µ and pass µ in place of the message (*external µ*).
 
 use std::fmt;
 use std::sync::OnceLock;

@@ -3,6 +3,9 @@
 //! The files in `vectors/` come from an independent library (PyPI's `cryptography`, on OpenSSL):
 //! throw-away keys, signatures and ciphertexts of [`MESSAGE`], and shared secrets. For a randomized
 //! signature scheme, the test verifies both the stored signature and a fresh signature.
+//!
+//! Each test returns its output, or `None` after a failed step. `known_answers` in `mod.rs` pairs
+//! each test with the expected output. `.err()?` marks a step that must fail.
 
 use super::hex::hex;
 use crate::digest::{Hash, sha256};

@@ -254,8 +254,8 @@ fn hpke_round_trip() -> Option<Vec<u8>> {
     hpke_open(&key, HPKE_INFO, HPKE_AAD, &encrypted).is_err().then_some(output)
 }
 
-/// Our own golden dealing: 3 of 5, coefficients 7·i + 1. A second implementation in `tests/`
-/// confirms the values.
+/// Our own Shamir vector: 3 of 5 shares, where coefficient i is 7·i + 1. A second implementation in
+/// `tests/` confirms the values.
 const SHARED: [u8; 32] = hex("000102030405060708090a0b0c0d0e0f101112131415161718191a1b1c1d1e1f");
 const SHARE_AT_2: [u8; 32] =
     hex("2247a89d6da8c77211d96d98b3b682f74421e34da6e38ca2c1240bd36366c9bc");

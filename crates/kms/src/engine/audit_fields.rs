@@ -1,4 +1,9 @@
 //! The part of an audit entry that describes the request.
+//!
+//! Each operation fills the fields in `Operation::describe`, from the request alone.
+//! `TxnBuilder::finish` then adds the caller and the outcome. If the operation has resolved
+//! resources, such as the key behind an alias, the resolved resources replace all resources given
+//! here.
 
 use conclave_proto::audit::Pair;
 

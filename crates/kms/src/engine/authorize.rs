@@ -1,8 +1,10 @@
 //! Role-based authorization. An action is denied unless [`Action::roles`] lists a role of the
 //! caller.
 //!
-//! `Reads` has already guarded the principal's record or its absence, so a concurrent change
-//! conflicts.
+//! A *principal* is the name in a client certificate, and a replicated record holds its roles.
+//! `decide` calls `authorize` before performing a client's request. The node's copy of the record
+//! may be stale, so the request's transaction commits only if the record is still unchanged, or
+//! still absent. After a concurrent change of roles, the server decides the request again.
 
 use crate::model::action::Action;
 use crate::model::grant::GrantOperation;
@@ -106,7 +108,8 @@ pub(crate) enum Authorization {
     },
     /// A scheduled action is due. The scheduler needs no role.
     Scheduled,
-    /// A threshold of k operators signed the request.
+    /// Enough holders of Shamir shares of the operator key have approved the request. The caller's
+    /// roles do not matter.
     Approved,
     /// The principal lacks the role or does not exist.
     Denied {

@@ -1,7 +1,9 @@
-//! A cache of decoded records, checked against the digest of the encrypted blob.
+//! A cache of decoded records, which saves decrypting and parsing a record for every request.
 //!
-//! Entries never need invalidation: a hit must match the digest in the current view, and the
-//! decision guards that digest. Sealing a node clears the cache.
+//! Entries never need invalidation. An entry carries the digest of the encrypted record, and is a
+//! hit only while the node's state has the same digest. A changed record is therefore a miss.
+//!
+//! The cache holds key material in plaintext, so sealing a node (wiping its keys) clears the cache.
 
 use std::collections::HashMap;
 use std::mem;

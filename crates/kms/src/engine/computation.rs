@@ -1,9 +1,15 @@
 //! Slow cryptography outside of a decision: RSA private-key operations and checks of imported key
-//! material. Inside a decision, the work would block other requests.
+//! material. A *decision* is one call of `decide`. The server holds locks during the call, so slow
+//! work inside a decision would block other requests.
 //!
-//! The decision returns a [`Computation`] instead of a plan. The server runs the computation on a
-//! separate thread and decides again on fresher state. The second decision uses the result only if
-//! the key material is unchanged.
+//! For example, Sign with an RSA key takes three steps:
+//!
+//! 1. The first decision finds no result in the request's `ComputedValue`, and returns a
+//!    [`Computation`].
+//! 2. The server runs the computation on a separate thread. The computation stores the signature in
+//!    the `ComputedValue`.
+//! 3. The server decides again on fresher state, and repeats all checks. The second decision uses
+//!    the stored signature only if the key material is unchanged.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -27,6 +33,7 @@ impl fmt::Debug for Computation {
 /// A result, tagged with the input: the id of a key material or the hash of an import token.
 type ResultSlot<T> = Mutex<Option<([u8; 32], Arc<T>)>>;
 
+/// The field of a request that keeps the result of a [`Computation`] for the next decision.
 pub(crate) struct ComputedValue<T>(Arc<ResultSlot<T>>);
 
 impl<T> Default for ComputedValue<T> {

@@ -1,4 +1,7 @@
 //! The inputs of a decision: state, keys, time, entropy and the caller.
+//!
+//! The server builds a context for each *decision*: one call of `decide`, which turns a request
+//! into a transaction and a reply. A *domain* is one Raft group with its records.
 
 use conclave_crypto::Entropy;
 use conclave_proto::audit;
@@ -11,7 +14,8 @@ use crate::params::RequestId;
 
 /// All inputs of a decision except the request.
 pub struct RequestContext<'a> {
-    /// The applied state. The view may be stale, since the plan guards every read.
+    /// The records that this node has applied. The view may be stale: the transaction commits only
+    /// if the records read are still unchanged.
     pub view: &'a dyn View,
     /// Encrypts and decrypts records and audit entries.
     pub keyring: &'a Keyring,
@@ -19,7 +23,7 @@ pub struct RequestContext<'a> {
     pub cache: &'a Cache,
     /// For nonces, key material and salts.
     pub entropy: &'a mut dyn Entropy,
-    /// The node's estimate of cluster time.
+    /// The node's estimate of cluster time, the lower median of the voters' clocks.
     pub now_ms: u64,
     /// The node's name, for the audit entry.
     pub node: &'a str,

@@ -1,4 +1,13 @@
 //! Turns a request into a plan. Every request is authorized, performed and audited, in this order.
+//!
+//! The server calls [`decide`] on the node's own, possibly stale records. The resulting *plan* is a
+//! transaction and a reply. The transaction holds the writes, the audit entry, and *guards*:
+//! conditions that the records read are unchanged. The server commits the transaction through Raft,
+//! and only then sends the reply. If a guard fails, the server calls [`decide`] again.
+//!
+//! For example, a lagging node decides an Encrypt under a key that was just disabled. The guard on
+//! the key's record fails, so the caller never sees the ciphertext. The next decision refuses the
+//! request. A refusal has a plan too, with an audit entry but without writes.
 
 use super::authorize::{Authorization, authorize, denial_hint};
 use super::computation::Computation;
@@ -74,8 +83,9 @@ pub fn decide(ctx: &mut RequestContext<'_>, request: &Request) -> Result<Decisio
     txn.finish(fields, request.fingerprint(), &authorization, reply).map(Decision::Plan)
 }
 
-/// Checks the caller's roles against the local view. The result is only advisory: [`decide`] checks
-/// again, with guards.
+/// Checks the caller's roles against the node's own records, for example before the server
+/// generates an RSA key for the caller. The result is only advisory: [`decide`] checks again, with
+/// guards.
 ///
 /// # Errors
 /// [`DecideError`] if the principal's record cannot be read.

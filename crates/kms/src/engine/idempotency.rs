@@ -1,5 +1,16 @@
-//! The stored outcome of a mutation. With the encrypted record, any node can give a retry the
-//! response of the first attempt.
+//! The idempotency record: the stored outcome of a mutation, a request that changes records.
+//!
+//! A client that loses the response to RotateKeyOnDemand retries, possibly on another node. The
+//! retry must get the first response, and must not rotate the key again:
+//!
+//! 1. The transaction of each attempt carries the same *idempotency key*, an HMAC of the caller's
+//!    name and the request id, and an encrypted [`IdempotencyRecord`].
+//! 2. The store keeps the record of the first attempt that commits. For a later attempt, the store
+//!    applies nothing and returns the kept record.
+//! 3. `replay` rebuilds the response from the request and the record.
+//!
+//! The record has only a few fields instead of the whole response, because the store limits the
+//! encrypted record to 256 bytes.
 
 use conclave_crypto::Entropy;
 use conclave_proto::record;
@@ -23,9 +34,10 @@ pub(crate) struct WriteOutcome {
     pub(crate) now_ms: u64,
     /// The created or changed key, at the time of the mutation.
     pub(crate) key: Option<KeySummary>,
-    /// The id of a key material or a grant. Empty for other mutations.
+    /// The id of a key material or a grant, or the share epoch at which a procedure began. Empty for
+    /// other mutations.
     pub(crate) item_id: Vec<u8>,
-    /// The epoch of a new domain key.
+    /// For RotateDomainKey, the number of the new domain key (the key that encrypts the records).
     pub(crate) epoch: u32,
     /// The creation time of a changed principal.
     pub(crate) created_ms: u64,
@@ -52,7 +64,7 @@ impl WriteOutcome {
 /// bytes pin the format.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct IdempotencyRecord {
-    /// The fingerprint of the request, to detect a different request with a reused request id.
+    /// A hash of the request, to detect a different request with a reused request id.
     #[prost(bytes = "vec", tag = "1")]
     pub(crate) fingerprint: Vec<u8>,
     #[prost(uint64, tag = "2")]
@@ -72,7 +84,7 @@ pub(crate) struct IdempotencyRecord {
     exception: i32,
     #[prost(string, tag = "8")]
     message: String,
-    /// The id of a key material or a grant.
+    /// See [`WriteOutcome::item_id`].
     #[prost(bytes = "vec", tag = "9")]
     item_id: Vec<u8>,
     /// The creation time of a changed principal.
@@ -131,6 +143,8 @@ impl IdempotencyRecord {
     pub(crate) fn refusal(&self) -> Option<Refusal> {
         let message = self.message.clone();
         match self.exception() {
+            // The getter also returns `Unspecified` for a number unknown to this release. Only the
+            // number 0 means success.
             Exception::Unspecified if self.exception == 0 => None,
             exception => Some(Refusal::Replayed { exception, message }),
         }

@@ -1,4 +1,7 @@
 //! The results of a decision: a plan or an internal error.
+//!
+//! A *decision* is one call of `decide`, which runs a request against the *view*: the records that
+//! this node has applied. The *keyring* holds the *domain keys*, which encrypt the records.
 
 use conclave_audit::EntryError;
 use conclave_crypto::ml_kem::EncapsulateError;
@@ -15,10 +18,11 @@ use crate::model::refusal::Refusal;
 /// The transaction to commit, and the reply to send afterwards.
 #[derive(Debug)]
 pub struct Plan {
-    /// Guards, writes and the audit entry. After a conflict, decide again on a fresher view.
+    /// The writes, the audit entry, and the guards: conditions that the records read are unchanged.
+    /// If a guard fails at the commit, decide again on a fresher view.
     pub body: TxnBody,
-    /// Send the reply only after the body has committed. If the store already knows the idempotency
-    /// key, send the result of [`replay`](crate::replay) instead.
+    /// Send the reply only after the body has committed. If the store reports that an earlier
+    /// attempt of the request has committed, send the result of [`replay`](crate::replay) instead.
     pub reply: Result<Response, Refusal>,
 }
 

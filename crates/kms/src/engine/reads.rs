@@ -1,7 +1,20 @@
-//! Reads of the replicated state for a decision. Every read adds a guard to the transaction, also
-//! when the record does not exist, so no decision can forget a guard.
+//! Reads of the replicated records, for an operation that builds a transaction.
 //!
-//! Methods named `unguarded_*` are the exception. Listings call them after a ReadIndex.
+//! The *view*, this node's copy of the records, may be stale. Every read therefore adds a *guard*
+//! to the transaction: a condition that the replicas check when they apply the transaction. If a
+//! guard fails, the transaction *conflicts*: it has no effect, and the server runs the operation
+//! again. For example, an Encrypt conflicts if a DisableKey has committed since the key was read.
+//!
+//! A *child set* is all records of one kind under one parent, such as the aliases of a key. There
+//! are three types of guards:
+//!
+//! - A record still has the same digest, or is still absent.
+//! - A child set has neither gained nor lost a member.
+//! - A child set is still below a quota.
+//!
+//! Methods named `unguarded_*` add no guard. Listings call these methods after a ReadIndex.
+//!
+//! The *keyring* holds the *domain keys*, which encrypt the records and are numbered by *epoch*.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +34,11 @@ use crate::model::records::{
     AliasRecord, GrantRecord, KeyPolicyRecord, KeyRecord, PrincipalRecord, RecordError,
 };
 
+/// The expected digest of each record. `None`: the record must be absent.
 pub(crate) type RecordGuards = BTreeMap<RecordId, Option<GuardDigest>>;
+/// The expected digest of each child set. `None`: the set must be empty.
 pub(crate) type ChildSetGuards = BTreeMap<ChildSet, Option<GuardDigest>>;
+/// The quota of each child set. The set must have fewer members than the quota.
 pub(crate) type CountLimits = BTreeMap<ChildSet, u32>;
 
 /// The maximum number of aliases per key, as in AWS KMS.
@@ -33,6 +49,7 @@ pub const GRANTS_MAX: u32 = 50_000;
 /// The parent of all keys. The store counts the children of a record for quotas.
 pub(crate) const DOMAIN: RecordId = RecordId::singleton(Kind::Domain);
 
+/// Reads and decrypts records, and collects the guards of one transaction.
 pub(crate) struct Reads<'a> {
     view: &'a dyn View,
     keyring: &'a Keyring,
@@ -145,7 +162,7 @@ impl<'a> Reads<'a> {
         self.view.children(&set, None, limit)
     }
 
-    /// The key of a scheduled rotation, expiry or destruction.
+    /// The id of the key that the scheduled action `record` rotates, expires or destroys.
     pub(crate) fn scheduled_key(&mut self, record: RecordId) -> Result<Option<KeyId>, DecideError> {
         let stored: Option<record::ScheduledAction> = self.read_uncached(record)?;
         stored.map(|due| parse_key_id(record, &due.key_id)).transpose()
@@ -180,9 +197,9 @@ impl<'a> Reads<'a> {
 
     /// Whether a child set has fewer than `max` members.
     ///
-    /// Below the quota only the count is guarded, so concurrent creates conflict only for the last
-    /// place. At the quota the membership is guarded, so a refusal is decided again after a
-    /// deletion.
+    /// If the set has room, only the quota is guarded, so concurrent creates conflict only when
+    /// they compete for the last place. If the set is full, the membership is guarded. A concurrent
+    /// deletion then makes the refusal conflict, and the next run finds room.
     fn has_room(&mut self, set: ChildSet, max: u32) -> bool {
         let has_room = self.view.count(&set) < max;
         if has_room {
@@ -294,7 +311,8 @@ impl<'a> Reads<'a> {
         self.keyring.rotate_domain_key(self.view, now_ms, entropy)
     }
 
-    /// Adds guards for records read by the keyring.
+    /// Adds guards for records read by the keyring. Fails if an earlier read saw a different digest
+    /// for the same record.
     pub(crate) fn add_guards(&mut self, guards: &RecordGuards) -> Result<(), DecideError> {
         for (record, guard) in guards {
             let earlier = self.guards.insert(*record, *guard);
@@ -379,8 +397,9 @@ fn parse_key_id(record: RecordId, bytes: &[u8]) -> Result<KeyId, DecideError> {
     bytes.try_into().map(KeyId::new).map_err(|_| misplaced(record))
 }
 
-/// The id of a key's scheduled action: the time and the first half of the key id. Half an id is
-/// assumed to be unique.
+/// The id of a key's scheduled action: the due time, then the first 8 bytes of the key id. The
+/// records therefore sort by time. Two keys with the same due time are assumed to differ in these 8
+/// bytes.
 pub(crate) fn scheduled_action_record_id(at_ms: u64, id: KeyId) -> RecordId {
     let [a, b, c, d, e, f, g, h, ..] = *id.bytes();
     RecordId::scheduled(TimeMs(at_ms), [a, b, c, d, e, f, g, h])
@@ -410,6 +429,7 @@ fn split_page(mut page: Vec<RecordId>, limit: usize) -> (Vec<RecordId>, bool) {
     (page, truncated)
 }
 
+/// The error for a record whose contents do not match the record's id.
 fn misplaced(record: RecordId) -> DecideError {
     DecideError::Record { record, source: RecordError::Misplaced }
 }

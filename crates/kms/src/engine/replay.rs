@@ -1,5 +1,10 @@
-//! The reply to a retry after the first attempt has committed. The retry is neither decided nor
-//! audited again, since the first audit entry covers the request.
+//! The reply to a retry after the first attempt has committed. The retry has no effect and no audit
+//! entry of its own, since the first audit entry covers the request.
+//!
+//! The server calls [`replay`] when the store reports that a mutation with the same *idempotency
+//! key* (an HMAC of the caller's name and the request id) has already committed. The store then
+//! returns the first attempt's *idempotency record*: the encrypted outcome, and a hash of the
+//! request (the *fingerprint*).
 
 use super::context::RequestContext;
 use super::idempotency::IdempotencyRecord;

@@ -1,4 +1,13 @@
 //! The traits of operations, and [`Request`], which holds any operation.
+//!
+//! `operations/registry.rs` parses a protocol message into a [`Request`]. `decide` then authorizes
+//! the `action`, calls `perform`, and calls `describe` for the audit entry. `perform` only builds a
+//! transaction. The transaction's *guards* require that the records read are unchanged at the
+//! commit. After a failed guard, `perform` runs again on the same request.
+//!
+//! A *mutation* must take effect only once, although the client may retry. The store keeps the
+//! outcome of the first attempt in an *idempotency record*. The record includes a *fingerprint*, a
+//! hash of the request, to detect a different request with a reused request id.
 
 use std::fmt;
 
@@ -54,7 +63,8 @@ pub(crate) enum RequestKind {
     List(Box<dyn ReadOperation>),
     /// An action of the scheduler, without a principal.
     Scheduled(Box<dyn ReadOperation>),
-    /// A step signed by k operators. The caller's roles do not matter.
+    /// An administrative step approved by enough holders of Shamir shares of the operator key. The
+    /// caller's roles do not matter.
     Approved(Box<dyn ReadOperation>),
     /// A mutation, with the request's fingerprint.
     Write(Box<dyn WriteOperation>, [u8; 16]),
@@ -123,8 +133,7 @@ impl Request {
         }
     }
 
-    /// Whether a retry must not repeat the request. A mutation has an idempotency key and an
-    /// idempotency record.
+    /// Whether the request is a mutation, which takes effect only once per request id.
     pub fn is_mutation(&self) -> bool {
         matches!(self.0, RequestKind::Write(..))
     }

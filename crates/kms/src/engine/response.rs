@@ -80,6 +80,11 @@ pub enum Response {
     ListPrincipals(v1::ListPrincipalsResponse),
     DeletePrincipal(v1::DeletePrincipalResponse),
     RotateDomainKey(v1::RotateDomainKeyResponse),
+    /// The first step of an administrative procedure is committed.
+    Began {
+        /// The newest share epoch when the first attempt began.
+        share_epoch: u64,
+    },
     /// Success without a message: an administrative step, access to the audit log, or a scheduled
     /// action.
     Done,

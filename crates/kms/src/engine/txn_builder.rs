@@ -1,4 +1,15 @@
-//! Builds the transaction of a request: guards, writes, idempotency record and audit entry.
+//! Builds the transaction (txn) of a request. Every request has a txn, if only for the audit entry.
+//!
+//! `decide` creates a [`TxnBuilder`], passes the builder to the operation's `perform`, and calls
+//! `finish`. Nothing takes effect until the server commits the txn through Raft. A txn holds:
+//!
+//! - *Guards*: conditions that the records read are unchanged. `reads` collects the guards. If a
+//!   guard fails, the txn has no effect, and the server decides the request again.
+//! - Writes of records. The *keyring* encrypts the records under the current *domain key*.
+//! - Key uses, which update a key's "last used" time without changing the key's record.
+//! - For a mutation, the *idempotency record*: the outcome that a retry gets. The store keeps the
+//!   record under the *idempotency key*, which is equal for all attempts of a request.
+//! - The encrypted audit entry.
 
 use std::sync::Arc;
 
@@ -190,7 +201,9 @@ impl<'a> TxnBuilder<'a> {
         self.put_scheduled_action(id, key);
     }
 
-    /// Updates the key's scheduled action. A key with a due time has exactly one such record.
+    /// Keeps the key's `ScheduledAction` record in step with the key. A key with a coming rotation,
+    /// expiry or destruction has exactly one such record, by which the scheduler finds the key. The
+    /// record's id contains the due time, so a new due time needs a new record.
     fn put_scheduled_action(&mut self, id: KeyId, key: &StoredKey) {
         let (was_due, is_due) = (key.stored_due_ms, key.due_ms());
         if was_due == is_due {
@@ -225,7 +238,7 @@ impl<'a> TxnBuilder<'a> {
         self.writes.push(Write::delete(record));
     }
 
-    /// Encrypts an import token for the key `id`. The caller returns the token in
+    /// Encrypts an import token for the key `id`. The client later passes the token to
     /// ImportKeyMaterial.
     pub(crate) fn encrypt_import_token(&mut self, id: KeyId, content: &Secret) -> Vec<u8> {
         self.returns_import_token = true;
@@ -245,10 +258,16 @@ impl<'a> TxnBuilder<'a> {
     /// Builds the plan, with the encrypted audit entry. A request with a `fingerprint` is a
     /// mutation and also gets an idempotency record.
     ///
-    /// Refused mutations need the idempotency key and record too. Otherwise a retry could see the
-    /// writes of a successful first attempt and report "already exists", or a delayed first attempt
-    /// could take effect after a refused retry. Only denials of unknown principals get no record,
-    /// because any certificate holder could fill the table.
+    /// A refused mutation needs the idempotency key and record too, for two reasons:
+    ///
+    /// - The first attempt of CreateAlias succeeds, but the response is lost. The retry sees the
+    ///   alias and is refused with "already exists". With the idempotency key, the store detects
+    ///   the first attempt, and the client gets the original success.
+    /// - A retry is refused while the first attempt is still in transit. With the stored refusal,
+    ///   the late first attempt cannot take effect.
+    ///
+    /// The denial of an unknown principal gets the key but no record. Otherwise any certificate
+    /// holder could fill the store's table of idempotency records.
     pub(crate) fn finish(
         mut self,
         fields: AuditFields<'_>,
@@ -278,7 +297,9 @@ impl<'a> TxnBuilder<'a> {
             || self.returns_import_token
             || self.writes.iter().any(is_encrypted_write)
         {
-            // A stale keyring must not encrypt new data under a domain key that is being retired.
+            // The request encrypts new data under the domain key, and this node may have missed a
+            // rotation of that key. The old key is deleted some time after a rotation, so the txn
+            // must fail unless the keyring is current.
             self.reads.add_guards(&RecordGuards::from([self.keyring.domain_keys_guard()]))?;
         }
         // Validate before encrypting: a malformed entry would be unreadable later.

@@ -10,9 +10,11 @@ pub enum Action {
     ChangeSeal,
     DrainNode,
     UndrainNode,
+    /// Replaces the root key, which the nodes hold as Shamir shares.
     RotateRoot,
     ExcludeNode,
     DealOperatorShares,
+    /// Replaces the key that encrypts the replicated records.
     RotateDomainKey,
     CreatePrincipal,
     SetPrincipalRoles,
@@ -37,6 +39,7 @@ pub enum Action {
     DisableKeyRotation,
     GetKeyRotationStatus,
     ListKeyRotations,
+    /// An automatic rotation. Only the scheduler performs this action and the next three.
     RotateKey,
     DeleteExpiredKeyMaterial,
     DestroyKey,
@@ -248,8 +251,8 @@ impl Action {
         }
     }
 
-    /// The number of the action in a key's last use, or `None` if the action does not use a key.
-    /// The numbers are stored, so never reuse a number.
+    /// The number that stands for the action in a key's stored last use (see GetKeyLastUsage), or
+    /// `None` if the action does not use a key. The numbers are stored, so never reuse a number.
     pub(crate) fn use_number(self) -> Option<u32> {
         Some(match self {
             Self::Encrypt => 1,

@@ -17,7 +17,8 @@ const ALIAS_RESERVED: &str = "alias/aws/";
 /// The maximum length of an alias after the prefix.
 const ALIAS_CHARS_MAX: usize = 250;
 
-/// The region and account parts of a domain's ARNs.
+/// The region and account parts of a domain's ARNs. A domain is one Raft group with its keys, and
+/// takes the place of an AWS region.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DomainInfo {
     /// The domain's name, used as the region.

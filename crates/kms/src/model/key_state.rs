@@ -14,7 +14,7 @@ pub enum KeyState {
     Disabled,
     /// Scheduled for destruction.
     PendingDeletion {
-        /// The earliest time of destruction, in cluster time.
+        /// The earliest time of destruction, in cluster time (the median of the voters' clocks).
         deletion_ms: u64,
     },
     /// Waiting for imported key material.

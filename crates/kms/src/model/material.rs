@@ -85,8 +85,9 @@ fn algorithm_family(spec: KeySpec) -> Option<AlgorithmFamily> {
     })
 }
 
-/// Key material generated on first use, and only once even if the request is decided again. The
-/// server triggers slow generation before the decision, to avoid blocking other requests.
+/// New key material for a request, generated on first use. After a conflicting commit, the server
+/// runs the request again and reuses the material. The server triggers slow generation (RSA) ahead
+/// of the first run, because a run holds locks that block other requests.
 #[derive(Debug)]
 pub(crate) struct LazyMaterial {
     spec: KeySpec,
@@ -111,7 +112,7 @@ impl LazyMaterial {
 }
 
 impl KeySpec {
-    /// Whether key generation is too slow to run inside a decision.
+    /// Whether key generation is too slow to run while the server holds its locks.
     fn is_slow_to_generate(self) -> bool {
         matches!(self, Self::Rsa2048 | Self::Rsa3072 | Self::Rsa4096)
     }
@@ -225,7 +226,8 @@ impl Material {
         }
     }
 
-    /// Derives the material's id with a one-way function. The id is different for every `key`.
+    /// Derives the material's id with a one-way function. Equal material in two keys has two
+    /// different ids.
     pub(crate) fn id(&self, key: KeyId) -> MaterialId {
         let hash = Secret::copy_from(&sha256(&[self.bytes()]));
         let hashed = Key::from_slice(hash.expose()).expect("a SHA-256 hash has a key's length");

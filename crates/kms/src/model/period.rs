@@ -47,7 +47,7 @@ impl RotationPeriod {
     }
 }
 
-/// Adds days of exactly 24 hours, since cluster time has no calendar.
+/// Adds days of exactly 24 hours to a time in milliseconds.
 pub(crate) fn after_days(now_ms: u64, days: u32) -> u64 {
     now_ms.saturating_add(u64::from(days) * 86_400_000)
 }

@@ -1,4 +1,5 @@
-//! The names and roles of principals.
+//! The names and roles of principals. A principal is a client, identified by the name in its
+//! certificate.
 
 use conclave_policy::is_principal_name;
 use conclave_proto::record;

@@ -1,8 +1,12 @@
 //! The operations of the service, with a file per operation.
 //!
 //! Every file has the same parts: a struct with the validated parameters, `parse` for the protocol
-//! message, `describe` for the audit entry, and `perform`. A new operation also needs an entry in
-//! `registry.rs`, a variant in `Action` and in `Response`, and a row in `Action::roles`.
+//! message, `describe` for the audit entry, and `perform`. `perform` reads and writes through a
+//! transaction (`txn`), which the server commits afterwards. A mutation also has `response`, which
+//! builds the response for the first attempt and for retries.
+//!
+//! A new operation also needs an entry in `registry.rs`, a variant in `Action` and in `Response`,
+//! and a row in `Action::roles`.
 
 pub(crate) mod admin;
 mod aliases;

@@ -1,6 +1,16 @@
 //! Scheduled actions on keys: rotation, expiry of imported material, and destruction.
 //!
-//! No principal requests these actions. The decision checks again that the action is due.
+//! No client requests these actions. Each key with a due date has one `ScheduledAction` record,
+//! called `due` below, with the due time in the record's id. An action runs in three steps:
+//!
+//! 1. The scheduler on the Raft leader finds a record whose time has passed on the clocks of a
+//!    majority of voters. A single fast clock therefore cannot destroy a key early.
+//! 2. `Request::scheduled` reads the key and chooses the action.
+//! 3. The server decides and commits the request like a client's request. `perform` checks again
+//!    that the action is due, since a CancelKeyDeletion, for example, may have committed meanwhile.
+//!
+//! A key can have more grants than one transaction can delete. The `due` record of a destroyed key
+//! therefore stays until later `DeleteGrants` actions have deleted all grants.
 
 use conclave_crypto::Secret;
 use conclave_proto::record;
@@ -68,8 +78,9 @@ impl Request {
 /// The action due by the key's own dates. Destruction takes priority.
 fn due_action(key: &KeyRecord, passed_ms: u64) -> Option<ScheduledActionKind> {
     let passed = |at_ms: u64| at_ms <= passed_ms;
-    // Only imported material expires. An expiry date written to a generated key would be invisible
-    // to users, and is ignored.
+    // Only imported material expires. No operation gives a generated key an expiry date, and
+    // DescribeKey would not show the date. Such a date is therefore ignored, and cannot wipe the
+    // material.
     let versions = key.backing_keys.iter().chain(&key.pending).filter(|_| key.external);
     let mut expiries =
         versions.filter(|version| version.material.is_some()).filter_map(|it| it.valid_to_ms);
@@ -140,8 +151,8 @@ fn rotate(txn: &mut TxnBuilder<'_>, key: &KeyRecord) -> Result<(), Abort> {
     Ok(())
 }
 
-/// Deletes the key, the aliases and the policy, and writes a tombstone. Later transactions delete
-/// the grants.
+/// Deletes the key, the aliases and the policy, and writes a tombstone, the lasting record of the
+/// destruction. Later transactions delete the grants.
 fn destroy(txn: &mut TxnBuilder<'_>, key: &KeyRecord, due: RecordId) -> Result<(), Abort> {
     let record = key_record_id(key.id);
     txn.delete(record);

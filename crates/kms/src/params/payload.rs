@@ -14,8 +14,8 @@ pub const PLAINTEXT_BYTES_MAX: usize = 4096;
 pub const CIPHERTEXT_BYTES_MAX: usize = 6144;
 /// The maximum total size of the names and values in an encryption context.
 pub const CONTEXT_BYTES_MAX: usize = 8192;
-/// The maximum number of pairs in an encryption context. An audit entry holds 256 parameters,
-/// including the destination context of ReEncrypt.
+/// The maximum number of pairs in an encryption context. ReEncrypt audits each pair of the
+/// destination context as a parameter, and an audit entry holds at most 256 parameters.
 pub const CONTEXT_PAIRS_MAX: usize = 250;
 /// The maximum length of a name in an encryption context. Audit entries limit names too.
 pub const CONTEXT_NAME_BYTES_MAX: usize = 1024;
@@ -84,8 +84,8 @@ impl BinaryParam {
     }
 }
 
-/// A ciphertext of 1 to 6144 bytes. The decision checks the format later, so the refusal of a
-/// malformed ciphertext is audited.
+/// A ciphertext of 1 to 6144 bytes. The operation checks the format later: a refusal during parsing
+/// is not audited, but the refusal of a malformed ciphertext must be.
 #[derive(Clone, PartialEq, Eq)]
 pub struct CiphertextBlob(Vec<u8>);
 

@@ -1,4 +1,4 @@
-//! References to principals, and request ids.
+//! References to principals (clients, by the names in their certificates), and request ids.
 
 use conclave_policy::{UserArn, is_principal_name};
 

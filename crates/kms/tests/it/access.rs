@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use crate::common::{self, PRINCIPALS, Service, caller, every_request};
 use conclave_kms::{
-    Action, AdminAction, AdminStep, DecideError, Refusal, Request, decide_blocking,
+    Action, AdminAction, AdminStep, DecideError, Refusal, Request, Response, decide_blocking,
 };
 use conclave_proto::{audit, v1};
 use conclave_store::{
@@ -332,6 +332,25 @@ fn an_admin_step_is_one_txn() {
     assert_eq!(result.line(), "ok | AddNodes Success role:operator");
     assert_eq!(result.entry.resources, ["node/node-2"]);
     assert_eq!(service.store.blob(&record).unwrap().unwrap()[..], [1, 2, 3]);
+}
+
+/// With this epoch, a retry of `operator rotate-root` finds out whether a newer root key exists.
+#[test]
+fn a_retry_of_a_procedure_gets_the_share_epoch_of_the_first_attempt() {
+    let mut service = Service::new();
+    for newest in [7, 8] {
+        let step = AdminStep {
+            action: AdminAction::RotateRoot,
+            resources: Vec::new(),
+            parameters: Vec::new(),
+            guards: [].into(),
+            writes: Vec::new(),
+        };
+        let (caller, request) = (caller("olga", "same"), Request::idempotent(step, newest));
+        let plan = service.decide(&caller, &request);
+        let reply = service.commit(&caller, &request, plan).reply;
+        assert!(matches!(reply, Ok(Response::Began { share_epoch: 7 })), "{reply:?}");
+    }
 }
 
 /// A step with stale reads ends in an audited refusal, without writes.

@@ -32,7 +32,7 @@ pub enum AuditLogError {
         "audit log: entries {first} to {end} changed while the node ran; find out who can write to this disk, and replace this node with `conclave node replace`"
     )]
     Changed { first: u64, end: u64 },
-    /// The scrub after the start has not ended.
+    /// The background verification of the older files (the scrub) has not ended since the start.
     #[error("this node still checks its older audit files; ask another node, or try again later")]
     Unchecked,
     /// An append is out of order, which is a bug.

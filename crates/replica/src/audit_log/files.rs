@@ -1,4 +1,12 @@
 //! Opens, appends to and syncs the segment files of the audit log.
+//!
+//! The audit log is a hash chain of *chain entries*, and a *segment* is one numbered file of the
+//! chain. An entry passes three stages:
+//!
+//! 1. `append` buffers the entry, when the state machine applies a Raft entry.
+//! 2. `write` makes the entry readable, without an fsync. After a crash, the replay of the Raft log
+//!    writes the entry again.
+//! 3. `sync` or `unsynced` makes the entry durable, before a snapshot lets Raft purge its log.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -30,11 +38,12 @@ pub(crate) struct AuditLog {
     syncing: Vec<SyncThread>,
     /// Appended but not yet written, in order.
     pending: VecDeque<PendingWrite>,
+    /// The end of the chain, including the pending entries.
     appended: ChainEnd,
     /// The end of the chain entries that were written to the files, though perhaps not synced.
     pub(super) written: ChainEnd,
-    /// Trusted chain hashes, oldest first; never empty. Older files have none until the scrub has
-    /// ended.
+    /// Chain hashes that are kept in memory to verify later reads from the disk. Oldest first;
+    /// never empty. Older files have no anchors until the scrub has verified them after the start.
     pub(super) anchors: Vec<ChainEnd>,
 }
 
@@ -238,13 +247,16 @@ pub(crate) struct UnsyncedFiles {
 impl UnsyncedFiles {
     /// Waits until all files are durable.
     pub(crate) fn sync(self) -> Result<(), FileError> {
-        for syncing in self.syncing {
-            let synced =
-                syncing.join().unwrap_or_else(|_| Err(io::Error::other("panicked")).on(&self.path));
-            // The kernel reports a failed sync only once. So even a full disk must not count as
-            // transient here: the next snapshot would refer to entries that are not durable.
-            synced.map_err(|error| io::Error::other(error.to_string())).on(&self.path)?;
-        }
-        self.file.sync_all().on(&self.path)
+        let sync_all = || {
+            for syncing in self.syncing {
+                syncing
+                    .join()
+                    .unwrap_or_else(|_| Err(io::Error::other("panicked")).on(&self.path))?;
+            }
+            self.file.sync_all().on(&self.path)
+        };
+        // The kernel reports a failed sync only once. So even a full disk must not count as
+        // transient here: the next snapshot would refer to entries that are not durable.
+        sync_all().map_err(|error| FileError { source: io::Error::other(error.source), ..error })
     }
 }

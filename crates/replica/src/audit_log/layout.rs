@@ -1,4 +1,5 @@
-//! Positions in the audit chain and in its files.
+//! Positions in the audit log, which is a hash chain of *chain entries* in numbered files
+//! (*segments*).
 
 use std::path::{Path, PathBuf};
 

@@ -1,4 +1,5 @@
-//! The audit log on this node's disk, in append-only segment files.
+//! The audit log on this node's disk: a hash chain of *chain entries*, in append-only files called
+//! *segments*.
 //!
 //! Apply appends chain entries without an fsync. A thread syncs each full segment, and all segments
 //! are durable before a snapshot refers to them. After a crash, only the entries up to the last

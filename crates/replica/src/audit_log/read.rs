@@ -1,4 +1,8 @@
 //! Reads chain entries by index, concurrently with appends.
+//!
+//! A *chain entry* is one element of the hash-chained audit log, and a *segment* is one file of the
+//! log. Each segment has *marks* in memory: the file offsets of some of its entries. This module
+//! checks only checksums; `verify` also checks the hashes.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -46,6 +50,8 @@ impl AuditLog {
         Ok(())
     }
 
+    /// Finds the byte ranges of the entries `first..end`: in each segment, from the last mark at or
+    /// before `first` to the first mark at or after `end`.
     pub(super) fn locate(&self, first: u64, end: u64) -> ReadPlan {
         let mut parts = Vec::new();
         for segment in &self.segments {

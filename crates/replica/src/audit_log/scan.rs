@@ -1,5 +1,10 @@
 //! Scans the audit files at a start. The chain must reach the end that the last durable snapshot
 //! names. Later entries are truncated, because the replay writes them again.
+//!
+//! The audit log is a hash chain in numbered files (*segments*). A start verifies only the file in
+//! which the snapshot's chain ends, and the *scrub* verifies the older files later, also with
+//! `scan`. A scan collects *anchors*: chain hashes at intervals, which stay in memory to verify
+//! later reads.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -1,5 +1,10 @@
 //! Verifies the files that the start skipped: every frame, and the chain from its beginning to the
 //! first entry that the start has read.
+//!
+//! The audit log is a hash chain, and a start reads only its newest file. The scrub runs once in
+//! the background: `AuditLog::scrub` plans under the lock, `Scrub::run` reads without the lock, and
+//! `finish_scrub` stores the result. The result has *marks* (file offsets of some entries) to find
+//! entries, and *anchors* (chain hashes at intervals) to verify later reads.
 
 use std::path::PathBuf;
 
@@ -15,7 +20,8 @@ use super::scan::scan;
 pub(crate) struct Scrub {
     dir: PathBuf,
     domain: DomainId,
-    /// (number, first, end), oldest first.
+    /// For each unread file, oldest first: its number, its first index, and the index after its
+    /// last entry.
     files: Vec<(u64, u64, u64)>,
     /// The number and the first index of the file after `files`.
     next: Option<(u64, u64)>,
@@ -77,6 +83,8 @@ impl Scrub {
             }
             marks.push(segment.marks);
         }
+        // The start took the hash of the next file's first entry on trust, as the oldest anchor.
+        // Follow the chain through that entry, and compare the hashes.
         if let Some((number, first)) = self.next {
             scan(&segment_path(&self.dir, number), header(number, first), &mut anchors, first + 1)?;
         }

@@ -1,5 +1,10 @@
 //! Verifies chain entries from the disk against hashes in memory, because an attacker can recompute
 //! a checksum.
+//!
+//! The audit log is a hash chain, and the node keeps an *anchor* (a trusted chain hash) in memory
+//! at intervals. A read is widened to the anchors on both sides, and the entries must lead from the
+//! first anchor to the second. After a start, older files have no anchors until the *scrub* has
+//! verified the files in the background.
 
 use std::ops::Range;
 

@@ -1,9 +1,10 @@
 //! The MACs with which a node authenticates its own disk after a start.
 //!
 //! Checksums need no key, so an attacker with write access to the disk could forge a valid Raft
-//! log. The log and the snapshots therefore carry MACs (HMAC-SHA-256). On the disk, the MAC key is
-//! protected by the node's share of the root key. A sealed node cannot check its disk and writes
-//! nothing: the log waits for the key.
+//! log. The log, the snapshots and the rollback detector's file therefore carry MACs (HMAC-SHA-256)
+//! under the node's own *disk key*. The server stores the disk key encrypted under a secret that
+//! derives from the root key. So a *sealed* node, which lacks the root key, cannot check its disk,
+//! and its log writes wait in `DiskMac::wait`.
 //!
 //! The disk may change after the check. So the process keeps digests of the authenticated bytes,
 //! and compares each later read with the digests.
@@ -30,7 +31,8 @@ pub(crate) struct DiskMac {
 enum KeyState {
     /// Nothing may be written yet.
     Pending,
-    /// The disk has no MACs, because its reader cannot have a key.
+    /// The replica neither writes MACs nor waits for a key: in tests, and while a recovery reads
+    /// its source.
     Disabled,
     Known(Arc<Key>),
     /// The log was closed before the key arrived.

@@ -1,4 +1,5 @@
-//! Helpers for both ways to start an election.
+//! Helpers for both ways to start an election: after the election timeout (`timer`), and after the
+//! death of the leader's process (`watch_leader`).
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -32,8 +33,8 @@ impl Core {
         }
     }
 
-    /// An additional delay that lets other nodes go first, if this node yields leadership or is not
-    /// ready.
+    /// An additional delay before an election, so that a better candidate goes first. Applies if
+    /// the server wants other nodes to lead, or if this node has not passed its startup checks.
     ///
     /// There is no delay before the first heartbeat, because nodes that start together are all in
     /// the same state. There is also no delay without a quorum, because this node may be the only
@@ -48,8 +49,9 @@ impl Core {
     }
 }
 
-/// Ends the lease of the leader of `vote`, so that this node can vote for another candidate. Uses a
-/// leadership transfer request, because openraft ends the lease on a transfer.
+/// Ends the lease of the leader of `vote`. While the lease lasts, openraft on this node refuses to
+/// vote for other candidates. openraft ends the lease on a leadership transfer, so this function
+/// passes a transfer request from the leader to the same leader.
 pub(super) async fn release_leader_lease(core: &Core, vote: Vote) -> Result<(), ()> {
     let released = TransferLeaderRequest::new(vote, vote.leader_id.node_id, None);
     core.raft.handle_transfer_leader(released).await.map(drop).map_err(drop)

@@ -1,4 +1,11 @@
-//! The election timer.
+//! The election timer, which replaces openraft's timer.
+//!
+//! The task polls how long the leader has been silent. After the shortest election timeout, the
+//! task ends openraft's leader lease, which would make this node refuse other candidates. After a
+//! randomized timeout, the task starts an election with a pre-vote.
+//!
+//! In openraft, a vote is *committed* once a quorum has granted the vote. A node with an
+//! uncommitted vote is in an election.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -14,6 +21,8 @@ pub(crate) async fn run_election_timer(core: Arc<Core>) {
     let mut since = Instant::now();
     let mut timeout = Duration::ZERO;
     let mut last_tick = Instant::now();
+    // Both hold the time of a last heartbeat, so that each silence releases the lease once and is
+    // logged once.
     let mut released = None;
     let mut logged = None;
     while !core.is_stopped() {

@@ -2,8 +2,11 @@
 //!
 //! Each follower keeps a `WatchLeader` call open. When the leader's process dies, the call breaks,
 //! and the kernel refuses the next connection. `ECONNREFUSED` shows that no process listens, so the
-//! follower starts an election before the election timeout. The call also reports the leader's last
-//! contact with a quorum.
+//! follower starts an election before the election timeout. The followers take turns, ordered by
+//! Raft id, so that their elections do not collide.
+//!
+//! The leader also streams reports over the call, with the age of its last contact with a quorum.
+//! The follower needs the reports to decide whether it can serve requests.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -180,7 +183,8 @@ async fn watch_once(
 }
 
 /// Passes the leader's report to the quorum monitor. The contact time is the older of the leader's
-/// last quorum acknowledgement and the last heartbeat here, because a follower needs both directions.
+/// last quorum acknowledgement and the last heartbeat here. To serve, a follower needs a leader
+/// that reaches both a majority and this follower.
 fn record_report(core: &Core, report: &WatchLeaderResponse) {
     let now = Instant::now();
     let age = report.quorum_age_ms.map(|ms| Duration::from_millis(ms.into()));

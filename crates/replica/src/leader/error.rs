@@ -13,7 +13,7 @@ pub struct Unavailable;
 pub enum MembershipError {
     #[error("{0}")]
     Refused(String),
-    /// A guarded record has changed. The request had no effect.
+    /// A record on which the change was based has changed. The request had no effect.
     #[error("a record has changed since the membership change was planned; try again")]
     Conflict,
     #[error("this node is not the leader")]

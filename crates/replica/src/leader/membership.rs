@@ -1,9 +1,22 @@
 //! Membership changes on the leader: new learners, new voters, and leftover joint configurations.
 //!
-//! A change of voters carries its public records in Raft's own membership entry. A removal uses the
-//! joint entry, because the removal takes effect there. An admission uses the final entry. Apply
-//! checks no guards for these records, so the leader checks the guards while no other command can
-//! enter the log.
+//! A new node first becomes a learner and catches up (`add_learner`). A change of voters
+//! (`change_members`) then takes two log entries: the joint configuration and the final
+//! configuration. The replicated records that describe the members must change together with the
+//! voters, so one of the two entries also carries the writes to these records:
+//!
+//! - A change that removes a voter uses the joint entry, because the removal takes effect there.
+//! - A change that only adds voters (an *admission*) uses the final entry.
+//!
+//! The request has *guards*: the expected digests of the records on which the requester based the
+//! change. Apply cannot undo a membership entry, and checks no guards for it. So the leader:
+//!
+//! 1. takes the write lock of `Core::gate`, which keeps all other commands out of the log;
+//! 2. waits until its whole log is applied;
+//! 3. checks the guards and the new voters;
+//! 4. commits both entries, and releases the lock.
+//!
+//! If the leader fails between the two entries, the next leader runs `finish_joint`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,7 +48,8 @@ const VOTER_LAG_MAX: u64 = 64;
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a membership change waits until the whole log is applied.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
-/// The age at which a change of voters is refused. Covers the network and [`APPLY_TIMEOUT`].
+/// The age at which a request to change the voters is refused, so that a request that was held back
+/// cannot take effect much later. Covers the network and [`APPLY_TIMEOUT`].
 const REQUEST_AGE_MS_MAX: u64 = 15_000;
 const POLL: Duration = Duration::from_millis(20);
 
@@ -44,8 +58,11 @@ const POLL: Duration = Duration::from_millis(20);
 enum MembershipChangeError {
     NotLeader(RaftId),
     Refused(String),
-    /// A guarded record or the log has changed, or the request is too old. The request had no effect.
+    /// A guarded record or the log has changed, or the request is too old. The request had no
+    /// effect.
     Conflict,
+    /// The change may be in the log, and a later leader may commit the change.
+    Interrupted(String),
 }
 
 fn refused<T>(reason: impl Into<String>) -> Result<T, MembershipChangeError> {
@@ -68,7 +85,9 @@ impl Core {
             Err(MembershipChangeError::NotLeader(leader)) => {
                 Result::NotLeader(NotLeader { leader })
             }
-            Err(MembershipChangeError::Refused(reason)) => Result::Refused(reason),
+            Err(
+                MembershipChangeError::Refused(reason) | MembershipChangeError::Interrupted(reason),
+            ) => Result::Refused(reason),
             Err(MembershipChangeError::Conflict) => {
                 Result::Refused(MembershipError::Conflict.to_string())
             }
@@ -143,6 +162,7 @@ impl Core {
             Err(MembershipChangeError::Conflict) => {
                 Result::Refused(MembershipError::Conflict.to_string())
             }
+            Err(MembershipChangeError::Interrupted(reason)) => Result::OutcomeUnknown(reason),
         };
         ChangeMembersResponse { result: Some(result), conflict }
     }
@@ -163,7 +183,8 @@ impl Core {
         let (metrics, preconditions) = self.wait_until_stable(is_applied).await?;
         check(caller.as_ref()).map_err(caller_removed)?;
         self.check_voters(&metrics, &change)?;
-        // A cancelled write has left the gate, but may still be in openraft's queue.
+        // A cancelled write has released the gate, but may still be in openraft's queue, and could
+        // change a guarded record. So openraft must refuse the change if the log has grown.
         let last_log_id = self.applied.read(|content| content.last_applied);
         let preconditions =
             preconditions.into_iter().chain([Precondition::LastLogId { last_log_id }]);
@@ -211,13 +232,14 @@ impl Core {
         }
     }
 
-    /// Adds or removes learners. In a joint configuration, openraft would also complete the change
-    /// of voters, without its records.
+    /// Adds or removes learners. Refuses during a joint configuration, because openraft would then
+    /// also complete the change of voters, without the records of that change.
     async fn change_learners(
         &self,
         change: ChangeMembers<RaftId, PeerNode>,
     ) -> Result<(), MembershipChangeError> {
-        // The requester retries. A wait here would hold the lock that `finish_joint` needs.
+        // `NotLeader` makes the requester retry. Waiting here for the end of the joint
+        // configuration would hold `membership_lock`, which `finish_joint` needs to end it.
         let retry = || MembershipChangeError::NotLeader(self.own_id());
         while self.metrics().membership_config.get_joint_config().len() == 1 {
             let (_, preconditions) = self.wait_until_stable(|_| true).await.map_err(|_| retry())?;
@@ -252,8 +274,16 @@ impl Core {
             outcome
         });
         match change.await {
-            Ok(outcome) => outcome.map_err(from_raft_error),
-            Err(_) => refused("the membership change was interrupted; check `conclave status`"),
+            Ok(Ok(outcome)) => Ok(outcome),
+            Ok(Err(error)) => match from_raft_error(error) {
+                MembershipChangeError::Conflict => Err(MembershipChangeError::Conflict),
+                // openraft gives the same errors before and after it has appended the joint entry.
+                MembershipChangeError::Refused(reason) => {
+                    Err(MembershipChangeError::Interrupted(reason))
+                }
+                _ => Err(MembershipChangeError::Interrupted("the leader has changed".to_owned())),
+            },
+            Err(error) => Err(MembershipChangeError::Interrupted(error.to_string())),
         }
     }
 
@@ -290,7 +320,8 @@ impl Core {
         Ok(())
     }
 
-    /// Waits until this leader may change the membership, no change is under way, and `is_ready` holds.
+    /// Waits until this leader may change the membership, no change is under way, and `is_ready`
+    /// holds.
     async fn wait_until_stable(
         &self,
         is_ready: impl Fn(&RaftMetrics) -> bool,
@@ -319,7 +350,7 @@ impl Core {
         }
     }
 
-    /// Ends a joint configuration that an earlier leader left behind.
+    /// Ends a joint configuration that an earlier leader left behind. The periodic task calls this.
     ///
     /// A removal is completed, because its records are in the log already. A pure admission is
     /// rolled back, because its records were lost with the final entry. The new nodes then stay
@@ -374,10 +405,13 @@ pub(crate) fn is_well_formed(request: ChangeMembersRequest) -> bool {
     VoterChange::parse(request).is_ok()
 }
 
+/// A checked `ChangeMembersRequest`.
 struct VoterChange {
     voters: BTreeSet<RaftId>,
+    /// The record writes and the audit entry that accompany the new voters.
     change: MemberChange,
     guards: Vec<(RecordId, Option<GuardDigest>)>,
+    /// The cluster time at which the requester sent the request.
     sent_ms: u64,
 }
 

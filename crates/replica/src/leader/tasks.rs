@@ -1,8 +1,9 @@
 //! Periodic background tasks.
 //!
-//! The leader sends heartbeats, resolves a leftover joint configuration, and proposes the
-//! checkpoints that [`crate::startup_check`] compares. In addition, every replica takes a snapshot
-//! when its log has grown by many bytes, because openraft counts only entries.
+//! The leader sends heartbeats, resolves a leftover joint configuration, and proposes checkpoints.
+//! A *checkpoint* is a log entry at which every replica notes the digests of its state, which
+//! [`crate::startup_check`] then compares. In addition, every replica takes a snapshot when its log
+//! has grown by many bytes, because openraft counts only entries.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,9 @@
 //! The leader's write path: timestamps commands, appends them, and serves read indexes.
+//!
+//! Requests come from this node (`caller` is `None`) or from a follower. A command is a batch of
+//! transactions, the registration of a client session, or a checkpoint for comparing states. The
+//! timestamp is the *cluster time*, the lower median of the voters' clocks, so that apply reads no
+//! local clock.
 
 use std::time::Instant;
 
@@ -30,8 +35,10 @@ pub(crate) struct AppliedCommand {
 }
 
 impl Core {
-    /// Timestamps and replicates a command, and returns the result of apply. A remote `caller` is
-    /// checked again, because the node may have been removed while its request waited for the gate.
+    /// Timestamps and replicates a command, and returns the result of apply.
+    ///
+    /// A change of voters holds `gate` to keep other commands out of the log, and may remove the
+    /// remote `caller`. So the caller is checked again after the wait.
     pub(crate) async fn write_command(
         &self,
         op: command::Op,
@@ -103,7 +110,8 @@ impl Core {
         ProposeResponse { result: Some(result) }
     }
 
-    /// Commits an empty batch, and responds with its index.
+    /// Commits an empty batch, and responds with its index. The commit proves that this node still
+    /// leads.
     ///
     /// openraft's own ReadIndex is not safe over a stream: openraft accepts one response for all
     /// requests that end at the same log entry, so a response from before the read can confirm a

@@ -19,6 +19,7 @@ pub(crate) struct LeaderMonitor {
 }
 
 struct LeaderContact {
+    /// The term and the Raft id of the newest known leader; zeros before the first heartbeat.
     leader: (u64, RaftId),
     last_heartbeat: Instant,
     /// Whether the leader has sent a message since it last refused a connection.

@@ -1,5 +1,6 @@
-//! A thread that creates the next segment in advance and removes purged segments, to keep both jobs
-//! off the writer.
+//! A thread that creates the next *segment* (a file of the Raft log) in advance and removes purged
+//! segments, to keep both jobs off the writer thread. The writer calls `take` when its segment is
+//! full, and `discard` after a purge.
 //!
 //! Only the allocator can meet a full disk, because existing segments have all their blocks. A full
 //! disk therefore leaves no partial batch. The allocator retries until there is space, and the
@@ -69,10 +70,13 @@ struct State {
     discarded: VecDeque<SegmentNumber>,
     /// The error of the last attempt, while the disk is full.
     disk_full_error: Option<String>,
+    /// Whether the writer is blocked in `take`.
     is_waited_for: bool,
+    /// The permanent error that has ended the creation of segments.
     failure: Option<(io::ErrorKind, String)>,
     /// A closing log does not wait for space.
     is_closing: bool,
+    /// Tells the thread to end.
     is_done: bool,
 }
 

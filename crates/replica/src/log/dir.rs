@@ -1,7 +1,8 @@
 //! The disk operations of the log, and their implementation on the real file system.
 //!
-//! The operations are traits, so that tests can inject a power loss, a full disk or an I/O error at
-//! every step.
+//! The Raft log consists of preallocated files (*segments*), and writes one *batch* of changes at a
+//! time. The operations are traits, so that tests can inject a power loss, a full disk or an I/O
+//! error at every step.
 
 use std::cell::RefCell;
 use std::fmt::Debug;
@@ -203,8 +204,8 @@ impl SegmentFile for OsFile {
 /// Calls `write` with a copy of `bytes` in whole pages, padded with zeros and aligned in memory.
 fn with_pages<T>(bytes: &[u8], write: impl FnOnce(&[u8]) -> T) -> T {
     thread_local! {
-        /// Reused, because a new buffer is zeroed at both ends of its life. Grows to the largest
-        /// batch.
+        /// Reused, because a new buffer would be zeroed when it is allocated and again when it is
+        /// freed. Grows to the largest batch.
         static BUFFER: RefCell<Vec<u8>> = RefCell::default();
     }
     let padded = bytes.len().next_multiple_of(PAGE_BYTES);

@@ -1,4 +1,8 @@
 //! The errors of opening and reading the Raft log.
+//!
+//! The log consists of files (*segments*). Each durable write adds one numbered *batch* of
+//! *records* (entries, votes and other changes), stored in *sectors* of 512 bytes with a checksum
+//! each.
 
 use std::io;
 use std::path::PathBuf;

@@ -1,7 +1,15 @@
 //! Writes the log to the disk: fills one segment after another, with one sync per batch.
 //!
-//! [`Journal::add`] collects changes, and [`Journal::commit`] makes them durable together. The
-//! journal knows nothing about queues, callbacks or readers. See
+//! A *segment* is a preallocated file. The writer thread calls [`Journal::add`] to encode each
+//! change as a *record*, and [`Journal::commit`] to write the collected records as one durable
+//! *batch*. A commit is local, and is not a Raft commit.
+//!
+//! The first batch of a segment begins with a *prologue*, which repeats the vote, the bounds of the
+//! log and the *history digest*, so that older segments can be removed. The history digest is a
+//! hash chain over all batches. Each batch ends with a MAC of this digest, so the last MAC
+//! authenticates the whole log.
+//!
+//! The journal knows nothing about queues, callbacks or readers. See
 //! docs/decisions/0007-a-raft-log-of-our-own.md for the design.
 
 use std::collections::VecDeque;
@@ -56,6 +64,7 @@ pub(super) struct Journal {
     placed: Vec<(u64, Slot)>,
     /// A reused buffer.
     sector_buffer: Vec<u8>,
+    /// The encoded prologue if the current batch is the first of its segment; otherwise empty.
     prologue: Vec<u8>,
 }
 

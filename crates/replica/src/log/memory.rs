@@ -3,6 +3,10 @@
 //!
 //! An entry stays in memory at least until it is durable. Beyond [`RECENT_BYTES_MAX`], the oldest
 //! entries are evicted, and only a [`Slot`] of 44 bytes remains of each.
+//!
+//! `LogStore` appends entries here before they are durable. After the write, the writer thread
+//! calls `set_slot` and `mark_flushed`. At a start, `replay` rebuilds everything from the log's
+//! files (*segments*), in which each entry is one *record*.
 
 use std::collections::VecDeque;
 use std::io;
@@ -30,6 +34,7 @@ pub(super) struct MemoryLog {
     /// removed.
     slots_from: u64,
     bytes: u64,
+    /// The newest entries. The last cached entry belongs to the last slot.
     recent: VecDeque<CachedEntry>,
     recent_bytes: usize,
     appended: AppendNumber,
@@ -88,7 +93,8 @@ pub(super) struct ReadPlan {
 }
 
 impl MemoryLog {
-    /// Starts a replay with the metadata from the oldest segment's prologue.
+    /// Starts a replay with the metadata from the oldest segment's prologue, the record that
+    /// summarizes all removed segments.
     pub(super) fn begin_replay(&mut self, meta: LogMeta) {
         self.meta = meta;
         self.slots_from = meta.bounds.end();
@@ -167,8 +173,9 @@ impl MemoryLog {
         self.appended
     }
 
-    /// Records the disk position of an entry, which may have been purged or truncated meanwhile. A
-    /// replacement at the same index is still cached, and gets its own position later.
+    /// Records the disk position of an entry after its write. The entry may have been purged or
+    /// truncated meanwhile. If a new entry has taken the index, the position is wrong but harmless:
+    /// reads find the new entry in the cache until its own write sets the position again.
     pub(super) fn set_slot(&mut self, index: u64, slot: Slot) {
         let at = index.checked_sub(self.slots_from).and_then(|at| usize::try_from(at).ok());
         if let Some(known) = at.and_then(|at| self.slots.get_mut(at)) {

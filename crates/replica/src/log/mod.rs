@@ -1,5 +1,9 @@
 //! The durable Raft log and the vote.
 //!
+//! The log is a sequence of preallocated files (*segments*). A *commit* in this module is one
+//! durable write to the local disk, not a Raft commit. Each commit writes one *batch* of *records*:
+//! entries, votes, truncations, purges and the committed log id.
+//!
 //! Entries are readable as soon as `append` returns, and are acknowledged once they are durable. A
 //! damaged log does not open. After an I/O error, the log refuses all operations. On a full disk,
 //! writes wait.

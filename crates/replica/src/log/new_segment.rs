@@ -1,8 +1,8 @@
-//! Creates a segment file.
+//! Creates a segment, one of the files of the Raft log.
 //!
 //! A segment is created in advance: filled with zeros, synced, and then renamed. Later writes
-//! change neither the size nor the allocated blocks. So a commit needs no journal commit of the
-//! file system, and cannot fail on a full disk.
+//! change neither the size nor the allocated blocks. So a durable write to the log needs no journal
+//! commit of the file system, and cannot fail on a full disk.
 
 use std::io;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
-//! Opens a log without changing its files.
+//! Opens a Raft log without changing its files, for a recovery that reads a surviving disk.
 //!
-//! A normal open erases a torn batch and creates segments in advance. Here, all writes go to an
-//! in-memory overlay above the real directory.
+//! A normal open erases a write that a crash left incomplete, and creates the next file in advance.
+//! Here, all writes go to an in-memory overlay above the real directory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};

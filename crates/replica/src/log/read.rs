@@ -1,4 +1,8 @@
 //! Reads entries from the disk, and compares each record with its digest in memory.
+//!
+//! `LogStore` reads here when an entry has left the cache. An entry is one *record* in a file of
+//! the log (a *segment*), and its `Slot` in memory has the record's place and SHA-256. The digest
+//! detects an attacker who changes the file while the node runs; a checksum would not.
 
 use std::collections::BTreeMap;
 use std::io;

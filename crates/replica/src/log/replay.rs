@@ -1,9 +1,14 @@
 //! Checks every sector and replays every record when a log is opened.
 //!
-//! A segment file holds batches of records. A batch starts on a page and fills whole sectors.
+//! The log consists of zero-filled files (*segments*). Each durable write adds one *batch* of
+//! *records* (entries, votes and other changes). A batch starts on a page of 4,096 bytes, and fills
+//! whole sectors of 512 bytes. The first record of a segment is a *prologue*, which summarizes the
+//! earlier segments. The last record of a batch is usually a MAC of the *history digest*, a hash
+//! chain over all batches.
 //!
-//! A batch is written only after the sync of the previous batch, and each sector is written only
-//! once. So three cases can be distinguished without guessing:
+//! After a power loss, the replay must tell an incomplete write from damage to acknowledged
+//! entries. A batch is written only after the sync of the previous batch, and each sector is
+//! written only once. So three cases can be distinguished without guessing:
 //!
 //! - *Unused space* is all zeros.
 //! - A *torn batch* is the last batch of the log, and its missing sectors are zeros. The batch was
@@ -70,7 +75,8 @@ pub(super) struct ReplayedLog {
     pub(super) sectors: u32,
     pub(super) next_batch: BatchNumber,
     pub(super) history: HistoryDigest,
-    /// The MAC in the last batch. Not verified here, because a sealed node lacks the disk key.
+    /// The MAC in the last batch. Not verified here, because the node learns the MAC key only when
+    /// it is unsealed.
     pub(super) tag: Option<MacTag>,
 }
 
@@ -257,6 +263,8 @@ impl Replay<'_> {
         Ok(())
     }
 
+    /// Replays the records of a complete batch, and raises `last_index` to the highest entry index.
+    /// Returns the history digest after the batch, and the batch's MAC.
     fn replay_batch(
         &mut self,
         segment: &Segment<'_>,

@@ -1,4 +1,11 @@
 //! The handle of the Raft log, and its implementation of openraft's storage traits.
+//!
+//! A write updates the `MemoryLog` and queues a request for the writer thread, which makes the
+//! request durable in the log's files (*segments*). A vote reaches the `MemoryLog` only once it is
+//! durable. A read takes recent entries from the `MemoryLog`, and older entries from the files.
+//!
+//! The log carries MACs against tampering. A node learns the MAC key only when it is unsealed, and
+//! queued writes wait until then.
 
 use std::fmt::Debug;
 use std::ops::{Bound, Range, RangeBounds};
@@ -186,9 +193,9 @@ impl LogStore {
         self.inner.log_end
     }
 
-    /// Checks that the log and a snapshot that ends at `last` have one history. The two files have
-    /// separate MACs, so an attacker could pair a snapshot with entries that the node has since
-    /// truncated.
+    /// Checks that the log does not contradict a snapshot that ends at `last`. The log and the
+    /// snapshot have separate MACs. So an attacker could pair the snapshot with an older copy of
+    /// the log, whose entries the node has since truncated.
     pub(crate) async fn check_snapshot(&self, last: Option<LogId>) -> io::Result<()> {
         let Some(last) = last else { return Ok(()) };
         match self.read(last.index..last.index.saturating_add(1), 0).await?.first() {
@@ -199,7 +206,8 @@ impl LogStore {
         }
     }
 
-    /// The shared position of the disk, which advances with each commit.
+    /// The durable vote and log end, which advance with each write. Peers use the position to
+    /// detect a rollback of this disk.
     pub fn disk_position(&self) -> Arc<DurablePosition> {
         self.inner.durable.clone()
     }
@@ -269,6 +277,7 @@ impl LogStore {
         if sent { Ok(()) } else { Err(io::Error::other("the Raft log's writer has stopped")) }
     }
 
+    /// Queues a request, and waits until the request is durable.
     async fn durable(&self, request: impl FnOnce(DoneSender) -> WriteRequest) -> io::Result<()> {
         let (done, result) = oneshot::channel();
         self.queue(request(done))?;
@@ -367,8 +376,8 @@ impl RaftLogStorage<Types> for LogStore {
         .await
     }
 
-    /// Does not wait for the disk, because openraft purges during its start, when writes are not
-    /// allowed yet. If a crash undoes a purge, openraft repeats the purge.
+    /// Does not wait for the disk, because openraft purges during its start, when writes still wait
+    /// for the MAC key. If a crash undoes a purge, openraft repeats the purge.
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         let mut memory = self.memory();
         memory.check_healthy()?;

@@ -1,9 +1,11 @@
-//! The only thread that writes the log. Requests that arrive during one commit form the next group
-//! commit.
+//! The only thread that writes the Raft log. `LogStore` queues the requests. A *commit* here is one
+//! durable write to the local disk; only `Committed` and `committed` refer to Raft's commit index.
+//! Requests that arrive during one commit form the next group commit.
 //!
 //! After a failed commit, all later commits fail too, because the content of the disk is unknown
-//! after a failed fsync. A full disk is no failure: the commit and its callers wait for space. The
-//! first commit also waits for the disk key.
+//! after a failed fsync. A full disk is no failure: the commit and its callers wait for space. Each
+//! commit ends with a MAC, so the first commit also waits for the MAC key, which the node learns
+//! when it is unsealed.
 
 use std::any::Any;
 use std::io;
@@ -154,6 +156,7 @@ impl Writer {
                 return;
             }
             WriteRequest::Mac { done } => {
+                // The journal skips an empty commit, so repeat the committed log id as content.
                 self.committed.get_or_insert(self.journal.durable().committed);
                 group.waiters.push(Waiter::DoneSender(done));
                 return;

@@ -1,11 +1,15 @@
 //! Checks on the sender of a peer message: current membership, and plausible terms and log indexes.
+//!
+//! The server admits a caller when a call begins. A stream or a waiting request may outlive the
+//! caller's membership, so the handlers repeat the check through `PeerCaller`.
 
 use std::sync::Arc;
 
 use tonic::{Request, Status};
 
-/// An upper bound for the growth of terms and log indexes per millisecond. The bound keeps a
-/// compromised member from exhausting the numbers, and gives all nodes the same limit.
+/// An upper bound for the growth of terms and log indexes per millisecond since 1970. Without a
+/// bound, a compromised member could send the term `u64::MAX`, and no later election would be
+/// possible. A bound from the wall clock is about the same on all nodes, and keeps growing.
 const PER_MS_MAX: u64 = 1 << 20;
 /// How far the clocks of two nodes may differ.
 const CLOCK_SKEW_MS: u64 = 24 * 60 * 60 * 1000;

@@ -1,7 +1,8 @@
 //! Sends Raft requests to one member, and checks the responses.
 //!
-//! Responses carry the member's disk position for the [`RollbackDetector`], and the member's wall
-//! clock for the [`ClusterClock`].
+//! openraft calls this client through `raft_network`. Responses carry two additions to Raft: the
+//! member's *disk position* (durable vote and log end) for the [`RollbackDetector`], and the
+//! member's wall clock for the [`ClusterClock`].
 
 use std::future::Future;
 use std::sync::Arc;
@@ -90,7 +91,8 @@ impl PeerNetwork {
         Ok(response)
     }
 
-    /// Keeps a compromised member from exhausting the terms.
+    /// Refuses an impossibly high term. Otherwise a compromised member could respond with
+    /// `u64::MAX`, and no later election would be possible.
     pub(super) fn check_term(&self, vote: &Vote) -> Result<(), Unreachable<Types>> {
         match is_possible(vote.leader_id.term, self.clock.own_ms()) {
             true => Ok(()),
@@ -142,6 +144,7 @@ impl PeerNetwork {
             return Ok(AppendEntriesResponse::Success);
         }
         let response = self.log_reachability(result)?;
+        // If the size limit cut the request, tell openraft how far the follower has come.
         Ok(match (self.process_append_response(response)?, sent_to) {
             (AppendEntriesResponse::Success, Some(sent_to)) => {
                 AppendEntriesResponse::PartialSuccess(Some(sent_to))

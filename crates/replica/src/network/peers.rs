@@ -168,7 +168,8 @@ impl Interceptor for TargetInterceptor {
     }
 }
 
-/// Whether the peer's machine is up, but no process listens on the port.
+/// Whether the peer's machine is up, but no process listens on the port. The server's dialer
+/// reports a sealed peer (a peer without the root key) in the same way.
 pub(crate) fn is_connection_refused(status: &Status) -> bool {
     let mut next = status.source();
     while let Some(error) = next {

@@ -100,6 +100,8 @@ impl RaftNetworkV2<Types> for PeerNetwork {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
+        // Until a majority has confirmed this node's state, a snapshot could spread an altered
+        // state.
         if !self.readiness.is_ready() {
             let not_ready =
                 Status::unavailable("this node sends no snapshot before its state check");
@@ -166,7 +168,8 @@ async fn send_chunks(
     if let Err(error) = read.await.unwrap_or_else(|panic| Err(panic.into())) {
         return StorageError::read_snapshot(None, Types::err_from_error(&error));
     }
-    // The stream ends only now, so that the peer's refusal cannot hide an error.
+    // End the stream only after the file has passed its check. Otherwise the peer could refuse the
+    // short stream first, and the refusal would hide the damage of the local file.
     drop(chunks);
     std::future::pending().await
 }

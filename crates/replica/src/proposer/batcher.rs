@@ -1,10 +1,19 @@
-//! Collects this node's txns into batches, and tracks each txn until its outcome is known. The
-//! caller does the I/O and passes the time.
+//! Collects this node's txns (transactions) into batches, and tracks each txn until its outcome is
+//! known. A batch becomes one Raft entry. The task in `proposer` does the I/O and passes the time.
 //!
-//! The next batch grows while earlier batches are in flight, so the batch size follows the load. A
-//! txn keeps its number until the outcome is known. If a leader fails, the txn is proposed again,
-//! and the store applies each number once. An outcome comes from the leader's response or from this
-//! node's own apply, whichever is first.
+//! If a leader fails, a txn may or may not be in the log, and a retry must not apply the txn twice.
+//! So the batcher uses a client session (Raft dissertation, 6.3):
+//!
+//! 1. The first proposal registers the session. The log index of the registration is the session
+//!    id.
+//! 2. `submit` queues a txn.
+//! 3. `next_proposal` gives each queued txn a number (session id and sequence number), and builds a
+//!    batch. The next batch grows while earlier batches are in flight, so the batch size follows
+//!    the load.
+//! 4. The outcome comes from the leader's response (`finish`) or from this node's own apply
+//!    (`record_outcomes`), whichever is first.
+//! 5. Without an outcome, the txn is proposed again under the same number, until its deadline. The
+//!    state machine applies each number only once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -18,8 +27,8 @@ use conclave_store::{
 use super::outcome::{ProposeError, TxnOutcome};
 use crate::types::RaftId;
 
-/// With one batch per [`BATCH_DELAY_MAX`], no txn waits for an earlier response as long as a commit
-/// takes at most two round trips of 400 ms.
+/// Enough for one batch per [`BATCH_DELAY_MAX`] during 800 ms. So no txn waits for an earlier
+/// response as long as a commit takes at most two round trips of 400 ms.
 const BATCHES_IN_FLIGHT_MAX: usize = 80;
 /// A batch with this many txns is sent without delay, even while other batches are in flight.
 const SEND_NOW_TXNS: usize = 64;
@@ -42,6 +51,7 @@ pub struct Batcher<T> {
     raft_id: RaftId,
     /// Identifies the current run of this node.
     nonce: [u8; 16],
+    /// The current session id. `None` while the node needs a new registration.
     session: Option<u64>,
     /// The highest session id so far. A delayed registration must not bring back an older session.
     newest_session: u64,
@@ -54,6 +64,7 @@ pub struct Batcher<T> {
     in_flight: usize,
     last_sent: Instant,
     adaptive: AdaptiveBatching,
+    /// The end of the pause after a failed proposal.
     not_before: Instant,
     results: Vec<(T, TxnResult)>,
 }
@@ -108,7 +119,7 @@ impl<T> Batcher<T> {
     }
 
     /// The next proposal for the leader, if one is due. `applied` returns this node's applied index
-    /// and audit head.
+    /// and the last hash of its audit log.
     pub fn next_proposal(
         &mut self,
         now: Instant,
@@ -297,6 +308,9 @@ impl<T> Batcher<T> {
             Outcome::AlreadyApplied { revision, response } => {
                 Ok(TxnOutcome::AlreadyApplied { revision, response: response.to_vec() })
             }
+            // The replicas no longer know the session or the number, so the node needs a new
+            // session. If the txn was proposed more than once, another attempt may have been
+            // applied.
             Outcome::Rejected(Rejection::UnknownSession | Rejection::SequenceTooOld) => {
                 if self.session == Some(number.0) {
                     self.session = None;

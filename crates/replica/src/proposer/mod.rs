@@ -1,7 +1,10 @@
-//! The proposer brings this node's txns to the leader and returns their outcomes.
+//! The proposer brings this node's txns (transactions) to the leader and returns their outcomes.
+//! Every node runs one proposer, and `Replica::propose` submits to it.
 //!
-//! [`Batcher`] is the logic without I/O. The task in this file connects the batcher with the
-//! callers, the leader and the clock.
+//! [`Batcher`] is the logic without I/O: it groups txns into batches of one Raft entry each, and
+//! retries them within a client session, so that no txn is applied twice. The task in this file
+//! connects the batcher with the callers, the leader and the clock. An outcome arrives in the
+//! leader's response, or as a `ProposerEvent` from this node's own apply.
 
 pub mod batcher;
 mod outcome;
@@ -69,6 +72,7 @@ impl Proposer {
 /// A txn with its deadline.
 type Submission = (TxnBody, Instant, Ticket);
 
+/// The reply channel of one caller, and the caller's place among the `QUEUE_MAX` txns.
 struct Ticket {
     reply: oneshot::Sender<TxnResult>,
     _permit: OwnedSemaphorePermit,
@@ -95,7 +99,8 @@ async fn run(
                 ProposerEvent::Stop => break,
             },
             Some((proposal, response)) = responses.recv() => {
-                // The batcher learns here how many callers to expect.
+                // `finish` counts the outstanding txns to size the next batch, so submit the queued
+                // txns first.
                 submit_queued(&mut submitted, &mut batcher);
                 batcher.finish(proposal, response, Instant::now());
             }

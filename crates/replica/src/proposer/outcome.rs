@@ -1,4 +1,8 @@
-//! The result of a proposed txn.
+//! The result of a proposed txn (transaction).
+//!
+//! A caller reads records, makes a *decision*, and proposes the writes together with *guards*:
+//! conditions that the records are still as the caller read them. A *revision* names the log entry,
+//! and the position in the entry, at which a txn took effect.
 
 use conclave_store::{BodyError, FailedGuard, LogIndex, Revision};
 

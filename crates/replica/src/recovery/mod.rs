@@ -1,4 +1,5 @@
-//! Recovers a domain that has lost its quorum, from one disk or one snapshot.
+//! Recovers a domain (a Raft group with its records and its audit log) that has lost its quorum,
+//! from one disk or one snapshot.
 //!
 //! [`read()`] inspects the source without changing it. [`rebuild()`] creates the data directory of
 //! a new Raft group with one member. No replica may run on either directory meanwhile.

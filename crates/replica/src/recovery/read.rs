@@ -1,4 +1,9 @@
 //! Reads the snapshot and the log of a recovery source.
+//!
+//! A recovery builds a new Raft group from a *source*: one surviving disk, or one snapshot with its
+//! audit log. `read` is the first step, and changes no file. The caller shows the summary to the
+//! operators, and uses the summary's *public* (unencrypted) records to find the encrypted root key.
+//! `rebuild` then reads the source again, with the helpers in this file.
 
 use std::fs;
 use std::path::{Path, PathBuf};

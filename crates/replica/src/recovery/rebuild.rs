@@ -1,4 +1,12 @@
 //! Creates the data directory of a new Raft group with one member.
+//!
+//! This is the second step of a recovery after the loss of a quorum. `read` has summarized the
+//! *source*: one surviving disk, or one snapshot with its audit log. `rebuild` then:
+//!
+//! 1. copies the files (*segments*) of the audit log;
+//! 2. applies the source's snapshot and its whole log, including entries not known to be committed;
+//! 3. jumps to a log index far beyond the old log, so that no index of the lost nodes is reused;
+//! 4. writes a snapshot with the new membership, and an empty log that continues the snapshot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Permissions};
@@ -62,6 +70,8 @@ pub async fn rebuild(
     applied.continue_at(begins, StoredMembership::new(Some(begins), members))?;
     snapshots.build(&applied)?;
     drop(applied);
+    // A missing file of the rollback detector counts as tampering, so write the file without
+    // positions.
     RollbackDetector::open(dir, 0, Arc::default(), mac.clone()).save_all()?;
     begin_log(&config, begins, Vote::new(leader.term, raft_id), mac).await?;
     sync_dir(dir).on(dir)?;
@@ -97,8 +107,8 @@ fn copy_segments(from: &Path, to: &Path, summary: &SourceContents) -> Result<(),
     Ok(sync_dir(to).on(to)?)
 }
 
-/// Copies a file only if it begins like a segment. The name may be a link to an operator share,
-/// which this process can read.
+/// Copies a file only if it begins like a segment. An attacker may have replaced a segment with a
+/// link to a secret that this process can read, such as an operator's share file.
 fn copy_segment(from: &Path, to: &Path) -> Result<(), FileError> {
     let (source, mut header) = (File::open(from).on(from)?, Vec::new());
     (&source).take(HEADER_LEN as u64).read_to_end(&mut header).on(from)?;

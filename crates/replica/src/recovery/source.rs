@@ -1,4 +1,6 @@
 //! The source of a recovery, and the summary of its content.
+//!
+//! A recovery builds a new Raft group from the source, after the old group has lost its quorum.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -68,7 +70,8 @@ pub(super) struct SourceMacs {
 }
 
 impl SourceContents {
-    /// Whether the snapshot and the log were each written under one of `keys`.
+    /// Whether the snapshot and the log each have a valid MAC under one of `keys`, the MAC keys of
+    /// the source's node.
     pub fn is_authentic(&self, keys: &[Key]) -> bool {
         let SourceMacs { snapshot, log } = &self.macs;
         let is_own = |snapshot: &CheckedSnapshot| keys.iter().any(|key| snapshot.is_authentic(key));

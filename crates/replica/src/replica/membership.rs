@@ -64,9 +64,11 @@ impl Replica {
         .boxed()
     }
 
-    /// Changes the voters, and writes the public records of `change` in Raft's own membership
-    /// entry. Returns the index of the entry with the records. The leader refuses the change if a
-    /// record in `guards` has changed.
+    /// Changes the voters, and writes the records of `change` in Raft's own membership entry.
+    /// Returns the index of the entry with the records.
+    ///
+    /// `guards` has the records on which the caller based the change, each with its expected digest
+    /// (`None`: the record must not exist). If a record differs, the result is `Conflict`.
     ///
     /// The request is not repeated if the leader fails midway. [`Replica::status`] then shows
     /// whether the change took effect.
@@ -102,10 +104,15 @@ impl Replica {
                         Some(Result::Refused(reason)) => {
                             return Err(MembershipError::Refused(reason));
                         }
+                        Some(Result::OutcomeUnknown(reason)) => {
+                            return Err(MembershipError::OutcomeUnknown(reason));
+                        }
                         Some(Result::NotLeader(_)) | None => {}
                     },
                     Err(LeaderCallError::NoLeader) => {}
-                    // The leader does not know yet that this node is open.
+                    // The leader's server refused the call before the handler ran, for example
+                    // because this node's proof of the root key is not accepted yet. So a retry is
+                    // safe.
                     Err(LeaderCallError::Failed(status))
                         if status.code() == Code::PermissionDenied => {}
                     Err(LeaderCallError::Stopped) => return Err(MembershipError::Unavailable),

@@ -1,7 +1,18 @@
 //! [`Replica`], the interface of this crate for the server.
 //!
-//! Methods that reach openraft return boxed futures. The body of an `async fn` is compiled again in
-//! every crate that awaits the function, and with the body most of openraft.
+//! A replica is one node's copy of a domain: a Raft group with its records and its audit log. A
+//! node starts *sealed*, that is, without the root key. The server calls, in this order:
+//!
+//! 1. `start`, which loads the files. The applied state is readable from then on.
+//! 2. `authenticate_disk` and `set_disk_key`, once the node has the root key. The *disk key* is the
+//!    node's own MAC key for its files, and the root key unlocks the disk key.
+//! 3. `set_participating`. The replica checks its disk and its state against the other voters, and
+//!    becomes *ready*.
+//! 4. `propose` for each *txn* (a transaction on the records), and `read_index`, `wait_applied` and
+//!    `view` for each linearizable read.
+//!
+//! Methods that reach openraft return boxed futures. Otherwise every crate that awaits such an
+//! `async fn` would compile the body again, and with the body most of openraft.
 
 mod membership;
 mod start;
@@ -78,13 +89,15 @@ impl Replica {
         self.core.mac.key()
     }
 
-    /// Whether the disk had no log entry, no vote, no snapshot and no peer position at the start.
+    /// Whether the disk was unused at the start: no log entry, no vote, no snapshot, and nothing
+    /// recorded about the disks of other nodes.
     pub fn was_blank(&self) -> bool {
         let Core { log_end, snapshots, rollback, .. } = &*self.core;
         log_end.is_blank() && snapshots.index().is_none() && rollback.is_empty()
     }
 
-    /// Authenticates the disk, and returns the key of the log.
+    /// Verifies the MACs of this node's files with the candidate disk keys, and returns the key
+    /// that matches the log.
     ///
     /// `None` if the log, the snapshot or the rollback detector's file matches none of `keys`.
     /// During a key change, the three files may have different keys.
@@ -106,8 +119,9 @@ impl Replica {
         self.core.rollback.save_all()
     }
 
-    /// Waits until the log has a durable MAC under the current key. Store a new key only
-    /// afterwards, because a log without a MAC counts as forged.
+    /// Waits until the log has a durable MAC under the current disk key. The caller must wait
+    /// before it stores the key as the only disk key: after a crash, a log without a matching MAC
+    /// counts as forged.
     ///
     /// # Errors
     /// If a disk write fails, or the replica has stopped.
@@ -218,7 +232,8 @@ impl Replica {
         self.core.applied.state_digest()
     }
 
-    /// The digests at the most recent checkpoints, oldest first.
+    /// The digests at the most recent checkpoints, oldest first. A checkpoint is a log entry at
+    /// which every replica notes the digests of its records and of its audit log.
     pub fn checkpoints(&self) -> Vec<StateCheckpoint> {
         self.core.applied.checkpoints()
     }
@@ -249,7 +264,8 @@ impl Replica {
         self.core.peers.reconnect();
     }
 
-    /// Forgets the recorded disk positions of the other nodes.
+    /// Forgets how far the disks of the other nodes have come, which this node records to detect
+    /// rollbacks. The server calls this after a compromised node was removed, or after a recovery.
     pub fn forget_peer_positions(&self) {
         self.core.rollback.forget();
     }

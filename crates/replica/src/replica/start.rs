@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use conclave_crypto::{Entropy, SystemEntropy};
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use openraft::storage::RaftLogStorage;
 use tokio::sync::{Mutex, RwLock, mpsc};
 
 use super::{Replica, Tasks};
@@ -47,6 +48,7 @@ impl Replica {
         let clock = Arc::new(ClusterClock::new(config.wall_clock.clone()));
         let counters = Arc::new(Counters::default());
         let (events, event_receiver) = mpsc::unbounded_channel();
+        // A sealed node lacks the root key, and so cannot decrypt the MAC key of its files yet.
         let mac = match config.starts_sealed {
             true => DiskMac::pending(),
             false => DiskMac::disabled(),
@@ -58,13 +60,23 @@ impl Replica {
             let mac = mac.clone();
             tokio::task::spawn_blocking(move || open(&config, &mac, events, clock, counters))
         };
-        let (applied, snapshots, log) =
+        let (applied, snapshots, mut log) =
             opening.await.map_err(|error| StartError::Raft(error.to_string()))??;
-        log.check_snapshot(applied.read(|content| content.last_applied))
-            .await
-            .on(&config.data_dir)?;
+        let snapshot_end = applied.read(|content| content.last_applied);
+        log.check_snapshot(snapshot_end).await.on(&config.data_dir)?;
+        // A crash after the install of a snapshot can leave a log that ends before the snapshot.
+        // openraft closes this gap itself, unless the last entry has a higher term.
+        let log_end = log.log_state().on(&config.data_dir)?.last_log_id;
+        if let (Some(last), Some(end)) = (log_end, snapshot_end)
+            && last.index < end.index
+            && last > end
+        {
+            log.purge(end).await.on(&config.data_dir)?;
+        }
 
         let peers = Arc::new(Peers::new(&config, dialer));
+        // A random id for this run of the process. Peers compare this node's disk position (vote
+        // and log end) with the positions of earlier runs, to detect a rollback of the disk.
         let mut boot_id = [0; 8];
         SystemEntropy.fill(&mut boot_id);
         let boot_id = u64::from_be_bytes(boot_id);
@@ -125,6 +137,7 @@ impl Replica {
         position: DiskPosition,
         last_log_index: u64,
     ) -> Self {
+        // The proposer recognizes the registration of its own client session by this nonce.
         let mut nonce = [0; 16];
         SystemEntropy.fill(&mut nonce);
         let (proposer, proposing) = Proposer::start(core.clone(), event_receiver, nonce);
@@ -146,6 +159,8 @@ impl Replica {
 
 type Opened = (Arc<AppliedState>, Arc<SnapshotStore>, LogStore);
 
+/// Opens the Raft log and the newest snapshot, and restores the applied state from the snapshot.
+/// Blocks the thread.
 fn open(
     config: &ReplicaConfig,
     mac: &Arc<DiskMac>,

@@ -1,14 +1,25 @@
-//! Detects a member whose disk was rolled back. A disk position is the durable vote and the end of
-//! the log, which together never decrease.
+//! Detects a member whose disk was rolled back.
 //!
-//! Raft messages carry the sender's disk position. The detector keeps the highest position of each
-//! member, also in a small file, because all nodes may lose power together. A starting node asks
-//! for its recorded position. Even without this question, a message is refused if its position is
-//! below a position from an earlier run of the sender. Positions within one run are not compared,
-//! because messages can overtake each other.
+//! Example: a node acknowledges entry 100, and is then restored from a disk image that ends at
+//! entry 90. If the node voted again, a leader without entry 100 could win, and a committed write
+//! would be lost.
 //!
-//! The file is written at most once per second. So a rollback by less than a second goes undetected
-//! if all other nodes lose their memory at the same time.
+//! A *disk position* is a node's durable vote and the end of its log, compared in this order.
+//! The end counts as 0 until the log has an entry of the vote's leader. A truncation follows a
+//! higher vote, so the position never falls. A *run* is
+//! one lifetime of a node's process, named by a random `boot_id`.
+//!
+//! 1. Raft messages carry the sender's disk position. `record` keeps the highest position of each
+//!    member, and refuses a position below a position from an earlier run of the sender. Positions
+//!    within one run are not compared, because messages can overtake each other.
+//! 2. A starting node asks the other voters for its own recorded position (`before`), and stops if
+//!    its disk is behind. A silent voter delays the start only for a limited time.
+//! 3. `save` writes the positions to a small file once per second, because all nodes may lose power
+//!    together. So a rollback by less than a second goes undetected if all other nodes lose their
+//!    memory at the same time.
+//!
+//! An attacker who rolls back a disk could also edit the files of the other nodes. So the file has
+//! a MAC, and a node refuses its whole disk if the MAC is wrong.
 
 use std::collections::BTreeMap;
 use std::io::Write;
@@ -38,7 +49,8 @@ pub(crate) struct RollbackDetector {
     own_position: Arc<DurablePosition>,
     dir: PathBuf,
     mac: Arc<DiskMac>,
-    /// The content and the MAC of the file at the start. A second read could return another file.
+    /// The content and the MAC of the file at the start. Kept for `is_authentic`, because an
+    /// attacker could swap the file between two reads.
     loaded: Option<(Vec<u8>, Bytes)>,
     seen: Mutex<PeerPositions>,
     /// Held while the file is written.
@@ -62,7 +74,8 @@ struct PeerPosition {
 }
 
 impl PeerPosition {
-    fn before(self, boot_id: u64) -> DiskPosition {
+    /// The highest position in all runs other than the run `boot_id`.
+    fn highest_outside(self, boot_id: u64) -> DiskPosition {
         if self.boot_id == boot_id { self.before } else { self.before.max(self.current) }
     }
 }
@@ -97,7 +110,7 @@ impl RollbackDetector {
                 }
                 None => tracing::warn!(
                     file = %path.display(),
-                    "the rollback detector's file is damaged: starting without peer positions"
+                    "the rollback detector's file is damaged: this disk cannot be authenticated"
                 ),
             }
         }
@@ -106,7 +119,7 @@ impl RollbackDetector {
     }
 
     /// Whether this node wrote the loaded file under `key`. A missing file fails: an attacker may
-    /// have deleted the file.
+    /// have deleted the file. A sealed node learns the key only after `open` has loaded the file.
     pub(crate) fn is_authentic(&self, key: &Key) -> bool {
         self.loaded.as_ref().is_some_and(|(seen, tag)| peer_positions_mac(key, seen)[..] == *tag)
     }
@@ -116,7 +129,8 @@ impl RollbackDetector {
         self.seen().by_id.is_empty()
     }
 
-    /// Forgets all positions, because a compromised member may have reported false positions.
+    /// Forgets all positions, after a theft or a recovery: a compromised member may have reported
+    /// false positions.
     pub(crate) fn forget(&self) {
         *self.seen() = PeerPositions::default();
     }
@@ -139,11 +153,12 @@ impl RollbackDetector {
         let Some(reported) = reported else { return Ok(()) };
         let (boot_id, now) = (reported.boot_id, DiskPosition::from_proto(reported));
         let mut seen = self.seen();
+        // The limit bounds the file, and is far above the number of members.
         if seen.by_id.len() >= PEERS_MAX && !seen.by_id.contains_key(&raft_id) {
             return Ok(());
         }
         let known = seen.by_id.get(&raft_id).copied().unwrap_or_default();
-        let before = known.before(boot_id);
+        let before = known.highest_outside(boot_id);
         if now < before {
             return Err(DiskRolledBack { raft_id, now, before });
         }
@@ -157,15 +172,13 @@ impl RollbackDetector {
 
     /// The highest position of `raft_id` before the run `boot_id`.
     pub(crate) fn before(&self, raft_id: RaftId, boot_id: u64) -> Option<DiskPosition> {
-        self.seen().by_id.get(&raft_id).map(|known| known.before(boot_id))
+        self.seen().by_id.get(&raft_id).map(|known| known.highest_outside(boot_id))
     }
 
-    /// Writes the file if a position has changed and writes are allowed.
+    /// Writes the file if a position has changed. Does nothing while a sealed node lacks the MAC key.
     pub(crate) fn save(&self) -> Result<(), FileError> {
-        match self.seen().is_saved || self.mac.is_pending() {
-            true => Ok(()),
-            false => self.save_all(),
-        }
+        let is_saved = self.seen().is_saved;
+        if is_saved || self.mac.is_pending() { Ok(()) } else { self.save_all() }
     }
 
     /// Writes the file, with a MAC under the current key.
@@ -288,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_file_is_as_good_as_none() {
+    fn a_damaged_file_is_treated_like_a_missing_file() {
         let dir = tempfile::tempdir().unwrap();
         let detector = open(dir.path());
         detector.record(7, Some(&position(3, 100, 1))).unwrap();

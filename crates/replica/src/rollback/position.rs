@@ -16,9 +16,10 @@ use crate::types::{LogId, Vote};
 pub struct DiskPosition {
     term: u64,
     leader: u64,
+    /// Whether a quorum has granted the vote, so that `leader` has won the term.
     is_committed: bool,
-    /// The index of the last entry of the vote's leader. 0 if the log ends with an entry of an
-    /// earlier leader, which may still be truncated.
+    /// The index of the last log entry, if the vote's leader created the entry. Otherwise 0,
+    /// because the leader may still truncate the entries of earlier leaders.
     index: u64,
 }
 

@@ -1,4 +1,9 @@
 //! Handles AppendEntries requests, as unary calls and in a replication stream.
+//!
+//! This is the follower's side. A node refuses requests until it has the root key and has checked
+//! its disk for a rollback. Each response also carries this node's wall clock, from which the
+//! leader computes the cluster time, and this node's disk position (durable vote and log end), with
+//! which the leader detects a rollback.
 
 use std::sync::Arc;
 use std::time::Instant;

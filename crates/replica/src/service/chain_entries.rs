@@ -1,4 +1,7 @@
 //! Serves `FetchChainEntries`: streams a range of the audit log to a peer.
+//!
+//! The audit log is a hash chain, and a snapshot contains only the end of the chain. So a peer that
+//! receives a snapshot fetches the missing *chain entries* with this call.
 
 use std::sync::Arc;
 
@@ -24,7 +27,9 @@ pub(super) fn send_chain_entries(
 ) {
     while first < end {
         let read = match core.applied.chain_entries(first, end) {
-            // The peer verifies the chain too, and must not wait for the scrub.
+            // After a start, this node cannot verify old entries until its background check of the
+            // files has ended. Send the entries unverified, because the peer verifies the chain
+            // too.
             Err(AuditLogError::Unchecked) => {
                 let plan = core.applied.audit_log().plan(first, end);
                 plan.and_then(|reading| reading.run())

@@ -1,7 +1,17 @@
 //! The gRPC service for incoming calls from other members. [`crate::network`] is the calling side.
 //!
-//! Each call must name this cluster, domain and Raft id. The server authenticates the caller's
-//! certificate before a call gets here.
+//! Each call must name this cluster, domain (Raft group) and Raft id. The server authenticates the
+//! caller's certificate before a call gets here. The calls are:
+//!
+//! - Raft itself: `append_entries`, `append_stream`, `vote`, `install_snapshot`, `transfer_leader`.
+//! - Requests that a follower forwards to the leader: `propose`, `read_index`, `add_learner`,
+//!   `change_members`.
+//! - `watch_leader`: a stream that a follower keeps open, to notice the leader's death at once.
+//! - `get_peer_position`: the highest vote and log end seen from a node in its earlier runs. A
+//!   starting node asks in order to detect a rollback of its disk.
+//! - `get_checkpoint`: this replica's state digests at a checkpoint entry of the log, for
+//!   comparison.
+//! - `fetch_chain_entries`: entries of the audit log, for a node that receives a snapshot.
 
 mod append;
 mod chain_entries;
@@ -111,8 +121,9 @@ impl Replication for ReplicationService {
             false => raft.vote(rpc).await,
         };
         let response = response.map_err(stopped)?;
-        // openraft never renews a lease that `election` has released, although the leader may be
-        // back.
+        // After a silence of the leader, `election` releases openraft's leader lease. openraft
+        // never renews the lease, and would grant pre-votes although the leader is back. So refuse
+        // a pre-vote here while the leader's heartbeats arrive.
         let keeps_leader =
             request.pre_vote && self.core.leader_monitor.has_live_leader(Instant::now());
         Ok(Response::new(proto::VoteResponse {

@@ -7,8 +7,9 @@ use crate::codec::CodecError;
 use crate::core::Core;
 use crate::network::{PeerCaller, is_possible};
 
-/// Checks the vote of a leader or candidate, and records the sender's disk position. A rolled-back
-/// sender is refused, because it may have lost acknowledged entries.
+/// Checks the vote of a leader or candidate, and records the sender's disk position (durable vote
+/// and log end). A sender whose position is lower than before its restart is refused: its disk was
+/// rolled back, and may have lost acknowledged entries.
 pub(super) fn check_sender(
     core: &Core,
     vote: Option<&proto::Vote>,
@@ -16,7 +17,8 @@ pub(super) fn check_sender(
     caller: Option<&PeerCaller>,
 ) -> Result<(), Status> {
     let Some(vote) = vote else { return Ok(()) };
-    // A Raft id that is not known yet may belong to another node later.
+    // If this node does not know the Raft id, it cannot tell whether the id belongs to the caller.
+    // Record no position then: a false position would lock out the real owner of the id.
     if !core.check_vote(caller, vote)? {
         return Ok(());
     }

@@ -1,5 +1,8 @@
-//! Receives a snapshot from the leader: first the file, then the missing chain entries of the audit
-//! log.
+//! Receives a snapshot from the leader.
+//!
+//! The audit log is a hash chain, and a snapshot contains only the end of the chain. So the steps
+//! are: receive and verify the file, fetch the missing *chain entries* from the leader or another
+//! member, then give both to openraft for the install.
 //!
 //! openraft learns of the snapshot only after all network transfers. So a leader that fails midway
 //! causes a retry, and does not stop this node.
@@ -10,6 +13,7 @@ use std::time::Duration;
 use conclave_proto::peer::FetchChainEntriesRequest;
 use conclave_proto::raft::snapshot_chunk::Part;
 use conclave_proto::raft::{SnapshotChunk, SnapshotResponse, SnapshotStart};
+use openraft::raft::AppendEntriesRequest;
 use tokio::time::timeout;
 use tonic::{Status, Streaming};
 
@@ -55,12 +59,19 @@ pub(crate) async fn receive_snapshot(
     // transfer can overwrite the file.
     let raft = core.raft.clone();
     let installing = tokio::spawn(async move {
-        let response = raft.install_full_snapshot(vote, snapshot).await;
-        drop(one_at_a_time);
-        response
+        let _one_at_a_time = one_at_a_time;
+        // If the log has another entry at the snapshot's index, openraft first deletes all entries
+        // after the local commit index. After a crash before the install, this node would lack
+        // entries that it has acknowledged, and could vote with an old configuration. An empty
+        // append deletes only the entries from the snapshot's index on.
+        let prev_log_id = snapshot.meta.last_log_id;
+        let empty =
+            AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
+        raft.append_entries(empty).await.map_err(|error| error.to_string())?;
+        raft.install_full_snapshot(vote, snapshot).await.map_err(|fatal| fatal.to_string())
     });
     let response = installing.await.map_err(|error| Status::internal(error.to_string()))?;
-    let response = response.map_err(|fatal| Status::unavailable(fatal.to_string()))?;
+    let response = response.map_err(Status::unavailable)?;
     Ok(SnapshotResponse { vote: Some(codec::vote_to_proto(&response.vote)) })
 }
 

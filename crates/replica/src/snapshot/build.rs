@@ -1,4 +1,5 @@
-//! Builds a snapshot of the applied state.
+//! Builds a snapshot of the applied state, when openraft asks for one. Apply continues meanwhile,
+//! because the builder reads a frozen copy of the state.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -31,7 +32,8 @@ impl RaftSnapshotBuilder<Types> for SnapshotBuilder {
     type SnapshotData = SnapshotData;
 
     async fn build_snapshot(&mut self) -> Result<Snapshot, std::io::Error> {
-        // A sealed node does not know the key of its disk.
+        // The snapshot's name contains a MAC. A sealed node (without the root key) may not know the
+        // MAC key yet.
         self.readiness.wait_until_participating().await;
         loop {
             let (store, applied) = (self.store.clone(), self.applied.clone());
@@ -69,6 +71,8 @@ impl SnapshotStore {
     ) -> Result<Snapshot, SnapshotError> {
         let mut writer = SnapshotWriter::create(temp_path)?;
         let meta = write_items(&applied.freeze(), &mut writer)?;
+        // The snapshot lets openraft purge the log entries from which a replay would restore the
+        // audit log. So the audit log must be durable first.
         let unsynced = applied.audit_log().unsynced()?;
         if let Some(unsynced) = unsynced {
             unsynced.sync()?;

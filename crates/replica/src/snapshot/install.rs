@@ -1,4 +1,13 @@
 //! Writes an incoming snapshot to a file, verifies the file, and replaces the applied state.
+//!
+//! The audit log is a hash chain, and a snapshot contains only the end of the chain. The missing
+//! *chain entries* must reach this node's audit log before the snapshot becomes current.
+//! `service::snapshot` drives the first three steps, and openraft calls the last step:
+//!
+//! 1. `receive` and `IncomingSnapshot::write` store the chunks in a temporary file.
+//! 2. `finish_receive` verifies the file.
+//! 3. `stage_entries` collects the missing chain entries, and `with_entries` attaches them.
+//! 4. `install` appends the chain entries, renames the file, and replaces the state.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -111,6 +120,8 @@ impl SnapshotStore {
     }
 }
 
+/// Durably appends the staged entries to the audit log, from the applied end of the chain to the
+/// snapshot's end. The audit log consists of files of limited size, called segments.
 fn append_entries(
     applied: &AppliedState,
     restored: &RestoredState,

@@ -1,9 +1,11 @@
 //! Builds, receives, installs and loads the snapshots on this node's disk.
 //!
-//! Durability depends on this order: sync the audit segments, sync the snapshot file, rename the
-//! file, sync the directory. Only then may openraft purge the log. A snapshot names the end of its
-//! audit chain, so the missing chain entries are fetched and synced before a received snapshot
-//! becomes current.
+//! The audit log is a hash chain in its own files (*segments*). A snapshot contains only the size
+//! and the last hash of the chain, so the entries up to there must be durable before the snapshot
+//! is. For a received snapshot, the node first fetches the missing entries.
+//!
+//! The order is: sync the audit segments, sync the snapshot file, rename the file, sync the
+//! directory. Only then may openraft purge the log.
 
 mod build;
 mod error;

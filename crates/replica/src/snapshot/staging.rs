@@ -1,7 +1,11 @@
 //! A temporary file for the chain entries that are fetched for an incoming snapshot.
 //!
-//! Each entry is verified against the chain on arrival. The file contains segment frames without a
-//! header, and is removed at the next start.
+//! The audit log is a hash chain of *chain entries*, and a snapshot contains only the end of the
+//! chain. The receiver collects the missing entries here, and the install copies them to the audit
+//! log. So a failed transfer leaves the audit log untouched.
+//!
+//! Each entry is verified against the chain on arrival. The file has the frames of an audit log
+//! file, without the header. The install or the next start removes the file.
 
 use std::fs::File;
 use std::io::{BufReader, BufWriter, Read, Write};

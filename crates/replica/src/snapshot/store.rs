@@ -1,4 +1,11 @@
 //! Finds, verifies and replaces the current snapshot.
+//!
+//! A snapshot is written to a `.tmp` file, and becomes current by a rename to `<last log
+//! index>-<MAC>.snap`. The MAC uses the node's *disk key*, which is unknown at the start. So `open`
+//! verifies only the content, and `is_authentic` checks the MAC later.
+//!
+//! The store keeps the `Fingerprint` (length and SHA-256) of the verified file in memory. Later
+//! reads compare with the fingerprint, because an attacker may change the file while the node runs.
 
 use std::fs::{self, File};
 use std::io;
@@ -262,6 +269,7 @@ impl SnapshotStore {
     }
 }
 
+/// The last log index in the name of a snapshot file. `None` for other files.
 pub(crate) fn index_of(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
     let name = name.strip_suffix(".snap")?;

@@ -1,4 +1,13 @@
 //! The disk check: asks the other voters whether this node's disk was rolled back.
+//!
+//! A node that was restored from an old disk image has forgotten votes and acknowledged entries,
+//! and must not vote again. Each voter remembers the highest *disk position* (durable vote and log
+//! end) that this node has reported. If a voter has seen more than the disk had at the start, the
+//! node stops.
+//!
+//! `check_disk` runs before the node's first vote. The wait for silent voters is limited, so that a
+//! voter that is down cannot block the start. `check_disk_late` keeps asking the silent voters
+//! while the node takes part in Raft.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,8 +22,8 @@ use crate::network::is_connection_refused;
 use crate::rollback::DiskPosition;
 use crate::types::{PeerNode, RaftId};
 
-/// Shortens the wait if all silent voters refuse connections. Such voters are down or sealed, and
-/// an operator may be unsealing the nodes one by one.
+/// Shortens the wait if all silent voters refuse connections. Such voters are down or sealed
+/// (without the root key), and an operator may be unsealing the nodes one by one.
 const REFUSED_WAIT_DIVISOR: u32 = 5;
 /// The retry interval after this node has begun to vote.
 const LATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -22,8 +31,8 @@ const LATE_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// The check has failed, or the node is shutting down.
 pub(super) struct Stopped;
 
-/// Compares `position` with the records of the other voters. Returns the voters that did not
-/// respond in time.
+/// Compares `position`, the disk position at the start, with what the other voters have seen.
+/// `silent` initially has all other voters. Returns the voters that did not respond in time.
 pub(super) async fn check_disk(
     core: &Arc<Core>,
     position: DiskPosition,

@@ -1,11 +1,15 @@
-//! The checks between the start of a node and its first request.
+//! The checks between the start of a node and its first request. `Replica::start` spawns them. They
+//! begin once the node has the root key and may take part in Raft.
 //!
-//! 1. [`disk`]: the voters report the highest position seen on this node's disk. If the disk ends
-//!    below a reported position, the disk was rolled back and the node stops.
-//! 2. [`state`]: a majority of the voters must have the same state at a new checkpoint. Then the
-//!    node serves. Later checkpoints are compared too.
+//! 1. [`disk`]: the voters report the highest *disk position* (durable vote and log end) that they
+//!    have seen from this node. If the disk ends below a reported position, the disk was rolled
+//!    back and the node stops. Otherwise the node begins to vote.
+//! 2. [`state`]: a majority of the voters must have the same state at a new *checkpoint*, a log
+//!    entry at which every replica notes the digests of its state. Then the node serves. Later
+//!    checkpoints are compared too.
 //!
-//! Meanwhile, [`audit`] verifies the older files of the audit log in the background.
+//! From the start of the process, [`audit`] verifies the older files of the audit log in the
+//! background.
 
 mod audit;
 mod disk;
@@ -25,6 +29,7 @@ use crate::types::Types;
 pub(crate) use self::audit::{stop_if_damaged, verify_audit_files};
 pub(crate) use self::state::propose_checkpoint;
 
+/// How often the disk positions seen from the other nodes are written to the disk.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until Raft stops. `position` and `last_log_index` describe the disk at the start of the
@@ -43,6 +48,7 @@ pub(crate) async fn run_startup_checks(
         let Ok(membership) = core.raft.with_raft_state(membership).await else { return };
         let silent = other_voters(&core, &membership);
         let Ok(silent) = check_disk(&core, position, silent).await else { return };
+        // If the node was sealed (lost its root key) during the check, the check runs again.
         if core.readiness.finish_disk_check() {
             break silent;
         }

@@ -1,4 +1,9 @@
-//! The state check: compares checkpoints with the other voters.
+//! The state check: detects a replica whose applied state differs from the other voters' state.
+//!
+//! A *checkpoint* is a log entry at which every replica notes the digest of its records and the
+//! last hash of its audit log. After the disk check, a starting node requests a checkpoint, and
+//! asks the other voters for their values. Once a majority matches, the node is *ready* and serves.
+//! The node keeps comparing the checkpoints that the leader proposes periodically.
 //!
 //! A majority decides, never a single node, not even the leader. A node stops if a majority
 //! contradicts its state. If states differ without a majority, no node serves. If voters are only
@@ -31,6 +36,7 @@ const PROPOSE_INTERVAL: Duration = Duration::from_millis(500);
 /// Compares each new checkpoint with the other voters. Also requests checkpoints until this replica
 /// is ready.
 pub(super) async fn check_state(core: &Arc<Core>, last_log_index: u64) {
+    // Only a checkpoint beyond the log of the start covers everything that came from the disk.
     let mut compared = last_log_index;
     let mut proposed_at = None::<Instant>;
     while !core.is_stopped() {
@@ -127,7 +133,8 @@ async fn compare_checkpoint(core: &Arc<Core>, own: &StateCheckpoint) -> Comparis
         let comparison = tally(membership.get_joint_config(), &matching, &differing);
         let is_incomplete =
             matches!(&comparison, Comparison::Undecided { missing, .. } if !missing.is_empty());
-        // A node that catches up passes checkpoints that the others have forgotten.
+        // Voters keep only their newest checkpoints, so a node that catches up may ask in vain. If
+        // no voter has answered, move on to the newer checkpoint.
         let is_outdated = matching.len() + differing.len() == 1
             && core.applied.checkpoints().last().is_some_and(|newest| newest.index > own.index);
         if !is_incomplete || is_outdated || Instant::now() >= deadline || core.is_stopped() {

@@ -1,8 +1,13 @@
 //! Applies committed log entries to the store's state, the blob index and the audit log.
 //!
-//! Apply holds the write lock for a round of entries, from the first change to the last write call.
-//! Then apply publishes the applied index, reports outcomes to this node's proposer, and returns
-//! the replies for the leader's callers. Every error is fatal, because the replica would diverge.
+//! The store (`conclave_store`) executes each command in memory. A command yields new *blobs*
+//! (record contents) for the blob index, *chain entries* for the hash-chained audit log, and an
+//! outcome for each *txn* (transaction).
+//!
+//! openraft passes entries in groups, called *rounds*. Apply holds the write lock for a round, from
+//! the first change to the last write call. Then apply publishes the applied index, reports
+//! outcomes to this node's *proposer* (the task that submits this node's txns), and returns the
+//! replies for the leader's callers. Every error is fatal, because the replica would diverge.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -23,7 +28,8 @@ use crate::config::ReplicaConfig;
 use crate::counters::Counters;
 use crate::types::{ApplyReply, Entry, LogId, StoredMembership};
 
-/// About one hour of checkpoints.
+/// About one hour of checkpoints. A checkpoint has the state digests at one log entry, which other
+/// voters request for comparison.
 pub(crate) const CHECKPOINTS_KEPT: usize = 64;
 
 /// The applied state, shared by apply, readers and the snapshot builder.
@@ -199,7 +205,8 @@ impl AppliedState {
         }
     }
 
-    /// Continues as a new Raft group whose log begins after `at`. See [`State::skip_to`].
+    /// For a recovery: continues as a new Raft group whose log begins after `at`. See
+    /// `State::skip_to`.
     pub(crate) fn continue_at(
         &self,
         at: LogId,
@@ -250,6 +257,7 @@ pub(super) const UNPOISONED: &str =
 #[derive(Default)]
 struct ApplyRound {
     replies: Vec<ApplyReply>,
+    /// Each entry with the number of its audit segment file.
     chain_entries: Vec<(u64, ChainEntry)>,
     checkpoints: Vec<StateCheckpoint>,
     registered: Vec<RegisteredSession>,

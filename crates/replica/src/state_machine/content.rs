@@ -1,4 +1,8 @@
 //! The data of the state machine.
+//!
+//! A *blob* is the content of a record. The store's `State` has the digests of the blobs, and the
+//! `BlobIndex` has the blobs. A snapshot is built from a *frozen* copy of the `State` while apply
+//! continues, so apply keeps the old blobs (*pre-images*) until the snapshot is written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,9 +1,10 @@
 //! A point-in-time view of the applied state, so that a snapshot can be written while apply
 //! continues.
 //!
-//! The state is copied, but the blobs stay in the index, which keeps no old versions. While a
-//! frozen state exists, apply therefore saves each blob before replacing it for the first time. The
-//! store checks each blob against its digest, so a mistake here cannot go unnoticed.
+//! The store's state is copied, but the *blobs* (record contents) stay in the blob index, which
+//! keeps no old versions. While a frozen state exists, apply therefore saves each blob as a
+//! *pre-image* before replacing the blob for the first time. The store checks each blob against its
+//! digest, so a mistake here cannot go unnoticed.
 
 use std::sync::atomic::Ordering;
 

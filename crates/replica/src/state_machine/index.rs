@@ -1,4 +1,5 @@
-//! The blobs of the applied records, in a sled database that is rebuilt at every start.
+//! The *blobs* (contents) of the applied records, in a sled database. Every start rebuilds the
+//! database from the snapshot and the Raft log.
 //!
 //! sled's `flush` does not reach the disk on Linux, so durability never depends on the index. Blobs
 //! from the index are checked against their digests in memory.
@@ -69,6 +70,7 @@ const RESERVE_EVERY: u64 = 4 << 20;
 pub(super) struct BlobIndex {
     db: sled::Db,
     file: PathBuf,
+    /// Bytes written since the last reservation.
     unreserved: AtomicU64,
 }
 

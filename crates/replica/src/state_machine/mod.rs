@@ -1,4 +1,8 @@
-//! The replicated state machine: the store's state in memory, and the records' blobs in an index.
+//! The replicated state machine.
+//!
+//! A *record* is one replicated object, and its *blob* is its content, usually encrypted. The store
+//! (`conclave_store`) decides what each command does, and keeps its state in memory, including the
+//! digest of each blob. The blobs are on the disk, in the *blob index* (`index`).
 //!
 //! `apply` changes the state, `view` reads the current state, and `frozen` keeps an older state for
 //! a snapshot.

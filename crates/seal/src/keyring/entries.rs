@@ -1,5 +1,8 @@
 //! Encrypts and decrypts audit entries. The store and the disk see only commitments and
 //! ciphertexts.
+//!
+//! An entry's *commitment* is SHA-256(salt ‖ entry), and goes into the audit log's hash chain. The
+//! *opening* is the salt with the entry, and is encrypted under a numbered *audit key*.
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;
@@ -54,6 +57,7 @@ impl Keyring {
     }
 }
 
+/// Salts `entry`, and returns the commitment and the encoded opening.
 fn commit(entry: &Entry, entropy: &mut dyn Entropy) -> (Vec<u8>, Vec<u8>) {
     let mut salt = [0; SALT_LEN];
     entropy.fill(&mut salt);

@@ -1,9 +1,10 @@
 //! Encrypts import tokens: the state that a caller holds between `GetParametersForImport` and
 //! `ImportKeyMaterial`.
 //!
-//! The content is opaque here, and is bound to the target key. The server stores no tokens, so
-//! tokens are never re-encrypted. A rotation of the domain key invalidates all tokens, because a
-//! thief of the old domain key could read key material that is imported with an old token.
+//! The content is opaque here, and is bound to the target key. Tokens are encrypted under the
+//! *domain key*, which also encrypts the replicated records. The server stores no tokens, so tokens
+//! are never re-encrypted. A rotation of the domain key invalidates all tokens, because a thief of
+//! the old domain key could read key material that is imported with an old token.
 
 use conclave_crypto::aead;
 use conclave_crypto::entropy::Entropy;

@@ -1,4 +1,7 @@
 //! The epochs of the domain key, which can be read without a keyring.
+//!
+//! The *domain key* encrypts the replicated records. Each rotation adds a version of the key,
+//! called an *epoch*. The keys are wrapped, but the epoch numbers are stored in the clear.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,13 @@
 //! Loads a keyring from the applied state, and creates the keyring records of a new domain.
+//!
+//! The server calls `Keyring::open` when the node gets a root key:
+//! 1. Find the root key's *dealing* (the numbered split of the key among the members). The records
+//!    list one or two *active* dealings.
+//! 2. Unwrap the *domain keys*, which encrypt the records, and the identity key.
+//! 3. Decrypt the records of the index key, the audit keys and the audit signing key.
+//!
+//! The keyring remembers the digests of its *source records*, so `reload_if_changed` detects
+//! changes cheaply.
 
 use std::collections::BTreeMap;
 
@@ -60,6 +69,8 @@ impl Keyring {
             return Ok(None);
         }
         let keys = domain_keys_record(view)?;
+        // A completed dealing drops the wraps under older root keys. If this keyring's root key has
+        // no wraps left, keep the domain keys in memory that the record still lists.
         let is_root_active = keys.wraps.iter().any(|wrap| wrap.share_epoch == self.root_epoch.0);
         let domain_keys = if is_root_active {
             unwrap_domain_keys(&self.root, self.domain, self.root_epoch, &keys)?
@@ -68,8 +79,9 @@ impl Keyring {
             let kept = self.domain_keys.iter().filter(|(epoch, _)| wrapped(epoch));
             kept.map(|(&epoch, key)| (epoch, key.duplicate())).collect()
         } else {
-            // A new domain key needs the new root key. Keeping the stale keyring is safe: its txns
-            // cannot commit, because they are guarded on the old domain-keys record.
+            // The record has a new domain key that only the new root key unwraps. Keeping the stale
+            // keyring is safe: a txn with its ciphertext cannot commit, because the txn requires
+            // the old domain-keys record to be unchanged.
             return Ok(None);
         };
         let root = (self.root.duplicate(), self.root_epoch);
@@ -145,7 +157,9 @@ impl Keyring {
         Self::assemble(domain, root, root_epoch, 1, domain_keys, secrets, BTreeMap::new())
     }
 
-    /// Uses the records of the init txn as source records, so later txns have the right guards.
+    /// Notes the digests of the key records that the domain's first txn writes. Later txns are
+    /// guarded on the digest of the domain-keys record: they commit only if the record is
+    /// unchanged.
     pub(crate) fn set_source_records(&mut self, records: &[(RecordId, Vec<u8>)]) {
         self.source_digests =
             records.iter().map(|(id, blob)| (*id, BlobDigest::of(blob))).collect();
@@ -243,8 +257,8 @@ impl SecretReader<'_> {
 
     fn audit_keys(&self) -> Result<BTreeMap<u32, Key>, KeyringError> {
         let mut keys = BTreeMap::new();
-        // Audit keys are numbered from 1 without gaps. A key after a gap was planted, and could
-        // leave no number for the next key.
+        // Audit keys are numbered from 1 without gaps, so stop at the first gap. A compromised
+        // member could plant a key with the highest number, and leave no number for the next key.
         for number in 1.. {
             let id = RecordId::numbered(Kind::AuditKey, number.into());
             if self.view.digest(&id).is_none() {

@@ -1,7 +1,15 @@
 //! The keys of a domain in the memory of an open node, and the operations that use the keys.
 //!
-//! A keyring is immutable. When the source records change, [`Keyring::reload_if_changed`] builds a
-//! new keyring, and the node swaps keyrings.
+//! A node is *open* once it has reconstructed the root key from Shamir shares. The keys form a
+//! hierarchy:
+//! - The *root key* wraps the domain keys and the identity key. Each *dealing* (a new split among
+//!   the members, numbered by a *share epoch*) has a new root key.
+//! - The *domain keys* encrypt the replicated records. Domain keys have their own epoch numbers:
+//!   the current key encrypts, and older keys only decrypt.
+//! - Encrypted records hold the index key, the audit keys and the audit signing key.
+//!
+//! A keyring is immutable. When the records that hold the keys (the *source records*) change,
+//! [`Keyring::reload_if_changed`] builds a new keyring, and the node swaps keyrings.
 //!
 //! - `load` reads a keyring from the records.
 //! - `entries` encrypts audit entries, and `import_token` encrypts import tokens.
@@ -41,8 +49,9 @@ use crate::shares::stored::Plan;
 /// The format version of encrypted records.
 pub const ENCRYPTED_RECORD_FORMAT: u32 = 1;
 
-/// The maximum plaintext length of an idempotency record, in bytes. The ciphertext then has 256
-/// bytes, the limit of the store.
+/// The maximum plaintext length of an idempotency record (the stored result of a mutation, for
+/// retries), in bytes. With the 4-byte domain key epoch, the ciphertext then has 256 bytes, the
+/// limit of the store.
 pub const IDEMPOTENCY_RECORD_LEN_MAX: usize = 256 - 4 - aead::OVERHEAD;
 
 /// All keys of one domain.
@@ -50,6 +59,7 @@ pub struct Keyring {
     domain: DomainId,
     root: Key,
     root_epoch: EpochNumber,
+    /// The epoch of the domain key that encrypts.
     current: u32,
     domain_keys: BTreeMap<u32, Key>,
     secrets: Secrets,
@@ -60,7 +70,9 @@ pub struct Keyring {
 
 /// The keys that are stored encrypted in records.
 struct Secrets {
+    /// The HMAC key that derives record ids from names. Also yields the idempotency secret.
     index: Key,
+    /// The keys that encrypt audit entries, by number.
     audit: BTreeMap<u32, Key>,
     audit_signing: Key,
     identity: IdentityKey,
@@ -131,8 +143,8 @@ impl Keyring {
         &self.secrets.identity
     }
 
-    /// Signs a dealing for the holders to store. Returns `None` if the keyring does not have the
-    /// identity key of `operator` yet.
+    /// Signs a dealing with the identity key, for the members to store with their shares. Returns
+    /// `None` if the keyring does not have the identity key of `operator` yet.
     pub fn sign_plan(&self, dealing: ShareEpoch, operator: OperatorKeyRecord) -> Option<Plan> {
         let is_current = *self.identity_key().keys() == operator.identity;
         is_current.then(|| Plan::new(dealing, operator, self.domain, self.identity_key()))
@@ -143,8 +155,9 @@ impl Keyring {
         SigningKey::from_seed(&self.secrets.audit_signing)
     }
 
-    /// Encrypts the root key of `plan` to `member`. Returns `None` if the keyring's root key
-    /// belongs to a different share epoch, or `member` is not a holder.
+    /// Encrypts the root key of `plan` to a `member` that missed the dealing. Returns `None` if the
+    /// keyring's root key belongs to a different share epoch, or the dealing has no share for
+    /// `member`.
     pub fn deliver(
         &self,
         plan: &Plan,

@@ -1,9 +1,14 @@
 //! Re-encrypts records under the newest domain key, page by page, and proves that no stale record
 //! is left.
 //!
+//! The *domain key* encrypts the replicated records, and each rotation adds an *epoch* of the key.
+//! A record under an older epoch is *stale*. After a rotation, the leader repeats `read_page`,
+//! `reencrypt_records`, a commit and `advance`. A later scan that finds no stale record yields
+//! `NoStaleRecords`, which permits the deletion of the older keys.
+//!
 //! The records alone determine the remaining work, so a scan can stop at any point and restart on
-//! any node. Concurrent scans waste work but are safe, because every write is guarded on the blob
-//! that was read.
+//! any node. Concurrent scans waste work but are safe, because every write is *guarded*: the write
+//! commits only if the record still has the blob that was read.
 
 use std::sync::Arc;
 
@@ -27,7 +32,9 @@ pub const PAGE_BYTES_MAX: usize = 256 << 10;
 pub struct RecordScan {
     /// Records under a lower epoch are stale.
     newest: u32,
+    /// The last scanned record of `kind`.
     after: Option<RecordId>,
+    /// The kind of record in progress. `None` after the last kind.
     kind: Option<Kind>,
     stale: u64,
     scanned: u64,

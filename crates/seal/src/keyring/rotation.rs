@@ -1,8 +1,13 @@
 //! Rotates the domain key, and retires old domain keys.
 //!
+//! The *domain key* encrypts the replicated records, and each version of the key is an *epoch*. The
+//! domain-keys record holds a *wrap* of every epoch: the key, encrypted under the root key. The
+//! functions here only build txns (atomic changes of records), which the server proposes. A txn
+//! that is *guarded* on a record commits only if the record is unchanged.
+//!
 //! A rotation adds a wrap to the domain-keys record and makes the new epoch current. New data is
 //! then encrypted under the new epoch. Older records are re-encrypted in the background
-//! ([`super::reencryption`]). When no stale record is left, the old wraps are deleted.
+//! ([`super::reencryption`]). When no stale record is left, the old wraps are deleted (*retired*).
 //!
 //! **Invariant: every encrypting txn is guarded.** A txn that writes an encrypted record or an
 //! idempotency record is guarded on the domain-keys record of its keyring
@@ -35,9 +40,9 @@ pub const DOMAIN_KEYS_MAX: usize = 16;
 /// The minimum age of the newest epoch before older epochs are retired, in milliseconds of cluster
 /// time.
 ///
-/// Idempotency records are not re-encrypted, so the old key must outlive all retries of mutations
-/// that committed before the rotation. Clients retry for 30 s, a node works on a request for 8 s,
-/// and the rotation was decided at most 5 s before its timestamp.
+/// Idempotency records (the stored results of mutations) are not re-encrypted, so the old key must
+/// outlive all retries of mutations that committed before the rotation. Clients retry for 30 s, a
+/// node works on a request for 8 s, and the rotation was decided at most 5 s before its timestamp.
 pub const RETIRE_AFTER_MS: u64 = 45_000;
 
 const SHARE_EPOCH: RecordId = RecordId::singleton(Kind::ShareEpoch);
@@ -81,7 +86,8 @@ impl Keyring {
         entropy: &mut dyn Entropy,
     ) -> Result<DomainKeyChange, DomainKeyError> {
         let mut record = self.domain_keys_record(view)?;
-        // Later epochs are never in use: only a compromised member can have planted them.
+        // Drop wraps above the current epoch. No data uses such wraps, and only a compromised
+        // member can have planted them.
         let current = record.current;
         record.wraps.retain(|wrap| wrap.epoch <= current);
         let epochs = DomainKeyEpochs::from_record(&record);
@@ -90,6 +96,8 @@ impl Keyring {
         }
         let epoch = current.checked_add(1).ok_or(DomainKeyError::Unreadable)?;
         let (domain, share_epoch) = (self.domain, self.root_epoch);
+        // Share epochs number the root keys. The new domain key gets a single wrap, so this keyring
+        // must have the only active root key. A pending share epoch means that two are active.
         let mut epochs = share_epochs(view)?;
         if epochs.pending.is_some() {
             return Err(DomainKeyError::Pending);
@@ -115,13 +123,15 @@ impl Keyring {
         let encrypted = encrypt_blob(domain, epoch, &key, &audit, &plaintext, entropy);
         change.guards.insert(audit, None);
         change.writes.push(Write::put(audit, encrypted));
-        // A compromised member may have planted the next number, and the planted key would become
-        // the newest.
+        // Nodes load audit keys up to the first gap in the numbers. Delete the record after the new
+        // key: if a compromised member has planted a key there, that key would become the newest.
         let planted = RecordId::numbered(Kind::AuditKey, u64::from(number) + 1);
         change.guards.insert(planted, view.guard(&planted));
         change.writes.push(Write::delete(planted));
 
-        if std::mem::take(&mut epochs.rotation_due) {
+        // `domain_key_due` requests a rotation, for example after the removal of a node. Clear the
+        // request.
+        if std::mem::take(&mut epochs.domain_key_due) {
             change.writes.push(Write::put(SHARE_EPOCH, epochs.encode()));
         }
         Ok(change)

@@ -1,4 +1,8 @@
-//! The errors of the seal state machine.
+//! The errors of the seal state machine: of unsealing with operator shares, of collecting the
+//! peers' shares of the root key, and of storing a new share.
+//!
+//! A *dealing* is one root key with its shares, numbered by a *share epoch*. The *plan* is the
+//! signed public description of a dealing. A *generation* is a version of the operators' key.
 
 use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
 use crate::operator::pool::PoolError;
@@ -13,10 +17,6 @@ pub enum UnsealError {
     /// The node has no operator key record to verify shares with.
     #[error("this node has not caught up with its domain yet; wait, then enter the shares again")]
     NotCaughtUp,
-    #[error(
-        "this operator share was not encrypted to this process; read the node's start code again, it changes at each start"
-    )]
-    NotEncryptedToThisNode,
     #[error(transparent)]
     Pool(#[from] PoolError),
     /// The operator shares were valid, but the node has no share to unwrap.

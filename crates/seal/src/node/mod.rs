@@ -1,10 +1,21 @@
 //! The seal state machine of a node: sealed → share-ready → open.
 //!
-//! [`NodeSeal`] does no I/O. The caller reports events, and executes the returned [`SealEffect`]s
-//! in order. [`SealEffect::PersistShare`] must be durable *before* the caller acknowledges
-//! anything. If the write fails, the caller stops the node or calls
+//! Each *dealing* splits a new root key among the members (*holders*). A node stores its Shamir
+//! share wrapped by its *seal*: an HSM key, or the key that the operators' shares reconstruct.
+//! 1. *Sealed*: after a start, the node has only its wrapped shares.
+//! 2. *Share-ready*: the HSM or the operators have unwrapped a share. The node asks its peers for
+//!    their shares.
+//! 3. *Open*: the node has reconstructed the root key, and takes part in Raft.
+//!
+//! [`NodeSeal`] does no I/O. The server reports events, and executes the returned [`SealEffect`]s
+//! in order. [`SealEffect::PersistShare`] must be durable *before* the server acknowledges
+//! anything. If the write fails, the server stops the node or calls
 //! [`NodeSeal::on_persist_failed`]. Only the persisted shares and the applied records survive a
 //! crash, and [`NodeSeal::new`] restarts from there.
+//!
+//! A node may have several share files. Holders store a share before Raft commits the dealing,
+//! which is a *plan* until then. A committed dealing is *complete* once all holders have their
+//! shares. The last complete dealing and a committed successor are the *active* dealings.
 //!
 //! Two rules decide when a share is deleted:
 //! - The share of a plan stays until a newer dealing is committed or has begun, because the node
@@ -81,6 +92,7 @@ pub struct NodeSeal {
     /// The committed records, as far as this node has applied them.
     epochs: Option<ShareEpochs>,
     operator: Option<OperatorKeyRecord>,
+    /// The operator shares entered so far.
     pool: OperatorSharePool,
     /// Whether an operator has sealed the node. The HSM is not used until operators unseal the
     /// node.
@@ -97,7 +109,8 @@ struct Secrets {
     collected: BTreeMap<EpochNumber, BTreeMap<RaftId, Share>>,
     /// The dealings whose root key the caller has.
     opened: BTreeSet<EpochNumber>,
-    /// The secrets that encrypt the disk keys in the share files.
+    /// The secrets that encrypt the disk keys in the share files. A disk key is the MAC key that
+    /// authenticates the node's Raft log and snapshot.
     disk_secrets: BTreeMap<EpochNumber, Key>,
 }
 

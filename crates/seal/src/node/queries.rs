@@ -1,4 +1,10 @@
 //! Read-only queries: the state of the seal, and the next work for the caller.
+//!
+//! A *dealing* is one root key, split among the members (*holders*) and numbered by an *epoch*. The
+//! replicated records list the one or two *active* dealings. For each dealing, the node stores a
+//! file with its share and the *plan*: the signed description of the dealing and of the operators'
+//! public keys. The node's *seal* (an HSM or the operators' key) wraps the share. A *sealed* node
+//! has not unwrapped a share, and an *open* node has a root key.
 
 use std::collections::BTreeMap;
 
@@ -49,14 +55,16 @@ impl NodeSeal {
         Some(&self.shares.get(&newest)?.plan.operator)
     }
 
-    /// Whether `record` matches [`NodeSeal::signed_operator`]. Returns `None` without a signed
-    /// record.
+    /// Whether the replicated `record` matches [`NodeSeal::signed_operator`]. Returns `None`
+    /// without a signed record. New root keys are encrypted to the key in `record`, so a dealer
+    /// must detect a record that a compromised member has overwritten.
     pub fn matches_signed_operator(
         &self,
         newest: EpochNumber,
         record: &OperatorKeyRecord,
     ) -> Option<bool> {
         let signed = self.signed_operator(newest)?;
+        // The record drops the previous generation when the dealing completes. The plan does not.
         let is_previous = match (&record.previous, &signed.previous) {
             (None, _) => true,
             (Some(previous), Some(signed)) => previous.is_same_key(signed),
@@ -85,9 +93,11 @@ impl NodeSeal {
     /// The dealings for which the node needs peer shares, newest first.
     ///
     /// While two dealings are active, a node needs both root keys. A peer may hold only one of the
-    /// keys, and the proof of being open needs a common root key.
+    /// keys, and two nodes replicate only after proving a common root key to each other.
     pub fn dealings_to_collect(&self) -> Vec<&ShareEpoch> {
         let Secrets { own, opened, .. } = &self.secrets;
+        // A node without a root key takes no part in Raft and may have old records, so every
+        // dealing counts. An open node skips the dealings that the records have superseded.
         let is_active = |number: EpochNumber| {
             let records = self.epochs.as_ref().filter(|_| !opened.is_empty());
             records.is_none_or(|it| number > it.newest().number || it.get(number).is_some())
@@ -132,7 +142,8 @@ impl NodeSeal {
     }
 
     /// The threshold of an uncommitted dealing with a stored share, if lower than the committed
-    /// threshold. Such shares open the domain's identity key until the next dealing.
+    /// threshold. Until the next dealing, fewer shares than intended then yield a root key that
+    /// decrypts the domain's identity key, with which nodes prove their membership.
     pub fn uncommitted_threshold(&self) -> Option<u8> {
         let newest = self.epochs.as_ref()?.newest();
         let uncommitted = self.shares.iter().filter(|(number, _)| **number > newest.number);
@@ -200,7 +211,8 @@ impl NodeSeal {
         }
     }
 
-    /// The newest active and opened epoch that was dealt after a theft, or 0.
+    /// The lowest epoch whose root key the node may trust: the newest active and opened epoch that
+    /// was dealt after the theft of an open node, or 0.
     ///
     /// Older root keys must never be trusted again, even if the records list them as active. The
     /// thief has the older key, and may have isolated this node and forged the records.

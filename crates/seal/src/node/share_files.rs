@@ -1,4 +1,17 @@
 //! Decides when the node's share files are written, rewrapped and deleted.
+//!
+//! A *dealing* splits a new root key among the members (*holders*), and a node keeps one file per
+//! dealing. The server executes the returned effects on the disk. A file's life has these steps:
+//! 1. `store_share` writes the file before the dealing is committed. The file holds the wrapped
+//!    share and the *plan*, the signed public description of the dealing.
+//! 2. If the dealing can no longer be committed, `drop_abandoned_shares` deletes the file.
+//! 3. Otherwise the dealing becomes *active*, and then *complete* when all holders have their
+//!    shares. `on_epochs_changed` then deletes the older files.
+//! 4. The node switches to the file's new *disk key*, the MAC key that authenticates the Raft log
+//!    and the snapshot (`next_disk_key`, `on_disk_key_changed`).
+//!
+//! `on_rewrapped` rewrites a file when the node changes its *seal*: the HSM key or operator key
+//! that wraps the share.
 
 use std::collections::BTreeSet;
 
@@ -52,14 +65,15 @@ impl NodeSeal {
             }
             return Ok(vec![SealEffect::PersistShare { epoch: number, bytes: stored.encode() }]);
         }
-        // Open nodes encrypt every new root key to the operators in the plan. Compare with the
-        // committed plan, because an abandoned plan may have different operators.
+        // Open nodes encrypt every later root key to the operator key in the plan, so a plan must
+        // not swap in a foreign operator key. Compare with the committed plan, because an abandoned
+        // plan may have different operators.
         let committed = self.epochs.as_ref().and_then(|it| self.shares.get(&it.newest().number));
         if committed.is_some_and(|committed| !plan.has_operators_of(&committed.plan)) {
             return Err(StoreShareError::OtherOperators);
         }
-        // Use the plan and not the records, because a recovered domain may continue with the
-        // previous operators.
+        // The share must be wrapped for the plan's operator key. The records do not decide, because
+        // a recovered domain may continue with the previous operators.
         let wanted = plan.operator.generation;
         if let WrappingKey::Operator(found) = share.wrap
             && found != wanted
@@ -83,8 +97,8 @@ impl NodeSeal {
     /// Handles a share-epoch record that was just applied, or was read at startup.
     pub fn on_epochs_changed(&mut self, epochs: ShareEpochs) -> Vec<SealEffect> {
         let mut effects = Vec::new();
-        // Only former holders are wiped: the operator key may have opened a node that is about to
-        // become a holder.
+        // A node that has stopped being a holder wipes its keys. A node that was no holder before
+        // keeps its keys: the operator key may have opened a node that is about to become a holder.
         let was_holder = self.epochs.as_ref().is_some_and(|known| known.is_holder(self.me));
         if was_holder && !epochs.is_holder(self.me) && self.state() != SealState::Sealed {
             self.wipe();
@@ -95,9 +109,12 @@ impl NodeSeal {
         let is_own = |number: EpochNumber| {
             epochs.get(number).is_some_and(|epoch| epoch.holder(self.me).is_some())
         };
+        // A share is obsolete unless the node is a holder in the active dealing. A share with a
+        // number above `newest` stays, because the plan may still be committed.
         let is_obsolete = |number: &EpochNumber| {
             *number <= newest && !is_own(*number) && !Bug::OldShareAccepted.is_active()
         };
+        // Keep obsolete files while the node lacks its share of the complete dealing.
         let is_safe =
             self.shares.contains_key(&complete) || epochs.complete.holder(self.me).is_none();
         let gone = self.shares.extract_if(.., |number, _| is_obsolete(number) && is_safe);
@@ -168,6 +185,8 @@ impl NodeSeal {
         let (number, stored) = self.shares.first_key_value().filter(|_| self.shares.len() == 1)?;
         self.epochs.as_ref()?.get(*number)?;
         let mut keys = stored.disk_keys(self.secrets.disk_secrets.get(number)?, self.me)?;
+        // The file lists the next key before the current key. A single key means that the switch is
+        // done.
         (keys.len() > 1).then(|| (*number, keys.swap_remove(0)))
     }
 

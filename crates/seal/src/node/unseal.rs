@@ -1,4 +1,15 @@
-//! Unsealing: unwraps the node's share, collects the shares of peers, and reconstructs the root key.
+//! Unsealing: the steps from a node's start to the root key.
+//!
+//! 1. The node is *sealed*: its Shamir share of the root key is wrapped on disk. Either operators
+//!    enter their own shares, which reconstruct the unwrapping key (`unseal_with_share`), or the
+//!    HSM unwraps the share (`on_hsm_unwrapped`).
+//! 2. The server requests the shares of the peers, and passes each to `on_share_received`.
+//! 3. At the threshold, the node reconstructs the root key and is *open*. The returned effect
+//!    `Opened` hands the root key to the server.
+//!
+//! The steps run per *dealing*: one root key with its shares, numbered by an epoch. The share file
+//! holds the *plan*, the signed public description of the dealing. A node that joins, recovers or
+//! takes part in a new dealing gets the root key directly (`adopt_root`).
 
 use std::collections::BTreeMap;
 
@@ -24,7 +35,9 @@ impl NodeSeal {
         text: &str,
         now_ms: u64,
     ) -> Result<Vec<SealEffect>, UnsealError> {
-        // While two dealings are active, peers may need this node's share of either dealing.
+        // Accept operator shares even after unsealing, while the operator key still wraps one of
+        // the stored shares. During a change of the root key, peers may need the old or the new
+        // share.
         let is_wrapped = |(number, stored): (&EpochNumber, &StoredShare)| {
             stored.share.wrap != WrappingKey::Pkcs11 && !self.secrets.own.contains_key(number)
         };
@@ -34,7 +47,8 @@ impl NodeSeal {
         let Some(operator) = self.collect_operator_share(text, now_ms)? else {
             return Ok(Vec::new());
         };
-        // The operators have ended the `operator seal`, so the HSM can unwrap the share.
+        // The command `operator seal` blocks the HSM until operators enter their shares. Lift the
+        // block, and leave the unwrapping to the HSM if the HSM wraps a share.
         if std::mem::take(&mut self.operator_sealed) && self.next_share_to_unwrap().is_some() {
             return Ok(Vec::new());
         }
@@ -175,6 +189,8 @@ impl NodeSeal {
         Vec::new()
     }
 
+    /// Reconstructs the root key of `number` if the node's own share and the collected shares reach
+    /// the threshold. Discards the collected shares even if the reconstruction fails.
     fn try_open(&mut self, number: EpochNumber) -> Result<Vec<SealEffect>, CollectError> {
         let Some(StoredShare { plan, .. }) = self.shares.get(&number) else {
             return Ok(Vec::new());

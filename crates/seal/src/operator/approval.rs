@@ -1,7 +1,10 @@
 //! Approvals: k operators authorize an action by signing with keys derived from their shares. The
 //! shares stay with the operators.
 //!
-//! Operators sign independently. Approvals for the same action add up.
+//! Each operator holds one of m Shamir shares of the operator key. An action is, for example,
+//! adding a node or replacing the operator shares. Operators sign independently
+//! (`conclave operator approve`), and approvals for the same action add up. The server verifies the
+//! approvals in a request against the public keys in the operator key record (`check`).
 
 use std::collections::BTreeSet;
 
@@ -51,7 +54,8 @@ pub fn from_text(text: &str) -> Option<SignedApproval> {
     SignedApproval::decode(&bytes[..]).ok()
 }
 
-/// The start code in the first approval that adds the node `name`. Does not verify signatures.
+/// The start code (the fingerprint of a node's process) in the first approval that adds the node
+/// `name`. Does not verify signatures.
 pub fn find_start_code(name: &str, approvals: &[SignedApproval]) -> Option<String> {
     approvals.iter().find_map(|signed| {
         match seal::Approval::decode(&signed.approval[..]).ok()?.action? {
@@ -107,6 +111,7 @@ fn check_one(
     let key = record.signing_keys.get(at).ok_or(ApprovalError::Signature { operator })?;
     let message = labels::approval_message(domain, &signed.approval);
     key.verify(&message, &signed.signature).map_err(|_| ApprovalError::Signature { operator })?;
+    // The signer chooses the expiry, so also refuse an expiry beyond the maximum validity.
     let latest = now_ms.saturating_add(VALID_MS_MAX + CLOCK_SKEW_MS);
     if !(now_ms..=latest).contains(&approval.expires_ms) {
         return Err(ApprovalError::Expired { operator });
@@ -129,6 +134,7 @@ pub fn recovered_raft_id(
         return RaftId(0);
     };
     match &action {
+        // Check as of the first approval's signing time, so the passing of time has no effect.
         Action::RecoverDomain(node)
             if check(&action, approvals, domain, record, (0, signed_ms)).is_ok() =>
         {

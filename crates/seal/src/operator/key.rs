@@ -1,10 +1,16 @@
 //! The operator key, reconstructed from operator shares, and the keys derived from the operator
 //! key.
 //!
-//! A node needs the operator key only briefly, and the whole key is never stored. The *recovery
-//! key* is a derived X25519 pair. Nodes with the operator seal encrypt their shares to the public
-//! recovery key. Open nodes also encrypt every root key to the recovery key, for the case that no
-//! node share is available. No node keeps the private recovery key.
+//! People hold the operator shares, and any k of m shares reconstruct the operator key. A node
+//! needs the operator key only briefly, and the whole key is never stored. The *recovery key* is a
+//! derived X25519 pair. Nodes without an HSM (the operator seal) encrypt their shares of the root
+//! key to the public recovery key. Every root key is also encrypted to the recovery key, for the
+//! case that no node share is available. No node keeps the private recovery key.
+//!
+//! The replicated `OperatorKeyRecord` holds the public keys and the encrypted root keys. New
+//! operator shares bring a new *generation* of the operator key. Each root key has an *epoch*
+//! number. The *identity key* is a derived Ed25519 key, with which *open* nodes (nodes that have
+//! the root key) prove that they belong to the domain.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,8 +101,8 @@ impl OperatorKey {
         labels::identity_key(&self.key, self.generation)
     }
 
-    /// The domain id of this generation's identity key. Nodes that were open after the generation
-    /// was dealt can prove possession of the key.
+    /// The hash of this generation's identity key, which serves as a domain id. Only nodes that
+    /// were open after the generation was created can sign for the id.
     pub fn domain(&self) -> DomainId {
         IdentityKey::first(self.identity_seed()).keys().domain()
     }

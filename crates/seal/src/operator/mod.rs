@@ -2,6 +2,9 @@
 //!
 //! Any k of the m operator [`share`]s reconstruct the [`OperatorKey`]. A node collects the shares in
 //! a [`pool`]. An operator can also sign an [`approval`] without revealing the share.
+//!
+//! The operator key unseals nodes without an HSM, and recovers the root key if the nodes' shares
+//! are lost.
 
 pub mod approval;
 mod key;

@@ -1,7 +1,11 @@
 //! Collects operator shares until the threshold is reached: in memory only, for ten minutes.
 //!
-//! The pool verifies every share against the share's public signing key, so a wrong share is
-//! refused without losing the valid shares.
+//! Operators enter their Shamir shares of the operator key one by one, to unseal or recover a node.
+//! The public operator key record has a signing key derived from each share. The pool verifies
+//! every share against that key, so a wrong share is refused without losing the valid shares.
+//!
+//! A *generation* is a version of the operator key. After a change of the operator shares, the
+//! record keeps the previous generation until all nodes have switched.
 
 use conclave_crypto::sharing::{self, Share};
 
@@ -48,6 +52,7 @@ impl OperatorSharePool {
         now_ms: u64,
     ) -> Result<PoolProgress, PoolError> {
         self.drop_expired(now_ms);
+        // Start again if the record has dropped the generation of the collected shares.
         if self.generation.is_some_and(|held| record.generations().all(|r| r.generation != held)) {
             self.clear();
         }

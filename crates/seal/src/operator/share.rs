@@ -1,4 +1,5 @@
-//! A person's share of the operator key, and the text format of the share.
+//! A person's Shamir share of the operator key, and the text format of the share. Operators enter
+//! their shares to unseal or recover a node, and sign approvals with keys derived from the shares.
 //!
 //! ```text
 //! conclave-operator-share-1:<base64url, unpadded, of conclave.seal.v1.OperatorShare>:<8 hex
@@ -6,7 +7,7 @@
 //! ```
 //!
 //! The digits are a prefix of the SHA-256 of all text before the last colon, and only detect typing
-//! errors. The coefficients are random, so shares of different dealings never combine.
+//! errors. The coefficients are random, so shares from different calls of `deal` never combine.
 
 use std::fmt;
 
@@ -74,8 +75,9 @@ pub fn signing_keys(shares: &[OperatorShare]) -> Vec<VerifyingKey> {
     shares.iter().map(|share| share.signing_key().verifying_key()).collect()
 }
 
-/// Interpolates the public signing keys of all shares of a dealing. `shares` must reach the
-/// threshold. The result exposes keys that an attacker has added to the record.
+/// Interpolates all m shares from `shares`, and returns their public signing keys. `shares` must
+/// reach the threshold. A recovery uses the result instead of the keys in the operator key record,
+/// where an attacker may have planted keys.
 ///
 /// # Errors
 /// [`SharingError`] if `shares` is empty or has a duplicate.

@@ -1,8 +1,14 @@
-//! The delivery of a new root key to an open member, encrypted to the member's enrolment key.
+//! The delivery of a new root key to a member, encrypted to the member's *enrolment key*: the
+//! X25519 key of the member's data directory.
 //!
-//! The member derives its share from the root key, and stores only the share, wrapped by the
-//! member's seal. The member needs the root key before the dealing is committed, because peers then
-//! stop accepting proofs with the old root key.
+//! In a *dealing*, one node generates a root key and splits the key among the members. The node
+//! sends each member a `Delivery` with the *plan*, the signed public description of the dealing.
+//! The member calls `decrypt_store_request`.
+//!
+//! The member derives its Shamir share from the root key, and stores only the share, wrapped by an
+//! HSM or for the operators. The delivery carries the whole root key because Raft peers must prove
+//! a common root key to each other. After the commit of the dealing, peers may accept only the new
+//! root key.
 
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError, HpkePrivateKey};

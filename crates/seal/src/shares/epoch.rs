@@ -1,7 +1,13 @@
 //! A share epoch: the public description of a dealing of a root key.
 //!
+//! A *dealing* splits a new root key into a Shamir share per member (*holder*). The description has
+//! no secrets, and is stored in the replicated records and in each holder's share file. Nodes use
+//! the description to verify single shares and the reconstructed root key. A holder *acknowledges*
+//! the dealing once its share is on disk.
+//!
 //! The Shamir coefficients derive from the root key and the epoch number, so a node with the root
-//! key can recompute any member's share. An epoch number is dealt only once (see
+//! key can recompute any member's share. So a member receives the root key, and derives its own
+//! share. The price: fewer shares than the threshold hide the key only computationally. An epoch number is dealt only once (see
 //! [`crate::dealing`]), so the number also identifies the root key.
 
 use conclave_crypto::ed25519::VerifyingKey;
@@ -20,8 +26,9 @@ use crate::shares::seal_kind::SealKind;
 pub struct HolderSecrets {
     /// The holder's share of the root key.
     pub share: Share,
-    /// The secret that encrypts the holder's disk keys. The secret derives from the root key and is
-    /// never stored, because a thief with a node's share must not be able to forge the node's disk.
+    /// The secret that encrypts the holder's disk keys (the MAC keys of its log and snapshot).
+    /// The secret derives from the root key and is never stored, because a thief with a node's
+    /// share must not be able to forge the node's disk.
     pub disk_secret: Key,
     /// The root key, which stays in memory.
     pub root: Key,
@@ -50,8 +57,8 @@ pub struct Holder {
     pub raft_id: RaftId,
     /// The x coordinate of the share, 1 to 255.
     pub x: u8,
-    /// The Ed25519 public key derived from the share. Verifies the holder's signatures, and a second
-    /// derivation verifies the share.
+    /// The Ed25519 public key derived from the share. Verifies the holder's signatures. To verify a
+    /// share, derive the key from the share again and compare.
     pub verification_key: VerifyingKey,
     /// The share's protection: the operators or an HSM. `None` until the holder reports the share as
     /// durably stored.
@@ -73,8 +80,8 @@ impl ShareEpoch {
         Self::deal_with_threshold(domain, number, root, members, 1)
     }
 
-    /// Like [`ShareEpoch::deal`], with a threshold of at least `threshold_min` shares. Lets a new
-    /// dealing keep the previous threshold.
+    /// Like [`ShareEpoch::deal`], with a threshold of at least `threshold_min` shares. The
+    /// replacement of a node removes a member for a moment, and must not lower the threshold.
     pub(crate) fn deal_with_threshold(
         domain: DomainId,
         number: EpochNumber,
@@ -174,7 +181,7 @@ impl ShareEpoch {
     }
 
     /// Signs the statement that the holder has stored `own`, wrapped by `seal`. Signing needs the
-    /// share, so the statement cannot be forged.
+    /// share, so only the holder or another node with the root key can sign.
     pub fn sign_acknowledgement(
         &self,
         domain: DomainId,
@@ -259,8 +266,9 @@ impl ShareEpoch {
             threshold: self.threshold.into(),
             holders: holders.collect(),
             root_check: self.root_check.to_vec(),
+            // `ShareEpochs` uses the same message, and sets these two fields.
             pending: None,
-            rotation_due: false,
+            domain_key_due: false,
         }
     }
 
@@ -278,7 +286,7 @@ impl ShareEpoch {
             return Err(ShareEpochError::NumberZero);
         }
         // `ShareEpochs` uses the same message, and owns these two fields.
-        if record.pending.is_some() || record.rotation_due {
+        if record.pending.is_some() || record.domain_key_due {
             return Err(ShareEpochError::Pending);
         }
         if record.holders.len() > MEMBERS_MAX {

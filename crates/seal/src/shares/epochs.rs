@@ -1,6 +1,9 @@
 //! The share-epoch record with the *active* dealings: the complete dealing, and possibly a pending
 //! successor.
 //!
+//! A *dealing* splits a new root key into a Shamir share per member (*holder*). Each holder
+//! *acknowledges* that it has stored its share. A node *opens* by reconstructing a root key.
+//!
 //! A dealing is committed once enough holders have stored their shares. The dealing is *complete*
 //! if all holders have done so, and *pending* otherwise. While a dealing is pending, both root keys
 //! open the domain, so a node that was down can open with the old share and then receive the new
@@ -22,9 +25,10 @@ pub struct ShareEpochs {
     pub complete: ShareEpoch,
     /// A later dealing that still lacks acknowledgements.
     pub pending: Option<ShareEpoch>,
-    /// Whether the domain key must be rotated as soon as no dealing is pending. A removed node,
-    /// former operators or a thief with enough old shares may know the key.
-    pub rotation_due: bool,
+    /// Whether the domain key, which encrypts the records, must be rotated as soon as no dealing is
+    /// pending. A removed node, former operators or a thief with enough old shares may know the
+    /// key.
+    pub domain_key_due: bool,
 }
 
 /// The state of all dealings at a log index.
@@ -40,8 +44,9 @@ pub struct DealingState {
 }
 
 impl DealingState {
-    /// Whether the dealing of `stored` can never be committed. The log indexes are compared because
-    /// the state of a freshly started node may be older than the share.
+    /// Whether the dealing of `stored` can never be committed, because the dealing is uncommitted
+    /// and its number is not the reserved number. A freshly started node may not have applied the
+    /// reservation yet, so the state must have reached the log index at which the share arrived.
     pub(crate) fn is_abandoned(&self, number: EpochNumber, stored: &StoredShare) -> bool {
         let is_newer = number > self.epochs.newest().number;
         is_newer && number != self.last_dealt && stored.log_index <= self.log_index
@@ -77,8 +82,8 @@ impl ShareEpochs {
     /// Encodes the record.
     pub fn encode(&self) -> Vec<u8> {
         let pending = self.pending.as_ref().map(|epoch| Box::new(epoch.to_proto()));
-        let rotation_due = self.rotation_due;
-        record::ShareEpoch { pending, rotation_due, ..self.complete.to_proto() }.encode_to_vec()
+        let domain_key_due = self.domain_key_due;
+        record::ShareEpoch { pending, domain_key_due, ..self.complete.to_proto() }.encode_to_vec()
     }
 
     /// Decodes and validates the record.
@@ -88,9 +93,9 @@ impl ShareEpochs {
     pub fn parse(blob: &[u8]) -> Result<Self, ShareEpochError> {
         let mut record = record::ShareEpoch::decode(blob).map_err(|_| ShareEpochError::Encoding)?;
         let pending = record.pending.take().map(|pending| ShareEpoch::from_proto(*pending));
-        let rotation_due = std::mem::take(&mut record.rotation_due);
+        let domain_key_due = std::mem::take(&mut record.domain_key_due);
         let complete = ShareEpoch::from_proto(record)?;
-        let epochs = Self { complete, pending: pending.transpose()?, rotation_due };
+        let epochs = Self { complete, pending: pending.transpose()?, domain_key_due };
         let is_complete = epochs.complete.unacknowledged().next().is_none();
         let in_order =
             epochs.pending.as_ref().is_none_or(|later| later.number > epochs.complete.number);

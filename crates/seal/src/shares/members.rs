@@ -1,4 +1,4 @@
-//! The validated recipients of a dealing.
+//! The validated recipients of a dealing: the members among which a new root key is split.
 
 use std::collections::BTreeSet;
 
@@ -21,7 +21,8 @@ pub struct Recipient {
     pub raft_id: RaftId,
     /// The node name. The wrapped share is bound to the name.
     pub name: String,
-    /// The public key that the node generated for its data directory.
+    /// The public key that the node generated for its data directory. The new root key is encrypted
+    /// to this key.
     pub enrolment_key: HpkePublicKey,
 }
 

@@ -1,5 +1,8 @@
 //! The nodes' shares of the root key: the public records, the delivery, and the files on disk.
 //!
+//! A *dealing* splits a new root key into a Shamir share per member. A node's *seal* is the HSM key
+//! or operator key that protects its share on disk.
+//!
 //! - [`members`] validates the recipients of a dealing.
 //! - [`epoch`] describes a dealing, and [`epochs`] lists the active dealings.
 //! - [`delivery`] carries a new root key to a member.

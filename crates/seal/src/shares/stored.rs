@@ -1,8 +1,16 @@
-//! The share file `shares/<epoch>`: a node's wrapped share, with all data that the node needs to
-//! open.
+//! The share file `shares/<epoch>`: a node's wrapped Shamir share, with all data that the node
+//! needs to reconstruct the root key (to *open*).
 //!
-//! The file is self-contained because a sealed node takes no part in Raft, so the node's records
-//! may be older than the share.
+//! A *dealing* splits a new root key among the members (*holders*), and the epoch numbers the
+//! dealings. Each holder writes the file before the dealing is committed. The file contains:
+//! - The share, wrapped by the node's *seal*: an HSM key or the operators' key.
+//! - The *plan*: the public description of the dealing and of the operators' key. The signature
+//!   comes from the domain's *identity key*, which only open nodes have.
+//! - The *disk keys*: the MAC keys with which the node detects changes to its Raft log and
+//!   snapshot. The *disk secret*, derived from the root key, encrypts the disk keys.
+//!
+//! The file is self-contained because a node takes no part in Raft before it opens, so the node's
+//! records may be older than the share.
 
 use conclave_crypto::hmac::hmac_sha256_verify;
 use conclave_crypto::secret::KEY_LEN;
@@ -56,8 +64,9 @@ impl Plan {
         Ok(Self { dealing, operator: OperatorKeyRecord::parse(operator)?, proof })
     }
 
-    /// Verifies that an open node signed the plan for `domain`. `known` is any id of the domain.
-    /// The signature may come from the identity key of `known` or from a newer identity key.
+    /// Verifies that an open node signed the plan for `domain`. `known` is a trusted domain id: the
+    /// hash of an identity key of the domain. The signature may come from that identity key or from
+    /// a newer identity key.
     ///
     /// # Errors
     /// [`ProofError`].
@@ -125,8 +134,9 @@ pub struct StoredShare {
     pub share: WrappedShare,
     /// The signed dealing that the share belongs to.
     pub plan: Plan,
-    /// The node's last applied log index when the share arrived. See
-    /// [`DealingState`](crate::DealingState).
+    /// The node's last applied log index when the share arrived. Only a
+    /// [`DealingState`](crate::DealingState) that has reached the index can show that the dealing
+    /// was abandoned.
     pub log_index: u64,
     /// Whether the dealing follows the theft of a node. A member that missed the dealing gets no
     /// share later, because the thief may have forged the member records.

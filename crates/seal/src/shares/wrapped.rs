@@ -1,8 +1,10 @@
-//! A node's share at rest, wrapped by the node's seal.
+//! A node's Shamir share of the root key at rest, wrapped by the node's *seal*: the mechanism that
+//! must unwrap the share after each start.
 //!
-//! The `operator` seal encrypts the share with HPKE to the operators' recovery key. The `pkcs11`
-//! seal encrypts the share in the HSM token. Both seals bind the domain, the epoch, the x
-//! coordinate and the node name.
+//! The `operator` seal encrypts the share with HPKE to the *recovery key*, an X25519 key derived
+//! from the operator key. People hold the shares of the operator key, and a *generation* is a
+//! version of that key. The `pkcs11` seal encrypts the share in the HSM token. Both seals bind the
+//! domain, the *epoch* (the number of the root key), the x coordinate and the node name.
 
 use conclave_crypto::entropy::Entropy;
 use conclave_crypto::hpke::{self, HpkeError};
@@ -174,6 +176,7 @@ impl WrappedShare {
             SealKind::Pkcs11 => WrappingKey::Pkcs11,
         };
         let x = u8::try_from(message.x).ok().filter(|&x| x > 0);
+        // The operator seal has a generation of at least 1, and the HSM seal has generation 0.
         let is_numbered = (message.generation == 0) == (wrap == WrappingKey::Pkcs11);
         if message.epoch == 0 || !is_numbered {
             return Err(WrappedShareError::Encoding);

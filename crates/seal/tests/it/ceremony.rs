@@ -133,7 +133,13 @@ fn deal(fixture: &TestDomain, number: u64, members: impl IntoIterator<Item = u64
     let (keyring, members) = (&fixture.init.keyring, recipients(members));
     let inputs = dealing_inputs(&fixture.store);
     let entropy = &mut SeededEntropy::from_number(100 + number);
-    dealing::plan(keyring, &inputs, EpochNumber(number), &members, None, entropy).unwrap()
+    dealing::prepare(
+        keyring,
+        &inputs,
+        &dealing::DealingParams::new(EpochNumber(number), &members),
+        entropy,
+    )
+    .unwrap()
 }
 
 fn open(dealing: &Dealing, to: u64, opener: u64) -> Result<(HolderSecrets, Plan), DeliveryError> {
@@ -234,7 +240,7 @@ fn a_pending_dealing_is_superseded_or_goes_on_without_whoever_is_excluded() {
     let hurried = deal(&fixture, 4, 1..=3);
     let all = [1, 2].map(|id| (RaftId(id), SealKind::Pkcs11)).into();
     fixture.store.write(hurried.writes(&all, true).unwrap());
-    let ShareEpochs { complete, pending: None, rotation_due: true } = fixture.epochs() else {
+    let ShareEpochs { complete, pending: None, domain_key_due: true } = fixture.epochs() else {
         panic!("pending")
     };
     assert_eq!((complete.threshold, complete.holders.len()), (2, 2));

@@ -1,7 +1,7 @@
 //! Dealings that fail: a disk write error, and a race between two sets of operator shares.
 
 use conclave_crypto::entropy::SeededEntropy;
-use conclave_seal::dealing::{self, NewOperators, PlanError};
+use conclave_seal::dealing::{self, DealingError, NewOperators};
 use conclave_seal::{
     EpochNumber, Keyring, OperatorGeneration, OperatorSplit, RaftId, SealKind, WrappedShare,
     delivery,
@@ -28,7 +28,13 @@ fn a_share_that_the_disk_refused_is_not_kept() {
 
     let entropy = &mut SeededEntropy::from_number(1);
     let (keyring, inputs) = (&fixture.init.keyring, dealing_inputs(&fixture.store));
-    let dealt = dealing::plan(keyring, &inputs, second, &recipients([1]), None, entropy).unwrap();
+    let dealt = dealing::prepare(
+        keyring,
+        &inputs,
+        &dealing::DealingParams::new(second, &recipients([1])),
+        entropy,
+    )
+    .unwrap();
     let request = dealt.deliveries[0].to_request(&dealt.plan());
     let open =
         || delivery::decrypt_store_request(&request, &enrolment(1), DOMAIN, RaftId(1)).unwrap();
@@ -55,7 +61,15 @@ fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
     let plan = |fixture: &TestDomain, keyring: &Keyring, number: u64, operators: &NewOperators| {
         let entropy = &mut SeededEntropy::from_number(number);
         let (inputs, number) = (dealing_inputs(&fixture.store), EpochNumber(number));
-        dealing::plan(keyring, &inputs, number, &recipients([1]), Some(operators), entropy)
+        dealing::prepare(
+            keyring,
+            &inputs,
+            &dealing::DealingParams {
+                operators: Some(operators),
+                ..dealing::DealingParams::new(number, &recipients([1]))
+            },
+            entropy,
+        )
     };
     let dealt = plan(&fixture, &fixture.init.keyring, 2, &first).unwrap();
     let acknowledged = [(RaftId(1), SealKind::Operator)].into();
@@ -63,5 +77,5 @@ fn operator_shares_of_a_generation_that_is_there_already_are_not_dealt() {
     let keyring = Keyring::open(&dealt.root, &fixture.store).unwrap();
     let refused = plan(&fixture, &keyring, 3, &second).unwrap_err();
     let [planned, present] = [OperatorGeneration(2); 2];
-    assert_eq!(refused, PlanError::OperatorsChanged { planned, present });
+    assert_eq!(refused, DealingError::OperatorsChanged { planned, present });
 }

@@ -368,8 +368,13 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     let old = Keyring::open(init.keyring.root(), &store).unwrap();
     let members = recipients([1, 2]);
     let number = EpochNumber(2);
-    let dealing =
-        dealing::plan(&old, &dealing_inputs(&store), number, &members, None, &mut entropy).unwrap();
+    let dealing = dealing::prepare(
+        &old,
+        &dealing_inputs(&store),
+        &dealing::DealingParams::new(number, &members),
+        &mut entropy,
+    )
+    .unwrap();
     let both = [1, 2].map(|id| (RaftId(id), SealKind::Operator));
 
     let mut pending = store.clone();
@@ -396,7 +401,13 @@ fn a_rotation_waits_for_a_pending_root_key_and_leaves_no_old_one_behind() {
     // The old keyring must not deal, because the dealing would omit the new domain key.
     let third = EpochNumber(3);
     assert!(
-        dealing::plan(&old, &dealing_inputs(&store), third, &members, None, &mut entropy).is_err()
+        dealing::prepare(
+            &old,
+            &dealing_inputs(&store),
+            &dealing::DealingParams::new(third, &members),
+            &mut entropy
+        )
+        .is_err()
     );
     assert_eq!(new.reload_if_changed(&store).unwrap().unwrap().domain_key_epoch(), 2);
 }

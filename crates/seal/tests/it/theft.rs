@@ -23,8 +23,13 @@ use crate::fixture::{self, DOMAIN, TestDomain, dealing_inputs, name, recipients}
 fn deal(store: &MemoryStore, keyring: &Keyring, number: u64, members: &[u64]) -> Dealing {
     let members = recipients(members.iter().copied());
     let entropy = &mut SeededEntropy::from_number(500 + number);
-    dealing::plan(keyring, &dealing_inputs(store), EpochNumber(number), &members, None, entropy)
-        .unwrap()
+    dealing::prepare(
+        keyring,
+        &dealing_inputs(store),
+        &dealing::DealingParams::new(EpochNumber(number), &members),
+        entropy,
+    )
+    .unwrap()
 }
 
 fn commit(store: &mut MemoryStore, dealing: &Dealing) {
@@ -159,7 +164,15 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let operators = NewOperators::generate_next(&record, DOMAIN, split, entropy).unwrap().0;
     let (members, inputs) = (recipients([1, 2, 3]), dealing_inputs(&store));
     let number = EpochNumber(2);
-    let two = dealing::plan(&known, &inputs, number, &members, Some(&operators), entropy);
+    let two = dealing::prepare(
+        &known,
+        &inputs,
+        &dealing::DealingParams {
+            operators: Some(&operators),
+            ..dealing::DealingParams::new(number, &members)
+        },
+        entropy,
+    );
     let two = two.unwrap();
     commit(&mut store, &two);
     let record = dealing_inputs(&store).operator;
@@ -176,7 +189,7 @@ fn a_replaced_operator_key_opens_nothing_that_is_written_later() {
     let plan = keyring.sign_plan(two.epoch.clone(), record).unwrap();
     assert_eq!(plan.check(DOMAIN, operators.key.domain()), Ok(()));
 
-    assert!(dealing_inputs(&store).epochs.rotation_due);
+    assert!(dealing_inputs(&store).epochs.domain_key_due);
     store.write(keyring.rotate_domain_key(&store, 1_000, entropy).unwrap().writes);
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let id = RecordId::new(Kind::Key, [4; 16]);
@@ -195,7 +208,13 @@ fn what_a_stolen_member_wrote_does_not_stop_the_remedies() {
     // New root keys would be encrypted to the thief.
     let (mut changed, members) = (dealing_inputs(&store), recipients([1, 2, 3]));
     changed.operator.recovery = HpkePrivateKey::generate(entropy).public();
-    let dealt = dealing::plan(&keyring, &changed, EpochNumber(2), &members, None, entropy).unwrap();
+    let dealt = dealing::prepare(
+        &keyring,
+        &changed,
+        &dealing::DealingParams::new(EpochNumber(2), &members),
+        entropy,
+    )
+    .unwrap();
     let share = dealt.epoch.derive_holder_secrets(DOMAIN, &dealt.root, RaftId(1)).unwrap();
     let refused = fixture::store(&mut node, (&name(1), share), dealt.plan()).unwrap_err();
     assert_eq!(refused, StoreShareError::OtherOperators);
@@ -243,11 +262,11 @@ fn a_domain_without_one_of_its_nodes_owes_a_new_domain_key() {
     let (mut store, keyring) = (fixture.store, fixture.init.keyring);
     let same = deal(&store, &keyring, 2, &[1, 2, 3]);
     commit(&mut store, &same);
-    assert!(!dealing_inputs(&store).epochs.rotation_due);
+    assert!(!dealing_inputs(&store).epochs.domain_key_due);
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let smaller = deal(&store, &keyring, 3, &[1, 2]);
     commit(&mut store, &smaller);
-    assert!(dealing_inputs(&store).epochs.rotation_due);
+    assert!(dealing_inputs(&store).epochs.domain_key_due);
 }
 
 /// The share of a single node is the root key. After growth to three nodes, a rotation and
@@ -263,11 +282,11 @@ fn an_image_of_a_lone_node_decrypts_nothing_after_growth_and_rotation() {
 
     let three = deal(&store, &lone, 2, &[1, 2, 3]);
     commit(&mut store, &three);
-    assert!(dealing_inputs(&store).epochs.rotation_due);
+    assert!(dealing_inputs(&store).epochs.domain_key_due);
     let keyring = Keyring::open(&three.root, &store).unwrap();
     let change = keyring.rotate_domain_key(&store, 1_000, entropy).unwrap();
     store.write(change.writes);
-    assert!(!dealing_inputs(&store).epochs.rotation_due);
+    assert!(!dealing_inputs(&store).epochs.domain_key_due);
     let keyring = keyring.reload_if_changed(&store).unwrap().unwrap();
     let encrypted = reencrypt_all(&mut store, &keyring);
 

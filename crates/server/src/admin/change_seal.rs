@@ -1,5 +1,9 @@
-//! `conclave operator change-seal`. A node with an HSM opens without people, so the configuration
-//! alone must not change the seal of a member.
+//! `conclave operator change-seal`. The *seal* encrypts a node's share of the root key on disk:
+//! either the operators' key or a key in an HSM.
+//!
+//! A node with an HSM unseals without people, so the configuration alone must not change the seal
+//! of a member. An operator changes the configuration, restarts the node, and then sends the signed
+//! approvals of k operators to the node.
 
 use std::sync::atomic::Ordering;
 
@@ -11,7 +15,7 @@ use crate::admin::procedure::AdminProcedure;
 use crate::error::{RequestError, precondition, unavailable};
 use crate::hosted::records::Guards;
 
-/// Lets this process use the configured seal. A reconciler then moves the share.
+/// Lets this process use the configured seal. A background loop then encrypts the share again.
 pub(crate) async fn approve_seal(
     procedure: &AdminProcedure<'_>,
     ChangeSealRequest { name, seal, approvals }: &ChangeSealRequest,

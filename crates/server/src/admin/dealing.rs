@@ -1,11 +1,17 @@
-//! Dealing a new root key. Membership changes, root key rotations and new operator shares have
-//! these steps in common:
+//! A *dealing* generates a new root key, and gives each member a Shamir share of the key. For
+//! example, a removed node still knows the old root key, so the remaining members need a new key.
 //!
-//! 1. Reserve a share epoch.
-//! 2. Send each member its share. The member stores and acknowledges the share.
-//! 3. Commit the change. The dealing is complete if all members have acknowledged, and otherwise
-//!    pending.
+//! Membership changes, root key rotations and new operator shares all call `deal`. The node that
+//! runs the operator's command is the *dealer*:
 //!
+//! 1. Reserve a *share epoch*, the unique number of the dealing, in a separate transaction.
+//! 2. Send each member a *delivery*: the root key, encrypted to the member's long-term *enrolment
+//!    key*. The member derives its share, stores the share, and signs an acknowledgement.
+//! 3. Commit the change, if the acknowledgements reach the threshold. The dealing is *complete* if
+//!    all members have acknowledged. Otherwise the dealing is *pending*, and the old root key stays
+//!    valid too.
+//!
+//! The commits carry *guards*, and so fail with a conflict if a record has changed since the read.
 //! An interruption before step 3 loses only the epoch number. `reconcile::shares` later serves the
 //! absent members.
 
@@ -14,7 +20,7 @@ use std::time::{Duration, Instant};
 
 use conclave_crypto::SystemEntropy;
 use conclave_proto::record::{Admissions, Members, ShareCounter};
-use conclave_seal::dealing::{self, NewOperators, PlanError};
+use conclave_seal::dealing::{self, DealingError, DealingParams, NewOperators};
 use conclave_seal::delivery::Delivery;
 use conclave_seal::members::recipients;
 use conclave_seal::{Dealing, DealingInputs, EpochNumber, Plan, RaftId, SealKind};
@@ -47,22 +53,24 @@ pub(crate) struct DealingChange {
     pub(crate) members_guard: Option<GuardDigest>,
     /// Whether the voters change too.
     pub(crate) changes_voters: bool,
-    /// Whether a new domain key must follow. A removed node or the process of an abandoned
-    /// admission knows the present key.
-    pub(crate) rotation_due: bool,
+    /// Whether a new domain key (the key that encrypts the records) must follow. A removed node or
+    /// the process of an abandoned admission knows the present key.
+    pub(crate) domain_key_due: bool,
     /// Whether the share threshold must not fall, although a member leaves.
     pub(crate) keeps_threshold: bool,
     /// New members. The commit requires their acknowledgements.
     pub(crate) must_store: Vec<RaftId>,
     /// A new operator key.
     pub(crate) operators: Option<NewOperators>,
-    /// After a theft, only verified processes get a share. A member without an acknowledgement gets
-    /// no second delivery, and must be replaced.
+    /// Set for the removal of a stolen node. Only processes that an operator has authenticated get
+    /// a share. A member without an acknowledgement gets no second delivery, and must be replaced.
     pub(crate) theft: Option<TheftDealing>,
 }
 
 /// The additional parts of a dealing after a theft.
 pub(crate) struct TheftDealing {
+    /// The in-memory keys of the authenticated processes. The deliveries are encrypted to these
+    /// keys instead of the enrolment keys, which a thief may have copied from a disk.
     pub(crate) start_keys: StartKeysByMember,
     pub(crate) operators: NewOperators,
 }
@@ -75,7 +83,7 @@ impl DealingChange {
             members_guard,
             changes_voters: false,
             keeps_threshold: false,
-            rotation_due: false,
+            domain_key_due: false,
             must_store: Vec::new(),
             operators: None,
             theft: None,
@@ -91,7 +99,7 @@ impl DealingChange {
     ) -> DealingChange {
         DealingChange {
             changes_voters: true,
-            rotation_due: true,
+            domain_key_due: true,
             must_store,
             ..DealingChange::deal_to(next, members_guard)
         }
@@ -139,12 +147,13 @@ impl AdminProcedure<'_> {
         let names: Vec<&str> =
             change.members.members.iter().map(|member| member.name.as_str()).collect();
         let (mut inputs, mut guards) = dealing_inputs(hosted)?;
-        inputs.epochs.rotation_due |= change.rotation_due;
+        inputs.epochs.domain_key_due |= change.domain_key_due;
         guards.insert(RecordId::singleton(Kind::Members), change.members_guard);
         let (number, reserved) = self.reserve_epoch(&inputs, &guards, &names).await?;
         guards.insert(RecordId::singleton(Kind::ShareCounter), reserved);
         *last_dealt = Some(number);
-        // The root key of an abandoned dealing must not prove that a recipient is open.
+        // The reservation ends all earlier uncommitted dealings. Drop their shares and root keys,
+        // so a recipient cannot use such a key to prove that it is open (holds a valid root key).
         if let Some(dealings) = hosted.dealings() {
             let effects = hosted.seal().drop_abandoned_shares(&dealings);
             apply_effects_for_request(hosted, effects)?;
@@ -157,28 +166,21 @@ impl AdminProcedure<'_> {
             recipient.enrolment_key = *start_key.unwrap_or(&recipient.enrolment_key);
         }
         if theft.is_some() {
-            // A member with a share under the previous operator key stores a new share now or
-            // never.
+            // The previous operator key stays in the record only for members that get their new
+            // share late. After a theft, a member stores its new share now or never.
             inputs.operator.previous = None;
         }
         let operators = theft.map(|theft| &theft.operators).or(change.operators.as_ref());
-        let threshold_min =
-            if change.keeps_threshold { inputs.epochs.newest().threshold } else { 1 };
+        let threshold_min = change.keeps_threshold.then(|| inputs.epochs.newest().threshold);
+        let params = DealingParams { number, members: &recipients, threshold_min, operators };
         let dealt = hosted.with_keyring(|keyring| {
             let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-            dealing::plan_with_threshold(
-                keyring,
-                &inputs,
-                number,
-                &recipients,
-                threshold_min,
-                operators,
-                &mut SystemEntropy,
-            )
-            .map_err(|error| match error {
-                // The domain keys have changed, or the keyring is out of date.
-                PlanError::DomainKeys => StepError::Conflict,
-                error => precondition(error.to_string()).into(),
+            dealing::prepare(keyring, &inputs, &params, &mut SystemEntropy).map_err(|error| {
+                match error {
+                    // The domain keys have changed, or the keyring is out of date.
+                    DealingError::StaleKeyring => StepError::Conflict,
+                    error => precondition(error.to_string()).into(),
+                }
             })
         })?;
         let acknowledged = self.deliver_shares(&dealt, change).await?;
@@ -203,6 +205,7 @@ impl AdminProcedure<'_> {
         Ok(number)
     }
 
+    /// Commits the next epoch number. Returns the number, and the guard on the updated counter.
     async fn reserve_epoch(
         &self,
         inputs: &DealingInputs,
@@ -320,8 +323,8 @@ impl AdminProcedure<'_> {
         if is_member {
             hosted.adopt_root(dealt.epoch.number, dealt.root.duplicate());
         }
-        // After a power loss, sealed nodes see only the records marked as committed on their own
-        // disks.
+        // A restarted node is sealed, and applies its log only up to the commit index on its own
+        // disk. Persist the commit index, so a majority knows the new dealing after a power loss.
         if hosted.replica.persist_commit_index(deadline).await.is_err() {
             warn!(
                 "the new root key is committed, but a majority may not know this after a loss of power"

@@ -1,4 +1,9 @@
-//! Automatic rotation of the domain key, after the removal of a node or a change of operators.
+//! Automatic rotation of the domain key, which encrypts the records and is wrapped under the root
+//! key.
+//!
+//! A removed node or former operators may know the domain key. The commit of their removal sets
+//! `domain_key_due` in the records. The leader's loop in `reconcile::reencrypt` then rotates the key,
+//! and commands that must wait for the new key call `rotate_domain_key_while`.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -13,11 +18,12 @@ use crate::hosted::HostedDomain;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
-/// Whether a removed node or former operators may know the domain key, and no share epoch is
-/// pending.
-pub(crate) fn rotation_due(hosted: &HostedDomain) -> bool {
+/// Whether a removed node or former operators may know the domain key, and no share epoch (a
+/// sharing of a new root key) is pending. While a member still lacks its share, two root keys are
+/// valid, and a keyring can wrap a new domain key under only one root key.
+pub(crate) fn domain_key_due(hosted: &HostedDomain) -> bool {
     let epochs = hosted.share_epochs();
-    epochs.is_some_and(|epochs| epochs.rotation_due && epochs.pending.is_none())
+    epochs.is_some_and(|epochs| epochs.domain_key_due && epochs.pending.is_none())
 }
 
 /// The epoch of the domain key in use.

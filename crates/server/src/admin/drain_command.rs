@@ -1,5 +1,6 @@
-//! `conclave node drain` and `undrain`. The called node authorizes and audits the command, and
-//! forwards the command to the target node.
+//! `conclave node drain` and `undrain`. A drained node refuses client requests and gives up the
+//! leadership, but still replicates and votes. The called node authorizes and audits the command,
+//! and forwards the command to the target node.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub(crate) async fn set_drained(
 ) -> Result<(), RequestError> {
     let action = if drained { AdminAction::DrainNode } else { AdminAction::UndrainNode };
     let procedure = AdminProcedure::new(node, hosted, caller, action);
-    let request = DrainRequest { drained, log_index: procedure.begin(&[name]).await? };
+    let request = DrainRequest { drained, log_index: procedure.begin(&[name]).await?.log_index };
     procedure.refresh().await?;
     let members = procedure.members()?.members;
     let Some(member) = members.into_iter().find(|member| member.name == name) else {

@@ -1,13 +1,23 @@
 //! An operator's command as a sequence of authorized and audited steps.
+//!
+//! Commands such as `conclave node remove` need several Raft commits, with calls to other nodes in
+//! between. A typical command calls these methods of `AdminProcedure`:
+//!
+//! 1. `lock_and_refresh` waits for the previous command at this node, and for current records.
+//! 2. `begin` writes the first audit entry.
+//! 3. `check_approvals` verifies the signatures of k operators, if the command needs more than the
+//!    caller's role. Each operator signs with a key derived from that operator's Shamir share.
+//! 4. `commit_step` commits each change with an audit entry. The step's *guards* name the versions
+//!    of the records that the command has read, and the step fails if a record has changed since.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use conclave_kms::{AdminAction, AdminStep, Caller, Refusal, Request};
+use conclave_kms::{AdminAction, AdminStep, Caller, Refusal, Request, Response};
 use conclave_proto::record::{Member, Members};
 use conclave_proto::seal::SignedApproval;
-use conclave_seal::RaftId;
 use conclave_seal::approval::{self, APPROVALS_MAX, Action};
+use conclave_seal::{EpochNumber, RaftId};
 use conclave_store::{GuardDigest, Kind, RecordId, Revision, Write};
 use prost::Message;
 use tokio::sync::MutexGuard;
@@ -69,7 +79,8 @@ impl<'a> AdminProcedure<'a> {
         parameters: &[(&'static str, String)],
         resources: &[&str],
     ) -> Result<Revision, StepError> {
-        self.commit(&self.request(self.step(guards, writes, parameters, resources)), None).await
+        let request = self.request(self.step(guards, writes, parameters, resources));
+        Ok(self.commit(&request, None).await?.1)
     }
 
     /// Like [`Self::commit_step`], and makes `members` the members record and Raft's voters.
@@ -86,7 +97,7 @@ impl<'a> AdminProcedure<'a> {
         let (voters, names): (Vec<_>, Vec<_>) =
             members.members.iter().map(|member| (member.raft_id, member.name.as_str())).unzip();
         let request = self.request(self.step(guards, writes, parameters, &names));
-        self.commit(&request, Some(&voters)).await
+        Ok(self.commit(&request, Some(&voters)).await?.1)
     }
 
     fn step(
@@ -119,7 +130,7 @@ impl<'a> AdminProcedure<'a> {
         &self,
         request: &Request,
         voters: Option<&[u64]>,
-    ) -> Result<Revision, StepError> {
+    ) -> Result<(Response, Revision), StepError> {
         let counters = &self.node.request_counters;
         let outcome =
             commit_request(self.hosted, counters, self.caller, Duration::ZERO, request, voters)
@@ -127,17 +138,25 @@ impl<'a> AdminProcedure<'a> {
         if matches!(outcome.reply, Err(Refusal::Conflict)) {
             return Err(StepError::Conflict);
         }
-        let (_, revision) = outcome.into_response(&self.hosted.domain_name())?;
-        Ok(revision)
+        Ok(outcome.into_response(&self.hosted.domain_name())?)
     }
 
-    /// Authorizes the procedure and writes a single audit entry across all retries. Returns the log
-    /// index of the first attempt, so a late retry can leave newer changes alone.
-    pub(crate) async fn begin(&self, resources: &[&str]) -> Result<u64, RequestError> {
+    /// Authorizes the procedure and writes a single audit entry across all retries. Returns when
+    /// the first attempt began, so a late retry can leave newer changes alone.
+    pub(crate) async fn begin(&self, resources: &[&str]) -> Result<FirstAttempt, RequestError> {
         let step = self.step(Guards::new(), Vec::new(), &[("step", "begin".to_owned())], resources);
-        let request =
-            if self.is_approved { Request::approved(step) } else { Request::idempotent(step) };
-        Ok(self.commit(&request, None).await?.log_index.0)
+        let newest = self.hosted.share_epochs().map_or(0, |epochs| epochs.newest().number.0);
+        let request = if self.is_approved {
+            Request::approved(step)
+        } else {
+            Request::idempotent(step, newest)
+        };
+        let (response, revision) = self.commit(&request, None).await?;
+        let share_epoch = match response {
+            Response::Began { share_epoch } => share_epoch,
+            _ => newest,
+        };
+        Ok(FirstAttempt { log_index: revision.log_index.0, share_epoch: EpochNumber(share_epoch) })
     }
 
     /// Takes the node's admin lock, and brings the local records up to date. An unauthorized caller
@@ -181,6 +200,7 @@ impl<'a> AdminProcedure<'a> {
         let record = dealing_inputs(self.hosted)?.0.operator;
         // Use the local clock, because a stolen member may have advanced the cluster time.
         let now_ms = self.hosted.replica.own_clock_ms();
+        // The removal of a stolen node and a recovery invalidate all earlier approvals.
         let since_ms = since_ms.max(self.members()?.theft_ms);
         let domain = self.hosted.domain_id();
         let approved = approval::check(action, approvals, domain, &record, (since_ms, now_ms));
@@ -220,6 +240,13 @@ impl<'a> AdminProcedure<'a> {
         let to = Some((self.hosted.domain_id(), RaftId(member.raft_id)));
         self.node.dialer.client(&member.name, &member.peer, to, wanted)
     }
+}
+
+/// The state of the domain when a command first began. All retries get the same values.
+pub(crate) struct FirstAttempt {
+    pub(crate) log_index: u64,
+    /// The number of the newest root key.
+    pub(crate) share_epoch: EpochNumber,
 }
 
 /// Why a step failed.

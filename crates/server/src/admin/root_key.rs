@@ -1,4 +1,8 @@
 //! Rotation of the root key, and exclusion of a member from a pending dealing.
+//!
+//! A *dealing* gives each member a Shamir share of a new root key. The dealing stays *pending*, and
+//! the old root key stays valid, until all members have acknowledged their shares. If a member
+//! stays down, an operator can *exclude* the member, so the dealing completes without the member.
 
 use std::sync::Arc;
 
@@ -24,10 +28,10 @@ pub(crate) async fn rotate_root(
     let _admin_lock = procedure.lock_and_refresh().await?;
     let began = procedure.begin(&[]).await?;
     let newest = dealing_inputs(hosted)?.0.epochs.newest().number;
-    // Another attempt of this command has succeeded. A second dealing would undo an exclusion.
-    let is_done = hosted.seal().stored_share(newest).is_some_and(|share| share.log_index > began);
+    // After a newer dealing, an earlier attempt or another command has done the work. Do not deal
+    // again, because a second dealing would undo an exclusion made in the meantime.
     let (members, members_guard) = procedure.members_with_guard()?;
-    let epoch = match is_done {
+    let epoch = match newest > began.share_epoch {
         true => newest,
         false => procedure.deal(DealingChange::deal_to(members, members_guard)).await?,
     };

@@ -129,12 +129,12 @@ pub struct Config {
     /// Where the node rebuilds its index at each start. Outside the data directory, because sled
     /// trusts its own files.
     pub cache_dir: PathBuf,
-    /// Where the node writes its start code. Operators trust this file, so it is outside the data
-    /// directory.
+    /// Where the node writes its start code, with which operators authenticate the process.
+    /// Operators trust this file, so it is outside the data directory.
     pub start_code_file: PathBuf,
     /// If set, the node enters no other domain.
     pub domain: Option<DomainId>,
-    /// The file with the join token of a new node.
+    /// The file with the join token, with which a new node joins without a person at the machine.
     pub join_token: Option<PathBuf>,
     /// The region of the node. Empty: none.
     pub region: String,

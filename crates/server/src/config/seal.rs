@@ -1,5 +1,8 @@
 //! `[seal]`: the protection of this node's share, and the HSM settings.
 //!
+//! The *seal* encrypts the node's Shamir share of the root key on disk. With `operator`, k people
+//! must unseal the node after each start. With `pkcs11`, a key in an HSM decrypts the share.
+//!
 //! A stored share names its own seal. So `type = "operator"` may be combined with `[seal.pkcs11]`:
 //! a node on its way back to operator shares needs the HSM until the share is rewrapped.
 

@@ -1,4 +1,9 @@
 //! The files of a domain: the wrapped shares and the record of a recovery.
+//!
+//! `shares/<epoch>` holds the node's encrypted Shamir share of the root key with the number
+//! `epoch`. The file also holds the *disk key*, the MAC key that authenticates the Raft log and the
+//! snapshots. A directory built by `conclave recover begin` has no share yet, so the file
+//! `recovered` holds the disk key instead, encrypted under each valid root key.
 
 use std::fs;
 use std::io;

@@ -17,6 +17,7 @@ pub(crate) const FORMAT: u32 = 1;
 const FILE_LEN_MAX: u64 = STORED_SHARE_LEN_MAX as u64;
 
 /// Writes the line `NAME CODE` to `path`, or removes the file if the node has no code to show.
+/// Operators read the start code from this file to authenticate the node's process.
 pub(crate) fn put_start_code(
     path: &Path,
     name: &str,

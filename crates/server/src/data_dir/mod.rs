@@ -9,8 +9,12 @@
 //! | `domains/<hex id>/recovered` | the source of a recovery, if any |
 //! | `domains/<hex id>/…` | the replica's log, snapshots and audit segments |
 //!
+//! A *domain* is a Raft group with its records and its root key, and a directory has at most one
+//! domain. A wrapped share is the node's encrypted Shamir share of the root key number `<epoch>`.
+//! Members encrypt each new root key to the node's enrolment key.
+//!
 //! The only plaintext secret in the directory is the enrolment key, which decrypts only messages
-//! inside connections between open nodes.
+//! inside connections between *open* nodes, the nodes that hold the root key.
 
 pub(crate) mod domain;
 pub(crate) mod error;

@@ -1,8 +1,18 @@
-//! The single path into the Raft log. A node decides from the applied records, and decides again if
-//! a record changes before the commit.
+//! The single path into the Raft log, with optimistic concurrency control.
+//!
+//! Any node, also a follower, runs these steps:
+//!
+//! 1. Decide from the locally applied records. The result is a *txn*: writes, an audit entry, and
+//!    *guards* that say which versions of the records the decision has read.
+//! 2. Propose the txn. When replicas apply the txn, a failed guard makes the txn a *conflict*
+//!    without effect.
+//! 3. After a conflict, wait until the conflicting log entry is applied here, and decide again.
+//!
+//! For example, a lagging node decides an Encrypt with a key that another node has just disabled.
+//! The guard on the key fails, and the second decision refuses the request.
 //!
 //! Client requests, system events, changes of the voters and the first txn of a domain take this
-//! path.
+//! path. Decisions use the *cluster time*, which the replicas derive from the voters' clocks.
 
 use std::time::{Duration, Instant};
 

@@ -1,7 +1,7 @@
 //! The request executor: decide from the applied records, commit with an audit entry, respond.
 //!
 //! `request` handles client requests, and `system_events` handles the node's own actions. Both end
-//! in `commit`, which has the retry loop for conflicts.
+//! in `commit`, which decides again if a record has changed between the decision and the commit.
 
 pub(crate) mod commit;
 mod compute_pool;

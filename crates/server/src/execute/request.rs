@@ -1,5 +1,18 @@
-//! Client requests. A request is decided from the locally applied records and committed together
-//! with its audit entry. The response is sent only after the commit, even for a denial.
+//! Client requests, after `rpc` has throttled and parsed them. `execute_request` runs these steps;
+//! operators' commands, audit reads and the scheduler share steps 2 to 4 (`commit_request`):
+//!
+//! 1. Refuse at once if the node has no quorum, or is drained or stopping.
+//! 2. Let `conclave_kms::decide` compute a `Plan` from the locally applied records: a reply, and a
+//!    transaction with the writes and the audit entry. The decision needs the *keyring*, the
+//!    decrypted keys of the domain, which only an *open* (unsealed) node has. A decision may
+//!    first ask for slow cryptography with a stored key (RSA), which runs on another thread.
+//! 3. Commit the transaction. If a record has changed since the decision, decide again. An
+//!    operator's command can change Raft's voters in the same commit.
+//! 4. Respond only after the commit, even for a denial. So each decision has an audit entry.
+//!
+//! A *mutation* (a request that changes records) stores its encrypted outcome in an *idempotency
+//! record*. A retry with the same request id then gets the first outcome, and changes nothing. A
+//! *revision* is the position of a transaction in the Raft log.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -12,7 +25,7 @@ use conclave_kms::{
 use conclave_replica::{AppliedView, Readiness};
 use conclave_seal::Keyring;
 use conclave_seal::keyring::IdempotencyRecordError;
-use conclave_store::{RecordId, Revision};
+use conclave_store::{RecordId, Revision, TxnBody};
 use conclave_transport::Connection;
 use tracing::error;
 
@@ -61,7 +74,8 @@ pub(crate) async fn execute_request(
     let hosted = node.require_quorum()?;
     let _request_guard = node.gate.enter()?;
     let caller = caller_of(connection, meta);
-    // Generating a key pair is expensive, so check the authorization first.
+    // A new key pair depends on no record, so generate the pair once, before the first decision.
+    // The work is expensive, so skip it for a caller whom the decision is going to deny.
     let request = if request.is_slow() && is_authorized(&hosted, &caller, &request) {
         prepare_in_pool(&caller.principal, request).await?
     } else {
@@ -71,6 +85,7 @@ pub(crate) async fn execute_request(
     let outcome = tokio::select! {
         biased;
         outcome = commit_request(&hosted, counters, &caller, meta.age, &request, None) => outcome?,
+        // A sealed node never has a quorum, and `commit_request` has a better error for this case.
         () = hosted.replica.quorum_lost(), if hosted.is_open() => {
             counters.outcome_unknown.fetch_add(1, Ordering::Relaxed);
             return Err(outcome_unknown("this node lost its quorum during the request"));
@@ -85,19 +100,23 @@ pub(crate) async fn execute_request(
 pub(crate) struct CommittedRequest {
     pub(crate) reply: Result<Response, Refusal>,
     pub(crate) revision: Revision,
-    /// Whether another attempt of this refused mutation may still take effect. Denials of unknown
-    /// principals are not remembered.
-    is_unsettled: bool,
+    /// Whether a delayed attempt of the request could still succeed after this refusal:
+    ///
+    /// 1. The network holds back attempt A of a CreateKey by an unknown principal.
+    /// 2. Attempt B is denied. Unknown principals get no idempotency record.
+    /// 3. An operator creates the principal. Attempt A arrives, finds no record, and succeeds.
+    may_succeed_later: bool,
 }
 
 impl CommittedRequest {
-    /// The response with its revision, or the refusal. Only a refusal that settles the request
-    /// has a revision.
+    /// The response with its revision, or the refusal. A refusal has a revision only if it holds
+    /// for all attempts. Without the revision, the client in the example reports an unknown outcome.
     pub(crate) fn into_response(self, domain: &str) -> Result<(Response, Revision), RequestError> {
         match self.reply {
             Ok(response) => Ok((response, self.revision)),
             Err(refusal) => {
-                let revision = (!self.is_unsettled).then(|| revision_text(domain, self.revision));
+                let revision =
+                    (!self.may_succeed_later).then(|| revision_text(domain, self.revision));
                 Err(RequestError { revision, ..refusal.into() })
             }
         }
@@ -167,43 +186,60 @@ async fn decide_and_commit(
 ) -> Result<CommittedRequest, RequestError> {
     let deadline = Instant::now() + voters.map_or(COMMIT_TIMEOUT, |_| VOTER_CHANGE_TIMEOUT);
     let readiness = hosted.replica.readiness();
-    // A sealed node is silent, and gives a more helpful error below.
+    // Let a sealed node continue, because `decide_request` has a more helpful error.
     if !matches!(readiness, Readiness::Ready | Readiness::Sealed) {
         return Err(unavailable(format!("this node is {readiness}; retry on another node")));
     }
+    // A listing needs current records. For other requests, the commit checks that each record
+    // that the decision has read is unchanged.
     if request.needs_read_index() {
         read_barrier(hosted, deadline).await?;
     }
+    // `commit_decision` would wait for the time. Refuse instead, so the client asks another node.
     if hosted.replica.now_ms().is_none() {
         return Err(unavailable("cluster time is not known yet; retry"));
     }
-    let (mut proposed, mut is_unsettled) = (0_u64, false);
+    let mut proposed = 0_u64;
+    // `commit_decision` calls the closure again after each conflict and each slow computation.
     let committed = commit_decision(hosted, deadline, |now_ms| {
-        Ok(match decide_request(hosted, caller, age, request, now_ms)? {
-            Decision::Plan(Plan { body, reply }) => {
-                proposed += 1;
-                is_unsettled = body.idempotency_key.is_some() && body.response.is_empty();
-                // The future of each request would hold four copies of a reply without a box.
-                let reply = Box::new(reply);
-                match voters.filter(|_| reply.is_ok()) {
-                    Some(voters) => NextStep::ChangeVoters(voters.to_vec(), body, reply),
-                    None => NextStep::Commit(body, reply),
-                }
-            }
+        let Plan { body, reply } = match decide_request(hosted, caller, age, request, now_ms)? {
+            Decision::Plan(plan) => plan,
             Decision::Compute(computation) => {
-                NextStep::Compute(caller.principal.clone(), computation)
+                return Ok(NextStep::Compute(caller.principal.clone(), computation));
             }
+        };
+        proposed += 1;
+        let voters = voters.filter(|_| reply.is_ok());
+        let pending = PendingReply::new(reply, &body);
+        Ok(match voters {
+            Some(voters) => NextStep::ChangeVoters(voters.to_vec(), body, pending),
+            None => NextStep::Commit(body, pending),
         })
     })
     .await;
     counters.conflicts.fetch_add(proposed.saturating_sub(1), Ordering::Relaxed);
-    let Committed { revision, value, first_response } = committed?;
-    is_unsettled &= first_response.is_none();
-    let reply = match first_response {
-        Some(encrypted) => replay_first_response(hosted, caller, request, &encrypted)?,
-        None => *value,
-    };
-    Ok(CommittedRequest { reply, revision, is_unsettled })
+    let Committed { revision, value: pending, first_response } = committed?;
+    if let Some(encrypted) = first_response {
+        // An earlier attempt was committed, so the decision of this attempt had no effect.
+        let reply = replay_first_response(hosted, caller, request, &encrypted)?;
+        return Ok(CommittedRequest { reply, revision, may_succeed_later: false });
+    }
+    let PendingReply { reply, may_succeed_later } = *pending;
+    Ok(CommittedRequest { reply, revision, may_succeed_later })
+}
+
+/// The decision of this attempt, while its transaction waits for the commit.
+struct PendingReply {
+    reply: Result<Response, Refusal>,
+    may_succeed_later: bool,
+}
+
+impl PendingReply {
+    fn new(reply: Result<Response, Refusal>, txn: &TxnBody) -> Box<Self> {
+        let (is_mutation, has_record) = (txn.idempotency_key.is_some(), !txn.response.is_empty());
+        // Boxed to keep the future of each request small.
+        Box::new(Self { reply, may_succeed_later: is_mutation && !has_record })
+    }
 }
 
 /// Whether the request would succeed against the locally applied records. Commits nothing.
@@ -225,7 +261,8 @@ pub(crate) fn is_authorized(hosted: &HostedDomain, caller: &Caller, request: &Re
     matches!(authorized, Some(Ok(true)))
 }
 
-/// Builds the request for a scheduled action, from the locally applied records.
+/// Builds the request for a scheduled action, from the locally applied records. `passed_ms` is a
+/// time (milliseconds since 1970) that the clocks of a majority of the voters have passed.
 pub(crate) fn scheduled_request(
     hosted: &HostedDomain,
     caller: &Caller,
@@ -265,7 +302,8 @@ fn decide_request(
 /// the node is not open.
 ///
 /// A stale keyring is reloaded here, without waiting for the reconciler. If the reload fails, the
-/// stale keyring is still safe: older records still decrypt, and writes conflict.
+/// stale keyring is still safe: older records still decrypt, and the commit of a write fails,
+/// because the record of the domain keys has changed.
 fn with_context<T>(
     hosted: &HostedDomain,
     caller: &Caller,
@@ -297,8 +335,11 @@ fn with_context<T>(
         match hosted.with_keyring(|keyring| run(keyring, true)) {
             KeyringAccess::Done(done) => return Some(done),
             KeyringAccess::NotOpen => return None,
-            KeyringAccess::Stale if matches!(hosted.refresh_keyring(), Ok(true)) => {}
-            KeyringAccess::Stale => break,
+            KeyringAccess::Stale => {}
+        }
+        let is_reloaded = hosted.refresh_keyring().unwrap_or(false);
+        if !is_reloaded {
+            break;
         }
     }
     match hosted.with_keyring(|keyring| run(keyring, false)) {
@@ -313,7 +354,8 @@ enum KeyringAccess<T> {
     Stale,
 }
 
-/// Whether the idempotency key of the first attempt may have expired.
+/// Whether the store may have evicted the idempotency record of a first attempt that began `age`
+/// ago. A retry could then take effect a second time.
 fn may_have_forgotten(view: &AppliedView<'_>, now_ms: u64, age: Duration) -> bool {
     let began = now_ms.saturating_sub(u64::try_from(age.as_millis()).unwrap_or(u64::MAX));
     view.state().idempotency_horizon_ms().is_some_and(|horizon| horizon >= began)

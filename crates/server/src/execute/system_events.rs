@@ -1,7 +1,11 @@
-//! Audit entries for a node's own actions: unsealing, opening, sealing, init and releases of
-//! shares.
+//! Audit entries for a node's own actions: unsealing, opening, sealing, init and releases of shares
+//! (a node gives its share of the root key to another member).
 //!
-//! A sealed node cannot commit. The entries of a sealed node wait in memory until the node opens.
+//! Each entry is committed through Raft, optionally with writes. *Guards* make the commit fail if a
+//! record has changed since the caller read the record.
+//!
+//! A sealed node has no key to encrypt an entry, and cannot commit. The entries of a sealed node
+//! wait in memory until the node opens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -90,7 +94,8 @@ impl SystemEvent {
 /// Commits an audit entry together with `writes`.
 ///
 /// `guards` is called again after each conflict, and may abort. For writes of encrypted records,
-/// the guards must include the domain keys of the encrypting keyring.
+/// the guards must include the record of the domain keys, as the encrypting keyring read it.
+/// Otherwise a node with a stale keyring could write a record under a retired domain key.
 pub(crate) async fn commit_event(
     hosted: &HostedDomain,
     event: &SystemEvent,

@@ -1,4 +1,11 @@
-//! The records behind a dealing: the share epochs, the domain keys and the operator key.
+//! Reads the three records that a *dealing* (a Shamir sharing of a new root key) depends on:
+//!
+//! - The share epochs: the numbered dealings that are still valid.
+//! - The domain keys, which encrypt the records and are wrapped under the root key.
+//! - The public part of the operator key, which k operators can reconstruct from their shares.
+//!
+//! Each record comes with a *guard*. A transaction with the guard has no effect if the record has
+//! changed since the read.
 
 use conclave_proto::record::DomainKeys;
 use conclave_seal::operator::OperatorKeyRecordError;
@@ -13,9 +20,10 @@ use crate::hosted::records::{Guards, read_with_guard};
 
 /// Reads the inputs of a dealing, with guards from the same view.
 ///
-/// New root keys are encrypted to the operator key, so this node's share must confirm the operator
-/// key record. A mismatch means tampering by a stolen member, and the next dealing restores the
-/// genuine record.
+/// A dealing encrypts the new root key to the operator key. A stolen member could write its own key
+/// into the record, and so receive later root keys. Therefore the record must match the signed copy
+/// in this node's share file. After a mismatch, the result has the signed copy, and the next
+/// dealing restores the genuine record.
 pub(crate) fn dealing_inputs(
     hosted: &HostedDomain,
 ) -> Result<(DealingInputs, Guards), RequestError> {

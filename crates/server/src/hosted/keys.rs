@@ -1,4 +1,16 @@
 //! The root keys and the keyring of a domain: installing, refreshing and wiping.
+//!
+//! A *dealing* generates a root key and splits the key into Shamir shares. The number of a dealing
+//! is its *epoch*. A node may hold several root keys while a dealing is unfinished. A root key
+//! decrypts the *keyring*, the other keys of the domain. A node opens in these steps:
+//!
+//! 1. The *seal* (`NodeSeal`, the state machine for the node's shares) accepts a root key.
+//! 2. `install_root` authenticates the disk, and lets the replica take part in Raft. The log and
+//!    the snapshots carry MACs under a *disk key*, which each share file contains in encrypted
+//!    form.
+//! 3. `unseal::open` calls `next_keyring` until the matching records are applied, and then `open`.
+//!
+//! `wipe` reverses all steps, and leaves the node sealed.
 
 use std::sync::PoisonError;
 
@@ -57,6 +69,7 @@ impl HostedDomain {
             }
             None => self.dir.recovered_disk_key(epoch, root).map(|key| vec![key]),
         };
+        // Compare the disk key in use with the keys stored for `epoch`. `None` refuses the disk.
         let key = match (self.replica.disk_key(), kept) {
             // The share of another root key has authenticated the disk. Both shares must have the
             // same disk key.
@@ -104,9 +117,9 @@ impl HostedDomain {
             }
             return;
         }
-        // Free a slot first: only three root keys fit, and a returning member may have only the
-        // oldest valid key. Among the dealings newer than the records, only the last dealing can
-        // still be committed.
+        // Only three root keys fit, and `insert` evicts the oldest key. A member that returns from
+        // an absence may hold only the oldest valid key, so free another slot first. Drop the older
+        // keys that the records do not list: such a dealing can no longer be committed.
         if let Some(epochs) = self.share_epochs() {
             self.credentials.retain(|held| held >= epoch || epochs.get(held).is_some());
         }
@@ -184,8 +197,10 @@ impl HostedDomain {
         may_open
     }
 
-    /// Requires the newest root key from former members. The same applies to new members, because a
-    /// removed machine may have had the name.
+    /// Makes the proof of being open stricter for the names of former members: a peer with such a
+    /// name needs the newest root key, because a removed node keeps its older key. The same applies
+    /// to members without a share in the complete dealing, because a removed machine may have had
+    /// the name.
     pub(crate) fn refuse_removed(&self, epochs: &ShareEpochs) {
         let Members { members, former, .. } = self.members().unwrap_or_default();
         let is_new = |member: &Member| epochs.complete.holder(RaftId(member.raft_id)).is_none();

@@ -1,5 +1,11 @@
 //! The domain hosted by a node: the replica, the seal, and the keyring while the node is open.
 //!
+//! A *domain* is a Raft group with its records, its audit log and its root key. `Node` creates a
+//! [`HostedDomain`] at startup, init or admission. The *seal* is the state machine for this node's
+//! Shamir share of the root key: the node is *sealed* at first, *share-ready* with its own share
+//! decrypted, and *open* once the reconstructed root key has decrypted the *keyring*, the other
+//! keys of the domain.
+//!
 //! The methods of [`HostedDomain`] continue in `keys` (root keys and the keyring) and in `records`
 //! (reads of public records).
 
@@ -45,6 +51,7 @@ pub(crate) struct HostedDomain {
     pub(crate) shares_changed: Arc<Notify>,
     /// Counted only on the leader.
     pub(crate) reencryption: ReencryptionProgress,
+    /// Checks the requests of other members for this node's share.
     pub(crate) releaser: ShareReleaser,
     seal: Mutex<NodeSeal>,
     keyring: RwLock<Option<Keyring>>,
@@ -53,10 +60,10 @@ pub(crate) struct HostedDomain {
     detail: Mutex<String>,
     /// A permit for each deferred audit entry.
     pub(crate) deferred_events: Arc<Semaphore>,
-    /// Held while the disk gets another key, and while a share is stored together with the key in
-    /// use.
+    /// Serializes two writers: the switch to a new disk key (the MAC key of the log and the
+    /// snapshots), and the storing of a share file, which contains the disk key in use.
     pub(crate) changing_disk_key: tokio::sync::Mutex<()>,
-    /// Wakes the opener after a new root key.
+    /// Wakes `unseal::open::run_opener` after a new root key.
     pub(crate) root_received: Notify,
     opened: watch::Sender<bool>,
     pub(crate) credentials: Arc<Credentials>,
@@ -101,7 +108,8 @@ impl HostedDomain {
         }
     }
 
-    /// The domain id for recognizing open nodes. The id comes from the configuration and may be
+    /// The domain id for recognizing open nodes, from the configuration if set. A domain id is a
+    /// hash of the domain's signing key, and new operator shares replace the key. So this id may be
     /// newer than [`Self::domain_id`].
     pub(crate) fn known_id(&self) -> DomainId {
         self.known_id

@@ -1,4 +1,5 @@
-//! The progress of re-encryption, for the status and the metrics.
+//! The progress of re-encryption, for the status and the metrics. After a rotation of the domain
+//! key, which encrypts the records, the leader re-encrypts all records (`reconcile::reencrypt`).
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

@@ -1,4 +1,8 @@
-//! Reads of the public records, as applied on this node. A sealed node can read these records too.
+//! Reads of the public records, as applied on this node. The values may lag behind the leader.
+//!
+//! Public records are replicated without encryption, so a sealed node (without the root key) can
+//! read them too. The records list the members, the *admitted* nodes that are not voters yet, the
+//! operators' public keys, and the *share epochs*: the numbered Shamir sharings of a root key.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError};
@@ -16,7 +20,8 @@ use crate::peer::credentials::PeerProof;
 /// The records behind a membership check: the members and the valid root keys.
 const MEMBERSHIP_RECORDS: [Kind; 3] = [Kind::Members, Kind::Admissions, Kind::ShareEpoch];
 
-/// The guards of a txn, by record.
+/// The guards of a transaction: the digest of each record as read, or `None` for an absent record.
+/// The transaction has no effect if a record has changed since.
 pub(crate) type Guards = BTreeMap<RecordId, Option<GuardDigest>>;
 
 impl HostedDomain {
@@ -67,7 +72,8 @@ impl HostedDomain {
         members.iter().any(|member| member.raft_id == self.raft_id().0)
     }
 
-    /// Whether this node was recovered and has yet to become the only member.
+    /// Whether `conclave recover begin` built this data directory, and the node has yet to become
+    /// the only member.
     pub(crate) fn is_recovery_pending(&self) -> bool {
         self.dir.recovered.is_some() && self.members().is_some() && !self.is_member()
     }

@@ -10,12 +10,13 @@ pub(crate) const REMOVED: &str = "removed from its domain; if `conclave node lis
 /// The status of a node from the old group after a recovery.
 pub(crate) const LEFT_BEHIND: &str = "operators recovered the domain on another node after a loss of quorum; if `conclave status` there agrees, stop this node and empty its data directory";
 
-/// The status of a member without a share of the newest dealing.
+/// The status of a member that got no share of the newest root key.
 pub(crate) const EXCLUDED: &str = "left out of the newest dealing; `conclave node replace` brings it back with an empty data directory";
 
 /// The status of a recovered node before `conclave operator recover`.
 pub(crate) const RECOVERY_PENDING: &str = "recovered, and not opened yet: `conclave operator recover` with k operator shares \
      opens it and makes it the only member";
 
-/// The node stores a share of an unfinished removal.
+/// The status of a node that stores a share of an uncommitted root key with a lower threshold than
+/// the committed root key.
 pub(crate) const LOWER_THRESHOLD: &str = "an unfinished removal has lowered the share threshold; repeat `conclave node remove`, or run `conclave operator rotate-root`";

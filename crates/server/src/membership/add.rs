@@ -1,8 +1,20 @@
-//! `conclave node add` and `node replace`, and admission by join token.
+//! `conclave node add` and `node replace`, and admission by join token. Runs on an existing member.
 //!
-//! A transaction admits the new node, and the log index of the transaction becomes the node's Raft
-//! id. The node starts as a learner, and copies the records and the audit log. Then all members get
-//! shares of a new root key (see `admin::dealing`), and the node becomes a voter.
+//! A new node gets the root key, so a TLS certificate is not enough. k operators must sign
+//! *approvals* for the node's *start code*: a hash, shown only on the new machine, of the in-memory
+//! *start key* of its process. With a *join token*, the start key derives from a prepared file, so
+//! operators approve in advance and the node requests its own admission. The steps:
+//!
+//! 1. Check the approvals, and authenticate each process by its start code.
+//! 2. For a replacement, remove the lost member with the same name.
+//! 3. Commit an *admission* for each node. The log index of the admission becomes the node's Raft
+//!    id.
+//! 4. Send the current root key. The node starts as a learner, and copies the records and the audit
+//!    log.
+//! 5. *Deal* a new root key: all members get Shamir shares, and the new nodes become voters (see
+//!    `admin::dealing`).
+//!
+//! The *enrolment key* of a node is stored in its data directory, and so identifies a disk.
 
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -48,8 +60,8 @@ pub(crate) async fn add_nodes(
     let AddNodesRequest { nodes: new_nodes, approvals, replace } = request;
     check_nodes(new_nodes, ADDED_MAX)?;
     let _admin_lock = procedure.lock_and_refresh().await?;
-    // An audit entry is written before any node is called. A node with a join token retries under
-    // new request ids.
+    // Write an audit entry before calling any node. Skip the entry for the retry of a node with a
+    // join token: each such retry has a new request id, and would add another entry.
     let names: Vec<&str> = new_nodes.iter().map(|new| new.name.as_str()).collect();
     if !procedure.is_approved || caller.retry_of.is_none() {
         procedure.begin(&names).await?;
@@ -146,7 +158,8 @@ pub(crate) async fn add_nodes(
             encrypt_root_key(root, to, process, identity, &mut SystemEntropy)
                 .map_err(|error| unavailable(error.to_string()))
         })?;
-        // Check after the encryption: a removal may have come first, and brought this root key.
+        // Check the admission after the encryption. A concurrent removal of this node deals a new
+        // root key, and the removed node must not receive the new key.
         let is_this = |it: &Admission| it.admission_key == description.admission_key;
         if !hosted.admissions().admissions.iter().any(is_this) {
             return Err(precondition(format!("{} was removed during its admission", new.name)));

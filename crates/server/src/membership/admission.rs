@@ -1,4 +1,12 @@
 //! Admissions and former members. Both records prevent a second use of approvals and join tokens.
+//!
+//! A new node gets the root key only with the signed *approvals* of k operators. A *join token* is
+//! a file with such approvals, from which the new node derives its keys. An *admission* records a
+//! node that may have the root key, but is not a voter yet. `add` and `remove` call this module.
+//!
+//! For example, a thief copies the join token of n4, and presents the token after n4 has joined or
+//! has been removed. The thief's *enrolment key* (a node's long-term key) derives from the token,
+//! and the records already list that key, so the thief is refused.
 
 use std::time::Instant;
 
@@ -32,7 +40,8 @@ impl AdminProcedure<'_> {
     }
 
     /// Checks that no other process got the root key with these approvals, or with newer approvals
-    /// for the same name. Returns guards for the records that show this.
+    /// for the same name. Returns guards, which make a later commit fail if the checked records
+    /// have changed.
     pub(super) fn check_approvals_unused(
         &self,
         new: &InitMember,
@@ -46,6 +55,9 @@ impl AdminProcedure<'_> {
         let mut since_ms = approvals_since_ms(&members, &new.name);
         for admission in self.hosted.admissions().admissions {
             let Some(member) = admission.member.filter(|it| it.name == new.name) else { continue };
+            // Another start key means another process: only approvals since its admission count.
+            // The same start key with another admission key means two processes with one join
+            // token, because each process generates its own admission key.
             if admission.start_key != verified.start_key.as_bytes() {
                 since_ms = since_ms.max(member.added_ms);
             } else if admission.admission_key != verified.description.admission_key {
@@ -175,7 +187,8 @@ fn approvals_since_ms(members: &Members, name: &str) -> u64 {
 }
 
 /// Keeps the name and the enrolment key of a removed member. Approvals for the name count only from
-/// `since_ms` on. `known_epoch` is 0 if the same txn replaces the root key.
+/// `since_ms` on. `known_epoch` is the number of the newest root key that the node may know, or 0
+/// if the same transaction replaces the root key.
 pub(crate) fn add_former_member(
     members: &mut Members,
     leaving: Member,

@@ -1,4 +1,13 @@
 //! The new node's side of init and admission: the node receives a root key and starts its replica.
+//!
+//! `rpc::members` calls this module when another node sends `Initialize` (for a new domain) or
+//! `Admit` (for an existing domain). The sender must know this process's *start code*, which an
+//! operator reads on this machine, and must sign with the domain's *identity key*. The node then
+//! creates the directory of the domain, and *opens*: the node installs the root key and takes part
+//! in Raft. The node's Shamir share of a root key arrives in a later call.
+//!
+//! A sender may repeat a call, and an attacker may replay an old call. So a repeated admission with
+//! the same Raft id *resumes*, and an admission with an older Raft id or root key is refused.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,7 +67,8 @@ fn receive_root_key(
     let known = node.config.domain.unwrap_or(DomainId(domain_id));
     let root = decrypt_root_key(signed, place, (own_key, &start_keys.code), known);
     root.map_err(|error| match error {
-        // The log gets this text, and any node certificate can offer a domain. So name no id.
+        // Any holder of a node certificate can offer a domain, and this text goes into the log.
+        // Omit the offered id, so no operator copies an attacker's id into the configuration.
         RootKeyError::Domain(ProofError::OtherDomain { .. }) if node.config.domain.is_some() => {
             precondition("the offered domain differs from the `domain` line in the configuration")
         }
@@ -131,8 +141,8 @@ pub(crate) async fn enter_as_learner(
         drop(hosted);
         node.abandon_domain().await.map_err(start_failed)?;
         if is_resumed {
-            // The other nodes remember the disk position of this Raft id, so the node needs a new
-            // id.
+            // The log is deleted now. The other nodes remember the vote and the log end of this
+            // Raft id, and would take an empty log for a rollback. So the node needs a new id.
             return Err(unavailable(
                 "this node has discarded its unfinished admission: add it again",
             ));

@@ -1,9 +1,12 @@
-//! `conclave operator init`: creates a domain in two calls.
+//! `conclave operator init`: creates a domain (a Raft group with its root key) in two calls.
 //!
-//! *Prepare* deals all keys in memory and returns the operator shares. *Commit* forms the Raft
-//! group, delivers each member's share, and commits all records in a single txn. So the operators
-//! hold their shares before any data depends on the shares. An interruption before the txn creates
-//! no domain, and the next init starts with empty nodes.
+//! *Prepare* authenticates each initial member by its *start code*, which an operator reads on the
+//! member's machine. Prepare then generates all keys and Shamir shares in memory, and returns the
+//! shares for the operators. *Commit* sends each member the root key and then its share, forms the
+//! Raft group, and commits all records in a single transaction.
+//!
+//! So the operators hold their shares before any data depends on the shares. An interruption before
+//! the transaction creates no domain, and the next init starts with empty nodes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,12 +20,12 @@ use conclave_replica::PeerNode;
 use conclave_seal::operator_share::OperatorSplit;
 use conclave_seal::start_code::{JoinKind, encrypt_root_key};
 use conclave_seal::{DomainInitInput, RaftId, SealKind, init_domain};
-use conclave_store::{Revision, TxnBody};
+use conclave_store::TxnBody;
 use conclave_transport::call;
 use tracing::{info, warn};
 
 use crate::error::{ErrorKind, RequestError, invalid, outcome_unknown, precondition, unavailable};
-use crate::execute::commit::{Committed, NextStep, commit_decision};
+use crate::execute::commit::{NextStep, commit_decision};
 use crate::execute::system_events::SystemEvent;
 use crate::membership::verify::{check_nodes, member_record, unverified_reason, verify_node};
 use crate::node::Node;
@@ -132,7 +135,7 @@ pub(crate) async fn commit_init(
     node: &Arc<Node>,
     caller: &Caller,
     init_id: &[u8],
-) -> Result<(String, Revision), RequestError> {
+) -> Result<(), RequestError> {
     let _admin_lock = node.admin_lock.lock().await;
     check_not_initialized(node)?;
     let pending = lock_pending(node).take_if(|pending| {
@@ -212,9 +215,9 @@ pub(crate) async fn commit_init(
         Ok(NextStep::Commit(TxnBody { guards, writes, ..body }, ()))
     };
     match commit_decision(&hosted, Instant::now() + INIT_TIMEOUT, txn).await {
-        Ok(Committed { revision, .. }) => {
+        Ok(_) => {
             info!(domain = %domain_id, initial_members = pending.initial_members.len(), "domain initialized");
-            Ok((pending.domain_init.verifier_key.clone(), revision))
+            Ok(())
         }
         Err(error) if error.kind == ErrorKind::FailedPrecondition => Err(error),
         Err(error) => {
@@ -238,7 +241,8 @@ fn check_members<'a>(
             node.name
         )));
     };
-    // The start key is public, and the address of this member may lead to another machine.
+    // Check the code of this node locally. Any caller can encrypt a request to this process, and
+    // the address given for this member may lead to another machine.
     if !own.start_code.parse().is_ok_and(|code| node.start_keys().code.ct_eq(&code)) {
         return Err(precondition(format!(
             "this is not the start code of {}; read the code again on its machine",

@@ -1,5 +1,10 @@
 //! The new node's side of a join: with a join token, the node requests admission from each member
 //! in turn.
+//!
+//! A *join token* is a file that lets a node join without a person at the machine. The file has the
+//! addresses of members, the secret behind the node's *start keys* (the keys that identify the
+//! process), and the operators' signed approvals for these keys. `Node::start` starts the loop if
+//! the node has a token and no domain. The called member runs `membership::add`.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,4 +1,5 @@
-//! Changes of the nodes and the operators of a domain. Every change deals a new root key.
+//! Changes of the nodes and the operators of a domain. Every change *deals* a new root key: each
+//! member gets a Shamir share of the new key (see `admin::dealing`).
 //!
 //! `init`, `add`, `remove`, `theft`, `operator_shares` and `recover` run on the node called by the
 //! operator. `join` and `enter` run on a new node.

@@ -1,9 +1,15 @@
-//! `conclave operator deal`: replaces the operator shares.
+//! `conclave operator deal`: replaces the operator shares, the Shamir shares that people hold. Any
+//! k shares make the *operator key*, which can decrypt the root key.
 //!
-//! k holders of current shares must approve the dealing and name the receiving principal. So
-//! neither an operator's certificate alone nor an approval for another principal yields the root
-//! key. The new shares are handed out first, and become valid with the commit. The commit also
-//! deals a new root key, so no node's share stays under the old operator key.
+//! The command makes two calls:
+//!
+//! 1. *Prepare* generates a new operator key in memory, and returns its shares. k holders of
+//!    current shares must sign an approval that names the receiving principal. So neither an
+//!    operator's certificate alone nor an approval for another principal yields the root key.
+//! 2. *Commit* makes the new shares valid. The commit also *deals* a new root key (each node gets a
+//!    new share), so no node's share stays encrypted under the old operator key.
+//!
+//! If the request names a stolen node, the commit removes the node too (see `theft`).
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, MutexGuard, PoisonError};
@@ -18,10 +24,10 @@ use conclave_seal::approval::Action;
 use conclave_seal::dealing::NewOperators;
 
 use crate::admin::dealing::DealingChange;
-use crate::admin::domain_key::{rotate_domain_key_while, rotation_due};
+use crate::admin::domain_key::{domain_key_due, rotate_domain_key_while};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
 use crate::admin::root_key::members_without_share;
-use crate::error::{RequestError, invalid, precondition, unavailable};
+use crate::error::{RequestError, invalid, precondition, unavailable, unfinished};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::node::Node;
@@ -99,7 +105,7 @@ pub(crate) async fn commit_operator_shares(
     });
     let prepared = prepared.ok_or_else(|| {
         precondition(
-            "these operator shares are not prepared here. If `conclave status` shows their generation, they are valid. If not, destroy them and run `conclave operator deal` again",
+            "these operator shares are not prepared here, or an earlier call has used them; destroy no set of shares yet",
         )
     })?;
     let PendingOperators { operators, stolen, .. } = prepared;
@@ -113,7 +119,7 @@ pub(crate) async fn commit_operator_shares(
     // The former operators can decrypt all records under the old domain key, including future
     // writes.
     let deadline = Instant::now() + STEP_TIMEOUT;
-    rotate_domain_key_while(hosted, rotation_due, deadline).await?;
+    rotate_domain_key_while(hosted, domain_key_due, deadline).await.map_err(unfinished)?;
     let missing = members_without_share(hosted);
     Ok(DealtOperatorShares { share_epoch: epoch.0, missing, known_keys: Vec::new() })
 }

@@ -1,7 +1,12 @@
 //! `conclave operator recover`: opens a node with operator shares alone.
 //!
-//! After a recovery from a single disk or snapshot, the node also becomes the only member: the node
-//! deals a new root key to itself, removes the lost members, and audits the source of the recovery.
+//! A node normally *opens* (gets the root key) by combining its Shamir share with the shares of
+//! other members. If too many members are lost, k people can combine their *operator shares* into
+//! the operator key instead. The records hold each valid root key, encrypted to the operator key.
+//!
+//! After `conclave recover begin` has rebuilt the node from a single disk or snapshot, the node
+//! also becomes the only member. The node *deals* a new root key to itself (with a single share,
+//! under a new *epoch* number), removes the lost members, and audits the source of the recovery.
 //! Until then, no record has the node's Raft id, and the node holds no share. The operator shares
 //! authorize the step, because the record of an authorized principal may be lost.
 
@@ -19,7 +24,6 @@ use conclave_seal::approval::{self, Action, VALID_MS_DEFAULT};
 use conclave_seal::members::recipients;
 use conclave_seal::operator_share::{OperatorShare, all_signing_keys};
 use conclave_seal::pool::{OperatorSharePool, PoolError, PoolProgress};
-use conclave_seal::start_code::{Method, ReplyKey};
 use conclave_seal::{EpochNumber, OperatorKey, OperatorKeyRecord, dealing};
 use conclave_store::{Kind, RecordId, Write};
 use prost::Message;
@@ -43,21 +47,20 @@ use crate::unseal::own_share::store_own_share;
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Opens this node with the operator key alone. The operator shares authorize the call. A recovered
-/// node also becomes the only member, under a new root key. Returns the encrypted response.
+/// node also becomes the only member, under a new root key.
 pub(crate) async fn recover_with_shares(
     node: &Arc<Node>,
     hosted: &Arc<HostedDomain>,
     caller: &Caller,
-    encrypted: &[u8],
-) -> Result<Vec<u8>, RequestError> {
-    let start_keys = node.start_keys();
-    let given = combine_operator_shares(node, hosted, encrypted);
+    submitted: &SubmittedShares,
+) -> Result<RecoveredNode, RequestError> {
+    let given = combine_operator_shares(hosted, submitted);
     let event = SystemEvent {
         refused: given.as_ref().err().map(|s| s.message.clone()).unwrap_or_default(),
         ..SystemEvent::by(caller, "Recover", vec![hosted.name.clone()])
     };
     record_or_defer_event(hosted, event).await;
-    let (operator, shares, reply_key) = given?;
+    let (operator, shares) = given?;
     let record = hosted.seal().operator_record().cloned();
     let roots = record.map(|record| operator.unwrap_roots(hosted.domain_id(), &record));
     let Some((number, _)) = roots.as_ref().and_then(|roots| roots.last()) else {
@@ -69,7 +72,8 @@ pub(crate) async fn recover_with_shares(
     // leaked.
     for (epoch, root) in roots.unwrap_or_default().into_iter().rev() {
         // Any attacker can encrypt a root key to the operators and plant the key on a stopped
-        // node's disk.
+        // node's disk. So require evidence from the identity key, which derives from the operator
+        // key: a signature in the share file, or the identity key itself in the decrypted records.
         let (domain, known) = (hosted.domain_id(), operator.domain());
         let plan = hosted.seal().stored_share(epoch).map(|stored| stored.plan.clone());
         let is_genuine = plan.is_some_and(|plan| plan.check(domain, known).is_ok())
@@ -77,9 +81,7 @@ pub(crate) async fn recover_with_shares(
                 .decrypt_keyring(&root)
                 .is_ok_and(|it| it.identity_key().keys().domain() == known);
         let mut seal = hosted.seal();
-        if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
-            return Err(precondition("an operator has sealed this node meanwhile"));
-        }
+        submitted.check_not_sealed_since(node)?;
         if is_genuine && seal.adopt_root(epoch, &root) {
             drop(seal);
             hosted.install_root(epoch, root);
@@ -107,20 +109,17 @@ pub(crate) async fn recover_with_shares(
         }
     };
     let state = hosted.state().as_str().to_owned();
-    let response = RecoveredNode { state, share_epoch: share_epoch.0, alone };
-    Ok(reply_key.encrypt(&response.encode_to_vec(), &mut SystemEntropy))
+    Ok(RecoveredNode { state, share_epoch: share_epoch.0, alone })
 }
 
 /// Combines operator shares. Returns the operator key and the shares that were needed.
 fn combine_operator_shares(
-    node: &Node,
     hosted: &HostedDomain,
-    encrypted: &[u8],
-) -> Result<(OperatorKey, Vec<OperatorShare>, ReplyKey), RequestError> {
+    shares: &SubmittedShares,
+) -> Result<(OperatorKey, Vec<OperatorShare>), RequestError> {
     if let Some(reason) = hosted.unseal_disabled() {
         return Err(precondition(reason));
     }
-    let (shares, reply_key) = SubmittedShares::decrypt(node, Method::Recover, encrypted)?;
     let record = hosted.seal().operator_record().cloned();
     let record =
         record.ok_or_else(|| unavailable("the domain's records are not known here yet"))?;
@@ -133,7 +132,7 @@ fn combine_operator_shares(
             taken.push(share);
         }
         if let PoolProgress::Complete(key) = progress {
-            return Ok((key, taken, reply_key));
+            return Ok((key, taken));
         }
     }
     let (held, threshold) = (pool.len(), record.split.threshold());
@@ -180,8 +179,13 @@ pub(crate) async fn become_sole_member(
         .map_err(|error| precondition(error.to_string()))?;
     let dealt = hosted.with_keyring(|keyring| {
         let keyring = keyring.ok_or_else(|| unavailable("this node was sealed meanwhile"))?;
-        dealing::plan(keyring, &inputs, number, &recipients, None, &mut SystemEntropy)
-            .map_err(|error| precondition(error.to_string()))
+        dealing::prepare(
+            keyring,
+            &inputs,
+            &dealing::DealingParams::new(number, &recipients),
+            &mut SystemEntropy,
+        )
+        .map_err(|error| precondition(error.to_string()))
     })?;
     let me = hosted.raft_id();
     let share = dealt.epoch.derive_holder_secrets(hosted.domain_id(), &dealt.root, me);

@@ -1,5 +1,16 @@
-//! `conclave node remove`. The node transfers its leadership, and then the other members get a new
-//! root key.
+//! `conclave node remove`, and the removal step of a replacement or after a theft.
+//!
+//! A leaving node knows the root key. So a removal has these steps:
+//!
+//! 1. Move the leadership away from the leaving node.
+//! 2. *Deal* a new root key: the remaining members get new Shamir shares. The same commit changes
+//!    the voters, and lists the node as a *former* member.
+//!
+//! An *admitted* node has received the root key but is not a voter yet. Its removal first revokes
+//! the admission, and then deals a new root key. A retry finishes an interrupted removal.
+//!
+//! A removal also invalidates the operators' earlier *approvals* to add a node of that name,
+//! including the approvals in join tokens.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,9 +44,10 @@ pub(crate) async fn remove_node(
 ) -> Result<(), RequestError> {
     let procedure = AdminProcedure::new(node, hosted, caller, AdminAction::RemoveNode);
     // Begin before any wait, so the command cannot apply to a node that joins in the meantime.
-    let began = procedure.begin(&[name]).await?;
+    let began = procedure.begin(&[name]).await?.log_index;
     let _admin_lock = procedure.lock_and_refresh().await?;
-    // A Raft id is the log index of the node's admission.
+    // A Raft id is the log index of the node's admission, so an id above `began` belongs to a node
+    // that joined after the first attempt of this command.
     if procedure
         .members()?
         .members
@@ -75,7 +87,7 @@ impl AdminProcedure<'_> {
             }
             let (members, members_guard) = self.members_with_guard()?;
             let change = DealingChange::deal_to(members, members_guard);
-            return self.deal(DealingChange { theft, rotation_due: true, ..change }).await;
+            return self.deal(DealingChange { theft, domain_key_due: true, ..change }).await;
         };
         if next.members.len() == 1 {
             return Err(precondition("the last member cannot be removed"));
@@ -88,7 +100,8 @@ impl AdminProcedure<'_> {
         add_former_member(&mut next, leaving.clone(), since_ms, 0);
         self.transfer_leadership_from(&leaving, &next.members).await?;
         let change = DealingChange::members_change(next, members_guard, Vec::new());
-        // An attacker can stop a replacement after this step, and no operator has asked for a lower
+        // Fewer members can mean a lower Shamir threshold. A replacement keeps the threshold: an
+        // attacker can stop the replacement after this step, and no operator has asked for a lower
         // threshold.
         let change = DealingChange { theft, keeps_threshold: is_replacement, ..change };
         let epoch = self.deal(change).await?;
@@ -144,7 +157,7 @@ impl AdminProcedure<'_> {
             add_former_member(&mut members, member, replica.own_clock_ms(), known_epoch);
         }
         // The node may know the domain key too.
-        let epochs = ShareEpochs { rotation_due: true, ..epochs };
+        let epochs = ShareEpochs { domain_key_due: true, ..epochs };
         let (members_id, epochs_id) =
             (RecordId::singleton(Kind::Members), RecordId::singleton(Kind::ShareEpoch));
         let guards = BTreeMap::from([

@@ -1,14 +1,18 @@
-//! The remedy after the theft of an open node.
+//! The remedy after the theft of an open node: a node with the root key in memory.
 //!
 //! The thief has all keys of the stolen node, and can pose as every node with a stolen TLS key. The
 //! thief can also hide the removal from members. So one change removes the node and replaces all
 //! keys:
 //!
-//! - The operators get new shares. The thief may have read the old shares when operators unsealed
-//!   the stolen node.
-//! - Each share of the new root key is encrypted to one process. An operator has read the start
-//!   code of this process.
+//! - The operators get new Shamir shares. The thief may have read the old shares when operators
+//!   unsealed the stolen node.
+//! - Each member's share of the new root key is encrypted to the in-memory *start key* of one
+//!   process. An operator has read the *start code*, a hash of this key, on the member's machine.
 //! - A member that does not store the new share at once must be replaced.
+//!
+//! `operator_shares` calls `prepare_stolen_removal` and later `remove_stolen_node`. The second call
+//! commits the removal with the *dealing* (the sharing of the new root key), rotates the domain key
+//! that encrypts the records, and waits until a majority proves to hold the new root key.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -25,7 +29,7 @@ use uuid::Uuid;
 use crate::admin::dealing::TheftDealing;
 use crate::admin::domain_key::{current_domain_key, rotate_domain_key_while};
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT};
-use crate::error::{ErrorKind, RequestError, precondition, unavailable};
+use crate::error::{ErrorKind, RequestError, precondition, unavailable, unfinished};
 use crate::hosted::audit_log::audit_hash_at;
 use crate::membership::verify::{VerifiedNode, verify_node};
 use crate::node::pending::StolenNode;
@@ -97,8 +101,8 @@ impl AdminProcedure<'_> {
     ) -> Result<DealtOperatorShares, RequestError> {
         let StolenNode { name, start_keys } = stolen;
         let hosted = self.hosted;
-        // The stolen node may have an unused join token, or may have changed the date in the
-        // record.
+        // Setting `theft_ms` invalidates all earlier approvals of the operators. The thief may have
+        // an unused join token with such approvals, or may have changed the date in the record.
         let (mut members, members_guard) = self.members_with_guard()?;
         members.theft_ms = hosted.replica.own_clock_ms();
         let id = RecordId::singleton(Kind::Members);
@@ -110,7 +114,17 @@ impl AdminProcedure<'_> {
         applied.map_err(|error| unavailable(error.to_string()))?;
 
         let epoch = self.remove_member(&name, Some(TheftDealing { start_keys, operators })).await?;
-        if hosted.is_member_or_admitted(&name) || !self.records_match_dealing(epoch) {
+        self.confirm_removal(&name, epoch).await.map_err(unfinished)
+    }
+
+    /// The steps after the commit of the removal, which has dealt the share epoch `epoch`.
+    async fn confirm_removal(
+        &self,
+        name: &str,
+        epoch: EpochNumber,
+    ) -> Result<DealtOperatorShares, RequestError> {
+        let hosted = self.hosted;
+        if hosted.is_member_or_admitted(name) || !self.records_match_dealing(epoch) {
             return Err(unavailable(
                 "this node has not applied the removal, or the records changed in the meantime; run the command again",
             ));
@@ -157,6 +171,8 @@ impl AdminProcedure<'_> {
             let members = hosted.members().unwrap_or_default().members;
             let others = members.iter().filter(|member| member.name != node.name);
             let calls = others.map(async |member| {
+                // `None` is a good member. The flag tells a member with a shorter or different
+                // audit log (true) from a member without a proof (false).
                 let Some((report, true)) = fetch_member_status(node, hosted, member).await else {
                     return Some((member.name.clone(), false));
                 };

@@ -1,4 +1,8 @@
 //! The gate for client requests, closed during a drain or a shutdown.
+//!
+//! A handler calls `enter` before a request. A drain closes the gate, and then waits until the
+//! running requests have ended. The states are ordered: serving, drained, stopping. Only a drained
+//! gate can open again.
 
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::Duration;
@@ -42,7 +46,8 @@ impl RequestGate {
         }
     }
 
-    /// Whether no drain or undrain with a higher log index has arrived before.
+    /// Records a drain or undrain command by the log index of its audit entry. Returns false if a
+    /// command with a higher index has already arrived, because the network may reorder commands.
     pub(crate) fn accept_command(&self, log_index: u64) -> bool {
         self.last_command_index.fetch_max(log_index, Ordering::SeqCst) <= log_index
     }

@@ -1,4 +1,7 @@
-//! The file with a new node's join token.
+//! The file with a new node's join token, read once at startup.
+//!
+//! A join token lets a node join the cluster without a person at the machine. The node's keys
+//! derive from the token, and the file carries the operators' signed approvals for these keys.
 
 use std::fs::File;
 use std::io::{self, Read};

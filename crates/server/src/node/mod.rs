@@ -1,4 +1,19 @@
 //! The shared state of a server process, from startup to shutdown.
+//!
+//! The crate root calls `Node::start` once, and all listeners and background loops share the
+//! `Node`. A node *hosts* at most one *domain*: a Raft group with its records and its root key. A
+//! node with an empty data directory enters a domain at init, or later through an *admission* by a
+//! member. After a restart, the node hosts the stored domain, and is *sealed* (without the root
+//! key) until the node opens again.
+//!
+//! Besides its TLS key, a node has these keys:
+//!
+//! - The *enrolment key* is stored in the data directory. Members encrypt new root keys to this
+//!   key.
+//! - The *start key* exists only in the memory of this process. The *start code* is a hash over the
+//!   public start key. An operator reads the code on the machine, and so authenticates the process.
+//! - With a *join token*, a file that admits a node without a person, both keys derive from the
+//!   token. So operators can approve the start code in advance.
 
 pub(crate) mod counters;
 pub(crate) mod gate;
@@ -67,7 +82,8 @@ pub(crate) struct Node {
     pub(crate) credentials: Arc<Credentials>,
     pub(crate) enrolment: HpkePrivateKey,
     start_keys: RwLock<Arc<StartKeys>>,
-    /// The root key is encrypted to this key during admission. Each process generates a new key.
+    /// A member encrypts the root key to this key during admission. Each process generates a new
+    /// key, so a join token that leaks later does not decrypt the root key.
     pub(crate) admission_key: HpkePrivateKey,
     pub(crate) api_counters: Arc<ListenerCounters>,
     pub(crate) peer_counters: Arc<ListenerCounters>,
@@ -90,8 +106,8 @@ pub(crate) struct Node {
     /// The highest Raft id that this process has had. A replayed admission must not bring an id
     /// back with an empty log.
     pub(crate) last_raft_id: AtomicU64,
-    /// The highest share epoch of an admission. A replayed admission must not bring an older root
-    /// key back.
+    /// The highest share epoch (the number of a root key) that an admission has brought. A replayed
+    /// admission must not bring an older root key back.
     pub(crate) last_admitted_epoch: AtomicU64,
     /// The start of this process.
     pub(crate) started: Instant,
@@ -131,8 +147,9 @@ impl Node {
         if let Some(begun) = &domain
             && !begun.was_member()?
         {
-            // An init or admission was interrupted. The next attempt assigns a new Raft id, because
-            // the other nodes remember the disk position of the old id.
+            // The node never stored a share, so an init or admission was interrupted. The next
+            // attempt assigns a new Raft id: the other nodes remember the vote and the log end of
+            // the old id, and would take an empty log for a rollback.
             dir.remove_domain(begun)?;
             domain = None;
         }
@@ -299,8 +316,9 @@ impl Node {
         }
         let newest = shares.last().map(|stored| stored.plan.operator.identity.domain());
         match (self.config.domain, newest) {
-            // An attacker may have signed shares with a stolen identity key from before this domain
-            // id.
+            // New operator shares bring a new identity key, the domain's signing key, and so a new
+            // domain id. Ignore shares signed with a key from before the configured id, because an
+            // attacker may have stolen the older key.
             (Some(expected), Some(found)) => {
                 shares.retain(|stored| stored.plan.check(domain, expected).is_ok());
                 if shares.is_empty() {
@@ -345,8 +363,8 @@ impl Node {
         self.peer_router.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The seal for this node's shares. A member keeps its seal until k operators approve the
-    /// configured seal.
+    /// The seal (operator shares or an HSM) that encrypts this node's share on disk. A member keeps
+    /// its seal until k operators approve the configured seal.
     pub(crate) fn approved_seal(&self, hosted: &HostedDomain) -> SealKind {
         let in_use = hosted.seal().seal_in_use();
         let is_approved = self.is_seal_approved.load(Ordering::Relaxed);

@@ -1,4 +1,9 @@
 //! Prepared changes that wait for a commit, in memory only.
+//!
+//! Init and the replacement of the operator shares (the Shamir shares that people hold) each take
+//! two calls. The first call generates the keys and returns the operator shares. The second call
+//! commits the change, after the operators have saved their shares. A *start key* is the in-memory
+//! key of one process, and an operator authenticates the key by its *start code*.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -7,7 +12,7 @@ use conclave_crypto::HpkePublicKey;
 use conclave_seal::dealing::NewOperators;
 use conclave_seal::{DomainInit, RaftId};
 
-/// A fully dealt, uncommitted domain.
+/// A new domain with all its keys and shares, before the commit.
 pub(crate) struct PendingInit {
     pub(crate) init_id: [u8; 16],
     pub(crate) prepared: Instant,

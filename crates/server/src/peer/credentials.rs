@@ -1,4 +1,18 @@
 //! Open nodes prove to each other that they are open. [`conclave_seal::proof`] has the frames.
+//!
+//! A node is *open* while it holds a root key of the domain, and *sealed* otherwise. A TLS
+//! certificate is not enough to take part in Raft, because a thief of a node's disk and TLS key
+//! could then vote. So after the TLS handshake, both ends of a peer connection send two proofs,
+//! bound to the connection by the TLS exporter:
+//!
+//! 1. A *frame* with a MAC under each root key of the sender. Root keys are numbered by *epoch*,
+//!    and a node holds several keys while the members change to a new key. One common key is
+//!    enough.
+//! 2. A signature by the domain's *identity key*. A node without a current root key, such as a
+//!    removed node, can still verify the signature.
+//!
+//! The dialer and the peer listener call `exchange_proofs`, and check the `PeerProof` with
+//! `accepts`.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -17,8 +31,9 @@ use tokio::sync::Semaphore;
 use tokio_rustls::TlsStream;
 use tokio_util::sync::{CancellationToken, WaitForCancellationFutureOwned};
 
-/// Each unfinished call holds memory, and any node certificate can call. Honest nodes make one such
-/// call at a time on a connection.
+/// The limit on concurrent calls that need no proof, for each connection. Each unfinished call
+/// holds memory, and any node certificate can call. Honest nodes make one such call at a time on a
+/// connection.
 const CALLS_WITHOUT_PROOF_MAX: usize = 4;
 
 /// The root keys of this node, with which it proves to be open, and checks the proofs of others.

@@ -1,4 +1,8 @@
 //! Channels to other nodes, with an exchange of proofs after the TLS handshake.
+//!
+//! The certificate shows only the name of a node. The proofs show whether the node is *open* (holds
+//! a root key that this node holds too) or *sealed* (holds no root key). Each caller chooses a
+//! `RequiredProof`. Raft always requires an open node.
 
 use std::io;
 use std::sync::Arc;
@@ -22,8 +26,8 @@ pub(crate) enum RequiredProof {
     None,
     /// The node must prove to be open, on the connection itself.
     Open,
-    /// The node must have the identity key of the domain. The dialling node needs no valid root
-    /// key.
+    /// The node must sign with the identity key of the domain, which all open nodes have. The
+    /// dialling node needs no valid root key, so a new or removed node can use this proof.
     Domain(DomainId),
 }
 

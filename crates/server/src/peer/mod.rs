@@ -1,5 +1,5 @@
-//! Calls to other nodes, and the mutual proofs of being open. The handlers for incoming calls are
-//! in `rpc`.
+//! Calls to other nodes, and the mutual proofs of being *open*: of holding the domain's root key.
+//! The handlers for incoming calls are in `rpc`.
 
 pub(crate) mod client;
 pub(crate) mod credentials;

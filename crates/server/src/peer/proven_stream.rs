@@ -1,4 +1,8 @@
 //! Closes an outgoing connection when a proof becomes invalid.
+//!
+//! At the start of a connection, two nodes prove to hold a common root key. The connection may
+//! outlive the proof: this node may be *sealed* (wipe its keys), or may drop the common key after
+//! the removal of the peer. `Dialer` wraps each connection in a `ProvenStream`.
 
 use std::io;
 use std::pin::Pin;

@@ -1,5 +1,14 @@
-//! Applies changed records to the seal and the keyring, and creates audit keys in advance. The same
-//! loop starts the checks for leader health and for removal.
+//! The background loop that keeps this node's keys in line with the replicated records. A round
+//! runs after newly applied log entries, or after `IDLE_INTERVAL`:
+//!
+//! 1. Report changed records to the *seal*, the state machine for this node's Shamir shares. Each
+//!    *dealing* (a sharing of a new root key) has a *share epoch* as its number. The seal returns
+//!    *effects*, such as the deletion of an obsolete share. A node left without a share wipes all
+//!    keys.
+//! 2. Move the leadership away if this node is an unhealthy leader.
+//! 3. If the node is *open* (unsealed), reload the *keyring*, the decrypted keys of the domain.
+//!    Also create the next *audit key* in advance. These numbered keys encrypt the audit entries.
+//! 4. Every few seconds, ask the members whether this node was removed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
@@ -76,7 +85,8 @@ pub(super) struct ObservedRecords {
     counter: Option<BlobDigest>,
     operator: Option<BlobDigest>,
     members: Option<BlobDigest>,
-    /// When the last compromised node was removed, as of the last share epoch.
+    /// The value of `Members::theft_ms` at the last change of the share epochs: the time of the
+    /// last removal of a stolen node, or of the last recovery.
     theft_ms: Option<u64>,
 }
 
@@ -119,6 +129,8 @@ fn follow_records(
         let effects = hosted.seal().on_epochs_changed(record.clone());
         hosted.drop_old_roots(&record, &hosted.seal());
         let theft_ms = hosted.members().map(|members| members.theft_ms);
+        // After a theft or a recovery, reset the votes and log ends that the rollback detector has
+        // recorded for the other nodes.
         if observed.theft_ms.is_some_and(|known| Some(known) != theft_ms) {
             hosted.replica.forget_peer_positions();
         }

@@ -1,4 +1,5 @@
-//! Moves the leadership away from a node that is sealed, drained or short of disk space.
+//! Moves the leadership away from a node that is sealed (without keys), drained (taken out of
+//! service) or short of disk space. `reconcile::keyring` calls `check` in each round.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

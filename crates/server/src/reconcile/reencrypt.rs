@@ -1,5 +1,9 @@
 //! Re-encrypts records under the newest domain key, and retires the older keys.
 //!
+//! A *domain key* encrypts the replicated records, and is stored wrapped under the root key. A
+//! rotation adds a key with the next *epoch* number. The older keys still decrypt the *stale*
+//! records, until a transaction (txn) *retires* the keys by deleting them.
+//!
 //! The leader does the work, a page of records at a time. Each record names its domain key, so a
 //! new leader starts again and finds fewer records.
 //!
@@ -31,7 +35,7 @@ use conclave_transport::shutdown_requested;
 use tokio::sync::watch;
 use tracing::{debug, error, info};
 
-use crate::admin::domain_key::{domain_key_resource, rotate_domain_key, rotation_due};
+use crate::admin::domain_key::{domain_key_due, domain_key_resource, rotate_domain_key};
 use crate::error::{RequestError, internal, unavailable};
 use crate::execute::system_events::{SystemEvent, commit_event_without_retry};
 use crate::hosted::HostedDomain;
@@ -100,7 +104,7 @@ async fn step(
 
     let status = hosted.replica.status();
     let is_open_leader = hosted.is_open() && status.leader == Some(status.raft_id);
-    if is_open_leader && rotation_due(hosted) {
+    if is_open_leader && domain_key_due(hosted) {
         match rotate_domain_key(hosted).await {
             Ok(()) => return Ok(NextDelay::Proportional),
             // Rotation fails at `DOMAIN_KEYS_MAX`. Continue, because a retirement frees a slot.

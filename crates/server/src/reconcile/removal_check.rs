@@ -1,5 +1,9 @@
 //! Detects a removal or a recovery during this node's absence. No leader sends log entries to a
 //! removed node, so the node has to query the members.
+//!
+//! `reconcile::keyring` starts the check periodically, unless the node is sealed (has no keys). In
+//! a *recovery*, operators continue the domain on a single node after a loss of quorum. The
+//! recovered node has a higher Raft id, and shows the operators' signed approvals as evidence.
 
 use std::sync::Arc;
 use std::time::Duration;

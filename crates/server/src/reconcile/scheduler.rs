@@ -1,9 +1,10 @@
 //! Scheduled actions on keys: rotation, expiry of imported material, and destruction.
 //!
-//! The loop runs on every node, but only an open leader acts, because only the leader knows every
-//! voter's clock. Each key with a due date has a record, and the records sort by time, so an idle
-//! poll is cheap. An action is committed like a request. The guards prevent a second execution,
-//! even across a change of leader.
+//! The loop runs on every node, but only an open (unsealed) leader acts. An action is due once the
+//! clocks of a majority of the voters have passed its date, and only the leader knows every voter's
+//! clock. Each key with a due date has a record, and the records sort by time, so an idle poll is
+//! cheap. An action is committed like a request, and has no effect if its records have changed
+//! since the decision. So no action runs twice, even across a change of leader.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

@@ -1,9 +1,20 @@
-//! Background tasks that finish a committed dealing (a Shamir sharing of a new root key). A member
-//! that was offline during the dealing still needs a share.
+//! Background tasks that finish a committed *dealing*: a Shamir sharing of a new root key, numbered
+//! by its *epoch*. A member that was offline during the dealing still needs a share. Until all
+//! members have acknowledged their shares, the dealing is *pending* and the old root key stays
+//! valid.
 //!
-//! Members reconstruct missing root keys, and store and acknowledge missed shares. After the last
-//! acknowledgement, all nodes try to complete the pending dealing, and a compare-and-swap on the
-//! records lets a single node succeed.
+//! Every node runs these steps in each round. Steps 2 to 5 need an *open* (unsealed) node.
+//!
+//! 1. Collect the shares of other members for each missing root key. A restarted node opens this
+//!    way.
+//! 2. Switch the disk to the MAC key of the newest share, once no older share is left.
+//! 3. Commit the acknowledgement of this node's share, if the records lack it.
+//! 4. Every few rounds, send the new root key to the members without an acknowledgement.
+//! 5. After the last acknowledgement, complete the dealing. All nodes try, and a compare-and-swap
+//!    on the records lets a single node succeed.
+//!
+//! A second loop handles the node's *seal*, which encrypts the share on disk: a key in an HSM, or
+//! the operators' key.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -140,8 +151,9 @@ async fn deliver_missing(node: &Arc<Node>, hosted: &Arc<HostedDomain>) -> Result
     let Some(pending) = hosted.share_epochs().and_then(|epochs| epochs.pending) else {
         return Ok(());
     };
-    // After a theft, only a process with a checked start code gets the new root key. The thief can
-    // pass for any other member.
+    // This dealing removed a stolen node. The thief has the old root key, and can pass for any
+    // other member. So only the processes that an operator authenticated for the dealing get the
+    // new root key.
     if hosted.seal().stored_share(pending.number).is_some_and(|stored| stored.after_theft) {
         return Ok(());
     }

@@ -1,4 +1,13 @@
-//! `conclave recover begin`: builds the data directory of the recovered node.
+//! `conclave recover begin`: builds the data directory of the recovered node. Runs offline, after
+//! the permanent loss of a quorum, from the disk of one member or from a snapshot:
+//!
+//! 1. Check that the source still matches the summary that the operators have seen.
+//! 2. Combine k *operator shares* (the Shamir shares that people hold) into the operator key, and
+//!    decrypt the root keys in the source's records.
+//! 3. For a disk, verify the MACs of the log and the snapshot. The *disk key* for the MACs is in
+//!    the node's share file, encrypted under a key derived from the root key.
+//! 4. Rebuild the state as a Raft group of one node, under a new disk key.
+//! 5. Store the new disk key encrypted under each root key, and move the directory into place.
 
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;

@@ -2,8 +2,9 @@
 //! disk or a snapshot, and [`begin`] builds the data directory of a single node.
 //!
 //! The source is only read. The new directory takes effect with a final rename, so an interrupted
-//! recovery has no effect. The directory contains no share: k operator shares later open the node
-//! and deal a new root key (see `membership::recover`).
+//! recovery has no effect. The directory contains no share of the root key. Later, k operators send
+//! their own Shamir shares to the started node, which then decrypts the root key and replaces it
+//! with a new root key (see `membership::recover`).
 
 mod begin;
 mod error;

@@ -1,4 +1,7 @@
-//! The source of a recovery: a data directory or a snapshot.
+//! The source of a recovery after the loss of a quorum: a data directory or a snapshot.
+//!
+//! `inspect` reads only unencrypted records, and so needs no key. Operators compare the summaries
+//! of the surviving disks, and pass the chosen summary to `begin`.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -57,7 +60,7 @@ pub struct SourceSummary {
     pub records: usize,
     /// The members, by name.
     pub members: Vec<String>,
-    /// The newest share epoch.
+    /// The newest share epoch: the number of the newest root key.
     pub share_epoch: u64,
     /// The generation of the required operator shares.
     pub operator_generation: u64,

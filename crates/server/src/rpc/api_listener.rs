@@ -45,6 +45,8 @@ impl App for ApiApp {
         self.router.clone()
     }
 
+    /// Signs the connection's TLS exporter with the domain's identity key, so a client can tell a
+    /// real node from a thief of the node's TLS key. Empty while the node is sealed.
     fn domain_proof(&self, exporter: &[u8; 32]) -> Vec<u8> {
         let Some(hosted) = self.node.hosted() else { return Vec::new() };
         match hosted.with_keyring(|keyring| Some(keyring?.identity_key().duplicate())) {

@@ -1,7 +1,11 @@
 //! The `Audit` service: listing, exporting, and the public head.
 //!
+//! The audit log is a hash chain over encrypted entries, and the *head* is the size and the last
+//! hash of the chain. A listing returns decrypted entries that match a filter. An export returns
+//! all entries from an index on, and ends with a *checkpoint*: a signed statement of the head.
+//!
 //! A listing or export is authorized and audited before the first entry is sent. Every client of
-//! the cluster may read the head, even at a sealed node.
+//! the cluster may read the head, even at a sealed node, which has no keys.
 
 use std::pin::Pin;
 use std::sync::Arc;

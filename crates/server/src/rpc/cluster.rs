@@ -10,13 +10,13 @@ use conclave_proto::v1::{
     AddNodesRequest, AddNodesResponse, ChangeSealRequest, ChangeSealResponse, CommitInitRequest,
     CommitInitResponse, CommitOperatorSharesRequest, CommitOperatorSharesResponse,
     DrainNodeRequest, DrainNodeResponse, ExcludeNodeRequest, ExcludeNodeResponse,
-    GetStartKeysRequest, GetStartKeysResponse, InitPlan, OperatorSharesPlan, PrepareInitRequest,
-    PrepareInitResponse, PrepareOperatorSharesRequest, PrepareOperatorSharesResponse,
-    RecoverRequest, RecoverResponse, RemoveNodeRequest, RemoveNodeResponse, RotateDomainKeyRequest,
-    RotateDomainKeyResponse, RotateRootRequest, RotateRootResponse, SealRequest, SealResponse,
-    StatusRequest, StatusResponse, UnsealRequest, UnsealResponse,
+    GetStartKeysRequest, GetStartKeysResponse, InitPlan, PrepareInitRequest, PrepareInitResponse,
+    PrepareOperatorSharesRequest, PrepareOperatorSharesResponse, RecoverRequest, RecoverResponse,
+    RemoveNodeRequest, RemoveNodeResponse, RotateDomainKeyRequest, RotateDomainKeyResponse,
+    RotateRootRequest, RotateRootResponse, SealRequest, SealResponse, StatusRequest,
+    StatusResponse, UnsealRequest, UnsealResponse,
 };
-use conclave_seal::start_code::{Method, ReplyKey, decrypt_request};
+use conclave_seal::start_code::{Method, StartKeys, decrypt_request};
 use prost::Message;
 use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
@@ -25,7 +25,7 @@ use crate::admin::change_seal::approve_seal;
 use crate::admin::drain_command::set_drained;
 use crate::admin::procedure::AdminProcedure;
 use crate::admin::root_key::{exclude_node, rotate_root};
-use crate::error::{RequestError, internal, invalid, precondition};
+use crate::error::{ErrorKind, RequestError, internal, invalid, precondition};
 use crate::execute::request::{CallMeta, caller_of, check_rate, execute_request};
 use crate::membership::add::add_nodes;
 use crate::membership::init::{commit_init, prepare_init};
@@ -36,20 +36,36 @@ use crate::node::Node;
 use crate::rpc::codec::{from_message, into_message};
 use crate::rpc::metadata::{client_of, put_revision};
 use crate::status::cluster_status;
-use crate::unseal::operator::{seal_node, unseal_node};
+use crate::unseal::operator::{SubmittedShares, seal_node, unseal_node};
 
 pub(crate) struct ClusterApi(pub(crate) Arc<Node>);
 
 impl ClusterApi {
-    /// Decrypts a request to this process.
-    fn decrypt(
+    /// Serves a request that is encrypted to the start key of this process. Encrypts the response
+    /// and tags an error, so that the caller can tell both from the answers of an impostor.
+    async fn serve_encrypted<F: Future<Output = Result<Vec<u8>, RequestError>>>(
         &self,
         method: Method,
         encrypted: &[u8],
-    ) -> Result<(Secret, ReplyKey), RequestError> {
-        decrypt_request(method, encrypted, &self.0.start_keys().key).map_err(|_| {
+        serve: impl FnOnce(Secret, Arc<StartKeys>) -> F,
+    ) -> Result<Vec<u8>, RequestError> {
+        let start_keys = self.0.start_keys();
+        let (request, reply_key) = decrypt_request(method, encrypted, &start_keys.key).map_err(|_| {
             invalid("the request was encrypted to another process, or changed; read the start code again")
-        })
+        })?;
+        match serve(request, start_keys).await {
+            Ok(response) => Ok(reply_key.encrypt(&Zeroizing::new(response), &mut SystemEntropy)),
+            Err(error) => {
+                // Clients take an error without a name for a broken connection.
+                let name = error.name.unwrap_or(match error.kind {
+                    ErrorKind::PermissionDenied => "AccessDeniedException",
+                    _ => "OutcomeUnknownException",
+                });
+                let message = error.message.replace(char::is_control, " ");
+                let message = reply_key.tag_error(name, &message, &mut SystemEntropy);
+                Err(RequestError { name: Some(name), message, ..error })
+            }
+        }
     }
 }
 
@@ -67,18 +83,19 @@ impl Cluster for ClusterApi {
         request: Request<PrepareInitRequest>,
     ) -> Result<Response<PrepareInitResponse>, Status> {
         let (caller, node) = (client_caller(&request)?, &self.0);
-        let (plan, reply_key) = self.decrypt(Method::PrepareInit, &request.get_ref().encrypted)?;
-        let plan = InitPlan::decode(plan.expose())
-            .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
-        if plan.principal != caller.principal {
-            return Err(precondition(format!(
-                "{} sent this plan, and it came with the certificate of {}: another machine answers in place of this node",
-                plan.principal, caller.principal
-            )).into());
-        }
-        let shares = prepare_init(node, &caller, &plan).await?;
-        let shares = Zeroizing::new(shares.encode_to_vec());
-        let encrypted = reply_key.encrypt(&shares, &mut SystemEntropy);
+        let prepare = |plan: Secret, _| async move {
+            let plan: InitPlan = decode_plan(&plan)?;
+            if plan.principal != caller.principal {
+                return Err(precondition(format!(
+                    "{} sent this plan, and it came with the certificate of {}: another machine answers in place of this node",
+                    plan.principal, caller.principal
+                )));
+            }
+            Ok(prepare_init(node, &caller, &plan).await?.encode_to_vec())
+        };
+        let encrypted = self
+            .serve_encrypted(Method::PrepareInit, &request.get_ref().encrypted, prepare)
+            .await?;
         Ok(Response::new(PrepareInitResponse { encrypted }))
     }
 
@@ -86,15 +103,15 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<CommitInitRequest>,
     ) -> Result<Response<CommitInitResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
-        let init_id = request.into_inner().init_id;
-        let committed = async move { commit_init(&node, &caller, &init_id).await };
-        let (audit_verifier_key, revision) = run_to_completion(committed).await?;
-        let mut response = Response::new(CommitInitResponse { audit_verifier_key, principal });
-        let domain = self.0.require_hosted()?.domain_name();
-        put_revision(response.metadata_mut(), &domain, revision);
-        Ok(response)
+        let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
+        let commit = |id: Secret, _| {
+            run_to_completion(async move {
+                commit_init(&node, &caller, id.expose()).await.map(|()| Vec::new())
+            })
+        };
+        let encrypted =
+            self.serve_encrypted(Method::CommitInit, &request.get_ref().encrypted, commit).await?;
+        Ok(Response::new(CommitInitResponse { encrypted }))
     }
 
     async fn get_start_keys(
@@ -119,14 +136,19 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<UnsealRequest>,
     ) -> Result<Response<UnsealResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let hosted = self.0.require_hosted()?;
-        check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
-        let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
-        let shares = request.into_inner().encrypted;
-        let unsealed = async move { unseal_node(&node, &hosted, &caller, &shares).await };
-        let encrypted = run_to_completion(unsealed).await?;
-        self.0.unseal_throttle.put_back(&principal, Instant::now());
+        let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
+        let submit = |text, start_keys| {
+            run_to_completion(async move {
+                let hosted = node.require_hosted()?;
+                check_rate(&node, &node.unseal_throttle, &caller.principal)?;
+                let shares = SubmittedShares::new(text, start_keys)?;
+                let response = unseal_node(&node, &hosted, &caller, &shares).await?;
+                node.unseal_throttle.put_back(&caller.principal, Instant::now());
+                Ok(response.encode_to_vec())
+            })
+        };
+        let encrypted =
+            self.serve_encrypted(Method::Unseal, &request.get_ref().encrypted, submit).await?;
         Ok(Response::new(UnsealResponse { encrypted }))
     }
 
@@ -204,18 +226,18 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<PrepareOperatorSharesRequest>,
     ) -> Result<Response<PrepareOperatorSharesResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let hosted = self.0.require_hosted()?;
-        let _request_guard = self.0.gate.enter()?;
-        check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
-        let (plan, reply_key) =
-            self.decrypt(Method::PrepareOperatorShares, &request.get_ref().encrypted)?;
-        let plan = OperatorSharesPlan::decode(plan.expose())
-            .map_err(|error| invalid(format!("the plan cannot be read: {error}")))?;
-        let prepared = prepare_operator_shares(&self.0, &hosted, &caller, &plan).await?;
-        self.0.unseal_throttle.put_back(&caller.principal, Instant::now());
-        let prepared = Zeroizing::new(prepared.encode_to_vec());
-        let encrypted = reply_key.encrypt(&prepared, &mut SystemEntropy);
+        let (caller, node) = (client_caller(&request)?, &self.0);
+        let prepare = |plan: Secret, _| async move {
+            let hosted = node.require_hosted()?;
+            let _request_guard = node.gate.enter()?;
+            check_rate(node, &node.unseal_throttle, &caller.principal)?;
+            let prepared =
+                prepare_operator_shares(node, &hosted, &caller, &decode_plan(&plan)?).await?;
+            node.unseal_throttle.put_back(&caller.principal, Instant::now());
+            Ok(prepared.encode_to_vec())
+        };
+        let (method, request) = (Method::PrepareOperatorShares, request.get_ref());
+        let encrypted = self.serve_encrypted(method, &request.encrypted, prepare).await?;
         Ok(Response::new(PrepareOperatorSharesResponse { encrypted }))
     }
 
@@ -223,15 +245,17 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<CommitOperatorSharesRequest>,
     ) -> Result<Response<CommitOperatorSharesResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let (node, hosted) = (Arc::clone(&self.0), self.0.require_hosted()?);
-        let _request_guard = node.gate.enter()?;
-        let (id, reply_key) =
-            self.decrypt(Method::CommitOperatorShares, &request.get_ref().encrypted)?;
-        let dealt =
-            async move { commit_operator_shares(&node, &hosted, &caller, id.expose()).await };
-        let dealt = run_to_completion(dealt).await?.encode_to_vec();
-        let encrypted = reply_key.encrypt(&dealt, &mut SystemEntropy);
+        let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
+        let commit = |id: Secret, _| {
+            run_to_completion(async move {
+                let hosted = node.require_hosted()?;
+                let _request_guard = node.gate.enter()?;
+                let dealt = commit_operator_shares(&node, &hosted, &caller, id.expose()).await?;
+                Ok(dealt.encode_to_vec())
+            })
+        };
+        let (method, request) = (Method::CommitOperatorShares, request.get_ref());
+        let encrypted = self.serve_encrypted(method, &request.encrypted, commit).await?;
         Ok(Response::new(CommitOperatorSharesResponse { encrypted }))
     }
 
@@ -239,14 +263,19 @@ impl Cluster for ClusterApi {
         &self,
         request: Request<RecoverRequest>,
     ) -> Result<Response<RecoverResponse>, Status> {
-        let caller = client_caller(&request)?;
-        let hosted = self.0.require_hosted()?;
-        check_rate(&self.0, &self.0.unseal_throttle, &caller.principal)?;
-        let (node, principal) = (Arc::clone(&self.0), caller.principal.clone());
-        let shares = request.into_inner().encrypted;
-        let recovered = async move { recover_with_shares(&node, &hosted, &caller, &shares).await };
-        let encrypted = run_to_completion(recovered).await?;
-        self.0.unseal_throttle.put_back(&principal, Instant::now());
+        let (caller, node) = (client_caller(&request)?, Arc::clone(&self.0));
+        let submit = |text, start_keys| {
+            run_to_completion(async move {
+                let hosted = node.require_hosted()?;
+                check_rate(&node, &node.unseal_throttle, &caller.principal)?;
+                let shares = SubmittedShares::new(text, start_keys)?;
+                let response = recover_with_shares(&node, &hosted, &caller, &shares).await?;
+                node.unseal_throttle.put_back(&caller.principal, Instant::now());
+                Ok(response.encode_to_vec())
+            })
+        };
+        let encrypted =
+            self.serve_encrypted(Method::Recover, &request.get_ref().encrypted, submit).await?;
         Ok(Response::new(RecoverResponse { encrypted }))
     }
 
@@ -288,6 +317,10 @@ impl Cluster for ClusterApi {
         put_revision(response.metadata_mut(), &executed.domain, executed.revision);
         Ok(response)
     }
+}
+
+fn decode_plan<T: Message + Default>(plan: &Secret) -> Result<T, RequestError> {
+    T::decode(plan.expose()).map_err(|error| invalid(format!("the plan cannot be read: {error}")))
 }
 
 /// Runs a procedure in its own task, so a disconnect of the caller cannot stop the procedure

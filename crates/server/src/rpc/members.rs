@@ -2,7 +2,17 @@
 //!
 //! The certificate identifies each caller as a node of this cluster, and removed nodes are refused.
 //! Calls about a domain name the cluster, the domain and the target's Raft id, and fail at any
-//! other node.
+//! other node. `peer_listener` decides which methods also need a proof that the caller holds the
+//! root key.
+//!
+//! - `get_node_info` and `describe` let a member authenticate this process by its *start key*,
+//!   which exists only in memory. The *enrolment key* is the node's long-term key.
+//! - `initialize` and `admit` give the root key to a new node. With `join`, a new node asks for its
+//!   own admission.
+//! - `store_share` brings a new root key, and this node stores its Shamir share of the key. A
+//!   *dealing* is one such sharing, and the *plan* is its signed description.
+//! - `share_challenge` and `release_share` give this node's share to a member that lacks the root
+//!   key.
 
 use std::sync::{Arc, Weak};
 
@@ -162,7 +172,9 @@ impl Members for MembersApi {
         let open = |own_key| {
             decrypt_store_request(request.get_ref(), own_key, hosted.domain_id(), hosted.raft_id())
         };
-        // After a theft, shares are encrypted to the start keys of known processes.
+        // A share is normally encrypted to the enrolment key. For the removal of a stolen node, the
+        // share is encrypted to the start key instead, so the key that decrypts tells the two cases
+        // apart.
         let (after_theft, opened) = match open(&node.enrolment) {
             Err(_) => (true, open(&start_keys.key)),
             opened => (false, opened),
@@ -252,7 +264,8 @@ fn task_result<T>(
     result.unwrap_or_else(|_| Err(internal("the procedure ended unexpectedly; see the node's log")))
 }
 
-/// The caller cannot trust an error text from this node, so the operator reads the reason here.
+/// Logs why this node refused to enter a domain. The caller hides error texts from a node that is
+/// not a member yet, so the operator reads the reason in this node's log.
 fn log_refused_entry(error: &RequestError) {
     tracing::warn!(reason = error.message, "refused to enter a domain");
 }

@@ -1,4 +1,8 @@
 //! The metadata of a call: the caller, the request id, the age of a retry, and the revision.
+//!
+//! A client keeps its request id across retries. The node stores the outcome of a change in an
+//! *idempotency record*, so a retry gets the first outcome. The *revision* in a response is the
+//! position of the operation in the Raft log.
 
 use std::time::Duration;
 

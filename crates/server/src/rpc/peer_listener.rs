@@ -1,7 +1,9 @@
 //! The routes of the peer listener, and their access control.
 //!
-//! Only open nodes take part in Raft, so every method requires the caller's proof of being open.
-//! The exceptions are the methods for unsealing and for becoming a member.
+//! A node is *open* while it holds the domain's root key, and proves this at the start of each
+//! connection (see `peer::credentials`). Only open nodes take part in Raft, so every method
+//! requires the caller's proof of being open. The exceptions are the methods for unsealing and for
+//! becoming a member, whose callers or targets have no root key yet.
 
 use std::io;
 use std::sync::{Arc, Weak};

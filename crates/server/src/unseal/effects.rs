@@ -1,4 +1,8 @@
-//! The I/O for the effects of the seal's state machine.
+//! The I/O for the seal's state machine.
+//!
+//! `NodeSeal` tracks this node's Shamir shares of the root keys, one for each *epoch*, and does no
+//! I/O. Its methods return *effects*: instructions to write or delete a share file, to install a
+//! reconstructed root key, or to wipe the decrypted keys. Callers pass the effects to this module.
 
 use std::sync::Arc;
 
@@ -21,7 +25,8 @@ pub(crate) fn apply_effects(
         match effect {
             SealEffect::PersistShare { epoch, bytes } => hosted.dir.put_share(epoch.0, &bytes)?,
             SealEffect::DeleteShare { epoch } => {
-                // The root key of an older dealing stays until this node has the next root key.
+                // An epoch newer than the records was never committed, so wipe its root key too.
+                // The root key of an older epoch stays until this node has the next root key.
                 if hosted.share_epochs().is_some_and(|epochs| epoch > epochs.newest().number) {
                     hosted.credentials.remove(epoch);
                 }

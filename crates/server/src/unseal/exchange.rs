@@ -1,4 +1,14 @@
-//! The exchange of shares between members, as requester and as releaser.
+//! The exchange of Shamir shares between members, as requester and as releaser.
+//!
+//! A restarted node first decrypts its own share of the root key, and then needs the shares of
+//! other *holders* (members with a share) to reach the threshold. `reconcile::shares` calls
+//! `request_shares` until the node has the root key. A *dealing* is one sharing of a root key, and
+//! its number is the *epoch*. Each exchange has these steps:
+//!
+//! 1. The requester gets a nonce from the releaser (`issue_challenge`).
+//! 2. The requester signs a request with a key derived from its own share (`fetch_share`).
+//! 3. The releaser checks the signature, and *releases* its share: the response has the share,
+//!    encrypted to a one-time key of the requester (`release_own_share`).
 //!
 //! A release needs no quorum, because no quorum exists after a restart of all nodes. Each node
 //! releases only its own share, and only to a holder of the newest known dealing.
@@ -131,7 +141,8 @@ async fn fetch_share(
     pending.receive(&response, epoch).map_err(|reason| unavailable(reason.to_string()))
 }
 
-/// Drops the error text of the unverified holder, because the status of this node shows the error.
+/// Describes a failed call without the other node's own text. The status of this node shows the
+/// error to operators, and an impostor with the holder's TLS key could have written the text.
 fn no_share(error: CallError) -> RequestError {
     match (error.is_from_peer, error.code) {
         (false, _) => unavailable(error.message),

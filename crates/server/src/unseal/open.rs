@@ -1,7 +1,9 @@
 //! The last step of unsealing: from the root key to an open node.
 //!
 //! With a root key, a node takes part in Raft and catches up. Once the matching records have
-//! arrived, the node audits its opening and starts to serve.
+//! arrived, the root key decrypts the *keyring*, the other keys of the domain. The node then
+//! commits an audit entry for its opening, and starts to serve. `run_opener` is a background loop
+//! that lives as long as the node hosts the domain.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

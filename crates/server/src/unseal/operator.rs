@@ -1,15 +1,22 @@
 //! `conclave operator unseal` and `conclave operator seal`.
+//!
+//! *Operator shares* are Shamir shares that people hold. Any k of them make the operator key, which
+//! decrypts this node's own share of the root key. The node then moves from *sealed* to
+//! *share-ready*, and becomes *open* after collecting the shares of other members. Sealing wipes
+//! all keys from memory again.
+//!
+//! Operators encrypt their shares to the *start key*, which exists only in the memory of this
+//! process. So a thief of the node's TLS key cannot read the shares.
 
 use std::sync::Arc;
 
-use conclave_crypto::{Secret, SystemEntropy};
+use conclave_crypto::Secret;
 use conclave_kms::{AdminAction, AdminStep, Caller, Request};
 use conclave_proto::v1::UnsealProgress;
 use conclave_seal::SealState;
 use conclave_seal::node::UnsealError;
 use conclave_seal::operator_share::OPERATOR_SHARES_MAX;
-use conclave_seal::start_code::{Method, ReplyKey, SHARE_SEPARATOR, decrypt_request};
-use prost::Message;
+use conclave_seal::start_code::{SHARE_SEPARATOR, StartKeys};
 use tracing::{info, warn};
 
 use crate::error::{ErrorKind, RequestError, precondition};
@@ -20,30 +27,35 @@ use crate::node::Node;
 use crate::unseal::effects::apply_effects_for_request;
 
 /// The operator shares of one request. Wiped on drop.
-pub(crate) struct SubmittedShares(Secret);
+pub(crate) struct SubmittedShares {
+    text: Secret,
+    /// The keys that decrypted the request. `conclave operator seal` replaces the node's start keys.
+    start_keys: Arc<StartKeys>,
+}
 
 impl SubmittedShares {
-    /// Decrypts a request with the start key.
-    ///
     /// # Errors
-    /// If the request is for another process or method, or has too many shares.
-    pub(crate) fn decrypt(
-        node: &Node,
-        method: Method,
-        encrypted: &[u8],
-    ) -> Result<(Self, ReplyKey), RequestError> {
-        let (text, reply_key) = decrypt_request(method, encrypted, &node.start_keys().key)
-            .map_err(|_| share_refused(UnsealError::NotEncryptedToThisNode))?;
-        let shares = Self(text);
+    /// If the request has too many shares.
+    pub(crate) fn new(text: Secret, start_keys: Arc<StartKeys>) -> Result<Self, RequestError> {
+        let shares = Self { text, start_keys };
         if shares.iter().count() > usize::from(OPERATOR_SHARES_MAX) {
             return Err(precondition("at most 16 operator shares in one call"));
         }
-        Ok((shares, reply_key))
+        Ok(shares)
+    }
+
+    /// Refuses shares that arrived before an operator sealed the node, so that a slow request
+    /// cannot undo the order to seal. Call this method with the node's seal state locked.
+    pub(crate) fn check_not_sealed_since(&self, node: &Node) -> Result<(), RequestError> {
+        match Arc::ptr_eq(&self.start_keys, &node.start_keys()) {
+            true => Ok(()),
+            false => Err(precondition("an operator has sealed this node meanwhile")),
+        }
     }
 
     /// The texts of the shares. Invalid UTF-8 counts as one empty share.
     pub(crate) fn iter(&self) -> impl Iterator<Item = &str> {
-        std::str::from_utf8(self.0.expose()).unwrap_or_default().split(SHARE_SEPARATOR)
+        std::str::from_utf8(self.text.expose()).unwrap_or_default().split(SHARE_SEPARATOR)
     }
 }
 
@@ -62,18 +74,18 @@ pub(crate) fn share_refused(reason: impl Into<UnsealError>) -> RequestError {
 }
 
 /// Accepts operator shares, which stay in memory for ten minutes. The shares themselves authorize
-/// the call. Returns the encrypted response.
+/// the call.
 pub(crate) async fn unseal_node(
     node: &Node,
     hosted: &Arc<HostedDomain>,
     caller: &Caller,
-    encrypted: &[u8],
-) -> Result<Vec<u8>, RequestError> {
+    shares: &SubmittedShares,
+) -> Result<UnsealProgress, RequestError> {
     if let Some(reason) = hosted.unseal_disabled() {
         return Err(precondition(reason));
     }
     let before = hosted.state();
-    let entered = enter_shares(node, hosted, encrypted);
+    let entered = enter_shares(node, hosted, shares);
     hosted.shares_changed.notify_one();
     let state = hosted.state();
     if entered.is_err() || state != before {
@@ -89,33 +101,29 @@ pub(crate) async fn unseal_node(
         };
         record_or_defer_event(hosted, event).await;
     }
+    entered?;
     let seal = hosted.seal();
-    let response = UnsealProgress {
+    Ok(UnsealProgress {
         state: state.as_str().to_owned(),
         progress: seal.operator_shares_held().into(),
         threshold: seal.operator_record().map_or(0, |it| it.split.threshold()).into(),
-    };
-    Ok(entered?.encrypt(&response.encode_to_vec(), &mut SystemEntropy))
+    })
 }
 
 fn enter_shares(
     node: &Node,
     hosted: &Arc<HostedDomain>,
-    encrypted: &[u8],
-) -> Result<ReplyKey, RequestError> {
-    let start_keys = node.start_keys();
-    let (shares, reply_key) = SubmittedShares::decrypt(node, Method::Unseal, encrypted)?;
+    shares: &SubmittedShares,
+) -> Result<(), RequestError> {
     for share in shares.iter() {
         let now_ms = hosted.replica.own_clock_ms();
         let mut seal = hosted.seal();
-        if !Arc::ptr_eq(&start_keys, &node.start_keys()) {
-            return Err(precondition("an operator has sealed this node meanwhile"));
-        }
+        shares.check_not_sealed_since(node)?;
         let effects = seal.unseal_with_share(share, now_ms).map_err(share_refused)?;
         drop(seal);
         apply_effects_for_request(hosted, effects)?;
     }
-    Ok(reply_key)
+    Ok(())
 }
 
 /// Wipes every key of this node. The applied records of this node decide who may seal the node. A
@@ -133,8 +141,8 @@ pub(crate) async fn seal_node(
             ));
         }
         SealState::Sealed => return Ok(()),
-        // A sealed node cannot read the roles. Operator shares are in memory only: a stop of the
-        // process wipes them.
+        // The roles are encrypted, so only an open node can authorize the caller. The decrypted
+        // share is in memory only, and a stop of the process wipes the share.
         SealState::ShareReady => {
             return Err(precondition(
                 "this node is share-ready, so it cannot tell who is an operator; stop its process to seal it",

@@ -1,5 +1,15 @@
-//! This node's own share. The node encrypts a new share with its seal, and encrypts the share again
-//! when k operators approve another seal. A node with an HSM decrypts the share at each start.
+//! This node's own Shamir share of the root key.
+//!
+//! A *dealing* splits a new root key into shares, and its number is the *epoch*. The *dealer* is
+//! the member that sends the share, and the `Plan` is the signed description of the dealing. On
+//! disk, the node's *seal* encrypts the share: either the operators' public key or a key in an HSM.
+//! The share file also holds the *disk key*, the MAC key of the Raft log and the snapshots.
+//!
+//! `store_own_share` runs when a share arrives. The loops in `reconcile::shares` call the rest:
+//!
+//! - `unwrap_own_share` decrypts the share with the HSM after each start.
+//! - `rewrap_own_share` encrypts the share again after k operators have approved another seal.
+//! - `change_disk_key` and `destroy_unused_hsm_keys` replace or destroy the keys of older epochs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -52,6 +62,8 @@ pub(crate) async fn store_own_share(
     let wrapped = wrap_share(hosted, kind, number, &own.share, &plan.operator).await?;
     let _lock = hosted.changing_disk_key.lock().await;
     let disk_key = hosted.replica.disk_key().ok_or_else(|| precondition("this node is sealed"))?;
+    // The log needs a MAC before the share file stores the disk key. After a restart, a log without
+    // a MAC counts as forged.
     hosted.replica.write_mac().await.map_err(|error| unavailable(error.to_string()))?;
     let (me, entropy) = (hosted.raft_id(), &mut SystemEntropy);
     let mut stored = StoredShare::new((wrapped, &own), plan, me, &disk_key, entropy);
@@ -69,17 +81,18 @@ pub(crate) async fn store_own_share(
         effects.extend(dealings.iter().flat_map(|dealings| seal.drop_abandoned_shares(dealings)));
         Ok(effects)
     })?;
-    // Before the acknowledgement: after the commit, only the new root key proves that this node is
-    // open.
+    // Install the root key before the caller acknowledges the share. Once the dealing is committed,
+    // peers may accept only the new root key as proof that this node is open.
     hosted.adopt_root(number, root);
     hosted.shares_changed.notify_one();
     let kept = hosted.seal().seal_kind(number);
     kept.ok_or_else(|| unavailable("the share epoch has just changed"))
 }
 
-/// Refuses an unreserved share epoch, and a dealer without a valid root key. So the next dealing
-/// always has a higher number, and displaces any share planted by a thief of the root key. Returns
-/// the dealings, if the domain is initialized.
+/// Refuses an epoch that the records have not reserved, and a dealer without a valid root key. A
+/// thief of the root key could otherwise plant a share with a very high epoch. With this check, the
+/// next dealing always has a higher epoch, and displaces a planted share. Returns the dealings, if
+/// the domain is initialized.
 fn check_dealer(
     hosted: &HostedDomain,
     number: EpochNumber,

@@ -1,9 +1,11 @@
-//! The parent-child relation between records, so that a txn can guard a whole set of records.
+//! The parent-child relation between records. With the relation, a transaction (txn) can have a
+//! *guard* (precondition) on a whole set of records, such as "no alias of this key was added or
+//! removed since I listed the aliases".
 //!
 //! A *child set* is all records of a kind under a parent, such as the aliases of a key. The *set
 //! digest* is a hash chain over the additions and removals, in commit order. An unchanged digest
-//! proves that a listing is still current; the children's blobs do not affect the digest. An empty
-//! set is dropped, so the hash chain restarts with the next child.
+//! proves that a listing is still current; the children's contents do not affect the digest. An
+//! empty set is dropped, so the hash chain restarts with the next child.
 //!
 //! A parent is only an id. The store does not check that the parent exists, and deleting a parent
 //! leaves the children in place. The KMS layer enforces such rules with guards.
@@ -26,6 +28,7 @@ pub(crate) struct ChildSets {
     /// Pairs of parent and child.
     children: BTreeSet<(RecordId, RecordId)>,
     summaries: BTreeMap<ChildSet, SetSummary>,
+    /// The roots of both trees are part of the state digest, by which replicas detect divergence.
     parents_tree: MerkleTree,
     summaries_tree: MerkleTree,
 }

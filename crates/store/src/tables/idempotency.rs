@@ -1,8 +1,13 @@
 //! The idempotency keys of recent mutations, with the responses for retries.
 //!
+//! A client that gets no response sends the request again, possibly to another node. Both attempts
+//! have the same *idempotency key*, derived from the caller and the request id. `State::apply`
+//! stores the key with the first commit, and answers later attempts with the stored response.
+//!
 //! The table has a fixed capacity, so the time span covered depends on the load. The *horizon* is
 //! the commit time of the newest evicted key: all keys committed strictly later are still in the
-//! table.
+//! table. If a request's first attempt is not later than the horizon, a missing key does not prove
+//! that the request is new.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;

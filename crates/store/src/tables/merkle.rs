@@ -1,5 +1,8 @@
 //! A two-level Merkle tree over a table keyed by record id. Only changed buckets are hashed again.
 //!
+//! The roots of these trees make up the *state digest*, by which replicas detect divergence. The
+//! owner of a table calls `mark_dirty` for every change, and `root` when a digest is needed.
+//!
 //! A bucket is a contiguous range of ids: the records that share the kind and the first twelve bits
 //! of the id. A bucket hash covers the bucket's leaves, and the root covers the hashes of all
 //! non-empty buckets. A sum of independent hashes would not do, because an attacker can compute

@@ -1,4 +1,9 @@
-//! The record table: blob digests, parents and last uses, and the state digest over all three.
+//! The record table, and the *state digest*: a hash over the whole table, by which replicas detect
+//! divergence.
+//!
+//! For each *record* (a replicated object, such as a KMS key), the table holds the digest of the
+//! *blob* (the content, which the replica stores), the parent, and the last use. The records of a
+//! kind under a parent form a *child set*.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,14 @@
-//! Client sessions (Raft dissertation, section 6.3). The proposer of every node registers a
-//! session. The session retains recent outcomes, so a resent txn takes effect only once.
+//! Client sessions (Raft dissertation, section 6.3), which make a resent transaction (txn) take
+//! effect only once.
+//!
+//! The clients here are the nodes: each node's *proposer* task registers a session and numbers its
+//! txns. If a response is lost, for example in a leader change, the proposer sends the txn again,
+//! so the txn can be in the log twice. `State::apply` therefore calls `lookup` before applying a
+//! txn, and `record_outcome` afterwards. The second copy gets the recorded outcome.
+//!
+//! Each outcome is stored with the txn's *fingerprint*, 16 unpredictable bytes. Txn ids are
+//! predictable, so a compromised node could use the id of another node's future txn. The
+//! fingerprint keeps the real txn from getting the outcome of the forged txn.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +25,7 @@ pub(crate) struct SessionTable {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Session {
     pub(crate) raft_id: u64,
+    /// Chosen by the proposer, to recognize its own registration in the log.
     pub(crate) nonce: [u8; 16],
     pub(crate) recent: RecentOutcomes,
 }
@@ -96,7 +106,8 @@ impl SessionTable {
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct RecentOutcomes {
     outcomes: BTreeMap<u64, (Fingerprint, Outcome)>,
-    /// The highest evicted sequence number. Txns at or below the floor are rejected.
+    /// The highest evicted sequence number. A txn at or below the floor may have been applied
+    /// already, so the txn is rejected.
     floor: u64,
     capacity: usize,
 }

@@ -1,7 +1,8 @@
-//! The time and operation of every record's last use.
+//! The time and operation of every record's last use, such as the last Encrypt with a KMS key.
 //!
-//! Last uses are written often and read rarely. Therefore no guard covers them, and hashing is
-//! deferred until the next state digest.
+//! Last uses are written often and read rarely. Therefore no *guard* (precondition of a
+//! transaction) covers a last use, so concurrent uses of a key do not conflict. Hashing is deferred
+//! until the next *state digest*, the hash by which replicas compare their states.
 
 use std::collections::BTreeMap;
 

@@ -1,5 +1,9 @@
-//! Collects txns into a batch, within the size limits. A guard that several txns share is sent only
-//! once.
+//! Collects transactions (txns) into a batch, within the size limits. A batch travels as one Raft
+//! entry, but each txn commits or fails by itself.
+//!
+//! Each node's *proposer* task calls `push` for its waiting txns, and then `finish`. Txns often
+//! have equal *guards* (preconditions), for example on the same key. The batch therefore lists each
+//! guard once, and a txn refers to its guards by position.
 
 use std::collections::BTreeMap;
 
@@ -13,9 +17,11 @@ use crate::{BodyError, RecordUse, TxnBody, TxnId, Write};
 /// A batch under construction.
 #[derive(Debug, Default)]
 pub struct BatchBuilder {
+    /// The position of each guard in `guards`.
     numbers: BTreeMap<Guard, u32>,
     guards: Vec<proto::Guard>,
     txns: Vec<proto::Txn>,
+    /// An upper bound of the encoded size of `guards` and `txns`.
     bytes_max: usize,
 }
 
@@ -62,8 +68,8 @@ impl BatchBuilder {
         self.txns.is_empty()
     }
 
-    /// Returns the batch, tagged with the proposer's applied index and the audit head at that
-    /// index.
+    /// Returns the batch, tagged with the proposer's applied log index and the last hash of the
+    /// audit chain at that index.
     pub fn finish(self, proposer_index: u64, proposer_head: [u8; 32]) -> proto::Batch {
         proto::Batch {
             proposer_index,

@@ -1,7 +1,17 @@
-//! The content of a txn (guards, writes, record uses and an audit entry) and its validation.
+//! The content of a transaction (txn), and its validation.
 //!
-//! The proposer assigns a [`TxnId`](crate::TxnId) and sends the txn in a
-//! [batch](crate::BatchBuilder).
+//! A node *decides* a request against its local, possibly stale state. The resulting txn has:
+//!
+//! - *Guards*: preconditions that state what the decision read. A guard covers a record or a *child
+//!   set* (all records of a kind under a parent). If a guard fails when the txn is applied, the txn
+//!   *conflicts* and has no effect.
+//! - Writes of *blobs*, the contents of records.
+//! - *Record uses*: updates of a record's last-use time.
+//! - An encrypted audit entry.
+//!
+//! The node's *proposer* task assigns a [`TxnId`](crate::TxnId) and sends the txn in a
+//! [batch](crate::BatchBuilder). The proposer and the replicas share `check_sizes` and
+//! `check_writes`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -181,8 +191,11 @@ pub(crate) struct CheckedEntry<'a> {
     pub(crate) commitment: [u8; 32],
 }
 
-/// The first 16 bytes of a txn's audit commitment. Txn ids are predictable, but fingerprints are
-/// random, so a compromised member cannot plant outcomes for the future txns of another node.
+/// The first 16 bytes of a txn's audit commitment, the salted hash of the audit entry.
+///
+/// Txn ids are predictable, so a compromised node could send a txn under the id of another node's
+/// future txn. The real txn would then count as a duplicate and get the forged txn's outcome.
+/// Fingerprints are unpredictable, so a duplicate must also have the same fingerprint.
 pub(crate) type Fingerprint = [u8; 16];
 
 impl CheckedEntry<'_> {

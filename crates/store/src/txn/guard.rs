@@ -1,4 +1,9 @@
-//! Guards: the preconditions of a txn, evaluated when the txn is applied.
+//! Guards: the preconditions of a transaction (txn), which every replica evaluates when the txn is
+//! applied.
+//!
+//! A node decides a request against possibly stale state, and adds a guard for each record or
+//! *child set* (all records of a kind under a parent) that the decision read. If a guard fails, the
+//! txn *conflicts*: the txn has no effect, and the node decides again.
 
 use std::fmt;
 
@@ -58,7 +63,8 @@ impl Guard {
 pub enum FailedGuard {
     /// The record was changed, created or deleted.
     Record(RecordId),
-    /// A child was added or removed, even if only temporarily.
+    /// A child was added or removed. A temporary change counts too, unless the set started out
+    /// empty.
     SetUnchanged(ChildSet),
     /// The child set has reached its quota.
     CountBelow(ChildSet),

@@ -1,4 +1,9 @@
-//! The outcome of a txn, and its wire encoding.
+//! The outcome of a transaction (txn), and its wire encoding.
+//!
+//! A node decides a request against possibly stale state, and proposes a txn with *guards*:
+//! preconditions that state what the decision read. `State::apply` computes the outcome for the
+//! *proposer*, the task that sent the txn. A *revision* is the position of a committed txn in the
+//! Raft log.
 
 use std::sync::Arc;
 
@@ -17,8 +22,8 @@ pub enum Outcome {
     Conflict {
         /// Decide again after applying this log entry.
         log_index: LogIndex,
-        /// The first failed guard. `None`: the decision time was too far from the batch's
-        /// timestamp.
+        /// The first failed guard. `None`: the time of the decision was too far from the cluster
+        /// time at which the txn was applied.
         on: Option<FailedGuard>,
     },
     /// The txn had no effect, because an earlier txn committed with the same idempotency key.

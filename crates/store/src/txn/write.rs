@@ -1,4 +1,7 @@
-//! The operations of a txn on a record: put, delete, and recording a use.
+//! The operations of a transaction (txn) on a record: put, delete, and recording a use.
+//!
+//! A *record* is one replicated object. A record has an id, a *blob* (the content), optionally a
+//! parent (an alias has its key as the parent), and the time of its last use.
 
 use conclave_proto::store as proto;
 
@@ -90,8 +93,8 @@ pub(crate) enum WriteOpRef<'a> {
     Delete,
 }
 
-/// Sets the last use of a record, if the record exists when the txn commits. No guard covers the
-/// last use, so a use never causes a conflict.
+/// Sets the last use of a record, if the record exists when the txn commits. No guard (precondition
+/// of a txn) covers the last use, so a use never makes another txn fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordUse {
     /// The used record.

@@ -1,4 +1,7 @@
 //! `conclave audit export`: canonical JSON lines, ending in a signed checkpoint.
+//!
+//! The file has a header, a line for each decrypted entry of the audit log's hash chain, and the
+//! *checkpoint*: a signed statement of the log's size, Merkle root and last hash.
 
 use std::path::PathBuf;
 
@@ -52,8 +55,8 @@ pub(super) async fn run(app: &App, args: &ExportArgs) -> Result<(), CliError> {
     file.write(&Line::Checkpoint(note.clone()).encode())?;
     file.commit()?;
 
-    // The key comes from the export itself, so the checkpoint is only a claim. `audit verify`
-    // checks the claim with an independent copy of the key.
+    // The verifier key comes from the export itself, so the checkpoint is only a claim. `audit
+    // verify` checks the claim with an independent copy of the key.
     let claimed = Checkpoint::verify(&note, &export.header.audit_key).ok();
     let expect = claimed.map(|point| format!("{}:{}", point.size, hex::encode(point.root)));
     let origin = export.header.audit_key.name();

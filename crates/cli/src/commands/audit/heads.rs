@@ -1,4 +1,9 @@
 //! Compares the audit chain head of each node with an export.
+//!
+//! Every node keeps the audit log as a hash chain. A *head* is the number of entries and the hash
+//! at the end of the chain. An *export* is the whole log as sent by a single node, so `audit
+//! verify` also asks every node for its head. The log is confirmed if no head differs from the
+//! export, and a majority of the voters agrees.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -122,6 +127,7 @@ impl HeadComparison {
         Self {
             voters,
             agreeing: sizes.len(),
+            // The sizes descend, so a majority (`voters / 2 + 1`) has at least this size.
             agreed_size: sizes.get(voters / 2).copied().unwrap_or_default(),
             disagreeing,
         }

@@ -1,4 +1,7 @@
 //! Reads an export of the audit log from the cluster.
+//!
+//! The node sends a header, the entries of the log's hash chain, and a signed summary of the log
+//! (the *checkpoint*). `audit export` and `audit verify` read the stream.
 
 use conclave_audit::export::Header;
 use conclave_client::{Client, ItemStream};

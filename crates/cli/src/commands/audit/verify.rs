@@ -1,4 +1,9 @@
 //! `conclave audit verify`: verifies an exported file, or the log of a running cluster.
+//!
+//! The audit log is a hash chain. An *export* consists of a header, all entries, and a
+//! *checkpoint*: a signed statement of the log's size, Merkle root and *head* (the last hash of the
+//! chain). `Verifier` recomputes the hashes, and checks the signature with the key from
+//! `--audit-key`.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

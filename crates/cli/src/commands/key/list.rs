@@ -51,7 +51,7 @@ pub(super) async fn run(app: &App, client: &Client, args: &ListArgs) -> Result<(
     })
 }
 
-/// Returns the keys of all pages, and the read index of the last page.
+/// Returns the keys of all pages, and the Raft log index at which the last page was read.
 async fn list_ids(
     client: &Client,
     limit: Option<u64>,

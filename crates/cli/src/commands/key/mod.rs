@@ -287,6 +287,9 @@ fn show_metadata(app: &App, reply: &Reply<Option<KeyMetadata>>) -> Result<(), Cl
     })
 }
 
+/// Prints the *tombstone*, the record that remains of a destroyed key. Old logs and snapshots may
+/// hold copies of the key, encrypted under a numbered *domain key*. Retiring the domain key removes
+/// the domain key from the cluster.
 fn show_tombstone(app: &App, reply: &Reply<GetKeyTombstoneResponse>) -> Result<(), CliError> {
     let response = &reply.value;
     let json = json!({

@@ -1,5 +1,13 @@
 //! Operator approvals. An approval is signed with a key derived from an operator share, so the
 //! share never leaves the operator's machine.
+//!
+//! Each operator holds a Shamir share, the *operator share*. Three actions need the approvals of k
+//! operators: adding a node, replacing the operator shares (`deal`), and changing a node's *seal*
+//! (the protection of the node's own share on disk). Each operator runs `conclave operator approve`
+//! and gives the output to the person who runs the action. That person may also sign with share
+//! files directly.
+//!
+//! An approval to add a node names the node's *start code*, which identifies a single process.
 
 use std::path::{Path, PathBuf};
 use std::str::FromStr;

@@ -1,4 +1,16 @@
 //! `conclave operator deal` and `node remove --compromised`: replace the operator shares.
+//!
+//! *Operator shares* are the Shamir shares with which people unseal nodes. The steps:
+//!
+//! 1. Collect the *approvals*: signatures made with k of the current operator shares.
+//! 2. Check the node against its *start code*, which the operator reads on the node's machine and
+//!    which authenticates the node's process.
+//! 3. *Prepare*: the node returns the new operator shares, which are not valid yet, and a new
+//!    *domain id*, by which clients authenticate the cluster.
+//! 4. Write the shares and the domain id to files.
+//! 5. *Commit*: the new operator shares become valid, and the nodes get shares of a new root key.
+//!
+//! If the commit reports an error, either set of operator shares may be valid.
 
 use std::io::{self, Write};
 
@@ -35,6 +47,7 @@ pub(crate) async fn run(
     let paths = share_paths(&args.new_shares)?;
     let tls = app.tls()?;
     let action = approvals::deal(args.new_shares.shares, tls.identity().name());
+    // After a compromise, only the processes with these start codes get a new share.
     let start_codes = args.start_codes.all().into_iter();
     let compromised = compromised.map(|name| CompromisedNode {
         name: name.to_string(),

@@ -1,11 +1,19 @@
 //! `conclave operator init`: initializes a new cluster.
+//!
+//! The command creates the first *domain* (one Raft group with its keys) through one node:
+//!
+//! 1. Check the node against its *start code*, which the operator reads on the node's machine and
+//!    which authenticates the node's process.
+//! 2. *Prepare*: the node generates the keys and returns the *operator shares*, the Shamir shares
+//!    with which people unseal nodes. The domain does not exist yet.
+//! 3. Write the operator shares and the domain id to files.
+//! 4. *Commit*: the node creates the domain.
 
 use std::path::Path;
 
 use clap::Args;
-use conclave_client::{Client, ClientError};
-use conclave_pki::domain::DomainIdError;
-use conclave_proto::v1::{AuditHeadRequest, CommitInitRequest, InitPlan};
+use conclave_client::Client;
+use conclave_proto::v1::InitPlan;
 use serde_json::json;
 
 use super::shares::{DOMAIN_ID_FILE, NewSharesArgs, share_paths, write_domain_id, write_shares};
@@ -58,33 +66,21 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
 
     let domain_id = hex::encode(&prepared.domain_id);
     write_domain_id(&args.new_shares, &domain_id)?;
-    let commit = client.commit_init(CommitInitRequest { init_id: prepared.init_id });
-    let reply = match app.wait("initializing", commit).await {
-        Ok(reply) => reply,
-        Err(error) => {
-            return Err(explain_failed_init(app, error, args.new_shares.dir()));
-        }
-    };
-    // An impostor may have responded to the commit. An impostor neither knows the domain id nor can
-    // prove to be open.
-    let domain =
-        domain_id.parse().map_err(|error: DomainIdError| CliError::Usage(error.to_string()))?;
-    let open = app.client_in_domain(domain)?;
-    if let Err(error) = app.wait("checking", open.head(AuditHeadRequest::default())).await {
-        return Err(explain_failed_init(app, error, args.new_shares.dir()));
-    }
+    let committed =
+        app.wait("initializing", start_key.commit_init(client, &prepared.init_id)).await;
+    let reply = committed.inspect_err(|_| explain_failed_init(app, args.new_shares.dir()))?;
     let ShareScheme { threshold, total } = args.new_shares.shares;
     let key = &prepared.audit_verifier_key;
     let json = json!({
         "domain_id": domain_id,
         "audit_verifier_key": key,
-        "principal": reply.value.principal,
+        "principal": plan.principal,
         "shares": paths,
         "share_threshold": threshold,
     });
     app.show(&with_meta(json, &reply), |out| {
         let dir = args.new_shares.dir().display();
-        writeln!(out, "The cluster is initialized. {} is its first operator.", reply.value.principal)?;
+        writeln!(out, "The cluster is initialized. {} is its first operator.", plan.principal)?;
         writeln!(out, "\nFor each client, so that only open nodes of this domain get requests:")?;
         writeln!(out, "  export CONCLAVE_DOMAIN={domain_id}")?;
         writeln!(
@@ -116,7 +112,7 @@ pub(super) async fn run(app: &App, client: &Client, args: &InitArgs) -> Result<(
 
 /// Tells the operator to keep the shares after a failed commit. The outcome cannot be determined: a
 /// status response may be stale or come from an impostor.
-fn explain_failed_init(app: &App, error: ClientError, dir: &Path) -> CliError {
+fn explain_failed_init(app: &App, dir: &Path) {
     app.print_note(&format!(
         "Keep the shares in {0}: if the cluster was initialized, no other shares unseal it. Run the command again with another \
          directory. If the second run succeeds, the shares in {0} are useless, and you can delete them.\n\
@@ -124,5 +120,4 @@ fn explain_failed_init(app: &App, error: ClientError, dir: &Path) -> CliError {
          attacker can write there.",
         dir.display()
     ));
-    error.into()
 }

@@ -1,5 +1,15 @@
 //! `conclave operator`: initializes the cluster, unseals and seals nodes, and replaces keys and
-//! shares. The rotations and `change-seal` try all endpoints; the other commands address the first endpoint.
+//! shares. The rotations and `change-seal` try all endpoints, and `approve` works offline. The
+//! other commands address the first endpoint.
+//!
+//! - The *domain key* encrypts the records of a *domain* (one Raft group), and the *root key* wraps
+//!   the domain key.
+//! - Each node stores a Shamir share of the root key. A *share epoch* is one numbered set of
+//!   shares. A node with the root key is *open*; a node without keys is *sealed*.
+//! - A node's *seal* protects the node's share on disk: an HSM (`pkcs11`), or the operator key
+//!   (`operator`). People hold Shamir shares of the operator key, the *operator shares*.
+//! - A *start code*, read on a node's machine, authenticates the node's process before a command
+//!   sends or receives operator shares.
 
 pub(crate) mod approvals;
 pub(crate) mod deal;

@@ -1,4 +1,8 @@
 //! Reads and writes the files with operator shares.
+//!
+//! *Operator shares* are the Shamir shares with which people unseal nodes and approve actions.
+//! `operator init` and `operator deal` call `share_paths` first, and write the new shares before
+//! asking the node to commit the shares.
 
 use std::path::{Path, PathBuf};
 
@@ -89,12 +93,12 @@ pub(super) fn write_shares(
     Ok(())
 }
 
-/// Saves the domain id of new shares. After a failed commit, only this file is a safe source of the
-/// id, because a false node can write error messages.
+/// Saves the *domain id* that belongs to new shares. Clients authenticate the cluster by the id.
+/// After a failed commit, only this file is a safe source of the id, because an impostor can write
+/// error messages.
 pub(super) fn write_domain_id(new_shares: &NewSharesArgs, domain_id: &str) -> Result<(), CliError> {
     let path = new_shares.dir().join(DOMAIN_ID_FILE);
-    let written = std::fs::write(&path, format!("{domain_id}\n"));
-    written.map_err(|source| CliError::File { verb: "write", path, source })
+    crate::files::write_output(Some(&path), format!("{domain_id}\n").as_bytes(), 0o644)
 }
 
 pub(crate) fn read_shares(files: &[PathBuf]) -> Result<Vec<Zeroizing<String>>, CliError> {

@@ -1,4 +1,11 @@
 //! `conclave operator unseal`: submits operator shares to one node.
+//!
+//! *Operator shares* are the Shamir shares that people hold. The command encrypts the shares to
+//! `start_key`, the verified public key of the node's process. The node reports its state:
+//!
+//! 1. `sealed`: the node has too few operator shares to decrypt its own share of the root key.
+//! 2. `share-ready`: the node has its own share, and waits for the shares of other nodes.
+//! 3. `open`: the node has the root key and serves.
 
 use std::{io::IsTerminal, path::PathBuf};
 

@@ -151,10 +151,7 @@ fn one_wrong_share_is_refused_alone_and_the_right_shares_count() {
         });
         let mut unseal = cluster.cli_at(&id);
         unseal.args(["operator", "unseal", "--share-file"]).arg(&wrong_file);
-        refused(
-            &mut unseal,
-            "(unverified: a false node can send any text) operator share 2 is wrong",
-        );
+        refused(&mut unseal, "operator share 2 is wrong");
         assert!(cluster.enter_shares(&id, &[2, 3]).status.success());
         cluster.wait_state(&id, "open");
     });

@@ -151,7 +151,7 @@ fn a_root_key_that_a_stolen_member_dealt_does_not_outlive_its_share() {
     let mut complete = ShareEpoch::deal(domain, EpochNumber(1), memory.root(), &members).unwrap();
     complete.holders.iter_mut().for_each(|it| it.acknowledged = Some(SealKind::Operator));
     let write = |last_dealt: u64, pending: Option<ShareEpoch>| {
-        let epochs = ShareEpochs { complete: complete.clone(), pending, rotation_due: false };
+        let epochs = ShareEpochs { complete: complete.clone(), pending, domain_key_due: false };
         let writes = vec![
             Write::put(
                 RecordId::singleton(Kind::ShareCounter),

@@ -260,7 +260,7 @@ fn the_ca_certifies_a_key_that_it_never_sees() {
 }
 
 /// A cluster without operator shares could never be unsealed again. The command also distrusts a
-/// successful commit until a node proves to be open in the new domain.
+/// response to the commit that is not from the process with the start code.
 #[test]
 fn shares_are_on_disk_before_init_is_committed() {
     let out = tempfile::tempdir().unwrap();
@@ -288,13 +288,12 @@ fn shares_are_on_disk_before_init_is_committed() {
         }
         "/conclave.v1.Cluster/CommitInit" => {
             let request: v1::CommitInitRequest = call.decode();
-            assert_eq!(request.init_id, [1; 16]);
+            let (id, _) =
+                decrypt_request(Method::CommitInit, &request.encrypted, &start_key).unwrap();
+            assert_eq!(id.expose(), [1; 16]);
             let third = fs::read_to_string(expected.join("operator-share-3")).unwrap();
             assert_eq!(third, "three\n");
-            ScriptedResponse::of(&v1::CommitInitResponse {
-                audit_verifier_key: "key".to_owned(),
-                principal: "ops".to_owned(),
-            })
+            ScriptedResponse::of(&v1::CommitInitResponse::default())
         }
         "/conclave.v1.Cluster/Status" => ScriptedResponse::of(&v1::StatusResponse {
             answered_by: "n1".to_owned(),
@@ -329,7 +328,7 @@ fn shares_are_on_disk_before_init_is_committed() {
         "--shares-out",
         root,
     ];
-    let stderr = world.fails(3, &[&["--timeout", "2"], &init[..]].concat());
+    let stderr = world.fails(1, &init);
     assert!(stderr.contains("Keep the shares in") && stderr.contains(root), "{stderr}");
     assert_eq!(mode(&shares.join("operator-share-1")), 0o600);
     assert!(world.fails(2, &init).contains("exists already"));
@@ -377,6 +376,43 @@ fn an_impostor_cannot_report_success() {
     }
     let status = world.run(&["status", "--timeout", "2", "--domain-id", &"d0".repeat(16)]);
     assert_eq!(status.status.code(), Some(6), "{status:?}");
+}
+
+/// An attacker has the TLS key of n1 and answers at its address. With a forged error, the attacker could make an
+/// operator discard a good disk or valid shares.
+#[test]
+fn an_impostor_cannot_put_text_into_an_error() {
+    let [start_key, enrolment_key] =
+        [(); 2].map(|()| HpkePrivateKey::generate(&mut SystemEntropy).public());
+    let (start_code, encrypted_salt) =
+        StartCode::generate((&start_key, &enrolment_key), &mut SystemEntropy);
+    let keys = v1::GetStartKeysResponse {
+        start_key: start_key.as_bytes().to_vec(),
+        enrolment_key: enrolment_key.as_bytes().to_vec(),
+        encrypted_salt,
+    };
+    let share = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&share, "one").unwrap();
+    let (share, start_code) = (share.path().to_str().unwrap(), format!("n1={start_code}"));
+    let recover = ["operator", "recover", "--share-file", share, "--start-code", &start_code];
+    let status = ["status", "--timeout", "1", "--domain-id", &"d0".repeat(16)];
+    for code in [tonic::Code::FailedPrecondition, tonic::Code::Unavailable] {
+        for sends_keys in [true, false] {
+            let keys = keys.clone();
+            let world = CliFixture::with_node(move |call| {
+                if sends_keys && call.path.ends_with("GetStartKeys") {
+                    return ScriptedResponse::of(&keys);
+                }
+                ScriptedResponse::Error(code, "DiscardTheDisk", "eu:42:7")
+            });
+            for command in [&recover[..], &status[..]] {
+                let output = world.run(command);
+                let stderr = String::from_utf8(output.stderr).unwrap();
+                assert!(!output.status.success() && stderr.contains("the node"), "{stderr}");
+                assert!(!stderr.contains("said so") && !stderr.contains("Discard"), "{stderr}");
+            }
+        }
+    }
 }
 
 /// An attacker has the TLS key of n1 and answers at its address. The attacker knows all of the memory of n4 too, and

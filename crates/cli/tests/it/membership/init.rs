@@ -16,7 +16,7 @@ use conclave_proto::v1::{
 };
 use conclave_replica::DomainIdentity;
 use conclave_seal::proof::HeldRoots;
-use conclave_seal::start_code::{JoinKind, Method, encrypt_request, encrypt_root_key};
+use conclave_seal::start_code::{JoinKind, Method, ReplyKey, encrypt_request, encrypt_root_key};
 use conclave_seal::{EpochNumber, IdentityKey, RaftId};
 use prost::Message;
 use tokio::net::{TcpListener, TcpStream};
@@ -126,7 +126,7 @@ fn a_node_cannot_be_moved_to_another_domain_during_init() {
     let mut nodes = EmptyNodes::start(&THREE);
     let prepared = prepare(&nodes, "n1");
     nodes.kill("n3");
-    commit(&nodes, "n1", prepared.init_id).unwrap_err();
+    commit(&nodes, "n1", &prepared.init_id).unwrap_err();
     let root = (EpochNumber(1), &Key::generate(&mut SystemEntropy));
     let refused = plant_domain(&nodes, root).unwrap_err();
     assert!(refused.message().contains("belongs to another domain"), "{refused}");
@@ -286,27 +286,31 @@ fn prepare_as(nodes: &EmptyNodes, at: &str, principal: &str) -> Result<InitShare
     };
     blocking(async {
         let client = nodes.client_at(at).at_first();
-        let keys = client.get_start_keys(GetStartKeysRequest {}).await.unwrap().value;
-        let start_key = HpkePublicKey::from_bytes(&keys.start_key).unwrap();
-        let (encrypted, reply_key) = encrypt_request(
-            Method::PrepareInit,
-            &plan.encode_to_vec(),
-            &start_key,
-            &mut SystemEntropy,
-        )
-        .unwrap();
+        let (encrypted, reply_key) =
+            encrypt_to(&client, Method::PrepareInit, &plan.encode_to_vec()).await;
         let reply = client.prepare_init(PrepareInitRequest { encrypted }).await;
         let reply = reply.map_err(|error| error.to_string())?.value;
         Ok(InitShares::decode(reply_key.decrypt(&reply.encrypted).unwrap().expose()).unwrap())
     })
 }
 
-fn commit(nodes: &EmptyNodes, at: &str, init_id: Vec<u8>) -> Result<(), String> {
-    let request = CommitInitRequest { init_id };
+fn commit(nodes: &EmptyNodes, at: &str, init_id: &[u8]) -> Result<(), String> {
     blocking(async {
-        let committed = nodes.client_at(at).at_first().commit_init(request).await;
+        let client = nodes.client_at(at).at_first();
+        let (encrypted, _) = encrypt_to(&client, Method::CommitInit, init_id).await;
+        let committed = client.commit_init(CommitInitRequest { encrypted }).await;
         committed.map(drop).map_err(|error| error.to_string())
     })
+}
+
+async fn encrypt_to(
+    node: &conclave_client::Client,
+    method: Method,
+    request: &[u8],
+) -> (Vec<u8>, ReplyKey) {
+    let keys = node.get_start_keys(GetStartKeysRequest {}).await.unwrap().value;
+    let start_key = HpkePublicKey::from_bytes(&keys.start_key).unwrap();
+    encrypt_request(method, request, &start_key, &mut SystemEntropy).unwrap()
 }
 
 fn blocking<T>(work: impl Future<Output = T>) -> T {
@@ -318,14 +322,14 @@ fn a_new_init_replaces_an_abandoned_init() {
     let nodes = EmptyNodes::start(&THREE);
     let left = prepare(&nodes, "n1");
     assert_eq!(left.operator_shares.len(), 3);
-    let stderr = commit(&nodes, "n1", vec![0; 16]).unwrap_err();
+    let stderr = commit(&nodes, "n1", &[0; 16]).unwrap_err();
     assert!(stderr.contains("no such init is prepared here"), "{stderr}");
     // A wrong id discards the prepared init, so prepare again.
     let left = prepare(&nodes, "n1");
 
     nodes.init_and_unseal("n1", &THREE);
     nodes.wait_open(&THREE);
-    let stderr = commit(&nodes, "n1", left.init_id).unwrap_err();
+    let stderr = commit(&nodes, "n1", &left.init_id).unwrap_err();
     assert!(stderr.contains("init works once"), "{stderr}");
 }
 
@@ -335,7 +339,7 @@ fn an_interrupted_init_can_be_repeated() {
     // n1 and n2 already host the domain when the call to n3 fails.
     let prepared = prepare(&nodes, "n1");
     nodes.kill("n3");
-    let stderr = commit(&nodes, "n1", prepared.init_id).unwrap_err();
+    let stderr = commit(&nodes, "n1", &prepared.init_id).unwrap_err();
     assert!(stderr.contains("n3"), "{stderr}");
     assert_eq!(nodes.status("n1").unwrap()["initialized"], false);
 
@@ -370,7 +374,7 @@ fn after_a_crash_before_the_first_txn_init_is_complete_or_repeatable() {
     // Shares are delivered in the order of the members.
     let domains = nodes.node("n3").data_dir.join("domains");
     let (committed, pids) = std::thread::scope(|scope| {
-        let committing = scope.spawn(|| commit(&nodes, "n1", prepared.init_id.clone()));
+        let committing = scope.spawn(|| commit(&nodes, "n1", &prepared.init_id));
         wait_for("n3 to have its share", LONG, || {
             let domain = std::fs::read_dir(&domains).ok()?.next()?.unwrap().path();
             domain.join("shares/1").exists().then_some(())

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use crate::harness::tls::{Ca, Certificate, Metrics, channel};
 use crate::harness::{self, Cluster, json, wait_for};
+use conclave_crypto::{HpkePublicKey, SystemEntropy};
 use conclave_proto::v1::cluster_client::ClusterClient;
 use conclave_proto::v1::kms_client::KmsClient;
-use conclave_proto::v1::{EncryptRequest, UnsealRequest};
+use conclave_proto::v1::{EncryptRequest, GetStartKeysRequest, UnsealRequest};
+use conclave_seal::start_code::{self, Method};
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -119,10 +121,15 @@ fn is_throttled(status: &Status) -> bool {
 async fn bad_shares(cluster: &Cluster, times: usize) -> Vec<Status> {
     let channel = dial(cluster, "dev");
     let mut client = ClusterClient::new(channel);
+    let keys = client.get_start_keys(GetStartKeysRequest {}).await.unwrap().into_inner();
+    let start_key = HpkePublicKey::from_bytes(&keys.start_key).unwrap();
+    let (encrypted, _) =
+        start_code::encrypt_request(Method::Unseal, b"no share", &start_key, &mut SystemEntropy)
+            .unwrap();
+    let request = UnsealRequest { encrypted };
     let mut statuses = Vec::new();
     for _ in 0..times {
-        let request = UnsealRequest { encrypted: b"no share".to_vec() };
-        statuses.push(client.unseal(request).await.unwrap_err());
+        statuses.push(client.unseal(request.clone()).await.unwrap_err());
     }
     statuses
 }

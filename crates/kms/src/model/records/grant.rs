@@ -56,8 +56,9 @@ impl GrantRecord {
         Secret::from_vec(self.to_stored().encode_to_vec())
     }
 
-    /// Encodes the grant without id, issuer and time. Equal requests give equal bytes for every
-    /// caller.
+    /// Encodes the grant without id, issuer and time, so equal requests give equal bytes for every
+    /// caller. CreateGrant compares grants by these bytes, and derives the id of a named grant from
+    /// them.
     pub(crate) fn encode_parameters(&self) -> Vec<u8> {
         let (id, issuer, created_ms) = Default::default();
         record::Grant { id, issuer, created_ms, ..self.to_stored() }.encode_to_vec()

@@ -1,4 +1,8 @@
-//! The record of a key, with all versions.
+//! The replicated record of a key, with all versions. A version is also called a *backing key*.
+//!
+//! Operations read a `KeyRecord`, which has parsed key material. To change a key, an operation
+//! calls `to_stored`, edits the resulting `StoredKey`, and passes the copy to
+//! `TxnBuilder::put_key`.
 //!
 //! Decoding moves key material into zeroizing types and wipes the intermediate protobuf message.
 
@@ -29,7 +33,7 @@ pub(crate) struct KeyRecord {
     pub(crate) tags: Vec<(String, String)>,
     pub(crate) state: KeyState,
     pub(crate) created_ms: u64,
-    /// The chosen waiting period of a key pending deletion.
+    /// The waiting period chosen in the last ScheduleKeyDeletion, in days.
     pub(crate) deletion_days: u32,
     pub(crate) rotation: Option<record::AutomaticRotation>,
     pub(crate) on_demand_rotations: u32,
@@ -87,12 +91,13 @@ impl Rotation {
 #[derive(Debug)]
 pub(crate) struct StoredKey {
     key: record::Key,
-    /// The time of the key's scheduled action before any edits.
+    /// The value of `due_ms` before any edits. The scheduler finds a key through a separate record
+    /// for this time, and `TxnBuilder::put_key` replaces that record if the time has changed.
     pub(crate) stored_due_ms: Option<u64>,
 }
 
 impl StoredKey {
-    /// Wraps a key without a stored scheduled action.
+    /// Wraps a key, and leaves `stored_due_ms` empty.
     pub(crate) fn new(key: record::Key) -> Self {
         Self { key, stored_due_ms: None }
     }
@@ -183,6 +188,7 @@ impl KeyRecord {
         for (key, version) in stored.backing_keys.iter().zip(1..) {
             backing_keys.push(BackingKey::decode(spec, usage, key, version)?);
         }
+        // Pending material is not a version yet, and is stored with the number 0.
         let pending = stored.pending.as_ref().map(|key| BackingKey::decode(spec, usage, key, 0));
         let has_all_material = stored.has_all_material();
         if !has_all_material && !stored.external {

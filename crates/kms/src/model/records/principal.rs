@@ -1,4 +1,4 @@
-//! The record of a principal.
+//! The record of a principal: a client, identified by the name in its certificate.
 
 use conclave_crypto::Secret;
 use conclave_proto::record;

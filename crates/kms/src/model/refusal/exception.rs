@@ -1,7 +1,7 @@
 //! The only mapping from AWS KMS exceptions to names and gRPC status codes.
 
-/// The AWS KMS exceptions raised by Conclave. Idempotency records store the numbers, so never reuse
-/// a number.
+/// The AWS KMS exceptions raised by Conclave. The stored outcome of a mutation (the idempotency
+/// record) contains the number, so never reuse a number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, prost::Enumeration)]
 #[repr(i32)]
 #[expect(missing_docs, reason = "the names are standard")]

@@ -34,7 +34,7 @@ pub enum Refusal {
     InvalidMarker,
     #[error("Invalid keyId '{given}'")]
     InvalidKeyRef { given: String },
-    /// The ARN belongs to a different domain.
+    /// The region of the ARN is not the name of this domain (this Raft group).
     #[error("Invalid arn {region}")]
     ForeignArn { region: String },
     #[error("Key '{arn}' does not exist")]
@@ -59,7 +59,8 @@ pub enum Refusal {
     KeyLimit { max: u32 },
     #[error("Key {arn} has {max} aliases and has reached its quota; delete an alias first")]
     AliasLimit { arn: String, max: u32 },
-    /// A late retry of CreateKey, after the idempotency record has expired.
+    /// A retry of CreateKey came after the store had forgotten the outcome of the first attempt.
+    /// The key id derives from the request id, so the retry finds the first attempt's key.
     #[error("Key '{arn}' was already created by this request; describe it instead of retrying")]
     KeyExists { arn: String },
     #[error(
@@ -182,8 +183,9 @@ pub enum Refusal {
          No more on-demand rotations can be performed for this key: {arn}"
     )]
     RotationLimit { arn: String },
-    /// During a change of share epoch, two root keys wrap the domain keys, and a node may have only
-    /// one root key.
+    /// RotateDomainKey was called while the nodes change to a new root key with new Shamir shares
+    /// (a new *share epoch*). During the change, both root keys wrap the domain keys, which encrypt
+    /// the records. A node may have only one of the root keys, and so cannot wrap a new domain key.
     #[error(
         "a share epoch is pending; wait until all nodes have their shares, or exclude lost nodes \
          with `conclave node exclude`"

@@ -1,5 +1,6 @@
-//! RotateDomainKey: creates a new domain key. The server then re-encrypts the records in the
-//! background.
+//! RotateDomainKey: creates a new *domain key*, the key that encrypts the replicated records.
+//! Domain keys are numbered by *epoch*. The keyring prepares the writes, and the operation adds
+//! them to the request's transaction. The server then re-encrypts the records in the background.
 
 use conclave_seal::keyring::rotation::DomainKeyError;
 

@@ -1,4 +1,13 @@
 //! Commits a step of an administrative procedure, for example adding a node.
+//!
+//! The server runs the procedure: it reads records, computes the writes of the next step, and wraps
+//! both in an [`AdminStep`]. This module adds the authorization and the audit entry, and refuses
+//! the step if a record has changed since the server read it. A step becomes a request in one of
+//! three ways:
+//!
+//! - `Request::from` checks the caller's roles.
+//! - `Request::idempotent` checks the roles too, and commits only once per request id.
+//! - `Request::approved` skips the role check.
 
 use std::collections::BTreeMap;
 
@@ -17,10 +26,11 @@ pub struct AdminStep {
     pub resources: Vec<String>,
     /// Names and values for the audit entry, in any order.
     pub parameters: Vec<(String, String)>,
-    /// The records read by the server. If a record has changed since, the step is refused with
-    /// [`Refusal::Conflict`].
+    /// The digests of the records read by the server, with `None` for an absent record. If a record
+    /// has changed since, the step is refused with [`Refusal::Conflict`].
     pub guards: BTreeMap<RecordId, Option<GuardDigest>>,
-    /// The writes of the step. The server has already encrypted all records of non-public kinds.
+    /// The writes of the step, stored as given. The server has already encrypted all records that
+    /// need encryption.
     pub writes: Vec<Write>,
 }
 
@@ -56,16 +66,18 @@ impl From<AdminAction> for Action {
 }
 
 impl Request {
-    /// Wraps a step approved by k operators, bypassing the role check. Verify the signatures first.
+    /// Wraps a step approved by enough holders of Shamir shares of the operator key. The request
+    /// bypasses the role check, so verify the approval first.
     pub fn approved(step: AdminStep) -> Self {
         Self(RequestKind::Approved(Box::new(step)))
     }
 
-    /// Wraps a step that commits once per request id. A retry gets the revision of the first
-    /// attempt.
-    pub fn idempotent(step: AdminStep) -> Self {
+    /// Wraps a step that commits once per request id. A retry gets the log position of the first
+    /// attempt, and [`Response::Began`] with the `share_epoch` of the first attempt. The share
+    /// epoch is the number of the newest root key.
+    pub fn idempotent(step: AdminStep, share_epoch: u64) -> Self {
         let fingerprint = compute_fingerprint(step.action(), step.resources.join("\0").as_bytes());
-        Self(RequestKind::Write(Box::new(step), fingerprint))
+        Self(RequestKind::Write(Box::new(FirstStep { step, share_epoch }), fingerprint))
     }
 }
 
@@ -100,13 +112,34 @@ impl ReadOperation for AdminStep {
     }
 }
 
-impl WriteOperation for AdminStep {
-    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
-        ReadOperation::perform(self, txn)?;
-        Ok(WriteOutcome::empty(txn.now_ms))
+/// See [`Request::idempotent`].
+#[derive(Debug)]
+struct FirstStep {
+    step: AdminStep,
+    share_epoch: u64,
+}
+
+impl Operation for FirstStep {
+    fn action(&self) -> Action {
+        self.step.action()
     }
 
-    fn response(&self, _: &WriteOutcome, _: &DomainInfo) -> Response {
-        Response::Done
+    fn describe(&self, audit: &mut AuditFields<'_>) {
+        self.step.describe(audit);
+    }
+}
+
+impl WriteOperation for FirstStep {
+    fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
+        self.step.perform(txn)?;
+        let item_id = self.share_epoch.to_be_bytes().to_vec();
+        Ok(WriteOutcome { item_id, ..WriteOutcome::empty(txn.now_ms) })
+    }
+
+    fn response(&self, outcome: &WriteOutcome, _: &DomainInfo) -> Response {
+        match outcome.item_id.as_slice().try_into() {
+            Ok(bytes) => Response::Began { share_epoch: u64::from_be_bytes(bytes) },
+            Err(_) => Response::Done,
+        }
     }
 }

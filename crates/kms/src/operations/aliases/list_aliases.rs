@@ -45,7 +45,8 @@ impl Operation for ListAliases {
 }
 
 impl ReadOperation for ListAliases {
-    /// The order is by record id and not alphabetical, because the store does not index names.
+    /// The order is by record id and not alphabetical: the store knows only the id, which is a MAC
+    /// of the name.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let (limit, after) = (self.limit.get(), self.after.as_ref());
         let (page, truncated) = match &self.key {

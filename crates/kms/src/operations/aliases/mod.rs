@@ -1,7 +1,8 @@
 //! Aliases: names that point to a key.
 //!
-//! An alias is a child record of the key, looked up by name. Changing an alias leaves the key's
-//! record untouched, so concurrent uses by key id do not conflict.
+//! An alias is a separate record under the key's record, looked up by name. A write to a record
+//! forces all concurrent requests that read the record to run again. Changing an alias leaves the
+//! key's record untouched, so concurrent uses by key id are not affected.
 
 mod common;
 mod create_alias;

@@ -40,8 +40,8 @@ impl WriteOperation for UpdateAlias {
             let alias = txn.domain.alias_arn(alias);
             return Err(Refusal::AliasTypeMismatch { alias, key: arn, new, old }.into());
         }
-        // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
-        // of the alias would conflict.
+        // Skip a write without changes. Encrypting the record anew changes its digest, so every
+        // concurrent request that read the alias would have to run again.
         if stored.key != key.id {
             check_alias_quota(txn, key.id)?;
             let moved = AliasRecord {

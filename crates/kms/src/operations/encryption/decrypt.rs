@@ -71,6 +71,8 @@ pub(crate) struct DecryptParams {
     pub(crate) context: EncryptionContext,
     /// Optional for symmetric keys, where the ciphertext's header names the key.
     pub(crate) key: Option<KeyRef>,
+    /// The result of an RSA decryption, kept between two runs of `perform`. The inner `None` means
+    /// an invalid ciphertext.
     decrypted: ComputedValue<Option<Secret>>,
 }
 
@@ -168,6 +170,8 @@ fn decrypt_oaep(
         Some(KeyPair::RsaDecrypt(pair)) => pair.decrypt(oaep, ciphertext.bytes()).ok(),
         _ => None,
     };
+    // RSA decryption is slow. On the first run, `?` returns `compute` to the server. The server
+    // runs `compute` on another thread, and then runs the operation again.
     let decrypted = params.decrypted.get(current.id, compute)?;
     let plaintext = decrypted.as_ref().as_ref().ok_or(Refusal::InvalidCiphertext)?;
     let plaintext = Secret::copy_from(plaintext.expose());

@@ -1,4 +1,8 @@
 //! Encrypt: encrypts a plaintext under a symmetric or RSA key.
+//!
+//! `perform` changes no record, but still builds a transaction (`txn`) with the audit entry. The
+//! server releases the ciphertext only after the transaction has committed. The commit fails if the
+//! key has changed since `perform` read the key.
 
 use conclave_crypto::Secret;
 use conclave_crypto::rsa::{EncryptError, Oaep};

@@ -88,6 +88,7 @@ impl DataKeyPairParams {
         if spec == KeySpec::Sm2 {
             return Err(Refusal::unsupported("Key spec SM2"));
         }
+        // `LazyMaterial` needs a usage. The pair is only exported, so any usage of the spec works.
         let usage = spec.usages().first().copied().unwrap_or(KeyUsage::SignVerify);
         let encryption =
             EncryptParams::symmetric(KeyRef::parse(key)?, EncryptionContext::parse(context)?);

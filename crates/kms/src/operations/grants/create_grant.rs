@@ -65,8 +65,9 @@ impl Operation for CreateGrant {
 
 impl WriteOperation for CreateGrant {
     /// The id of a named grant derives from all parameters, so equal requests yield a single grant.
-    /// The id of an unnamed grant derives from the idempotency key, so even a very late retry
-    /// creates no duplicate.
+    /// The id of an unnamed grant derives from the idempotency key, an HMAC of the caller's name
+    /// and the request id. A retry therefore finds the first attempt's grant, even after the store
+    /// has forgotten the outcome of that attempt.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
         let arn = txn.domain.key_arn(key.id);
@@ -81,6 +82,7 @@ impl WriteOperation for CreateGrant {
             Some(existing) if existing.encode_parameters() == grant.encode_parameters() => {
                 txn.check_dry_run(self.dry_run)?;
             }
+            // Equal ids with different parameters: two unnamed grants have the same request id.
             Some(_) => {
                 let request_id = txn.caller.request_id.as_str().to_owned();
                 return Err(Invalid::RequestIdReused { request_id }.into());

@@ -12,7 +12,7 @@ use crate::operations::prelude::*;
 pub(super) const SCANNED_GRANTS_MAX: usize = 200;
 
 /// Builds a page of up to `limit` matching grants. `records` holds at most [`SCANNED_GRANTS_MAX`] +
-/// 1 ids.
+/// 1 ids. The extra id only shows that more grants follow.
 pub(super) fn build_grant_page(
     txn: &TxnBuilder<'_>,
     records: &[RecordId],

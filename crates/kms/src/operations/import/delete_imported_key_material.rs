@@ -1,7 +1,7 @@
 //! DeleteImportedKeyMaterial: wipes imported material. Expiry has the same effect.
 //!
-//! The version stays, with the material id, until the material is imported again. Pending material
-//! is removed completely.
+//! The key's version stays, with the material id, so the same material can be imported again.
+//! *Pending* material, which was imported for the next rotation, is removed completely.
 
 use conclave_proto::record;
 use zeroize::Zeroize;
@@ -56,8 +56,8 @@ impl WriteOperation for DeleteImportedKeyMaterial {
             }
         };
         let mut stored = key.to_stored();
-        // Skip the write if the material is already gone. A write would conflict with every
-        // concurrent use of the key.
+        // Skip the write if the material is already gone. A write would force every concurrent
+        // request that read the key to run again.
         if delete_material(&mut stored, |known| id.is_some_and(|id| known.id == id)) {
             txn.put_key(&stored);
         }
@@ -80,8 +80,9 @@ impl WriteOperation for DeleteImportedKeyMaterial {
     }
 }
 
-/// Wipes all material expired at `now_ms`, and returns whether the key changed. A majority of
-/// clocks must have passed `now_ms`: a single clock is not enough.
+/// Wipes all material expired at `now_ms`, and returns whether the key changed. The clocks of a
+/// majority of voters must have passed `now_ms`, so that a single fast clock cannot wipe material
+/// early.
 pub(crate) fn delete_expired_material(stored: &mut StoredKey, now_ms: u64) -> bool {
     delete_material(stored, |known| {
         known.valid_to_ms.is_some_and(|valid_to_ms| valid_to_ms <= now_ms)

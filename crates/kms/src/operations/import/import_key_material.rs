@@ -1,5 +1,11 @@
 //! ImportKeyMaterial: imports the first material of a key, an earlier material again, or the
 //! material for the next rotation.
+//!
+//! The client has wrapped the material with the public key from GetParametersForImport. The import
+//! token holds the matching private key, encrypted. `perform` decrypts the token, unwraps the
+//! material, and derives the material's id. The id tells whether the key already knows the
+//! material. New material for a key with versions is *pending* until RotateKeyOnDemand makes the
+//! material current.
 
 use std::sync::Arc;
 
@@ -128,8 +134,9 @@ impl WriteOperation for ImportKeyMaterial {
 }
 
 impl ImportKeyMaterial {
-    /// Unwraps and validates the material. RSA private-key operations are slow, so the work runs as
-    /// a [`Computation`].
+    /// Unwraps and validates the material. RSA private-key operations are slow, so the first call
+    /// returns a [`Computation`]. The server runs the computation on another thread, and then calls
+    /// `perform` again.
     fn unwrap(
         &self,
         token: ImportToken,

@@ -1,5 +1,7 @@
 //! The import token, which carries all state from GetParametersForImport to ImportKeyMaterial. Only
-//! the caller stores the token, and only the issuing domain can decrypt it.
+//! the caller stores the token. The keyring encrypts the token under the *domain key*, the key that
+//! also encrypts the replicated records. The *epoch* is the number of the domain key. A rotation of
+//! the domain key expires all tokens.
 //!
 //! ```text
 //! magic C0 4E 49 ‖ format 01 ‖ domain key epoch, u32 ‖ encrypted content
@@ -23,7 +25,7 @@ pub(super) const IMPORT_TOKEN_LIFETIME_MS: u64 = 24 * 3_600_000;
 #[derive(Debug)]
 pub(super) struct ImportToken {
     pub(super) wrapping: Wrapping,
-    /// In cluster time.
+    /// In cluster time (the median of the voters' clocks).
     pub(super) expires_ms: u64,
     /// PKCS #8.
     pub(super) private_key: Secret,

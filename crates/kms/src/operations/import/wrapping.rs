@@ -90,8 +90,8 @@ impl Wrapping {
         (WrappingKeySpec::Rsa4096, Size::Rsa4096, KeySpec::Rsa4096),
     ];
 
-    /// Parses the names in a request. Discouraged algorithms of AWS KMS are refused as unsupported,
-    /// by name.
+    /// Parses the names in a request. `RSAES_PKCS1_V1_5` and SM2 are valid in the AWS KMS API, so
+    /// they are refused as unsupported and not as unknown.
     pub(super) fn parse(algorithm: &str, spec: &str) -> Result<Self, Refusal> {
         if algorithm.is_empty() {
             return Err(Invalid::Missing { field: "wrappingAlgorithm" }.into());

@@ -100,8 +100,9 @@ impl Operation for CreateKey {
 }
 
 impl WriteOperation for CreateKey {
-    /// The key id derives from the idempotency key. Even a very late retry creates no second key,
-    /// also after the first key was destroyed.
+    /// The key id derives from the idempotency key, an HMAC of the caller's name and the request
+    /// id. A retry may come after the store has forgotten the outcome of the first attempt. The
+    /// retry then finds the key, or the tombstone of the destroyed key, and creates no second key.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let id = KeyId::new(txn.keyring.derived_key_id(&txn.idempotency_key()));
         txn.add_key_resource(id);

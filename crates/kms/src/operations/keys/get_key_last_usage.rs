@@ -26,6 +26,8 @@ impl Operation for GetKeyLastUsage {
 impl ReadOperation for GetKeyLastUsage {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
+        // The commit does not check that the last use is unchanged, since a busy key would always
+        // fail the check. The server waits for a ReadIndex before this operation instead.
         let last = txn.reads.unguarded_last_use(key.id).map(|last| v1::KeyLastUsage {
             operation: Action::from_use_number(last.operation)
                 .map_or("Unknown", Action::name)

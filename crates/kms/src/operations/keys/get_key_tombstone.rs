@@ -1,5 +1,10 @@
 //! GetKeyTombstone: returns when a key was destroyed, and whether the domain keys of that time are
 //! retired.
+//!
+//! A *tombstone* is the record that replaces a destroyed key. Old Raft logs and snapshots may still
+//! hold the key's record, encrypted under a *domain key*. Domain keys are numbered by *epoch*, and
+//! the tombstone names the newest epoch that may have encrypted a copy. Once that epoch and all
+//! earlier epochs are *retired* (deleted), the current domain keys cannot decrypt any copy.
 
 use crate::model::key_ref::KeyName;
 use crate::operations::prelude::*;

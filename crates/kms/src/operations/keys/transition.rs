@@ -31,8 +31,8 @@ pub(crate) fn apply_transition(
         Transition::ScheduleDeletion(days) => stored.deletion_days = days.get(),
         Transition::Enable | Transition::Disable | Transition::CancelDeletion => {}
     }
-    // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
-    // of the key would conflict.
+    // Skip a write without changes. Encrypting the record anew changes its digest, so every
+    // concurrent request that read the key would have to run again.
     if state != key.state || transition == Transition::Rotate {
         txn.put_key(&stored);
     }

@@ -33,8 +33,8 @@ impl WriteOperation for UpdateKeyDescription {
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let key = txn.find_key(&self.key)?;
         check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
-        // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use
-        // of the key would conflict.
+        // Skip a write without changes. Encrypting the record anew changes its digest, so every
+        // concurrent request that read the key would have to run again.
         if key.description != self.description.as_str() {
             let mut stored = key.to_stored();
             stored.description = self.description.as_str().to_owned();

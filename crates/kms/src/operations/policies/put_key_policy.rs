@@ -70,7 +70,8 @@ pub(crate) fn put_policy(
     if !bypass_lockout_check && !policy.allows_unconditionally(&access_request) {
         return Err(Refusal::PolicyLockout.into());
     }
-    // The read adds a guard, so concurrent changes conflict.
+    // The result is unused. The read makes the commit fail if the policy changes concurrently, and
+    // the server then runs the request again.
     txn.reads.key_policy(key)?;
     let record = key_policy_record_id(key);
     txn.put_child(key_record_id(key), record, &KeyPolicyRecord::encode(document.text()));

@@ -1,4 +1,4 @@
-//! CreatePrincipal: gives roles to a new name.
+//! CreatePrincipal: gives roles to a new principal, the name in a client certificate.
 
 use conclave_crypto::Secret;
 
@@ -33,8 +33,8 @@ impl Operation for CreatePrincipal {
 }
 
 impl WriteOperation for CreatePrincipal {
-    /// Operators cannot give themselves roles: the caller's own name exists, and is therefore
-    /// refused.
+    /// Operators cannot give themselves roles with this operation: the caller's own principal
+    /// already exists, so the request is refused.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
         if txn.reads.principal(name)?.is_some() {

@@ -1,4 +1,4 @@
-//! DeletePrincipal: removes all access of a name.
+//! DeletePrincipal: removes all access of a principal, the name in a client certificate.
 
 use crate::model::principal::PrincipalName;
 use crate::operations::prelude::*;
@@ -25,8 +25,9 @@ impl Operation for DeletePrincipal {
 }
 
 impl WriteOperation for DeletePrincipal {
-    /// At least one operator always remains: the caller is an operator, cannot delete itself, and
-    /// has a guarded record.
+    /// At least one principal with the operator role always remains: the caller has the role and
+    /// cannot delete itself. If two operators delete each other concurrently, the second commit
+    /// fails, because a commit requires the caller's record to be unchanged.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
         if name == txn.caller.principal {

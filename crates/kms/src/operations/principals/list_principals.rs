@@ -36,7 +36,8 @@ impl Operation for ListPrincipals {
 }
 
 impl ReadOperation for ListPrincipals {
-    /// The order is by record id and not alphabetical, because the store does not index names.
+    /// The order is by record id and not alphabetical: the store knows only the id, which is a MAC
+    /// of the name.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let limit = self.limit.get();
         let (page, truncated) =

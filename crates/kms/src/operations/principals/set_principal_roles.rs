@@ -34,10 +34,12 @@ impl Operation for SetPrincipalRoles {
 }
 
 impl WriteOperation for SetPrincipalRoles {
-    /// Operators cannot change their own roles, so access to keys needs a second certificate.
+    /// Operators cannot change their own roles. An operator who wants access to keys therefore
+    /// needs a second certificate or another operator.
     ///
-    /// The rule also keeps an operator in the domain: the caller stays an operator, and the guard
-    /// on the caller's record fails after a concurrent demotion or deletion.
+    /// The rule also ensures that an operator remains: the caller keeps the role. If two operators
+    /// demote each other concurrently, the second commit fails, because a commit requires the
+    /// caller's record to be unchanged.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<WriteOutcome, Abort> {
         let name = self.name.as_str();
         if name == txn.caller.principal {
@@ -47,7 +49,8 @@ impl WriteOperation for SetPrincipalRoles {
             return Err(Refusal::UnknownPrincipal { name: name.to_owned() }.into());
         };
         txn.add_parameter("PreviousRoles", principal.roles.names().join(","));
-        // A write without changes would conflict with the principal's concurrent requests.
+        // Skip a write without changes. Every request reads its caller's record, so a write would
+        // force the principal's concurrent requests to run again.
         if principal.roles != self.roles {
             let encoded = encode_principal(&self.name, &self.roles, principal.created_ms);
             txn.put(txn.reads.principal_record_id(name), &Secret::from_vec(encoded));

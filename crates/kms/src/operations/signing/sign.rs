@@ -45,6 +45,9 @@ impl ReadOperation for Sign {
         let key = self.params.key(txn, self.action())?;
         let (version, current) = txn.current_version(&key)?;
         let signed = match txn.key_pair(&key, current)? {
+            // RSA signing is slow. On the first run, `signed.get` returns the closure to the
+            // server. The server runs the closure on another thread, and then calls `perform`
+            // again.
             KeyPair::RsaSign(_) => {
                 let (key, params) = (Arc::clone(&key), Arc::clone(&self.params));
                 let sign = move || match key.pair(version) {

@@ -34,7 +34,8 @@ impl Operation for ListResourceTags {
 }
 
 impl ReadOperation for ListResourceTags {
-    /// The tags are part of the key's guarded record, so the listing needs no ReadIndex.
+    /// Unlike most listings, this listing needs no ReadIndex. The tags are part of the key's
+    /// record, and the request commits only if that record is unchanged.
     fn perform(&self, txn: &mut TxnBuilder<'_>) -> Result<Response, Abort> {
         let key = txn.find_key(&self.key)?;
         let start = match &self.after {

@@ -47,8 +47,8 @@ pub(super) fn change_tags(
     let key = txn.find_key(key)?;
     check_metadata_editable(key.state, &txn.domain.key_arn(key.id))?;
     let tags = change(&key)?;
-    // Skip a write without changes: a new ciphertext has a new digest, so every concurrent use of
-    // the key would conflict.
+    // Skip a write without changes. Encrypting the record anew changes its digest, so every
+    // concurrent request that read the key would have to run again.
     if tags.pairs() != key.tags {
         let mut stored = key.to_stored();
         stored.tags = stored_tags(tags.pairs());

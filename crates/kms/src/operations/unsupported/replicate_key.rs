@@ -1,4 +1,5 @@
-//! ReplicateKey: always refused, since a cluster has a single domain.
+//! ReplicateKey: always refused, since a cluster has a single domain (the equivalent of an AWS
+//! region).
 
 use crate::operations::prelude::*;
 use crate::params::{Description, RegionName, Tags, check_policy_len};

@@ -1,4 +1,5 @@
-//! UpdatePrimaryRegion: always refused, since a cluster has a single domain.
+//! UpdatePrimaryRegion: always refused, since a cluster has a single domain (the equivalent of an
+//! AWS region).
 
 use super::replicate_key::refuse_multi_region;
 use crate::operations::prelude::*;

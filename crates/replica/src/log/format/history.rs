@@ -1,4 +1,8 @@
 //! The running digest of a log, and the MAC that authenticates the whole log.
+//!
+//! Each durable write to the Raft log is a *batch* of records, and ends with a MAC of the digest so
+//! far. So the MAC of the last batch detects any change to an earlier batch. A node learns the MAC
+//! key only after it has opened the log, and `LogEnd` keeps the values for the later check.
 
 use conclave_crypto::{Key, sha256};
 

@@ -1,4 +1,5 @@
-//! The records in a batch. Each record has its own checksum.
+//! The records of the Raft log. Each durable write is a *batch* of records in a file (*segment*). A
+//! record is a change to the log, the prologue of a segment, or a MAC, and has its own checksum.
 //!
 //! The writer and the replay both advance [`LogMeta`] with [`LogMeta::apply`], so the replay always
 //! reaches the writer's state.
@@ -124,6 +125,7 @@ pub(crate) enum Record {
     MacTag(MacTag),
 }
 
+// The kinds of records. `END` is the zero padding after a batch, and `OPENING` is a prologue.
 const END: u8 = 0;
 const ENTRY: u8 = 1;
 const TRUNCATE: u8 = 2;

@@ -1,5 +1,6 @@
-//! The layout of a batch in sectors. Each sector has a checksum, the batch number, and the batch's
-//! sector count.
+//! The layout of a batch in sectors. A *batch* is one durable write to a file of the Raft log (a
+//! *segment*). A power loss may leave any subset of the batch's sectors on the disk. So each sector
+//! has a checksum, the batch number, its position in the batch, and the batch's sector count.
 //!
 //! A sector is written once, from all zeros to its final content. So a single sector shows whether
 //! it was written, and where its batch begins and ends. `record` defines the payload.

@@ -1,4 +1,4 @@
-//! The size and the header of a segment file.
+//! The size and the header of a segment, one of the preallocated files of the Raft log.
 
 use super::ids::{LogOwner, SegmentNumber};
 use super::sector::{PAGE_SECTORS, SECTOR, Salt};

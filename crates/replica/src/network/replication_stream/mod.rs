@@ -1,10 +1,13 @@
 //! The sending side of a replication stream: pipelined AppendEntries requests to one follower.
 //!
-//! Each new commit index travels in a separate request. If every request waited for the previous
-//! response, a commit would take twice as long on a slow link.
+//! openraft sends each new commit index in a separate request without entries, a *commit notice*.
+//! If every request waited for the previous response, a commit would take twice as long on a slow
+//! link.
 //!
-//! A replication session of openraft begins with a unary call, which is enough for a heartbeat or a
-//! probe. Later requests go through one stream, and the responses arrive in the same order.
+//! A *session* is one call of openraft's `stream_append`, and lasts until the requests end or an
+//! append fails. The first request is a unary call, which is enough for a heartbeat or a probe. A
+//! second request opens a gRPC stream for the rest, and the responses arrive in the order of the
+//! requests.
 
 #[cfg(test)]
 mod session_tests;

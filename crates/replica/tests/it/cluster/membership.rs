@@ -174,6 +174,30 @@ async fn a_half_done_admission_is_taken_back() {
     assert_eq!(record_of(&cluster, 2).as_deref(), Some("three"));
 }
 
+/// The next leader completes the removal, so the old leader must not report a refusal.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_deposed_during_a_removal_reports_an_unknown_outcome() {
+    let cluster = Cluster::initialized(4, |_| {}).await;
+    let old = cluster.leader().await;
+    cluster.commit(old, 0).await;
+    cluster.converge().await;
+    let [a, b, removed] = [0, 1, 2].map(|offset| (old + offset) % 4 + 1);
+    // The large joint entry reaches one follower, so only this follower can lead next.
+    cluster.links.drop_large_writes(old, a, true);
+    cluster.links.drop_large_writes(old, b, true);
+    let (voters, guards, large) = ([old, a, b], BTreeMap::new(), "x".repeat(12_000));
+    let removal = cluster.node(old).change_members(&voters, change(&large), &guards, soon());
+    let depose = async {
+        let is_joint = async || cluster.node(removed).status().is_joint.then_some(());
+        eventually("a follower has the joint entry", is_joint).await;
+        cluster.links.isolate(old, true);
+        eventually("the removal takes effect", async || record_of(&cluster, a)).await;
+        cluster.links.isolate(old, false);
+    };
+    let (outcome, ()) = tokio::join!(removal, depose);
+    assert!(matches!(outcome, Err(MembershipError::OutcomeUnknown(_))), "{outcome:?}");
+}
+
 /// The old leader keeps the final entry of an admission, and could win with the two new nodes. So
 /// the two other old voters must not return to the old configuration by themselves.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::common::{Cluster, Tweak, all_chain_entries, commit, eventually, number_of};
+use crate::common::{Cluster, Tweak, all_chain_entries, commit, eventually, number_of, soon};
 use conclave_replica::Replica;
 
 const SMALL: Tweak = |config| {
@@ -72,6 +72,49 @@ async fn a_laggard_catches_up_by_snapshot_and_chain_entries() {
     cluster.commit(laggard, 5_000).await;
     cluster.converge().await;
     assert_eq!(all_chain_entries(cluster.node(laggard)).last().map(number_of), Some(5_000));
+}
+
+/// The node cannot tell which entries before the snapshot's index are committed. A lost entry could
+/// be a change of the voters.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failed_snapshot_install_keeps_the_log_before_the_snapshot() {
+    let mut cluster = Cluster::initialized(3, |config| config.segment_bytes = 1_000).await;
+    let old = cluster.leader().await;
+    cluster.commit(old, 0).await;
+    cluster.converge().await;
+    let others = [old % 3 + 1, (old + 1) % 3 + 1];
+    cluster.links.isolate(old, true);
+    let deadline = std::time::Instant::now() + std::time::Duration::from_millis(500);
+    futures::future::join_all((0..200).map(|_| cluster.node(old).read_index(deadline))).await;
+    commit_many(&cluster, others, 1, 60).await;
+    let mut snapshot_index_min = u64::MAX;
+    for node in others.map(|id| cluster.node(id)) {
+        node.trigger_snapshot().await.unwrap();
+        let index = eventually("a snapshot is there", async || node.status().snapshot_index).await;
+        node.wait_applied(index, soon()).await.unwrap();
+        node.purge_log(index).await.unwrap();
+        let is_purged = async || (node.status().purged_index >= Some(index)).then_some(());
+        eventually("the log is purged", is_purged).await;
+        assert!(cluster.node(old).status().last_log_index > Some(index), "no conflicting entry");
+        snapshot_index_min = snapshot_index_min.min(index);
+    }
+
+    let obstacle = cluster.data_dir(old).join("audit/0000000000000002.seg");
+    std::fs::create_dir(&obstacle).unwrap();
+    cluster.links.isolate(old, false);
+    cluster.node(old).stopped().await;
+    cluster.stop(old).await;
+    std::fs::remove_dir(&obstacle).unwrap();
+    cluster.links.isolate(old, true);
+    cluster.start(old).await;
+    let last =
+        eventually("the log is open", async || cluster.node(old).status().last_log_index).await;
+    assert!(
+        last >= snapshot_index_min - 1,
+        "the log ends at {last}, the snapshot at {snapshot_index_min}"
+    );
+    cluster.links.isolate(old, false);
+    assert_eq!(cluster.converge().await.0, 61);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -153,8 +153,13 @@ impl World {
         self.write(Vec::new());
         let members = recipients((1..=NODES).filter(|id| bits >> (id - 1) & 1 == 1));
         let (keyring, inputs) = (&self.fixture.init.keyring, dealing_inputs(&self.fixture.store));
-        let dealing =
-            dealing::plan(keyring, &inputs, number, &members, None, &mut self.entropy).unwrap();
+        let dealing = dealing::prepare(
+            keyring,
+            &inputs,
+            &dealing::DealingParams::new(number, &members),
+            &mut self.entropy,
+        )
+        .unwrap();
         let requests = dealing.deliveries.iter();
         self.messages.extend(requests.map(|d| (d.to.0, d.to_request(&dealing.plan()))));
         let based_on = self.epochs().clone();

@@ -1,0 +1,47 @@
+//! The errors of a dealing.
+
+use conclave_crypto::hpke::HpkeError;
+use conclave_crypto::sharing::SharingError;
+
+use crate::ids::{EpochNumber, OperatorGeneration, RaftId};
+use crate::shares::epoch::DealError;
+
+/// A dealing cannot be prepared or committed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[expect(missing_docs, reason = "the error messages are the documentation")]
+pub enum DealingError {
+    #[error("the share epoch counter is damaged or behind the committed epoch")]
+    Counter,
+    #[error("share epoch {number} is not after the newest one, {newest}; reserve a new number")]
+    NumberUsed { number: EpochNumber, newest: EpochNumber },
+    /// The keyring's domain keys or identity key differ from the records.
+    #[error("this node's keyring lags behind the records; retry in a moment")]
+    StaleKeyring,
+    /// Every new operator key adds an identity key, and the chain of identity keys is full.
+    #[error("this domain has reached the limit of 255 operator keys; use a new domain")]
+    IdentityKeys,
+    /// Two generations of operator shares are already active.
+    #[error(
+        "some nodes have not switched to the latest operator shares; wait until no share epoch is pending, or exclude lost nodes with `conclave node exclude`"
+    )]
+    OperatorsPending,
+    /// Different operator shares were committed after the planned shares were generated.
+    #[error(
+        "operator shares of generation {present} already exist; destroy the shares just created (generation {planned}), and run `conclave operator deal` again"
+    )]
+    OperatorsChanged { planned: OperatorGeneration, present: OperatorGeneration },
+    #[error(
+        "only {have} members have stored their new shares, and {wanted} are needed; start and unseal the missing nodes, then repeat the command"
+    )]
+    TooFew { have: usize, wanted: usize },
+    #[error("no dealing waits for the node with Raft id {member}")]
+    NotMissing { member: RaftId },
+    /// A public key of a member or of the operators is a weak X25519 key.
+    #[error(transparent)]
+    WeakKey(#[from] HpkeError),
+    #[error(transparent)]
+    Deal(#[from] DealError),
+    /// Splitting the operator key failed because of a bug.
+    #[error(transparent)]
+    Sharing(#[from] SharingError),
+}
