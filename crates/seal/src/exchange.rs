@@ -8,7 +8,8 @@
 //!
 //! 1. The requester gets a nonce from the releaser ([`ShareReleaser::challenge`]).
 //! 2. The requester signs the request with a key derived from the requester's own share
-//!    ([`request_share`]). The signature proves that the requester has unwrapped the share.
+//!    ([`request_share`]). The signature proves that the requester has the share, which
+//!    only its HSM or the operators can decrypt.
 //! 3. The releaser checks the signature against the stored dealing ([`ShareReleaser::check`]), and
 //!    responds ([`Release::respond`]).
 //! 4. The requester checks the response against the releaser's verification key
@@ -36,7 +37,7 @@ pub const NONCE_VALID_MS: u64 = 60 * 1000;
 /// part of the wire format.
 const ROLE: &[u8] = b"asker";
 
-/// A timestamp, followed by the releaser's MAC.
+/// 8 bytes of time, followed by the releaser's MAC, truncated to 24 bytes.
 pub type Nonce = [u8; 32];
 
 /// The state of a requester that waits for a response.
@@ -169,7 +170,7 @@ impl ShareReleaser {
             return Err(ReleaseError::NotAHolder { raft_id: requester });
         }
         let epoch = seal.dealing(requested).ok_or(ReleaseError::OtherEpoch { requested })?;
-        let verification_key = self.other_holder(requester, epoch)?;
+        let verification_key = self.requester_key(requester, epoch)?;
         let own = epoch.holder(self.me).ok_or(ReleaseError::NotAHolder { raft_id: self.me })?;
         let hpke =
             HpkePublicKey::from_bytes(&request.hpke_key).map_err(|_| ReleaseError::Malformed)?;
@@ -201,7 +202,7 @@ impl ShareReleaser {
         if is_valid { Ok(expected) } else { Err(ReleaseError::Nonce) }
     }
 
-    fn other_holder(
+    fn requester_key(
         &self,
         requester: RaftId,
         epoch: &ShareEpoch,

@@ -8,7 +8,7 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 
 use crate::config::{Config, is_host_port};
 use crate::data_dir::DataDir;
-use crate::execute::request::CallMeta;
+use crate::execute::caller::CallMeta;
 use crate::membership::verify::check_nodes;
 use crate::rpc::audit::is_valid_audit_filter;
 use crate::rpc::metadata::{ATTEMPT_AGE_MS, REQUEST_ID};

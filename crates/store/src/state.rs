@@ -143,27 +143,29 @@ impl State {
         let op = parse(command)?;
         self.advance(log_index)?;
         self.time = self.time.max(TimeMs(command.time_ms));
-        let mut applied = ApplyEffects::default();
+        let mut effects = ApplyEffects::default();
         match op {
             ParsedCommand::Batch(txns) => {
                 for (position, txn) in (0u32..).zip(&txns) {
                     let revision = Revision { log_index: self.applied, position };
-                    let outcome = self.apply_txn(revision, txn, &mut applied);
-                    applied.outcomes.push(outcome.to_proto(txn.id));
+                    let outcome = self.apply_txn(revision, txn, &mut effects);
+                    effects.outcomes.push(outcome.to_proto(txn.id));
                 }
             }
             ParsedCommand::Register(Some((raft_id, nonce))) => {
                 self.sessions.register(log_index, raft_id, nonce);
-                applied.registered = Some(RegisteredSession { session: log_index, raft_id, nonce });
+                effects.registered = Some(RegisteredSession { session: log_index, raft_id, nonce });
             }
+            // A malformed registration has no effect.
             ParsedCommand::Register(None) => {}
             ParsedCommand::Checkpoint => {
-                applied.checkpoint = Some(StateCheckpoint {
+                effects.checkpoint = Some(StateCheckpoint {
                     index: self.applied,
                     state_digest: self.state_digest(),
                     head: self.head.hash,
                 });
             }
+            // Raft cannot undo a membership entry, so the leader has checked the guards beforehand.
             ParsedCommand::MemberChange { writes, audit } => {
                 let revision = Revision { log_index: self.applied, position: 0 };
                 // A membership change has no session, so its audit entry gets session 0.
@@ -172,12 +174,12 @@ impl State {
                     revision,
                     id,
                     &StateUpdate { writes: &writes, uses: &[], audit: &audit },
-                    &mut applied,
+                    &mut effects,
                 );
             }
         }
         self.debug_validate();
-        Ok(applied)
+        Ok(effects)
     }
 
     /// Advances past a log entry without a command: a blank entry or a plain membership entry.
@@ -214,8 +216,10 @@ impl State {
         &mut self,
         revision: Revision,
         txn: &ParsedTxn<'_>,
-        applied: &mut ApplyEffects,
+        effects: &mut ApplyEffects,
     ) -> Outcome {
+        // A compromised node could send a txn under the id of another node's next txn. The random
+        // fingerprint keeps the real txn from getting the outcome of the forged txn.
         let fingerprint =
             txn.content.as_ref().map_or([0; 16], |content| content.audit.fingerprint());
         match self.sessions.lookup(txn.id, &fingerprint) {
@@ -230,7 +234,7 @@ impl State {
                         revision,
                         txn.id,
                         &StateUpdate { writes, uses, audit },
-                        applied,
+                        effects,
                     );
                 }
                 return outcome;
@@ -248,8 +252,10 @@ impl State {
                         revision,
                         txn.id,
                         &StateUpdate { writes, uses, audit },
-                        applied,
+                        effects,
                     );
+                    // An empty response is not stored. The proposer leaves the response empty for
+                    // a caller without any rights, so that such callers cannot fill the table.
                     if let Some(key) = content.idempotency_key
                         && !content.response.is_empty()
                     {
@@ -296,10 +302,10 @@ impl State {
         revision: Revision,
         id: TxnId,
         update: &StateUpdate<'_>,
-        applied: &mut ApplyEffects,
+        effects: &mut ApplyEffects,
     ) {
         // The domain record holds the account number of all ARNs. The record is write-once, because
-        // changing the account would lock out every principal.
+        // changing the account would lock out every principal. Only a compromised member tries.
         let is_write_once = |record: &RecordId| *record == RecordId::singleton(Kind::Domain);
         for &WriteRef { record, op } in update.writes {
             if is_write_once(&record) && self.records.get(&record).is_some() {
@@ -315,7 +321,7 @@ impl State {
                     None
                 }
             };
-            applied.writes.push((record, blob));
+            effects.writes.push((record, blob));
         }
         let (time, audit_index) = (self.time, self.head.size);
         for &RecordUse { record, operation } in update.uses {
@@ -323,8 +329,8 @@ impl State {
         }
         let chain_entry = self.extend_chain(revision, id, update.audit);
         let frame_bytes = FRAME_OVERHEAD + chain_entry.encoded_len();
-        applied.rolled |= self.segment.add(chain_entry.index, frame_bytes as u64);
-        applied.chain_entries.push((self.segment.number, chain_entry));
+        effects.rolled |= self.segment.add(chain_entry.index, frame_bytes as u64);
+        effects.chain_entries.push((self.segment.number, chain_entry));
     }
 
     fn extend_chain(

@@ -72,7 +72,7 @@ pub async fn rebuild(
     drop(applied);
     // A missing file of the rollback detector counts as tampering, so write the file without
     // positions.
-    RollbackDetector::open(dir, 0, Arc::default(), mac.clone()).save_all()?;
+    RollbackDetector::open(dir, 0, Arc::default(), mac.clone()).save_unconditionally()?;
     begin_log(&config, begins, Vote::new(leader.term, raft_id), mac).await?;
     sync_dir(dir).on(dir)?;
     Ok(raft_id)

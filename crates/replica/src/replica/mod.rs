@@ -116,7 +116,7 @@ impl Replica {
     pub fn set_disk_key(&self, key: Key) -> Result<(), FileError> {
         self.core.mac.set(key);
         self.core.snapshots.update_mac()?;
-        self.core.rollback.save_all()
+        self.core.rollback.save_unconditionally()
     }
 
     /// Waits until the log has a durable MAC under the current disk key. The caller must wait

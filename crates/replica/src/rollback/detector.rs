@@ -4,16 +4,21 @@
 //! entry 90. If the node voted again, a leader without entry 100 could win, and a committed write
 //! would be lost.
 //!
-//! A *disk position* is a node's durable vote and the end of its log, compared in this order.
-//! The end counts as 0 until the log has an entry of the vote's leader. A truncation follows a
-//! higher vote, so the position never falls. A *run* is
-//! one lifetime of a node's process, named by a random `boot_id`.
+//! A *disk position* is the pair (durable vote, index of the last entry from that vote's leader).
+//! As in openraft, a vote is (term, leader, whether the leader is established).
+//! On a healthy disk the position only grows. Raft never lowers a vote, and a leader never removes
+//! its own entries. A log is truncated only for a newer leader, and the higher vote then outweighs
+//! the lower index: (term 4, no entry yet) is above (term 3, entry 100).
+//!
+//! A *run* is one lifetime of a node's process, named by a random `boot_id`.
 //!
 //! 1. Raft messages carry the sender's disk position. `record` keeps the highest position of each
-//!    member, and refuses a position below a position from an earlier run of the sender. Positions
-//!    within one run are not compared, because messages can overtake each other.
-//! 2. A starting node asks the other voters for its own recorded position (`before`), and stops if
-//!    its disk is behind. A silent voter delays the start only for a limited time.
+//!    member, and refuses a position below a position from another run of the sender. Positions
+//!    within one run are not compared, because messages can overtake each other. A straggler from
+//!    a dead run can be refused too, which does no harm.
+//! 2. A starting node asks the other voters what they have recorded about it, and stops if its
+//!    disk is behind. The voters answer from `highest_in_other_runs`. The node waits only a limited
+//!    time for a silent voter, and keeps asking this voter afterwards.
 //! 3. `save` writes the positions to a small file once per second, because all nodes may lose power
 //!    together. So a rollback by less than a second goes undetected if all other nodes lose their
 //!    memory at the same time.
@@ -75,7 +80,7 @@ struct PeerPosition {
 
 impl PeerPosition {
     /// The highest position in all runs other than the run `boot_id`.
-    fn highest_outside(self, boot_id: u64) -> DiskPosition {
+    fn highest_in_other_runs(self, boot_id: u64) -> DiskPosition {
         if self.boot_id == boot_id { self.before } else { self.before.max(self.current) }
     }
 }
@@ -129,8 +134,8 @@ impl RollbackDetector {
         self.seen().by_id.is_empty()
     }
 
-    /// Forgets all positions, after a theft or a recovery: a compromised member may have reported
-    /// false positions.
+    /// Forgets all positions, after the removal of a compromised member or a recovery. Such a member
+    /// may have reported false positions.
     pub(crate) fn forget(&self) {
         *self.seen() = PeerPositions::default();
     }
@@ -158,7 +163,7 @@ impl RollbackDetector {
             return Ok(());
         }
         let known = seen.by_id.get(&raft_id).copied().unwrap_or_default();
-        let before = known.highest_outside(boot_id);
+        let before = known.highest_in_other_runs(boot_id);
         if now < before {
             return Err(DiskRolledBack { raft_id, now, before });
         }
@@ -170,19 +175,23 @@ impl RollbackDetector {
         Ok(())
     }
 
-    /// The highest position of `raft_id` before the run `boot_id`.
-    pub(crate) fn before(&self, raft_id: RaftId, boot_id: u64) -> Option<DiskPosition> {
-        self.seen().by_id.get(&raft_id).map(|known| known.highest_outside(boot_id))
+    /// The highest position of `raft_id` in all runs other than the run `boot_id`.
+    pub(crate) fn highest_in_other_runs(
+        &self,
+        raft_id: RaftId,
+        boot_id: u64,
+    ) -> Option<DiskPosition> {
+        self.seen().by_id.get(&raft_id).map(|known| known.highest_in_other_runs(boot_id))
     }
 
     /// Writes the file if a position has changed. Does nothing while a sealed node lacks the MAC key.
     pub(crate) fn save(&self) -> Result<(), FileError> {
         let is_saved = self.seen().is_saved;
-        if is_saved || self.mac.is_pending() { Ok(()) } else { self.save_all() }
+        if is_saved || self.mac.is_pending() { Ok(()) } else { self.save_unconditionally() }
     }
 
     /// Writes the file, with a MAC under the current key.
-    pub(crate) fn save_all(&self) -> Result<(), FileError> {
+    pub(crate) fn save_unconditionally(&self) -> Result<(), FileError> {
         let _exclusive = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let bytes = {
             let mut seen = self.seen();
@@ -268,13 +277,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let detector = open(dir.path());
         assert!(detector.record(7, None).is_ok());
-        assert_eq!(detector.before(7, 1), None);
+        assert_eq!(detector.highest_in_other_runs(7, 1), None);
         detector.record(7, Some(&position(3, 100, 1))).unwrap();
         // Messages overtake each other.
         detector.record(7, Some(&position(3, 90, 1))).unwrap();
         let most = DiskPosition::from_proto(&position(3, 100, 0));
-        assert_eq!(detector.before(7, 1), Some(DiskPosition::default()));
-        assert_eq!(detector.before(7, 2), Some(most));
+        assert_eq!(detector.highest_in_other_runs(7, 1), Some(DiskPosition::default()));
+        assert_eq!(detector.highest_in_other_runs(7, 2), Some(most));
 
         assert!(detector.record(7, Some(&position(3, 99, 2))).is_err());
         assert!(detector.record(7, Some(&position(2, 500, 2))).is_err());
@@ -285,8 +294,11 @@ mod tests {
         assert!(detector.record(7, Some(&position(3, 99, 2))).is_err());
         detector.record(7, Some(&position(4, 0, 2))).unwrap();
         detector.record(7, Some(&position(4, 101, 2))).unwrap();
-        assert_eq!(detector.before(7, 2), Some(most));
-        assert_eq!(detector.before(7, 3), Some(DiskPosition::from_proto(&position(4, 101, 0))));
+        assert_eq!(detector.highest_in_other_runs(7, 2), Some(most));
+        assert_eq!(
+            detector.highest_in_other_runs(7, 3),
+            Some(DiskPosition::from_proto(&position(4, 101, 0)))
+        );
     }
 
     #[test]
@@ -295,7 +307,7 @@ mod tests {
         let key = || Key::from_array(Box::new([3; 32]));
         let loaded_nothing = open(dir.path());
         let mac = Arc::new(DiskMac::with_key(key()));
-        RollbackDetector::open(dir.path(), 1, Arc::default(), mac).save_all().unwrap();
+        RollbackDetector::open(dir.path(), 1, Arc::default(), mac).save_unconditionally().unwrap();
         assert!(open(dir.path()).is_authentic(&key()));
         assert!(!loaded_nothing.is_authentic(&key()));
     }
@@ -312,7 +324,7 @@ mod tests {
             let mut bytes = bytes.clone();
             bytes[place] ^= 0x10;
             std::fs::write(&path, bytes).unwrap();
-            assert_eq!(open(dir.path()).before(7, 2), None);
+            assert_eq!(open(dir.path()).highest_in_other_runs(7, 2), None);
         }
     }
 }

@@ -228,8 +228,11 @@ impl Replication for ReplicationService {
         request: Request<GetPeerPositionRequest>,
     ) -> Result<Response<GetPeerPositionResponse>, Status> {
         let GetPeerPositionRequest { raft_id, boot_id } = self.accept(request)?;
-        let position =
-            self.core.rollback.before(raft_id, boot_id).map(|position| position.to_proto(0));
+        let position = self
+            .core
+            .rollback
+            .highest_in_other_runs(raft_id, boot_id)
+            .map(|position| position.to_proto(0));
         Ok(Response::new(GetPeerPositionResponse { position }))
     }
 

@@ -24,7 +24,8 @@ use tokio::sync::MutexGuard;
 
 use crate::error::{RequestError, invalid, precondition, unavailable};
 use crate::execute::commit::{COMMIT_TIMEOUT, read_barrier};
-use crate::execute::request::{commit_request, would_succeed};
+use crate::execute::decide::would_succeed;
+use crate::execute::request::commit_request;
 use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;

@@ -36,7 +36,7 @@ use tracing::info;
 use crate::admin::dealing::DealingChange;
 use crate::admin::procedure::{AdminProcedure, STEP_TIMEOUT, StepError};
 use crate::error::{ErrorKind, RequestError, permission_denied, precondition, unavailable};
-use crate::execute::request::check_rate;
+use crate::execute::caller::check_rate;
 use crate::hosted::HostedDomain;
 use crate::hosted::dealing_inputs::dealing_inputs;
 use crate::membership::admission::add_node_action;

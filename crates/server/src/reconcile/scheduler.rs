@@ -16,7 +16,8 @@ use tokio::sync::watch;
 use tracing::{debug, info, warn};
 
 use crate::error::RequestError;
-use crate::execute::request::{commit_request, scheduled_request};
+use crate::execute::decide::scheduled_request;
+use crate::execute::request::commit_request;
 use crate::hosted::HostedDomain;
 use crate::node::Node;
 

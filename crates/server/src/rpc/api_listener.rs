@@ -14,7 +14,7 @@ use tonic::{Request, Status};
 use tonic_health::server::HealthReporter;
 use tower::Layer;
 
-use crate::execute::request::check_rate;
+use crate::execute::caller::check_rate;
 use crate::monitoring::routes::monitoring_router;
 use crate::node::Node;
 use crate::rpc::audit::AuditApi;

@@ -27,7 +27,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use crate::error::{RequestError, invalid, unavailable};
-use crate::execute::request::{CallMeta, caller_of, commit_request};
+use crate::execute::caller::{CallMeta, caller_of};
+use crate::execute::request::commit_request;
 use crate::hosted::HostedDomain;
 use crate::hosted::audit_log::{audit_hash_at, read_chain_entries};
 use crate::node::Node;

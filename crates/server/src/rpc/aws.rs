@@ -19,7 +19,8 @@ use http_body_util::BodyExt;
 use serde::Serialize;
 
 use crate::error::{ErrorKind, RequestError, revision_text};
-use crate::execute::request::{CallMeta, check_rate, execute_request};
+use crate::execute::caller::{CallMeta, check_rate};
+use crate::execute::request::execute_request;
 use crate::node::Node;
 use crate::rpc::codec::{Codec, REQUEST_BYTES_MAX, find_codecs};
 use crate::rpc::metadata::{ATTEMPT_AGE_MAX, REVISION, require_client};

@@ -14,7 +14,8 @@ use tonic::body::Body;
 use tonic::server::{Grpc, NamedService};
 use tower::{Service, service_fn};
 
-use crate::execute::request::{CallMeta, execute_request};
+use crate::execute::caller::CallMeta;
+use crate::execute::request::execute_request;
 use crate::node::Node;
 use crate::rpc::codec::{Codec, Codecs, REQUEST_BYTES_MAX, find_codecs};
 use crate::rpc::metadata::{client_of, put_revision};

@@ -17,7 +17,7 @@ use crate::error::{
     ErrorKind, RequestError, invalid, outcome_unknown, permission_denied, revision_text,
     unavailable,
 };
-use crate::execute::request::CallMeta;
+use crate::execute::caller::CallMeta;
 
 /// Header: the request id, chosen by the client and constant across retries.
 pub(crate) const REQUEST_ID: &str = "conclave-request-id";

@@ -31,7 +31,7 @@ use tonic::Code;
 use tracing::debug;
 
 use crate::error::{RequestError, permission_denied, precondition, unavailable};
-use crate::execute::request::check_rate;
+use crate::execute::caller::check_rate;
 use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::node::Node;

@@ -20,7 +20,8 @@ use conclave_seal::start_code::{SHARE_SEPARATOR, StartKeys};
 use tracing::{info, warn};
 
 use crate::error::{ErrorKind, RequestError, precondition};
-use crate::execute::request::{commit_request, would_succeed};
+use crate::execute::decide::would_succeed;
+use crate::execute::request::commit_request;
 use crate::execute::system_events::{SystemEvent, record_or_defer_event};
 use crate::hosted::HostedDomain;
 use crate::node::Node;
